@@ -90,11 +90,6 @@ tests() {
         cargo test --workspace --all-features --lib --bins --tests --examples
 }
 
-# What would be published builds by itself.
-packages() {
-    cargo package --quiet --allow-dirty -p cache-lock -p cache-lock-cli -p cache-lock-macros -p cache-lock-runtime
-}
-
 minimum_rust() {
     # A target directory of its own, or each toolchain would throw away what the other has built.
     cargo "+$rust_version" check --workspace --all-features --target-dir target/minimum-rust
@@ -143,7 +138,7 @@ fi
 step "Unit and integration tests" tests
 # Their messages are those of the default features.
 step "Compile errors" cargo test -p cache-lock --test ui
-step "Packages" packages
+step "Packages" scripts/check-packages.sh
 step "Quickstart" quickstart
 step "Documentation's tests" cargo test --workspace --all-features --doc
 step "Fault lab, 30 s on each store" embedded fault-lab --minutes 0.5 --seed 1

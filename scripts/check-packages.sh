@@ -1,0 +1,29 @@
+#!/usr/bin/env bash
+# Checks that the crates compile from the files that would be published.
+#
+# `cargo package` verifies a crate against its siblings as it has first unpacked them into CARGO_HOME. It
+# never unpacks the same version again, so each later run would check new code against old.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+libraries=(cache-lock cache-lock-macros cache-lock-runtime)
+crates=("${libraries[@]}" cache-lock-cli)
+version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+target=${CARGO_TARGET_DIR:-target}
+unpacked=$target/package/unpacked
+
+cargo package --quiet --allow-dirty --no-verify "${crates[@]/#/--package=}"
+
+rm -rf "$unpacked"
+for crate in "${crates[@]}"; do
+    mkdir -p "$unpacked/$crate"
+    # Without -m each file has the same old date, and cargo takes it for unchanged.
+    tar -xzmf "$target/package/$crate-$version.crate" -C "$unpacked/$crate" --strip-components 1
+done
+cp Cargo.lock "$unpacked"
+{
+    printf '[workspace]\nmembers = ["cache-lock*"]\nresolver = "3"\n[patch.crates-io]\n'
+    for crate in "${libraries[@]}"; do echo "$crate.path = \"$crate\""; done
+} >"$unpacked/Cargo.toml"
+
+cargo check --quiet --workspace --manifest-path "$unpacked/Cargo.toml" --target-dir "$target"
