@@ -245,8 +245,7 @@ impl UnfencedGuard {
         if kept == [Extended::Kept] {
             lease.extended(Instant::now(), sent_at, duration);
         } else {
-            lease.lose(LostReason::Gone);
-            self.manager.queues.lost(lease);
+            self.manager.queues.gone(lease);
         }
         check()
     }

@@ -26,7 +26,8 @@ use crate::{
     clock::Instant,
     counts::Counts,
     driver::{Driver, Running, race},
-    error::{BackendError, BackendErrorKind},
+    error::{BackendError, BackendErrorKind, LostReason},
+    fence::Numbers,
     key::LockKey,
     lease::Lease,
     log,
@@ -36,7 +37,7 @@ use crate::{
         effects::{Effects, Env, TakeOver},
         machine::Machine,
         messages::{
-            AcquireError, AcquireRequest, Fate, Inbox, Progress, Push, ReleaseOutcome,
+            AcquireError, AcquireRequest, Adoption, Fate, Inbox, Progress, Push, ReleaseOutcome,
             ReleaseRequest,
         },
         waiter::{Refusal, RequestFuture, Waiter},
@@ -192,13 +193,18 @@ impl KeyQueues {
         self.tokens.next_mute()
     }
 
-    /// Takes note of a lease that was adopted with a ticket.
-    pub(crate) fn adopt(self: &Arc<Self>, lease: Arc<Lease>) -> Acquired {
-        let entry = self.at_key(&lease.key, |entry, machine| {
-            machine.adopt(&lease);
-            Arc::clone(entry)
-        });
-        Acquired { lease, entry }
+    /// Begins the tenure of a lock that was adopted with a ticket.
+    pub(crate) fn adopt(
+        self: &Arc<Self>,
+        adopter: Waiter,
+        adoption: Adoption,
+        numbers: Numbers,
+        sent_at: Instant,
+    ) -> Acquired {
+        self.at_key(&adoption.key, |entry, machine| {
+            let lease = machine.adopt(&Arc::new(adopter), adoption.token, numbers, sent_at);
+            Acquired { lease, entry: Arc::clone(entry) }
+        })
     }
 
     /// Whether the end of a section needs no word to a server.
@@ -220,19 +226,18 @@ impl KeyQueues {
 
     /// A caller of this manager has the lock.
     pub(crate) fn holds(&self, key: &LockKey) -> bool {
-        self.keys.get(key).is_some_and(|entry| entry.lock().queue.has_section())
+        self.keys.get(key).is_some_and(|entry| entry.lock().queue.has_section(Instant::now()))
     }
 
-    /// The lease of the section that runs now, if it has the same token as this one.
-    pub(crate) fn held_under(&self, lease: &Lease) -> Option<Arc<Lease>> {
-        self.keys.get(&lease.key)?.lock().queue.held_under(&lease.owner)
-    }
-
-    /// The record of a lease is gone, so the lease is not retained.
+    /// The record of a lease is gone. By now its tenure may have other leases, which are lost as well.
     pub(crate) fn gone(self: &Arc<Self>, lease: &Lease) {
-        if let Some(entry) = self.keys.get(&lease.key) {
-            self.at(&entry, |machine| machine.gone(&lease.owner));
+        lease.lose(LostReason::Gone);
+        let Some(entry) = self.keys.get(&lease.key) else { return };
+        // Outside of the key's lock: a loss runs wakers and the log.
+        for lease in self.at(&entry, |machine| machine.gone(&lease.owner)) {
+            lease.lose(LostReason::Gone);
         }
+        self.at(&entry, |machine| machine.go_on_after_loss());
     }
 
     /// The lease with the entry of its key. `None` if the key has no entry.

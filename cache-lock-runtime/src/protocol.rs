@@ -14,6 +14,7 @@ pub(crate) mod messages;
 pub(crate) mod phase;
 #[cfg(all(test, feature = "redis"))]
 mod replay;
+mod tenure;
 #[cfg(all(test, feature = "redis"))]
 mod view;
 pub(crate) mod waiter;

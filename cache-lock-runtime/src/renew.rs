@@ -212,15 +212,7 @@ impl Renewer {
                 let error = BackendError::new(BackendErrorKind::Unavailable, message);
                 self.try_again(std::slice::from_ref(lease), &error);
             }
-            Extended::Gone => {
-                lease.lose(LostReason::Gone);
-                // By now the next section may run under the same token, or the lease be retained for it.
-                if let Some(next) = self.queues.held_under(lease) {
-                    next.lose(LostReason::Gone);
-                    self.queues.lost(&next);
-                }
-                self.queues.gone(lease);
-            }
+            Extended::Gone => self.queues.gone(lease),
         }
     }
 

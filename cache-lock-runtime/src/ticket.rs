@@ -6,13 +6,16 @@ use crate::{
     acquire,
     clock::Instant,
     error::{LockError, LostReason},
+    fence::Numbers,
     guard::{LockGuard, UnfencedGuard},
     key::LockKey,
-    lease::{Lease, LeaseTerms, valid_until},
     manager::LockManager,
     options::LockOptions,
     owner::may_have_ticket,
-    protocol::messages::{Adoption, ReleaseOutcome},
+    protocol::{
+        messages::{Adoption, ReleaseOutcome},
+        waiter::Waiter,
+    },
 };
 
 /// A lock on its way from one process to another: [`LockGuard::into_ticket`] makes it, [`LockManager::adopt`] turns it
@@ -150,17 +153,9 @@ impl LockManager {
         })?;
         let lost = |reason| LockError::Lost { key: key.clone(), reason };
         let (number, sent_at) = adopted.ok_or_else(|| lost(LostReason::TicketOver))?;
-        let lease = Arc::new(Lease::new(LeaseTerms {
-            key: key.clone(),
-            owner: adoption.token,
-            fence: Some(number),
-            settings,
-            acquired: sent_at,
-            valid_until: valid_until(sent_at, expire),
-            manager: core.id,
-            enclosing,
-        }));
-        let acquired = core.queues.adopt(lease);
+        let adopter = Waiter::new(settings, enclosing, started, started);
+        let numbers = Numbers::new(number.as_i64(), number.as_i64());
+        let acquired = core.queues.adopt(adopter, adoption, numbers, sent_at);
         // The process may have been stopped since the answer, so the clock counts.
         let is_valid = acquired.lease.is_valid(Instant::now());
         if core.is_closed() || !is_valid {

@@ -1,9 +1,9 @@
 //! The state of one key: its local waiters, and how far their manager has come with it.
 
-use std::sync::Arc;
-
-use super::{backoff::Backoff, phase::Phase, waiter::Refusal, waiter_queue::WaiterQueue};
-use crate::{clock::Instant, lease::Lease, owner::OwnerToken};
+use super::{
+    backoff::Backoff, phase::Phase, tenure::Tenure, waiter::Refusal, waiter_queue::WaiterQueue,
+};
+use crate::clock::Instant;
 
 #[derive(Debug)]
 pub(crate) struct KeyQueue {
@@ -17,8 +17,8 @@ pub(crate) struct KeyQueue {
     /// When the last record runs out of a token that the queue holds, has held or asks under. Tokens
     /// whose requests were not answered belong to the store, which has their times.
     pub(super) lasts: Instant,
-    /// The lease of a lock that was adopted with a ticket. To the waiters it is that of a foreign holder.
-    pub(super) adopted: Option<Arc<Lease>>,
+    /// The tenure of a lock that was adopted with a ticket. To the waiters it is that of a foreign holder.
+    pub(super) adopted: Option<Box<Tenure>>,
 }
 
 impl KeyQueue {
@@ -46,20 +46,12 @@ impl KeyQueue {
     }
 
     /// A section runs, and its lease is not lost.
-    pub(crate) fn has_section(&self) -> bool {
-        let lease = match &self.phase {
-            Phase::Holding(hold) => Some(&hold.lease),
-            _ => self.adopted.as_ref(),
+    pub(crate) fn has_section(&self, now: Instant) -> bool {
+        let held = match &self.phase {
+            Phase::Holding(tenure) => Some(tenure),
+            _ => self.adopted.as_deref(),
         };
-        lease.is_some_and(|lease| lease.lost_reason().is_none())
-    }
-
-    /// The lease of the section that runs under a token.
-    pub(crate) fn held_under(&self, token: &OwnerToken) -> Option<Arc<Lease>> {
-        match &self.phase {
-            Phase::Holding(hold) if hold.grant.token == *token => Some(Arc::clone(&hold.lease)),
-            _ => None,
-        }
+        held.is_some_and(|tenure| tenure.leases().any(|lease| lease.is_valid(now)))
     }
 
     /// The store is to be told of the end of a lease, or is being told.

@@ -3,23 +3,24 @@
 use std::{mem, sync::Arc};
 
 use super::{
-    cohort::{Cohort, Succession},
-    effects::{Effects, Env, LeaseEvent},
+    cohort::Cohort,
+    effects::{Effects, Env},
     key_queue::KeyQueue,
     messages::{AcquireError, AcquireRequest, AcquireResponse, Fate, ReleaseRequest, RequestKind},
-    phase::{HeldGrant, Hold, Pending, Phase, Registered, Releasing},
+    phase::{Pending, Phase, Registered, Releasing},
+    tenure::Tenure,
     waiter::{Refusal, Waiter},
 };
 use crate::{
     clock::Instant,
     error::{BackendError, BackendErrorKind},
-    lease::{Lease, LeaseTerms, valid_until},
     options::MIN_EXPIRE,
     owner::OwnerToken,
 };
 
 mod adopt;
 mod delayed;
+mod hold;
 mod keep;
 mod pushes;
 mod retain;
@@ -162,9 +163,7 @@ impl Machine<'_> {
                 // Between two of its sections a lease that may be retained is hardly ever free.
                 let was_free = found && !pending.token.is_retainable();
                 let cohort = self.cohort(sent_at, others || pending.others, was_free);
-                let Pending { token, expire, .. } = pending;
-                let valid_until = valid_until(sent_at, expire);
-                self.got(HeldGrant { token, expire, valid_until, numbers, cohort });
+                self.got(Tenure::new(pending.token, pending.expire, numbers, cohort));
             }
             Ok(AcquireResponse::Taken) => {
                 self.effects.contended = Some(true);
@@ -197,28 +196,28 @@ impl Machine<'_> {
         }
     }
 
-    fn got(&mut self, grant: HeldGrant) {
+    fn got(&mut self, tenure: Tenure) {
         let now = self.env.now;
         self.queue.backoff.reset();
         // The old token of a pass has its answer, too.
-        self.queue.lasts = now + grant.expire;
-        if now >= grant.valid_until {
+        self.queue.lasts = now + tenure.expire;
+        if now >= tenure.valid_until {
             let message = "the server's answer took longer than the lease that it granted";
             let error = BackendError::new(BackendErrorKind::Timeout, message);
             self.refuse_late(Some(Refusal::Backend(error)));
             if self.queue.waiters.is_empty() {
-                return self.release(grant, false);
+                return self.release(tenure, false);
             }
-            return self.ask(grant.token, RequestKind::Again);
+            return self.ask(tenure.token, RequestKind::Again);
         }
         match self.queue.waiters.front() {
-            Some(front) if front.settings.expire == grant.expire => {
-                let acquired = grant.cohort.asked;
-                self.hand_over(grant, acquired);
+            Some(front) if front.settings.expire == tenure.expire => {
+                let acquired = tenure.cohort.asked;
+                self.hand_over(tenure, acquired);
             }
             // Another waiter leads than when the lock was asked for.
-            Some(_) => self.next(grant),
-            None => self.release(grant, false),
+            Some(_) => self.next(tenure),
+            None => self.release(tenure, false),
         }
         self.refuse_late(Some(Refusal::BUSY));
     }
@@ -267,100 +266,8 @@ impl Machine<'_> {
         }
     }
 
-    /// A waiter's future is being polled: it takes what it was handed.
-    pub(crate) fn polled(&mut self, waiter: &Arc<Waiter>) {
-        if let Phase::Holding(hold) = &mut self.queue.phase {
-            hold.handed.take_if(|(handed, _)| Arc::ptr_eq(handed, waiter));
-        }
-    }
-
-    /// A section ends. `in_time`: its lease had not ended before.
-    pub(crate) fn end(&mut self, lease: &Arc<Lease>, in_time: bool) {
-        let Hold { mut grant, .. } = match mem::replace(&mut self.queue.phase, Phase::Idle) {
-            Phase::Holding(hold) if Arc::ptr_eq(&hold.lease, lease) => hold,
-            other => {
-                self.queue.phase = other;
-                return;
-            }
-        };
-        self.queue.lasts = self.queue.lasts.max(lease.lasts());
-        if in_time {
-            grant.valid_until = grant.valid_until.max(lease.deadline());
-            if let Some(until) = lease.kept_until(self.env.now) {
-                return self.keep(grant, until);
-            }
-            if self.should_retain(&grant, lease) {
-                return self.retain(grant, lease.settings.retain);
-            }
-            self.next(grant);
-            let is_handed_over = matches!(self.queue.phase, Phase::Holding(_));
-            self.effects.counted = is_handed_over.then_some(LeaseEvent::HandedOver);
-        } else if self.queue.waiters.is_empty() {
-            self.release(grant, false);
-        } else {
-            self.ask_anew(Some(grant.token));
-        }
-    }
-
-    /// The lease of a section may have been lost. The waiters do not wait for the end of the section.
-    pub(crate) fn go_on_after_loss(&mut self) {
-        if let Phase::Holding(hold) = &self.queue.phase
-            && !hold.lease.is_valid(self.env.now)
-            && !self.queue.waiters.is_empty()
-        {
-            let token = hold.grant.token.clone();
-            self.queue.lasts = self.queue.lasts.max(hold.lease.lasts());
-            self.ask_anew(Some(token));
-        }
-    }
-
-    /// Decides what follows a section while the lease lasts.
-    fn next(&mut self, grant: HeldGrant) {
-        let now = self.env.now;
-        while self.queue.waiters.front().is_some_and(|front| now >= front.end)
-            && let Some(late) = self.queue.waiters.pop_front()
-        {
-            self.effects.wake.extend(late.resolve(Err(Refusal::BUSY)));
-        }
-        let Some(front) = self.queue.waiters.front() else {
-            let yields = grant.cohort.yields(now);
-            return self.release(grant, yields);
-        };
-        match grant.cohort.succession(now) {
-            Succession::HandOver if grant.suits(&front.settings, now) => self.hand_over(grant, now),
-            Succession::HandOver | Succession::Pass => self.ask_anew(Some(grant.token)),
-            Succession::Yield => self.pass(grant.token, true),
-        }
-    }
-
-    /// Hands the lease to the first waiter, which counts as its holder from `acquired` on.
-    fn hand_over(&mut self, mut grant: HeldGrant, acquired: Instant) {
-        match self.queue.waiters.front() {
-            Some(front) if grant.has_number_for(&front.settings) => {}
-            Some(_) => return self.ask_anew(Some(grant.token)),
-            None => return self.release(grant, false),
-        }
-        let Some(waiter) = self.queue.waiters.pop_front() else { return };
-        let fence = if waiter.settings.fenced { grant.numbers.take() } else { None };
-        grant.cohort.handed_over();
-        let lease = Arc::new(Lease::new(LeaseTerms {
-            key: self.env.key.clone(),
-            owner: grant.token.clone(),
-            fence,
-            settings: waiter.settings,
-            acquired,
-            valid_until: grant.valid_until,
-            manager: self.env.manager,
-            enclosing: waiter.enclosing.clone(),
-        }));
-        let by = self.env.now + self.env.polled_within(waiter.settings.expire);
-        self.effects.wake.extend(waiter.resolve(Ok(Arc::clone(&lease))));
-        self.queue.refusal = Some(Refusal::BUSY);
-        self.queue.phase = Phase::Holding(Hold { grant, lease, handed: Some((waiter, by)) });
-    }
-
-    fn release(&mut self, grant: HeldGrant, yields: bool) {
-        let HeldGrant { token, expire, cohort, .. } = grant;
+    fn release(&mut self, tenure: Tenure, yields: bool) {
+        let Tenure { token, expire, cohort, .. } = tenure;
         let lasts = self.queue.lasts;
         let again = cohort.others.then(|| self.env.now + self.env.polled_within(expire));
         self.queue.phase =
@@ -378,7 +285,7 @@ impl Machine<'_> {
 
     /// A release was answered. False if the lock was passed on meanwhile.
     pub(crate) fn released(&mut self, token: &OwnerToken) -> bool {
-        if self.queue.adopted.take_if(|lease| lease.owner == *token).is_some() {
+        if self.queue.adopted.take_if(|tenure| tenure.token == *token).is_some() {
             return true;
         }
         match &self.queue.phase {
@@ -442,7 +349,7 @@ impl Machine<'_> {
             Phase::Registered(registered) => Some(registered.due),
             Phase::Yielded(until) => Some(*until),
             Phase::Retaining(retained) => Some(retained.until),
-            Phase::Holding(Hold { handed, .. }) => handed.as_ref().map(|(_, by)| *by),
+            Phase::Holding(tenure) => tenure.due(),
             Phase::Asking(pending) | Phase::Passing(pending) => {
                 let asker = pending.asker.as_ref()?;
                 Some(match pending.sent {
@@ -470,10 +377,8 @@ impl Machine<'_> {
                 }
                 self.ask(token, kind);
             }
-            Phase::Holding(Hold { handed, .. }) => {
-                if let Some((waiter, _)) = handed.take()
-                    && let Some(lease) = waiter.take_handed()
-                {
+            Phase::Holding(tenure) => {
+                if let Some(lease) = tenure.take_unpolled(now) {
                     let in_time = lease.release(now);
                     self.end(&lease, in_time);
                 }

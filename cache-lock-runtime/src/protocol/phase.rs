@@ -3,18 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    cohort::Cohort,
     effects::{Env, TakeOver},
     messages::RequestKind,
+    tenure::Tenure,
     waiter::Waiter,
 };
-use crate::{
-    clock::Instant,
-    fence::Numbers,
-    lease::{Lease, valid_until},
-    options::Settings,
-    owner::OwnerToken,
-};
+use crate::{clock::Instant, owner::OwnerToken};
 
 #[derive(Debug)]
 pub(super) enum Phase {
@@ -25,8 +19,8 @@ pub(super) enum Phase {
     Passing(Pending),
     /// The lock is another holder's, or the server cannot be asked.
     Registered(Registered),
-    /// The lock is held, and a section runs.
-    Holding(Hold),
+    /// The lock is held, and its tenure has a lease.
+    Holding(Tenure),
     /// The lock is held, and no section runs: the next caller has it without a request.
     Retaining(Retained),
     /// A release is out, and no caller waits.
@@ -125,47 +119,10 @@ pub(super) struct Releasing {
     pub(super) again: Option<Instant>,
 }
 
-/// See [`Phase::Holding`].
-#[derive(Debug)]
-pub(super) struct Hold {
-    pub(super) grant: HeldGrant,
-    pub(super) lease: Arc<Lease>,
-    /// The waiter that was handed the lease, and the time by which it must be polled.
-    pub(super) handed: Option<(Arc<Waiter>, Instant)>,
-}
-
 /// See [`Phase::Retaining`].
 #[derive(Debug)]
 pub(super) struct Retained {
-    pub(super) grant: HeldGrant,
+    pub(super) tenure: Tenure,
     /// When it is released if no caller comes.
     pub(super) until: Instant,
-}
-
-/// What lasts from one section to the next.
-#[derive(Debug)]
-pub(super) struct HeldGrant {
-    pub(super) token: OwnerToken,
-    /// The length of the lease that was asked for.
-    pub(super) expire: Duration,
-    pub(super) valid_until: Instant,
-    pub(super) numbers: Numbers,
-    pub(super) cohort: Cohort,
-}
-
-impl HeldGrant {
-    /// Whether the rest of the lease suits a waiter. A longer rest than it asks for would keep the lock from
-    /// others for longer if it crashes. The renewal, which begins at once, makes up for a shorter one;
-    /// without renewal nearly all must be left.
-    pub(super) fn suits(&self, settings: &Settings, now: Instant) -> bool {
-        let asked = valid_until(now, settings.expire) - now;
-        let least = if settings.renew { asked / 2 } else { asked / 10 * 9 };
-        let left = self.valid_until - now;
-        self.has_number_for(settings) && left >= least && left <= settings.expire
-    }
-
-    /// Whether there is a number for a waiter, if it needs one.
-    pub(super) fn has_number_for(&self, settings: &Settings) -> bool {
-        !settings.fenced || !self.numbers.is_empty()
-    }
 }

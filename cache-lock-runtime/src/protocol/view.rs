@@ -5,7 +5,8 @@ use std::{sync::Arc, time::Duration};
 use super::{
     cohort::{Cohort, Succession},
     key_queue::KeyQueue,
-    phase::{Hold, Pending, Phase, Registered, Retained},
+    phase::{Pending, Phase, Registered, Retained},
+    tenure::Tenure,
     waiter::Waiter,
 };
 use crate::{clock::Instant, fence::Numbers, lease::Lease, options::Settings, owner::OwnerToken};
@@ -45,6 +46,12 @@ fn count(mut numbers: Numbers) -> usize {
     std::iter::from_fn(|| numbers.take()).count()
 }
 
+fn only_lease(tenure: &Tenure) -> Arc<Lease> {
+    let leases: Vec<_> = tenure.leases().collect();
+    assert_eq!(leases.len(), 1, "the lock is exclusive");
+    Arc::clone(leases[0])
+}
+
 impl KeyQueue {
     pub(super) fn seen(&self) -> Seen {
         match &self.phase {
@@ -58,13 +65,13 @@ impl KeyQueue {
                 let (token, old) = (token.clone(), kind.old().cloned());
                 Seen::Registered { token, old, due: *due }
             }
-            Phase::Holding(Hold { grant, lease, .. }) => {
-                let (token, left) = (grant.token.clone(), count(grant.numbers));
-                Seen::Holding { token, lease: Arc::clone(lease), left }
+            Phase::Holding(tenure) => {
+                let (token, left) = (tenure.token.clone(), count(tenure.numbers));
+                Seen::Holding { token, lease: only_lease(tenure), left }
             }
-            Phase::Retaining(Retained { grant, until }) => {
-                let (token, left) = (grant.token.clone(), count(grant.numbers));
-                Seen::Retaining { token, valid_until: grant.valid_until, until: *until, left }
+            Phase::Retaining(Retained { tenure, until }) => {
+                let (token, left) = (tenure.token.clone(), count(tenure.numbers));
+                Seen::Retaining { token, valid_until: tenure.valid_until, until: *until, left }
             }
             Phase::Releasing(releasing) => Seen::Releasing(releasing.token.clone()),
             Phase::Keeping(token) => Seen::Keeping(token.clone()),
@@ -80,15 +87,15 @@ impl KeyQueue {
     /// free; here it follows from times. The rest of a lease has to suit the waiter that it is handed to, so
     /// a waiter that it suits takes the place of that one, and is returned.
     pub(super) fn decide(&mut self, succession: Succession, now: Instant) -> Option<Arc<Waiter>> {
-        let Phase::Holding(Hold { grant, lease, .. }) = &mut self.phase else { return None };
-        let others = grant.cohort.others;
-        grant.cohort = match succession {
+        let Phase::Holding(tenure) = &mut self.phase else { return None };
+        let others = tenure.cohort.others;
+        tenure.cohort = match succession {
             Succession::HandOver => Cohort::new(now, others, Instant::FAR),
             Succession::Pass => Cohort::new(now - Duration::from_millis(100), others, Instant::FAR),
             Succession::Yield => Cohort::new(now, others, now),
         };
         let front = self.waiters.front().filter(|_| succession == Succession::HandOver)?;
-        let left = lease.deadline().max(grant.valid_until) - now;
+        let left = only_lease(tenure).deadline().max(tenure.valid_until) - now;
         let settings = Settings { expire: left, ..front.settings };
         let suited = Arc::new(Waiter::new(settings, None, front.patience, front.end));
         self.waiters.replace_front(&suited);

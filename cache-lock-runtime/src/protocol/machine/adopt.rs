@@ -1,15 +1,29 @@
-//! A lock that was adopted with a ticket. Its lease is beside the phases: the waiters of this manager wait for it as for
+//! A lock that was adopted with a ticket. Its tenure is beside the phases: the waiters of this manager wait for it as for
 //! that of another process.
 
 use std::sync::Arc;
 
 use super::Machine;
-use crate::{lease::Lease, protocol::messages::ReleaseRequest};
+use crate::{
+    clock::Instant,
+    fence::Numbers,
+    lease::Lease,
+    owner::OwnerToken,
+    protocol::{cohort::Cohort, messages::ReleaseRequest, tenure::Tenure, waiter::Waiter},
+};
 
 impl Machine<'_> {
-    /// An earlier lease may still be there, and is lost.
-    pub(crate) fn adopt(&mut self, lease: &Arc<Lease>) {
-        self.queue.adopted = Some(Arc::clone(lease));
+    /// Returns the lease of the adopter. An earlier tenure may still be there, and is lost.
+    pub(crate) fn adopt(
+        &mut self,
+        adopter: &Arc<Waiter>,
+        token: OwnerToken,
+        numbers: Numbers,
+        sent_at: Instant,
+    ) -> Arc<Lease> {
+        let cohort = Cohort::new(sent_at, false, Instant::FAR);
+        let tenure = Tenure::new(token, adopter.settings.expire, numbers, cohort);
+        self.queue.adopted.insert(Box::new(tenure)).lend(adopter, sent_at, self.env)
     }
 
     /// The request that ends an adopted lease; `None` if the lease is none. `in_time`: it had not ended before.
@@ -18,7 +32,9 @@ impl Machine<'_> {
         lease: &Arc<Lease>,
         in_time: bool,
     ) -> Option<ReleaseRequest> {
-        self.queue.adopted.as_ref().filter(|adopted| Arc::ptr_eq(adopted, lease))?;
+        if !self.queue.adopted.as_mut()?.take_back(lease) {
+            return None;
+        }
         // It may go on in another process.
         let keeps = lease.kept_until(self.env.now).filter(|_| in_time);
         let lasts = lease.lasts().max(keeps.unwrap_or(self.env.now));

@@ -5,18 +5,19 @@ use crate::{
     clock::Instant,
     protocol::{
         messages::{ReleaseRequest, RequestKind},
-        phase::{HeldGrant, Phase, Registered},
+        phase::{Phase, Registered},
+        tenure::Tenure,
         waiter::Refusal,
     },
 };
 
 impl Machine<'_> {
     /// The lock stays taken until then, after its section. A waiter has to wait as for another holder.
-    pub(super) fn keep(&mut self, grant: HeldGrant, until: Instant) {
+    pub(super) fn keep(&mut self, tenure: Tenure, until: Instant) {
         let lasts = self.queue.lasts.max(until);
-        let request = ReleaseRequest::new(grant.token.clone(), grant.expire, lasts);
+        let request = ReleaseRequest::new(tenure.token.clone(), tenure.expire, lasts);
         self.effects.release = Some(ReleaseRequest { keeps: Some(until), ..request });
-        self.queue.phase = Phase::Keeping(grant.token);
+        self.queue.phase = Phase::Keeping(tenure.token);
         self.refuse_late(Some(Refusal::BUSY));
     }
 

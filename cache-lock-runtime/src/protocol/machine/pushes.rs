@@ -21,8 +21,8 @@ impl Machine<'_> {
             Phase::Asking(pending) | Phase::Passing(pending) if pending.token == token => {
                 pending.granted = true;
             }
-            Phase::Holding(hold) if hold.grant.token == token => {}
-            Phase::Retaining(retained) if retained.grant.token == token => {}
+            Phase::Holding(tenure) if tenure.token == token => {}
+            Phase::Retaining(retained) if retained.tenure.token == token => {}
             Phase::Keeping(kept) if *kept == token => {}
             // The release that is out hands it on.
             Phase::Releasing(releasing) if releasing.token == token => {}
@@ -45,8 +45,8 @@ impl Machine<'_> {
     /// A push told that another manager waits.
     pub(crate) fn demanded(&mut self, token: OwnerToken) {
         match &mut self.queue.phase {
-            Phase::Holding(hold) if hold.grant.token == token => hold.grant.cohort.others = true,
-            Phase::Retaining(retained) if retained.grant.token == token => {
+            Phase::Holding(tenure) if tenure.token == token => tenure.cohort.others = true,
+            Phase::Retaining(retained) if retained.tenure.token == token => {
                 self.stop_retaining();
                 self.effects.counted = Some(LeaseEvent::Demanded);
             }
@@ -81,7 +81,7 @@ impl Machine<'_> {
             Phase::Releasing(releasing) => releasing.yields = false,
             // A manager that waits may not be able to tell, or may have told.
             Phase::Retaining(_) => self.stop_retaining(),
-            Phase::Holding(hold) => hold.grant.cohort.others = true,
+            Phase::Holding(tenure) => tenure.cohort.others = true,
             _ => {}
         }
     }

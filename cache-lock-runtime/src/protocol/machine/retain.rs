@@ -13,7 +13,8 @@ use crate::{
         cohort::Succession,
         effects::LeaseEvent,
         messages::RequestKind,
-        phase::{HeldGrant, Pending, Phase, Registered, Retained},
+        phase::{Pending, Phase, Registered, Retained},
+        tenure::Tenure,
         waiter::Waiter,
     },
 };
@@ -24,58 +25,49 @@ const RELEASED_WITHIN: Duration = Duration::from_millis(1);
 impl Machine<'_> {
     /// Whether the lease of a section that has ended is retained. Where another manager waits, or may have
     /// waited for long without being able to tell, the lock is released.
-    pub(super) fn should_retain(&self, grant: &HeldGrant, lease: &Lease) -> bool {
+    pub(super) fn should_retain(&self, tenure: &Tenure, lease: &Lease) -> bool {
         !lease.settings.retain.is_zero()
             && self.env.demandable
-            && grant.token.is_retainable()
+            && tenure.token.is_retainable()
             && self.queue.waiters.is_empty()
-            && !grant.cohort.others
+            && !tenure.cohort.others
             // It may have been extended by far: others would wait for all of it after a crash.
-            && grant.valid_until - self.env.now <= grant.expire
-            && grant.cohort.succession(self.env.now) == Succession::HandOver
+            && tenure.valid_until - self.env.now <= tenure.expire
+            && tenure.cohort.succession(self.env.now) == Succession::HandOver
     }
 
     /// The lease is not renewed while it is retained.
-    pub(super) fn retain(&mut self, grant: HeldGrant, retain: Duration) {
-        let until = (self.env.now + retain).min(grant.valid_until);
-        self.queue.phase = Phase::Retaining(Retained { grant, until });
+    pub(super) fn retain(&mut self, tenure: Tenure, retain: Duration) {
+        let until = (self.env.now + retain).min(tenure.valid_until);
+        self.queue.phase = Phase::Retaining(Retained { tenure, until });
         self.effects.counted = Some(LeaseEvent::Retained);
     }
 
     /// The only waiter has the retained lease, if that suits it.
     pub(super) fn reuse(&mut self, waiter: &Arc<Waiter>) {
-        let Some(grant) = self.take_retained() else { return };
-        if grant.suits(&waiter.settings, self.env.now) {
-            self.hand_over(grant, self.env.now);
+        let Some(tenure) = self.take_retained() else { return };
+        if tenure.suits(&waiter.settings, self.env.now) {
+            self.hand_over(tenure, self.env.now);
             self.effects.counted = Some(LeaseEvent::Reused);
         } else {
-            self.ask_directly(Some(grant.token), waiter);
+            self.ask_directly(Some(tenure.token), waiter);
         }
     }
 
     /// The lease is released, as no caller came or another manager waits.
     pub(super) fn stop_retaining(&mut self) {
-        if let Some(grant) = self.take_retained() {
-            self.release(grant, false);
+        if let Some(tenure) = self.take_retained() {
+            self.release(tenure, false);
         }
     }
 
-    fn take_retained(&mut self) -> Option<HeldGrant> {
+    fn take_retained(&mut self) -> Option<Tenure> {
         match mem::replace(&mut self.queue.phase, Phase::Idle) {
-            Phase::Retaining(Retained { grant, .. }) => Some(grant),
+            Phase::Retaining(Retained { tenure, .. }) => Some(tenure),
             other => {
                 self.queue.phase = other;
                 None
             }
-        }
-    }
-
-    /// The record of a token is gone.
-    pub(crate) fn gone(&mut self, token: &OwnerToken) {
-        if let Phase::Retaining(retained) = &self.queue.phase
-            && retained.grant.token == *token
-        {
-            self.queue.phase = Phase::Idle;
         }
     }
 

@@ -2,11 +2,13 @@ use std::time::Duration;
 
 use super::*;
 use crate::{
+    error::LostReason,
     fence::Numbers,
     key::LockKey,
+    lease::Lease,
     options::{OnLost, Settings},
     owner::TokenSource,
-    protocol::{cohort::YieldTimes, waiter_queue::WaiterQueue},
+    protocol::{cohort::YieldTimes, effects::LeaseEvent, waiter_queue::WaiterQueue},
 };
 
 const EXPIRE: Duration = Duration::from_secs(10);
@@ -399,4 +401,82 @@ fn release_is_sent_again_by_the_driver_if_another_manager_waits() {
     assert_eq!(key.effects.release.take().map(|release| release.token), Some(token.clone()));
     assert!(key.at(due, |machine| machine.due()).is_none(), "once");
     assert!(key.at(due, |machine| machine.released(&token)));
+}
+
+/// A key whose tenure has handed a lease to each of three waiters.
+fn with_three_leases() -> (Key, OwnerToken, [Arc<Waiter>; 3]) {
+    let (mut key, waiters) = (Key::new(), [EXPIRE; 3].map(waiter));
+    for waiter in &waiters {
+        key.at(START, |machine| machine.join(waiter));
+    }
+    let token = key.request().token;
+    let got = AcquireResponse::Got { numbers: Numbers::new(1, 9), sent_at: START, others: false };
+    key.at(START, |machine| machine.answered(&token, Ok(got)));
+    while key.queue.has_waiters() {
+        let Phase::Holding(tenure) = mem::replace(&mut key.queue.phase, Phase::Idle) else {
+            panic!("the lock is not held");
+        };
+        key.at(START, |machine| machine.hand_over(tenure, START));
+    }
+    (key, token, waiters)
+}
+
+fn lease_of(waiter: &Arc<Waiter>) -> Arc<Lease> {
+    waiter.take_handed().expect("it was handed a lease")
+}
+
+#[test]
+fn tenure_ends_with_its_last_lease() {
+    for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+        let (mut key, token, waiters) = with_three_leases();
+        let leases = waiters.each_ref().map(lease_of);
+        assert_eq!(leases.each_ref().map(|lease| lease.fence()), [1, 2, 3].map(Some));
+        for place in order {
+            assert!(key.effects.release.is_none(), "{order:?}");
+            // A shutdown and the holder may both end a lease.
+            for _ in 0..2 {
+                key.at(START, |machine| machine.end(&leases[place], true));
+            }
+        }
+        assert_eq!(key.effects.release.map(|release| release.token), Some(token));
+    }
+}
+
+#[test]
+fn waiter_goes_on_when_no_lease_is_valid() {
+    let (mut key, token, waiters) = with_three_leases();
+    let [first, second, third] = waiters.each_ref().map(lease_of);
+    first.lose(LostReason::MaxHold);
+    third.lose(LostReason::MaxHold);
+    key.at(START, |machine| machine.join(&waiter(EXPIRE)));
+    assert!(key.effects.acquire.is_none());
+    key.at(START, |machine| machine.end(&second, true));
+    assert_eq!(key.request().kind.old(), Some(&token));
+}
+
+#[test]
+fn unpolled_waiters_cost_other_holder_nothing() {
+    let (mut key, _, waiters) = with_three_leases();
+    let lease = lease_of(&waiters[1]);
+    while let Some(due) = key.at(START, |machine| machine.due()) {
+        key.at(due, |machine| machine.on_timer());
+    }
+    assert!(lease.is_valid(START) && key.effects.release.is_none());
+    key.at(START, |machine| machine.end(&lease, true));
+    assert!(key.effects.release.is_some());
+}
+
+/// The sections end between the server's answer and the moment at which their holders are told.
+#[test]
+fn tenure_that_is_gone_is_not_handed_over() {
+    let (mut key, token, _) = with_three_leases();
+    let next = waiter(EXPIRE);
+    key.at(START, |machine| machine.join(&next));
+    let lost = key.at(START, |machine| machine.gone(&token));
+    assert_eq!(lost.len(), 3);
+    for lease in &lost {
+        key.at(START, |machine| machine.end(lease, true));
+    }
+    assert!(next.take_handed().is_none());
+    assert_eq!(key.request().kind.old(), Some(&token));
 }

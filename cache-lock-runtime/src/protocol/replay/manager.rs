@@ -305,7 +305,9 @@ impl ReplayedManager {
     /// As the renewer does, but for one thing: if the section for which it asked was followed by
     /// another one under the same lease, it lets that one count on less.
     fn extended(&mut self, token: &OwnerToken, sent_at: Instant, expire: Duration) {
-        let Some(lease) = self.queue.held_under(token) else { return };
+        let Some(lease) = self.section.as_ref().filter(|lease| lease.owner == *token) else {
+            return;
+        };
         if lease.is_valid(self.now) {
             lease.extended(self.now, sent_at, expire);
         } else {
@@ -317,8 +319,7 @@ impl ReplayedManager {
     /// As the renewer does. If no caller waits the section ends by that, and nothing is released that
     /// is known to be gone, as in the guard.
     fn gone(&mut self, token: &OwnerToken) {
-        self.at(self.now, |machine| machine.gone(token));
-        let Some(lease) = self.queue.held_under(token) else { return };
+        let Some(lease) = self.at(self.now, |machine| machine.gone(token)).pop() else { return };
         lease.lose(LostReason::Gone);
         self.section = None;
         self.extended_late = None;

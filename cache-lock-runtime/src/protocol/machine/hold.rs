@@ -1,0 +1,119 @@
+//! A lock that is held: how its leases begin and end, and what follows the last one.
+
+use std::{mem, sync::Arc};
+
+use super::Machine;
+use crate::{
+    clock::Instant,
+    lease::Lease,
+    owner::OwnerToken,
+    protocol::{
+        cohort::Succession,
+        effects::LeaseEvent,
+        phase::Phase,
+        tenure::Tenure,
+        waiter::{Refusal, Waiter},
+    },
+};
+
+impl Machine<'_> {
+    /// A waiter's future is being polled: it takes what it was handed.
+    pub(crate) fn polled(&mut self, waiter: &Arc<Waiter>) {
+        if let Phase::Holding(tenure) = &mut self.queue.phase {
+            tenure.polled(waiter);
+        }
+    }
+
+    /// A section ends. `in_time`: its lease had not ended before.
+    pub(crate) fn end(&mut self, lease: &Arc<Lease>, in_time: bool) {
+        let Phase::Holding(tenure) = &mut self.queue.phase else { return };
+        if !tenure.take_back(lease) {
+            return;
+        }
+        self.queue.lasts = self.queue.lasts.max(lease.lasts());
+        if tenure.has_leases() {
+            return self.go_on_after_loss();
+        }
+        let Phase::Holding(tenure) = mem::replace(&mut self.queue.phase, Phase::Idle) else {
+            return;
+        };
+        if in_time && !tenure.is_gone {
+            if let Some(until) = lease.kept_until(self.env.now) {
+                return self.keep(tenure, until);
+            }
+            if self.should_retain(&tenure, lease) {
+                return self.retain(tenure, lease.settings.retain);
+            }
+            self.next(tenure);
+            let is_handed_over = matches!(self.queue.phase, Phase::Holding(_));
+            self.effects.counted = is_handed_over.then_some(LeaseEvent::HandedOver);
+        } else if self.queue.waiters.is_empty() {
+            self.release(tenure, false);
+        } else {
+            self.ask_anew(Some(tenure.token));
+        }
+    }
+
+    /// If all leases are lost, the waiters do not wait for the ends of the sections.
+    pub(crate) fn go_on_after_loss(&mut self) {
+        if let Phase::Holding(tenure) = &self.queue.phase
+            && !tenure.leases().any(|lease| lease.is_valid(self.env.now))
+            && !self.queue.waiters.is_empty()
+        {
+            let token = tenure.token.clone();
+            let lasts = tenure.leases().map(|lease| lease.lasts());
+            self.queue.lasts = lasts.fold(self.queue.lasts, Instant::max);
+            self.ask_anew(Some(token));
+        }
+    }
+
+    /// The record of a token is gone, so its tenure serves no further section. Returns the leases that are lost with it.
+    pub(crate) fn gone(&mut self, token: &OwnerToken) -> Vec<Arc<Lease>> {
+        match &mut self.queue.phase {
+            Phase::Holding(tenure) if tenure.token == *token => {
+                tenure.is_gone = true;
+                return tenure.leases().cloned().collect();
+            }
+            Phase::Retaining(retained) if retained.tenure.token == *token => {
+                self.queue.phase = Phase::Idle;
+            }
+            _ => {}
+        }
+        Vec::new()
+    }
+
+    /// Decides what follows a section while the tenure lasts.
+    pub(super) fn next(&mut self, tenure: Tenure) {
+        let now = self.env.now;
+        while self.queue.waiters.front().is_some_and(|front| now >= front.end)
+            && let Some(late) = self.queue.waiters.pop_front()
+        {
+            self.effects.wake.extend(late.resolve(Err(Refusal::BUSY)));
+        }
+        let Some(front) = self.queue.waiters.front() else {
+            let yields = tenure.cohort.yields(now);
+            return self.release(tenure, yields);
+        };
+        match tenure.cohort.succession(now) {
+            Succession::HandOver if tenure.suits(&front.settings, now) => {
+                self.hand_over(tenure, now)
+            }
+            Succession::HandOver | Succession::Pass => self.ask_anew(Some(tenure.token)),
+            Succession::Yield => self.pass(tenure.token, true),
+        }
+    }
+
+    /// Hands a lease to the first waiter, which counts as its holder from `acquired` on.
+    pub(super) fn hand_over(&mut self, mut tenure: Tenure, acquired: Instant) {
+        match self.queue.waiters.front() {
+            Some(front) if tenure.has_number_for(&front.settings) => {}
+            Some(_) => return self.ask_anew(Some(tenure.token)),
+            None => return self.release(tenure, false),
+        }
+        let Some(waiter) = self.queue.waiters.pop_front() else { return };
+        let lease = tenure.lend(&waiter, acquired, self.env);
+        self.effects.wake.extend(waiter.resolve(Ok(lease)));
+        self.queue.refusal = Some(Refusal::BUSY);
+        self.queue.phase = Phase::Holding(tenure);
+    }
+}
