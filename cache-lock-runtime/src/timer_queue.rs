@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 
 use crate::{clock::Instant, mutex::Mutex};
 
-/// Where an entry stands in an [`TimerQueue`].
+/// Where an entry stands in a [`TimerQueue`].
 pub(crate) type TimerId = (Instant, u64);
 
 /// The longest time between two looks at the clock while there are entries. The timer of the
@@ -27,7 +27,7 @@ const FINE: Duration = Duration::from_millis(1);
 /// What is due sooner than this is waited for by looking again: a thread takes as long to wake.
 const NOW: Duration = Duration::from_micros(50);
 
-/// TimerEntries in the order of their times, with one consumer that sleeps until the next is due.
+/// Entries in the order of their times, with one consumer that sleeps until the next is due.
 ///
 /// Adding an entry wakes the consumer only if it would sleep too long, and removing one never
 /// does: the entries of short critical sections come and go without waking it.
@@ -35,7 +35,7 @@ const NOW: Duration = Duration::from_micros(50);
 pub(crate) struct TimerQueue<T> {
     entries: Mutex<TimerEntries<T>>,
     earlier: Notify,
-    /// TimerEntries are waited for to the part of a millisecond.
+    /// Entries are waited for to the part of a millisecond.
     precise: AtomicBool,
 }
 
@@ -113,6 +113,10 @@ impl<T> TimerQueue<T> {
                     }
                     return due;
                 }
+                // The entry that woke the consumer may be gone already. If the consumer slept beyond its time, the
+                // next short section would wake it again, and so on.
+                let woken_for = entries.asleep_until.filter(|until| now + FINE < *until);
+                let next = woken_for.map_or(next, |until| until.min(next));
                 entries.asleep_until = Some(next);
                 (next != Instant::FAR).then(|| (next - now).min(LOOK))
             };
@@ -142,5 +146,36 @@ impl<T> TimerQueue<T> {
                 None => earlier.await,
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        sync::{Arc, atomic::AtomicUsize},
+        task::{Context, Wake, Waker},
+    };
+
+    use super::*;
+
+    struct Wakes(AtomicUsize);
+
+    impl Wake for Wakes {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Each entry is gone before the consumer looks, as that of a section of a microsecond is.
+    #[tokio::test]
+    async fn short_sections_wake_consumer_once() {
+        let (timers, wakes) = (TimerQueue::new(), Arc::new(Wakes(AtomicUsize::new(0))));
+        let waker = Waker::from(Arc::clone(&wakes));
+        let mut due = pin!(timers.due());
+        for _ in 0..10 {
+            assert!(due.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+            timers.remove(timers.insert(Instant::now() + Duration::from_secs(3600), ()));
+        }
+        assert_eq!(wakes.0.load(Ordering::Relaxed), 1);
     }
 }
