@@ -31,14 +31,15 @@ local function take(lock, fence, list, token, block, listed, marked)
   return {1, low, high, others}
 end
 
--- `listed`: the token may be on the waiting list, or may have been granted the lock.
+-- `listed`: the token may be on the waiting list, or may have been granted the lock. `taken`: the lock is known
+-- to have a record.
 --
 -- Returns what `take` does if the lock is the asker's. Returns {0, remaining milliseconds, the holder's token if
 -- its manager hands the lock over, or keeps it after a section, 1 if the asker is on the waiting list} if the lock is taken; -1 milliseconds
 -- mean a record without an end. A failure, such as a record that is not a lock, leaves nothing behind and is
 -- returned as an error.
-local function ask(lock, fence, list, token, expire, block, waits, listed)
-  local record = listed and redis.pcall('GET', lock)
+local function ask(lock, fence, list, token, expire, block, waits, listed, taken)
+  local record = (listed or taken) and redis.pcall('GET', lock)
   if not record then
     local mine = redis.pcall('SET', lock, token, 'NX', 'PX', expire)
     if mine then

@@ -1,7 +1,8 @@
 -- The common request first: one number for a lock that is free, and that no manager waits for. To define the
 -- functions that follow would add 10 %. In the rare other cases the request begins anew there.
+local mine
 if (ARGV[3] or '1') == '1' and not ARGV[5] then
-  local mine = redis.pcall('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2])
+  mine = redis.pcall('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2])
   if mine and not mine.err then
     local number = reserve(KEYS[2], 1)
     local others = type(number) == 'number' and redis.pcall('ZCARD', KEYS[3])

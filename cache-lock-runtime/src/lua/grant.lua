@@ -16,7 +16,7 @@
 -- The first command that writes is one that a server out of memory does not refuse.
 local function grant(lock, list, claim, uncounted, joins)
   local yields = claim == '0'
-  local first = redis.pcall('ZRANGE', list, 0, 1)
+  local first = redis.pcall('ZRANGE', list, '0', '1')
   while not first.err and first[1] do
     local token = first[1]
     local heard = tell(yields and 'yielded' or 'grant', token, lock, uncounted)
@@ -38,7 +38,7 @@ local function grant(lock, list, claim, uncounted, joins)
         return 1, token
       end
     end
-    first = redis.pcall('ZRANGE', list, 0, 1)
+    first = redis.pcall('ZRANGE', list, '0', '1')
   end
   local denied = drop(lock)
   if denied then

@@ -7,16 +7,16 @@
 local function wait(list, token, listed)
   local place = listed and redis.pcall('ZSCORE', list, token)
   if not place or type(place) == 'table' then
-    local last = redis.pcall('ZRANGE', list, -1, -1, 'WITHSCORES')
+    local last = redis.pcall('ZRANGE', list, '-1', '-1', 'WITHSCORES')
     if last.err then
       return 0
     end
-    if type(redis.pcall('ZADD', list, (last[2] or 0) + 1, token)) == 'table' then
+    if type(redis.pcall('ZADD', list, last[2] and last[2] + 1 or '1', token)) == 'table' then
       return 0
     end
   end
   -- Without an end, the list would keep the tokens of dead managers.
-  if type(redis.pcall('PEXPIRE', list, 5000)) == 'table' then
+  if type(redis.pcall('PEXPIRE', list, '5000')) == 'table' then
     redis.pcall('ZREM', list, token)
     return 0
   end
