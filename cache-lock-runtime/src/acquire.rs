@@ -35,7 +35,7 @@ pub(crate) async fn acquire(
     Ok(guard)
 }
 
-/// The settings for a lock, if the manager is open.
+/// The settings for a lock, if the manager is open. Starts its thread.
 pub(crate) fn settings(
     manager: &Core,
     key: &LockKey,
@@ -45,7 +45,9 @@ pub(crate) fn settings(
     if manager.is_closed() {
         return Err(LockError::ShutDown);
     }
-    manager.prefixes.refined(key, options).resolve(&manager.defaults, fenced)
+    let settings = manager.prefixes.refined(key, options).resolve(&manager.defaults, fenced)?;
+    manager.start().map_err(|error| LockError::backend(key, Duration::ZERO, error))?;
+    Ok(settings)
 }
 
 /// The lease whose body asks for a lock, if the key is valid and no enclosing body holds the lock.
@@ -69,7 +71,6 @@ pub(crate) fn enclosing(
             manager.order.nests(outer, key, &held[place + 1..]);
         }
     }
-    manager.start().map_err(|error| LockError::backend(key, Duration::ZERO, error))?;
     Ok(enclosing)
 }
 

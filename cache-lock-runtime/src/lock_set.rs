@@ -210,7 +210,8 @@ async fn release_all(guards: Vec<UnfencedGuard>) -> Result<ReleaseOutcome, LockE
     // A shutdown waits for what the drop of a guard begins.
     let _running = manager.driver.running();
     let started = Instant::now();
-    let (mut together, mut requests, mut alone) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut together, mut alone) = (Vec::with_capacity(guards.len()), Vec::new());
+    let mut requests = Vec::with_capacity(guards.len());
     for mut guard in guards {
         match guard.begin_release() {
             Ok(request) if manager.store.supports_sets() && request.is_plain() => {

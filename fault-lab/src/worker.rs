@@ -259,7 +259,7 @@ impl Caller {
             Kind::Flight => return self.fly(key, options, plan).await,
             Kind::Set => {
                 let other = (plan.key.number + random.random_range(1..PAIRED)) % PAIRED;
-                return self.lock_both(other, options, plan).await;
+                return self.lock_both(other, options, plan, random.random()).await;
             }
             Kind::Leader => self.lead(key, &options, plan).await,
             Kind::Blocking => self.block(key, options, plan).await,
@@ -394,8 +394,8 @@ impl Caller {
         let _ = running.write(read, valid_until(guard)).await;
     }
 
-    /// Two locks at once, each with a section of its own.
-    async fn lock_both(&self, other: u32, options: LockOptions, plan: Plan) {
+    /// Two locks at once, each with a section of its own. `releases`: by the call, not by the drop.
+    async fn lock_both(&self, other: u32, options: LockOptions, plan: Plan, releases: bool) {
         let called = clock::now();
         let plans = [plan.key, Key { number: other, ..plan.key }].map(|key| Plan { key, ..plan });
         let keys = plans.map(|plan| LockKey::new(plan.key.group.name()).part(plan.key.number));
@@ -407,6 +407,9 @@ impl Caller {
                     self.section(guard, token, plan, called, false).await;
                 };
                 tokio::join!(section(&keys[0], plans[0]), section(&keys[1], plans[1]));
+                if releases {
+                    let _ = set.release().await;
+                }
             }
             Err(error) => self.refused(plan, called, bound(called, plan), &error),
         }

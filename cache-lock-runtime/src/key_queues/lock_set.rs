@@ -64,7 +64,9 @@ impl KeyQueues {
         keys: &[LockKey],
         waiter: impl Fn() -> Waiter,
     ) -> (Vec<Acquire<'_>>, Option<SetRequest<'_>>) {
-        let (mut waits, mut requests) = (Vec::with_capacity(keys.len()), Vec::new());
+        let (mut waits, mut requests) =
+            (Vec::with_capacity(keys.len()), Vec::with_capacity(keys.len()));
+        let mut token = None;
         for key in keys {
             let waiter = Arc::new(waiter());
             let (entry, request) = self.at_key(key, |entry, machine| {
@@ -73,10 +75,10 @@ impl KeyQueues {
                     machine.effects.wake.extend(waiter.resolve(Err(Refusal::ShutDown)));
                     return (Arc::clone(entry), None);
                 }
-                machine.join(&waiter);
+                let is_shared = machine.join_set(&waiter, &mut token);
                 self.answer_now(machine);
                 machine.polled(&waiter);
-                (Arc::clone(entry), machine.take_request())
+                (Arc::clone(entry), machine.effects.acquire.take_if(|_| is_shared))
             });
             let is_taken = waiter.is_refused();
             waits.push(Acquire::new(self, Arc::clone(&entry), waiter));

@@ -1,4 +1,14 @@
 
+-- The server's time in microseconds, as text, or an error.
+local function microseconds()
+  local time = redis.pcall('TIME')
+  if time.err then
+    -- Servers refuse it in many words, and some do not name the command.
+    return {err = 'NOTIME ' .. time.err}
+  end
+  return time[1] .. ('000000'):sub(#time[2] + 1) .. time[2]
+end
+
 -- Reserves fencing numbers. A part of the scripts that grant the lock to their asker.
 --
 -- A block is reserved backwards, from the server's time in microseconds into the past: its numbers are those of
@@ -10,17 +20,17 @@
 -- The last number is kept until a day after its time; from then on the time alone keeps the numbers rising. A string
 -- that is not a fencing number is put back, without the expiry that it may have had.
 --
--- `time`: the answer to TIME, if the caller has asked already.
+-- `now`, `high`: the time as text and as a number, if the caller has read it already.
 --
 -- Returns the lowest and the highest number, or an error.
-local function reserve(fence, block, time)
-  time = time or redis.pcall('TIME')
-  if time.err then
-    -- Servers refuse it in many words, and some do not name the command.
-    return {err = 'NOTIME ' .. time.err}
+local function reserve(fence, block, now, high)
+  if not now then
+    now = microseconds()
+    if type(now) == 'table' then
+      return now
+    end
+    high = now + 0
   end
-  local now = time[1] .. ('000000'):sub(#time[2] + 1) .. time[2]
-  local high = tonumber(now)
   local last = redis.pcall('SET', fence, now, 'PX', '86400000', 'GET')
   if not last then
     return high, high
@@ -29,7 +39,7 @@ local function reserve(fence, block, time)
     return last
   end
   -- From 2^53 on doubles leave numbers out, so a fencing number and the one after it are below that.
-  local next = last:find('^%d+$') and tonumber(last) + 1
+  local next = last:find('^%d+$') and last + 1
   if not next or next > 9007199254740991 then
     redis.call('SET', fence, last)
     return {err = 'WRONGTYPE the fence is not a number below 2^53'}
@@ -40,5 +50,5 @@ local function reserve(fence, block, time)
     high = next
     redis.call('SET', fence, string.format('%.0f', high), 'PX', string.format('%.0f', 86400000 + ahead))
   end
-  return math.max(next, high - block + 1), high
+  return block == 1 and high or math.max(next, high - block + 1), high
 end

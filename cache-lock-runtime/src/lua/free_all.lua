@@ -1,22 +1,18 @@
--- The common request first: one number for each lock, all of which are free, and no manager waits. From the first lock on
--- where that is not so, the part after this one asks.
-local answers, free = {}, 0
-if ARGV[2] == '1' then
-  local time = redis.pcall('TIME')
-  for place = 1, #KEYS / 3 do
-    local lock, list = KEYS[3 * place - 2], KEYS[3 * place]
-    local mine = redis.pcall('SET', lock, ARGV[place + 2], 'NX', 'PX', ARGV[1])
-    if not mine or mine.err then
+-- The common request first: one number for each lock, no lock is taken, and no manager waits. From the first lock on
+-- where that is not so, the part after this one asks. It asks for all if the user may not call EXISTS.
+local locks, answers = #KEYS / 3, {}
+local now = ARGV[3] == '1' and redis.pcall('EXISTS', unpack(KEYS, 1, 2 * locks)) == 0 and microseconds()
+if type(now) == 'string' then
+  local time, is_same = tonumber(now), true
+  for place = 1, locks do
+    local number = reserve(KEYS[2 * locks + place], 1, now, time)
+    -- With GET, success is `false`: an OK would cost a table.
+    if type(number) == 'table' or redis.pcall('SET', KEYS[place], ARGV[1], 'PX', ARGV[2], 'GET') then
       break
     end
-    local number = reserve(KEYS[3 * place - 1], 1, time)
-    if type(number) == 'table' or redis.pcall('ZCARD', list) ~= 0 then
-      redis.pcall('DEL', lock)
-      break
-    end
-    answers[place], free = number, place
+    answers[place], is_same = number, is_same and number == time
   end
-  if free == #KEYS / 3 then
-    return answers
+  if #answers == locks then
+    return is_same and time or answers
   end
 end

@@ -1,28 +1,28 @@
 
 -- Ends the leases of several locks, each as release.lua does.
 --
--- KEYS     for each lock: the lock, the waiting list
+-- KEYS     the locks, then their waiting lists
 -- ARGV[1]  how long the claim of a grant lasts, in milliseconds
 -- ARGV[2]  1 if the user may not count the subscribers of a channel
--- ARGV     from the third on, the owner token for each lock
+-- ARGV     from the third on, the owner token for each lock; one alone if all have the same
 --
--- Returns for each lock what release.lua does.
+-- Returns for each lock what release.lua does; or 1 alone, if that is the answer for each.
 
-local uncounted = ARGV[2] == '1'
-for place = 1, #KEYS / 2 do
-  if not answers[place] then
-    local lock, list, token = KEYS[2 * place - 1], KEYS[2 * place], ARGV[place + 2]
-    local record = redis.pcall('GET', lock)
-    if record == token or record == token .. '+' then
-      local granted = grant(lock, list, ARGV[1], uncounted)
-      answers[place] = type(granted) == 'table' and granted or math.max(1, granted)
-    else
-      redis.pcall('ZREM', list, token)
-      if not record then
-        grant(lock, list, ARGV[1], uncounted)
-      end
-      answers[place] = 0
+local answers, uncounted = {}, ARGV[2] == '1'
+for place = 1, locks do
+  local lock, list, token = KEYS[place], KEYS[locks + place], ARGV[place + 2] or ARGV[3]
+  local record = redis.pcall('GET', lock)
+  if record == token and redis.pcall('DEL', lock) == 1 then
+    answers[place] = 1
+  elseif record == token or record == token .. '+' then
+    local granted = grant(lock, list, ARGV[1], uncounted)
+    answers[place] = type(granted) == 'table' and granted or math.max(1, granted)
+  else
+    redis.pcall('ZREM', list, token)
+    if not record then
+      grant(lock, list, ARGV[1], uncounted)
     end
+    answers[place] = 0
   end
 end
 return answers

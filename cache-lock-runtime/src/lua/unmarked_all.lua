@@ -1,11 +1,10 @@
--- The common end of leases first: unmarked records have no known waiters, so their release ends here.
-local answers, ended = {}, 0
-for place = 1, #KEYS / 2 do
-  local lock, token = KEYS[2 * place - 1], ARGV[place + 2]
-  if redis.pcall('GET', lock) == token and redis.pcall('DEL', lock) == 1 then
-    answers[place], ended = 1, ended + 1
-  end
+-- The common end of leases first: all records are the owner's and unmarked, so one DEL releases them. If the user may
+-- not call MGET, the part after this one releases.
+local locks, unmarked = #KEYS / 2, 0
+local records = redis.pcall('MGET', unpack(KEYS, 1, locks))
+while records[unmarked + 1] == (ARGV[unmarked + 3] or ARGV[3]) do
+  unmarked = unmarked + 1
 end
-if ended == #KEYS / 2 then
-  return answers
+if unmarked == locks and redis.pcall('DEL', unpack(KEYS, 1, locks)) == locks then
+  return 1
 end

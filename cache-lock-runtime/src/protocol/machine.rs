@@ -74,14 +74,21 @@ impl Machine<'_> {
         }
     }
 
-    /// The request that a waiter has just caused by joining, for a caller that asks for several locks at once. The driver
-    /// drives it.
-    pub(crate) fn take_request(&mut self) -> Option<AcquireRequest> {
-        let is_new = |request: &&AcquireRequest| matches!(request.kind, RequestKind::New);
-        self.effects.acquire.as_ref().filter(is_new)?;
-        self.queue.phase.pending_mut()?.asker = None;
-        self.effects.asker = None;
-        self.effects.acquire.take()
+    /// A waiter comes for one lock of a set. True if the manager had nothing under way for the key: the request
+    /// can go with those of the other locks. The first such request makes the token that they share.
+    pub(crate) fn join_set(
+        &mut self,
+        waiter: &Arc<Waiter>,
+        token: &mut Option<OwnerToken>,
+    ) -> bool {
+        if !matches!(self.queue.phase, Phase::Idle | Phase::Yielded(_)) {
+            self.join(waiter);
+            return false;
+        }
+        self.queue.refusal = None;
+        self.queue.waiters.push_back(waiter);
+        self.ask(token.get_or_insert_with(|| self.new_token()).clone(), RequestKind::New);
+        true
     }
 
     /// The manager yields the lock, so a caller that comes now gives other managers time. Otherwise a caller

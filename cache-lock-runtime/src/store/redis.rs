@@ -435,6 +435,7 @@ impl RedisStore {
         let (value, repeated) =
             self.run(Lane::Releases, give_up, give_up.max(lasts), &call).await?;
         match &value {
+            Value::Int(1) => Ok(vec![ReleaseOutcome::Released; ended.len()]),
             Value::Array(answers) if answers.len() == ended.len() => {
                 answers.iter().map(|answer| self.read_release(answer, repeated)).collect()
             }

@@ -118,3 +118,18 @@ async fn large_set_waits_for_lock_in_its_middle() {
     wait_until_clean(fleet.server().expect("it is one"));
     wait_until_idle(&here);
 }
+
+#[tokio::test]
+async fn set_needs_no_more_rights_than_one_lock() {
+    let rules = "~account:* +evalsha +eval +set +get +pttl +pexpire +del +time";
+    let server = RedisServer::builder().user("locks", "locks", rules).start();
+    let locks = LockManager::connect(&server.url_of_user("locks")).await.expect("it may lock");
+    let set = locks.acquire_all([1, 2].map(account), &PATIENT).await.expect("both are free");
+    assert_eq!(server.cli(&["EXISTS", "account:1", "account:2"]), "2");
+    set.release().await.expect("no failure");
+    assert_eq!(server.cli(&["EXISTS", "account:1", "account:2"]), "0");
+
+    server.cli(&["SET", "account:2", "foreign"]);
+    let taken = locks.acquire_all([1, 2].map(account), &PATIENT.timeout(Duration::ZERO)).await;
+    assert!(taken.expect_err("one is taken").is_contended());
+}

@@ -310,3 +310,32 @@ async fn late_release_of_set_leaves_next_holder_alone(fleet: Fleet) {
     assert_eq!(next.release().await.expect("no failure"), ReleaseOutcome::Released);
     assert_eq!(fleet.records(), 0);
 }
+
+/// One fence is ahead of the server's clock, so the locks cannot have one number.
+#[tokio::test]
+async fn each_lock_of_set_is_numbered_above_its_fence() {
+    const AHEAD: i64 = 8_000_000_000_000_000;
+    let fleet = Fleet::redis();
+    let (locks, server) = (fleet.manager().await, fleet.server().expect("it is on Redis"));
+    server.cli(&["SET", "account:{account:2}:fence", &AHEAD.to_string()]);
+    let set = locks.acquire_all([1, 2, 3].map(account), &PATIENT).await.expect("all are free");
+    assert_eq!(set[1].token().as_i64(), AHEAD + 1);
+    for lock in set.iter() {
+        let fence = server.cli(&["GET", &format!("account:{{{}}}:fence", lock.key())]);
+        assert_eq!(fence, lock.token().as_i64().to_string());
+    }
+}
+
+/// The lock that was waited for has another owner token than those before it, and than those after it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn set_that_waited_releases_each_lock() {
+    let fleet = Fleet::redis();
+    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let taken = there.acquire(account(3), &PATIENT).await.expect("it is free");
+    let waits = tokio::spawn(async move { here.acquire_all((1..=5).map(account), &PATIENT).await });
+    wait_until("the set has the locks before the taken one", || fleet.records() == 3);
+    release(taken).await;
+    let set = waits.await.expect("no panic").expect("it gets its turn");
+    assert_eq!(set.release().await.expect("no failure"), ReleaseOutcome::Released);
+    assert_eq!(fleet.records(), 0);
+}

@@ -111,21 +111,29 @@ impl<'a> Call<'a> {
         call
     }
 
-    /// Requests for several locks, of the same length and with as many numbers each.
+    /// Requests for several locks, which differ in their keys alone.
     pub(super) fn acquire_all(scripts: &'a Scripts, requests: &[AcquireRequest]) -> Self {
-        let text = requests.iter().map(|request| room(&request.key, 2) + TOKEN).sum();
-        let mut call =
-            Self::new(&scripts.acquire_all, 3 * requests.len(), 2 + requests.len(), text);
-        for AcquireRequest { key, .. } in requests {
-            call.arg(key.as_str()).record_name(key.fence_key()).record_name(key.waiting_key());
+        let keys = requests.iter().map(|request| &request.key);
+        let text = keys.clone().map(|key| room(key, 2)).sum::<usize>() + TOKEN;
+        let mut call = Self::new(&scripts.acquire_all, 3 * requests.len(), 3, text);
+        call.locks_and_lists(keys.clone());
+        for key in keys {
+            call.record_name(key.fence_key());
         }
         if let Some(first) = requests.first() {
-            call.arg(milliseconds(first.expire)).arg(first.block);
-        }
-        for request in requests {
-            call.arg(request.token.as_str());
+            call.arg(first.token.as_str()).arg(milliseconds(first.expire)).arg(first.block);
         }
         call
+    }
+
+    /// The locks stand side by side, so that a script passes them to one command.
+    fn locks_and_lists<'k>(&mut self, keys: impl Iterator<Item = &'k LockKey> + Clone) {
+        for key in keys.clone() {
+            self.arg(key.as_str());
+        }
+        for key in keys {
+            self.record_name(key.waiting_key());
+        }
     }
 
     /// Takes the lock if it is free.
@@ -177,15 +185,15 @@ impl<'a> Call<'a> {
         requests: &[(LockKey, ReleaseRequest)],
         rights: Rights,
     ) -> Self {
-        let text = requests.iter().map(|(key, _)| room(key, 1) + TOKEN).sum();
-        let mut call =
-            Self::new(&scripts.release_all, 2 * requests.len(), 2 + requests.len(), text);
-        for (key, _) in requests {
-            call.arg(key.as_str()).record_name(key.waiting_key());
-        }
+        let share_token = requests.windows(2).all(|pair| pair[0].1.token == pair[1].1.token);
+        let tokens = if share_token { 1 } else { requests.len() };
+        let keys = requests.iter().map(|(key, _)| key);
+        let text = keys.clone().map(|key| room(key, 1)).sum::<usize>() + TOKEN * tokens;
+        let mut call = Self::new(&scripts.release_all, 2 * requests.len(), 2 + tokens, text);
+        call.locks_and_lists(keys);
         call.arg(requests.iter().map(|(_, request)| claim(request)).min().unwrap_or_default());
         call.arg(!rights.counts);
-        for (_, request) in requests {
+        for (_, request) in requests.iter().take(tokens) {
             call.arg(request.token.as_str());
         }
         call
