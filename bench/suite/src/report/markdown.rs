@@ -25,7 +25,8 @@ const METHOD: &str = "\
 
 - **Interleaved.** In each round every implementation of a workload runs once, and another one \
 begins. A time is the median of the rounds, with the least and the greatest beside it. A target's \
-ratio is the median of the ratios of the rounds. *Ratio* in a table is that of the medians, to the \
+ratio is the median of the ratios of the rounds, and *within noise* if its 95 % interval includes \
+the target. *Ratio* in a table is that of the medians, to the \
 first line under the same conditions. Percentiles are those of all rounds together.
 - **Processes.** Each run is done by fresh processes, also where it is only one. They connect, load \
 their scripts and take a lock of their own; then the parent lets all of them begin. Client CPU is \

@@ -26,9 +26,16 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// What is not told apart from the limit has reached it.
-    fn is_met(&self) -> bool {
-        self.between.map_or(self.measured, |(least, _)| least) <= self.limit
+    /// The median decides. Where its interval includes the limit, another run may decide otherwise.
+    fn verdict(&self) -> &'static str {
+        let is_close =
+            self.between.is_some_and(|(least, most)| (least..most).contains(&self.limit));
+        match (self.measured <= self.limit, is_close) {
+            (true, false) => "met",
+            (true, true) => "met, within noise",
+            (false, true) => "**not met**, within noise",
+            (false, false) => "**not met**",
+        }
     }
 }
 
@@ -67,7 +74,7 @@ pub(super) fn table(targets: &[Target]) -> Table {
             format!("<= {}", digits(target.limit)),
             digits(target.measured),
             between.unwrap_or_default(),
-            if target.is_met() { "met" } else { "**not met**" }.to_owned(),
+            target.verdict().to_owned(),
             target.of.clone(),
         ]);
     }
