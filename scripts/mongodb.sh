@@ -4,6 +4,8 @@
 set -euo pipefail
 dir=${1:?usage: mongodb.sh DIR}
 here=$(dirname "${BASH_SOURCE[0]}")
+# Where set-up.sh installs it.
+PATH=$PATH:$here/../target/mongodb/bin
 
 command -v mongod >/dev/null || exec "$here/mongodb-standin/start.sh"
 

@@ -22,6 +22,17 @@ has chromium || has google-chrome || packages+=(chromium fonts-dejavu-core)
 has chromedriver || packages+=(chromium-driver)
 # It reads the metrics of examples/booking, and comes with promtool.
 has prometheus || packages+=(prometheus)
+# Debian has no MongoDB, and conda-forge has.
+mongodb=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)/target/mongodb
+PATH=$PATH:$mongodb/bin
+if [ -z "${MONGODB_URI:-}" ] && ! has mongod && has micromamba; then
+    echo "installing MongoDB into target/mongodb"
+    if ! micromamba create --quiet --yes --prefix "$mongodb" --override-channels --channel conda-forge \
+        mongodb=8 || ! "$mongodb/bin/mongod" --version >/dev/null; then
+        echo "MongoDB cannot be installed; the tests use its stand-in" >&2
+        rm -rf "$mongodb"
+    fi
+fi
 # What runs the MongoDB stand-in.
 if [ -z "${MONGODB_URI:-}" ] && ! has mongod; then
     has javac || packages+=(default-jdk-headless)
