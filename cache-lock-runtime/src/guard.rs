@@ -303,12 +303,8 @@ impl UnfencedGuard {
         let mut released = span.around(pin!(store.release(key, request, give_up))).await;
         let waited = started.elapsed();
         if let Ok(released) = &mut released {
-            let passed_on = !guard.manager.queues.released(&guard.acquired);
+            *released = answered(&guard.manager, &guard.acquired, *released, in_time);
             guard.state = GuardState::Done;
-            // A caller that came meanwhile was faster.
-            if passed_on && in_time && *released == ReleaseOutcome::AlreadyExpired {
-                *released = ReleaseOutcome::Released;
-            }
         }
         let outcome = match &released {
             Ok(ReleaseOutcome::Released) => "released",
@@ -332,22 +328,23 @@ impl UnfencedGuard {
         }
     }
 
-    /// Ends the lease on this side. Returns the request that the server is still to be sent, or the outcome.
-    pub(crate) fn begin_release(&mut self) -> Result<ReleaseRequest, ReleaseOutcome> {
-        let outcome = match self.state {
-            GuardState::Held => self.let_go().0,
-            GuardState::Releasing(_) | GuardState::Done => None,
+    /// Ends the lease on this side. Returns the request that the server is still to be sent and whether the lease had
+    /// not ended before, or the outcome.
+    pub(crate) fn begin_release(&mut self) -> Result<(ReleaseRequest, bool), ReleaseOutcome> {
+        let (outcome, in_time) = match self.state {
+            GuardState::Held => self.let_go(),
+            GuardState::Releasing(_) | GuardState::Done => (None, true),
         };
         match &self.state {
-            GuardState::Releasing(request) => Ok(request.clone()),
+            GuardState::Releasing(request) => Ok((request.clone(), in_time)),
             GuardState::Held | GuardState::Done => Err(outcome.unwrap_or(ReleaseOutcome::Released)),
         }
     }
 
-    /// The server has been told.
-    pub(crate) fn end_release(mut self) {
-        self.manager.queues.released(&self.acquired);
+    /// The server has answered the release. Returns the outcome for the caller.
+    pub(crate) fn end_release(mut self, found: ReleaseOutcome, in_time: bool) -> ReleaseOutcome {
         self.state = GuardState::Done;
+        answered(&self.manager, &self.acquired, found, in_time)
     }
 
     /// The lease is the process's that acquired it.
@@ -446,6 +443,21 @@ impl UnfencedGuard {
         if let Some(guard) = self.finish_at_once() {
             let _ = guard.release().await;
         }
+    }
+}
+
+/// Takes note of the answer to a release, and returns the outcome for the caller. `in_time`: the lease had not ended before.
+fn answered(
+    manager: &Core,
+    acquired: &Acquired,
+    found: ReleaseOutcome,
+    in_time: bool,
+) -> ReleaseOutcome {
+    let passed_on = !manager.queues.released(acquired);
+    match found {
+        // The pass of a caller that came meanwhile was faster.
+        ReleaseOutcome::AlreadyExpired if passed_on && in_time => ReleaseOutcome::Released,
+        found => found,
     }
 }
 

@@ -214,9 +214,9 @@ async fn release_all(guards: Vec<UnfencedGuard>) -> Result<ReleaseOutcome, LockE
     let mut requests = Vec::with_capacity(guards.len());
     for mut guard in guards {
         match guard.begin_release() {
-            Ok(request) if manager.store.supports_sets() && request.is_plain() => {
+            Ok((request, in_time)) if manager.store.supports_sets() && request.is_plain() => {
                 requests.push((guard.key().clone(), request));
-                together.push(guard);
+                together.push((guard, in_time));
             }
             Ok(_) => alone.push(guard),
             Err(released) => outcome = worse(outcome, released),
@@ -227,8 +227,9 @@ async fn release_all(guards: Vec<UnfencedGuard>) -> Result<ReleaseOutcome, LockE
         let give_up = started + manager.attempt_timeout;
         match manager.store.release_all(&requests, give_up).await {
             Ok(released) => {
-                outcome = released.into_iter().fold(outcome, worse);
-                together.into_iter().for_each(UnfencedGuard::end_release);
+                for ((guard, in_time), found) in together.into_iter().zip(released) {
+                    outcome = worse(outcome, guard.end_release(found, in_time));
+                }
             }
             Err(error) => failed = Err(LockError::backend(&key, started.elapsed(), error)),
         }

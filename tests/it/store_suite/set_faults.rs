@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use cache_lock::{LockError, LockKey, LockManager};
+use cache_lock::{LockError, LockKey, LockManager, ReleaseOutcome};
 use test_support::{RedisServer, wait_until};
 
 use crate::common::{
@@ -132,4 +132,19 @@ async fn set_needs_no_more_rights_than_one_lock() {
     server.cli(&["SET", "account:2", "foreign"]);
     let taken = locks.acquire_all([1, 2].map(account), &PATIENT.timeout(Duration::ZERO)).await;
     assert!(taken.expect_err("one is taken").is_contended());
+}
+
+/// The server knows the script of the pass and not that of the release, so it carries the pass out first.
+#[tokio::test]
+async fn release_of_set_that_next_caller_overtakes_is_in_time() {
+    let fleet = Fleet::redis();
+    let locks = fleet.manager().await;
+    let first = locks.acquire("other", &PATIENT).await.expect("it is free");
+    let (_, passed) = tokio::join!(biased; first.release(), locks.acquire("other", &PATIENT));
+    release(passed.expect("it gets its turn")).await;
+
+    let set = locks.acquire_all([1, 2].map(account), &PATIENT).await.expect("both are free");
+    let (released, next) = tokio::join!(biased; set.release(), locks.acquire(account(1), &PATIENT));
+    assert_eq!(released.expect("no failure"), ReleaseOutcome::Released);
+    release(next.expect("it gets its turn")).await;
 }
