@@ -12,7 +12,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use crate::{clock::Instant, mutex::Mutex, number_hasher::BuildNumberHasher};
+use crate::{clock::Instant, key::LockKey, mutex::Mutex, number_hasher::BuildNumberHasher};
 
 /// Token prefix of managers that grant the lock to other managers; the scripts match on it. It contains the version
 /// of the records: to a manager of another version the holder is a foreign one.
@@ -39,6 +39,8 @@ pub(crate) struct TokenSource {
     /// Other managers use the store, so tokens are written.
     shared: bool,
     issued: Mutex<Issued>,
+    /// Hashes keys into the records of kept locks.
+    secret: RandomState,
 }
 
 /// A reason for which a manager cannot hand a lock on.
@@ -134,7 +136,7 @@ impl TokenSource {
     /// The tokens of a store in this process's memory.
     pub(crate) fn local() -> Self {
         let (serial, mute) = (AtomicU64::new(0), AtomicU8::new(0));
-        Self { serial, mute, shared: false, issued: Mutex::default() }
+        Self { serial, mute, shared: false, issued: Mutex::default(), secret: RandomState::new() }
     }
 
     /// Tells managers of one process apart. It is no part of a token: nothing is drawn for those yet, as
@@ -143,7 +145,7 @@ impl TokenSource {
         RandomState::new().hash_one("manager")
     }
 
-    /// A token that no lease and no wait has had.
+    /// A token that no tenure and no wait has had.
     pub(crate) fn next(self: &Arc<Self>) -> OwnerToken {
         self.make("")
     }
@@ -269,8 +271,8 @@ fn push_hexadecimal(text: &mut String, number: u64, min_digits: usize) {
     text.push_str(str::from_utf8(&digits[zeros..]).unwrap_or_default());
 }
 
-/// The token of one lease: what its record in the store holds, and what every extension and
-/// release must show.
+/// The token of a tenure: its record in the store holds it, and each extension and release shows it. The locks that
+/// one request asks for share a token.
 #[derive(Clone)]
 pub(crate) struct OwnerToken {
     source: Arc<TokenSource>,
@@ -324,10 +326,14 @@ impl OwnerToken {
         self.written.as_ref().is_some_and(is_mute) && self.source.mute.load(Ordering::Relaxed) == 0
     }
 
-    /// The record that keeps its lock until then, when its section is over: `keep.lua` and the store in memory write it.
-    pub(crate) fn kept(&self, until: Instant) -> String {
+    /// The record that keeps its lock until then, when its section is over. It is the secret of a ticket, so it differs
+    /// between the locks of a set, which share a token.
+    pub(crate) fn kept(&self, key: &LockKey, until: Instant) -> String {
         match &self.written {
-            Some(written) => format!("{MUTE}{}k", &written.text[MUTE.len()..]),
+            Some(written) => {
+                let of_key = self.source.secret.hash_one((written.random, key));
+                format!("{MUTE}{}{of_key:016x}k", &written.text[MUTE.len()..])
+            }
             None => kept_in_memory(until),
         }
     }

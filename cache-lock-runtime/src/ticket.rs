@@ -111,9 +111,10 @@ impl LockGuard {
         lease.write_ticket(until);
         match UnfencedGuard::from(self).release_in_time().await? {
             // After a broken connection the adoption finds out.
-            (ReleaseOutcome::Released | ReleaseOutcome::Unknown, true) => {
-                Ok(LockTicket { key: lease.key.clone(), record: lease.owner.kept(until).into() })
-            }
+            (ReleaseOutcome::Released | ReleaseOutcome::Unknown, true) => Ok(LockTicket {
+                key: lease.key.clone(),
+                record: lease.owner.kept(&lease.key, until).into(),
+            }),
             (_, in_time) => {
                 let reason = if in_time { LostReason::Gone } else { LostReason::Expired };
                 Err(lease.lost_error(lease.lost_reason().unwrap_or(reason)))

@@ -6,7 +6,7 @@ use cache_lock::{LockError, LockTicket, LostReason};
 use test_support::wait_until;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT_LEASE, loss, on_both_stores, release},
+    fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_both_stores, release},
     poll::poll_once,
 };
 
@@ -280,4 +280,32 @@ fn other_texts_are_no_tickets() {
     let key = "with a space";
     let ticket: LockTicket = format!("cl0:host.1.2:3k {key}").parse().expect("it is a ticket");
     assert_eq!(ticket.key().as_str(), key);
+}
+
+/// The locks of a set share an owner token, and keep it while they are retained.
+#[tokio::test]
+async fn ticket_fits_no_other_lock_of_its_set() {
+    let fleet = Fleet::redis();
+    let (locks, retained) = (fleet.manager().await, PATIENT.retain(Duration::from_secs(1)));
+    let ticket_of = async |key| locks.acquire(key, &retained).await?.into_ticket().await;
+    // A manager retains once it listens, and a busy machine may outlast the retention.
+    let tries = async {
+        loop {
+            let set = locks.acquire_all(["one", "two"], &retained).await.expect("both are free");
+            set.release().await.expect("no failure");
+            let reused = locks.stats().reused;
+            let tickets = [ticket_of("one").await, ticket_of("two").await]
+                .map(|ticket| ticket.expect("it is held"));
+            let forged =
+                tickets[0].to_string().replace(" one", " two").parse().expect("it has the form");
+            assert!(locks.adopt(&forged, &PATIENT).await.expect_err("it is forged").is_lost());
+            for ticket in &tickets {
+                release(locks.adopt(ticket, &PATIENT).await.expect("it is not over")).await;
+            }
+            if locks.stats().reused == reused + 2 {
+                return;
+            }
+        }
+    };
+    guarded(tries).await;
 }

@@ -121,6 +121,7 @@ impl<'a> Call<'a> {
             call.record_name(key.fence_key());
         }
         if let Some(first) = requests.first() {
+            debug_assert!(requests.iter().all(|request| request.token == first.token));
             call.arg(first.token.as_str()).arg(milliseconds(first.expire)).arg(first.block);
         }
         call
@@ -168,8 +169,8 @@ impl<'a> Call<'a> {
         let script = if kept.is_some() { &scripts.keep } else { &scripts.release };
         let mut call = Self::new(script, 2, 3, room(key, 1) + TOKEN);
         call.arg(key.as_str()).record_name(key.waiting_key()).arg(request.token.as_str());
-        if let Some(kept) = kept {
-            call.arg(milliseconds(kept));
+        if let Some((rest, until)) = kept.zip(request.keeps) {
+            call.arg(milliseconds(rest)).arg(request.token.kept(key, until));
             return call;
         }
         let claim = claim(request);
