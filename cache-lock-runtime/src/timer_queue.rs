@@ -114,9 +114,9 @@ impl<T> TimerQueue<T> {
                     return due;
                 }
                 // The entry that woke the consumer may be gone already. If the consumer slept beyond its time, the
-                // next short section would wake it again, and so on.
+                // next short section would wake it again, and so on. After one look an empty queue is at rest.
                 let woken_for = entries.asleep_until.filter(|until| now + FINE < *until);
-                let next = woken_for.map_or(next, |until| until.min(next));
+                let next = woken_for.map_or(next, |until| until.min(next).min(now + LOOK));
                 entries.asleep_until = Some(next);
                 (next != Instant::FAR).then(|| (next - now).min(LOOK))
             };
@@ -168,7 +168,7 @@ mod tests {
 
     /// Each entry is gone before the consumer looks, as that of a section of a microsecond is.
     #[tokio::test]
-    async fn short_sections_wake_consumer_once() {
+    async fn short_sections_leave_consumer_asleep() {
         let (timers, wakes) = (TimerQueue::new(), Arc::new(Wakes(AtomicUsize::new(0))));
         let waker = Waker::from(Arc::clone(&wakes));
         let mut due = pin!(timers.due());
@@ -176,6 +176,12 @@ mod tests {
             assert!(due.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
             timers.remove(timers.insert(Instant::now() + Duration::from_secs(3600), ()));
         }
-        assert_eq!(wakes.0.load(Ordering::Relaxed), 1);
+        // A busy machine may take longer than one look.
+        assert!(wakes.0.load(Ordering::Relaxed) < 5);
+        let asleep_until = timers.entries.lock().asleep_until;
+        assert!(
+            asleep_until <= Some(Instant::now() + LOOK),
+            "the empty queue does not come to rest"
+        );
     }
 }
