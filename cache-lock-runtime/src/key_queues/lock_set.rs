@@ -75,10 +75,10 @@ impl KeyQueues {
                     machine.effects.wake.extend(waiter.resolve(Err(Refusal::ShutDown)));
                     return (Arc::clone(entry), None);
                 }
-                let is_shared = machine.join_set(&waiter, &mut token);
+                let is_batched = machine.join_set(&waiter, &mut token);
                 self.answer_now(machine);
                 machine.polled(&waiter);
-                (Arc::clone(entry), machine.effects.acquire.take_if(|_| is_shared))
+                (Arc::clone(entry), machine.effects.acquire.take_if(|_| is_batched))
             });
             let is_taken = waiter.is_refused();
             waits.push(Acquire::new(self, Arc::clone(&entry), waiter));

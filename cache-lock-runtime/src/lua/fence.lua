@@ -20,17 +20,17 @@ end
 -- The last number is kept until a day after its time; from then on the time alone keeps the numbers rising. A string
 -- that is not a fencing number is put back, without the expiry that it may have had.
 --
--- `now`, `high`: the time as text and as a number, if the caller has read it already.
+-- `now`, `time`: the time as text and as a number, if the caller has read it already.
 --
 -- Returns the lowest and the highest number, or an error.
-local function reserve(fence, block, now, high)
+local function reserve(fence, block, now, time)
   if not now then
     now = microseconds()
     if type(now) == 'table' then
       return now
     end
-    high = now + 0
   end
+  local high = time or tonumber(now)
   local last = redis.pcall('SET', fence, now, 'PX', '86400000', 'GET')
   if not last then
     return high, high

@@ -46,7 +46,7 @@ impl YieldTimes {
     }
 }
 
-/// The sections that run under one lease, one after the other.
+/// The sections of one tenure, one after the other.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cohort {
     /// When the request was sent that was answered last.

@@ -25,9 +25,9 @@ pub(super) struct Tenure {
     pub(super) cohort: Cohort,
     /// The server has answered that the record is not the token's.
     pub(super) is_gone: bool,
-    /// Apart from the others, so that an exclusive lock allocates nothing.
+    /// Apart from the rest, so that an exclusive lock allocates nothing.
     first: Option<Lent>,
-    others: Vec<Lent>,
+    rest: Vec<Lent>,
 }
 
 /// A lease that a caller holds, or is about to take.
@@ -47,8 +47,8 @@ impl Tenure {
         cohort: Cohort,
     ) -> Self {
         let valid_until = valid_until(cohort.asked, expire);
-        let (first, others) = (None, Vec::new());
-        Self { token, expire, valid_until, numbers, cohort, is_gone: false, first, others }
+        let (first, rest) = (None, Vec::new());
+        Self { token, expire, valid_until, numbers, cohort, is_gone: false, first, rest }
     }
 
     /// Makes a lease for a waiter, which counts as a holder from `acquired` on.
@@ -72,7 +72,7 @@ impl Tenure {
         let lent = Lent { lease: Arc::clone(&lease), handed: Some((Arc::clone(waiter), by)) };
         match self.first {
             None => self.first = Some(lent),
-            Some(_) => self.others.push(lent),
+            Some(_) => self.rest.push(lent),
         }
         self.cohort.handed_over();
         lease
@@ -84,8 +84,8 @@ impl Tenure {
             return false;
         };
         match place.checked_sub(1) {
-            None => self.first = self.others.pop(),
-            Some(place) => drop(self.others.swap_remove(place)),
+            None => self.first = self.rest.pop(),
+            Some(place) => drop(self.rest.swap_remove(place)),
         }
         self.valid_until = self.valid_until.max(lease.deadline());
         true
@@ -117,11 +117,11 @@ impl Tenure {
     }
 
     fn lent(&self) -> impl Iterator<Item = &Lent> {
-        self.first.iter().chain(&self.others)
+        self.first.iter().chain(&self.rest)
     }
 
     fn lent_mut(&mut self) -> impl Iterator<Item = &mut Lent> {
-        self.first.iter_mut().chain(&mut self.others)
+        self.first.iter_mut().chain(&mut self.rest)
     }
 
     /// Whether the rest of the tenure suits a waiter. A longer rest than it asks for would keep the lock from
