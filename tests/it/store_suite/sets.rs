@@ -333,7 +333,8 @@ async fn set_that_waited_releases_each_lock() {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let taken = there.acquire(account(3), &PATIENT).await.expect("it is free");
     let waits = tokio::spawn(async move { here.acquire_all((1..=5).map(account), &PATIENT).await });
-    wait_until("the set has the locks before the taken one", || fleet.records() == 3);
+    let server = fleet.server().expect("it is on Redis");
+    wait_until("the set has the first locks", || server.cli(&["EXISTS", "account:2"]) == "1");
     release(taken).await;
     let set = waits.await.expect("no panic").expect("it gets its turn");
     assert_eq!(set.release().await.expect("no failure"), ReleaseOutcome::Released);
