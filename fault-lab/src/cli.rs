@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 
-use crate::{schedule::Kind, store::STORES};
+use crate::{schedule::Kind, store::STORES, wire};
 
 /// Runs locks under faults, and judges what came of them. Exits with 1 if a rule was broken.
 #[derive(Debug, Parser)]
@@ -31,6 +31,9 @@ pub(crate) struct Options {
     /// How many keys there are beside the few; 10 to 100,000, drawn from the seed, unless given.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) keys: Option<u32>,
+    /// The kinds of sections, in equal shares of the calls; a mix of all unless given.
+    #[arg(long, value_delimiter = ',', value_enum)]
+    pub(crate) sections: Vec<wire::Kind>,
     /// The kinds of faults; all that the store has unless given.
     #[arg(long, value_delimiter = ',', value_enum)]
     pub(crate) faults: Vec<Kind>,

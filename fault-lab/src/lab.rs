@@ -64,7 +64,7 @@ enum Event {
 pub(crate) fn run(schedule: &Schedule, store: &'static StoreEntry) -> Outcome {
     let dir = TempDir::new("fault-lab");
     let socket = dir.join("judge");
-    let work = schedule.work;
+    let work = &schedule.work;
     let processes = if store.in_process { 1 } else { work.processes };
     let foreigners = if store.has_foreigners { work.foreigners } else { 0 };
     let backend = (store.start)(processes + foreigners);
@@ -84,7 +84,7 @@ pub(crate) fn run(schedule: &Schedule, store: &'static StoreEntry) -> Outcome {
             store: schedule.store.clone(),
             url: backend.url(process, foreign),
             variables: clocks.get(usize::from(process)).map_or(Vec::new(), JumpingClock::variables),
-            work,
+            work: work.clone(),
         };
         Member::start(if foreign { FOREIGN } else { WORKER }, assignment)
     });

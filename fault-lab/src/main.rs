@@ -104,6 +104,7 @@ fn schedules(options: &Options) -> Result<Vec<(Schedule, &'static StoreEntry)>, 
             callers: options.callers,
             foreigners: options.foreigners,
             keys: options.keys,
+            sections: &options.sections,
             kinds: &kinds,
         };
         (Schedule::draw(seed, &frame), store)

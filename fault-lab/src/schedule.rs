@@ -27,7 +27,7 @@ pub(crate) struct Schedule {
 }
 
 /// How many of what there are.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Work {
     pub(crate) processes: u16,
     /// Callers of each process.
@@ -39,6 +39,9 @@ pub(crate) struct Work {
     pub(crate) many: u32,
     pub(crate) long: u32,
     pub(crate) flights: u32,
+    /// The kinds of the short sections; empty for all.
+    #[serde(default)]
+    pub(crate) sections: Vec<crate::wire::Kind>,
 }
 
 /// A fault and its time, in milliseconds since the begin of the run.
@@ -189,6 +192,7 @@ pub(crate) struct Frame<'a> {
     pub(crate) foreigners: u16,
     /// `None`: 10 to 100,000 keys, drawn from the seed.
     pub(crate) keys: Option<u32>,
+    pub(crate) sections: &'a [crate::wire::Kind],
     pub(crate) kinds: &'a [Kind],
 }
 
@@ -207,6 +211,7 @@ impl Schedule {
             many: frame.keys.unwrap_or(drawn),
             long: 20_000,
             flights: 20,
+            sections: frame.sections.to_vec(),
         };
         let last = frame.length.saturating_sub(TAIL);
         let mut faults = Vec::new();
@@ -312,6 +317,7 @@ mod tests {
             callers: 6,
             foreigners: 1,
             keys: None,
+            sections: &[],
             kinds: store.kinds,
         };
         Schedule::draw(seed, &frame)

@@ -58,6 +58,7 @@ mod tests {
                 many: 10,
                 long: 1,
                 flights: 1,
+                sections: Vec::new(),
             },
             faults: (0..faults).map(planned).collect(),
         }

@@ -83,7 +83,9 @@ pub(crate) enum Report {
 }
 
 /// How a section has its lock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum,
+)]
 pub(crate) enum Kind {
     Guard,
     Unfenced,
@@ -100,6 +102,7 @@ pub(crate) enum Kind {
     Kept,
     Flight,
     /// By another program.
+    #[value(skip)]
     Foreign,
 }
 

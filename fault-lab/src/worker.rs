@@ -6,7 +6,7 @@ use cache_lock::{
     LockError, LockGuard, LockKey, LockManager, LockOptions, LockTicket, SingleFlight,
     SingleFlightError, UnfencedGuard,
 };
-use rand::{Rng, SeedableRng};
+use rand::{Rng, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 use tokio::{
     runtime::Handle,
@@ -190,7 +190,20 @@ impl Caller {
     }
 
     fn draw(&self, slow: bool, random: &mut ChaCha8Rng) -> Plan {
-        let Assignment { work, process, .. } = *self.assignment;
+        let Some(&kind) = self.assignment.work.sections.choose(random).filter(|_| !slow) else {
+            return self.draw_any(slow, random);
+        };
+        loop {
+            let plan = self.draw_any(slow, random);
+            // The few hot keys would bound the number of sections.
+            if plan.kind == kind && (plan.key.group != Group::Hot || random.random_bool(0.1)) {
+                return plan;
+            }
+        }
+    }
+
+    fn draw_any(&self, slow: bool, random: &mut ChaCha8Rng) -> Plan {
+        let Assignment { ref work, process, .. } = *self.assignment;
         let (group, keys) = match random.random_range(0..100) {
             _ if slow => (Group::Slow, work.slow),
             0..40 => (Group::Hot, work.hot),

@@ -19,7 +19,7 @@ const LINES: usize = 40;
 pub(crate) fn table(schedule: &Schedule, outcome: &Outcome) -> String {
     let history = &outcome.history;
     let seconds = (history.ended - history.began) as f64 / 1e9;
-    let work = schedule.work;
+    let work = &schedule.work;
     let (stats, registers) = (&history.stats, &history.registers);
     let lost = history.sections.iter().filter(|section| section.lost).count();
     let hand_overs = hand_overs(history);
