@@ -166,9 +166,13 @@ impl TokenSource {
     }
 
     fn make_in(self: &Arc<Self>, form: &str, end: &str) -> OwnerToken {
+        /// Counts for all managers, as two of them may share a store.
+        static LOCAL: AtomicU64 = AtomicU64::new(0);
+        if !self.shared {
+            return OwnerToken(TokenForm::Local(LOCAL.fetch_add(1, Ordering::Relaxed)));
+        }
         let serial = self.serial.fetch_add(1, Ordering::Relaxed);
-        let written = self.shared.then(|| self.write(serial, form, end));
-        OwnerToken { source: Arc::clone(self), serial, written }
+        OwnerToken(TokenForm::Written(self.write(serial, form, end)))
     }
 
     fn write(self: &Arc<Self>, serial: u64, form: &str, end: &str) -> Arc<Written> {
@@ -258,7 +262,7 @@ impl TokenSource {
         // A token that ends takes the lock.
         drop(issued);
         let same = written.text == token;
-        same.then(|| OwnerToken { source: Arc::clone(self), serial, written: Some(written) })
+        same.then_some(OwnerToken(TokenForm::Written(written)))
     }
 }
 
@@ -273,12 +277,14 @@ fn push_hexadecimal(text: &mut String, number: u64, min_digits: usize) {
 
 /// The token of a tenure: its record in the store holds it, and each extension and release shows it. The locks that
 /// one request asks for share a token.
-#[derive(Clone)]
-pub(crate) struct OwnerToken {
-    source: Arc<TokenSource>,
-    serial: u64,
-    /// Not in a store of this process: there the number suffices.
-    written: Option<Arc<Written>>,
+#[derive(Clone, PartialEq)]
+pub(crate) struct OwnerToken(TokenForm);
+
+#[derive(Clone, PartialEq)]
+enum TokenForm {
+    /// In a store of this process a number suffices.
+    Local(u64),
+    Written(Arc<Written>),
 }
 
 struct Written {
@@ -307,11 +313,18 @@ impl Drop for Written {
 }
 
 impl OwnerToken {
+    fn written(&self) -> Option<&Written> {
+        match &self.0 {
+            TokenForm::Local(_) => None,
+            TokenForm::Written(written) => Some(written),
+        }
+    }
+
     /// Its text; empty in a store of this process.
     #[cfg(feature = "redis")]
     pub(crate) fn as_str(&self) -> &str {
-        debug_assert!(self.written.is_some(), "other managers use the store");
-        self.written.as_ref().map_or("", |written| &written.text)
+        debug_assert!(self.written().is_some(), "other managers use the store");
+        self.written().map_or("", |written| &written.text)
     }
 
     /// Other managers can grant the lock to it.
@@ -322,16 +335,17 @@ impl OwnerToken {
 
     /// It says that no manager can grant the lock to it, and those that are made now do not.
     pub(crate) fn is_outdated(&self) -> bool {
-        let is_mute = |written: &Arc<Written>| written.text.starts_with(MUTE);
-        self.written.as_ref().is_some_and(is_mute) && self.source.mute.load(Ordering::Relaxed) == 0
+        self.written().is_some_and(|written| {
+            written.text.starts_with(MUTE) && written.source.mute.load(Ordering::Relaxed) == 0
+        })
     }
 
     /// The record that keeps its lock until then, when its section is over. It is the secret of a ticket, so it differs
     /// between the locks of a set, which share a token.
     pub(crate) fn kept(&self, key: &LockKey, until: Instant) -> String {
-        match &self.written {
+        match self.written() {
             Some(written) => {
-                let of_key = self.source.secret.hash_one((written.random, key));
+                let of_key = written.source.secret.hash_one((written.random, key));
                 format!("{MUTE}{}{of_key:016x}k", &written.text[MUTE.len()..])
             }
             None => kept_in_memory(until),
@@ -340,7 +354,7 @@ impl OwnerToken {
 
     /// Its lease may be retained: other managers know from the token that they can demand the lock.
     pub(crate) fn is_retainable(&self) -> bool {
-        self.written.as_ref().is_some_and(|written| is_retainable(&written.text))
+        self.written().is_some_and(|written| is_retainable(&written.text))
     }
 }
 
@@ -364,7 +378,7 @@ pub(crate) fn is_retainable(token: &str) -> bool {
     token.ends_with(RETAINABLE)
 }
 
-impl PartialEq for OwnerToken {
+impl PartialEq for Written {
     fn eq(&self, other: &Self) -> bool {
         self.serial == other.serial && Arc::ptr_eq(&self.source, &other.source)
     }
@@ -372,9 +386,9 @@ impl PartialEq for OwnerToken {
 
 impl fmt::Display for OwnerToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.written {
-            Some(written) => f.write_str(&written.text),
-            None => write!(f, "memory:{:x}", self.serial),
+        match &self.0 {
+            TokenForm::Local(number) => write!(f, "memory:{number:x}"),
+            TokenForm::Written(written) => f.write_str(&written.text),
         }
     }
 }
@@ -492,7 +506,8 @@ mod tests {
         let (first, second) = (copy(), copy());
         for _ in 0..100 {
             let (here, there) = (first.next(), second.next());
-            assert_eq!(here.serial, there.serial);
+            let serial = |token: &OwnerToken| token.written().expect("it is shared").serial;
+            assert_eq!(serial(&here), serial(&there));
             assert_ne!(here.to_string(), there.to_string());
             // They have one channel until one of them has opened a connection.
             assert_eq!(first.read(&there.to_string()), None);

@@ -203,7 +203,7 @@ impl Machine<'_> {
         }
     }
 
-    fn got(&mut self, tenure: Tenure) {
+    fn got(&mut self, tenure: Box<Tenure>) {
         let now = self.env.now;
         self.queue.backoff.reset();
         // The old token of a pass has its answer, too.
@@ -213,7 +213,7 @@ impl Machine<'_> {
             let error = BackendError::new(BackendErrorKind::Timeout, message);
             self.refuse_late(Some(Refusal::Backend(error)));
             if self.queue.waiters.is_empty() {
-                return self.release(tenure, false);
+                return self.release(*tenure, false);
             }
             return self.ask(tenure.token, RequestKind::Again);
         }
@@ -224,7 +224,7 @@ impl Machine<'_> {
             }
             // Another waiter leads than when the lock was asked for.
             Some(_) => self.next(tenure),
-            None => self.release(tenure, false),
+            None => self.release(*tenure, false),
         }
         self.refuse_late(Some(Refusal::BUSY));
     }
@@ -280,7 +280,8 @@ impl Machine<'_> {
         self.queue.phase =
             Phase::Releasing(Releasing { token: token.clone(), expire, yields, again });
         let request = ReleaseRequest::new(token, expire, lasts);
-        self.effects.release = Some(ReleaseRequest { yields, ..request });
+        let contended = cohort.others || self.env.contended;
+        self.effects.release = Some(ReleaseRequest { yields, contended, ..request });
     }
 
     /// `was_free`: callers on no list could have had the lock, too.

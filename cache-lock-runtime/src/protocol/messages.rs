@@ -89,7 +89,7 @@ pub(crate) enum AcquireResponse {
         /// The lock is kept after a section, and no holder's: nothing frees it before its time is over.
         kept: bool,
     },
-    /// A plain command has not taken the lock: another holder has it.
+    /// A plain command, or a request for a set, has not taken the lock: another holder has it.
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has plain commands"))]
     Taken,
     /// The lock was free when the answer was given, and the asker did not take it.
@@ -169,11 +169,14 @@ pub(crate) struct ReleaseRequest {
     pub(crate) yields: bool,
     /// The lock is no holder's, and is taken until then.
     pub(crate) keeps: Option<Instant>,
+    /// Another manager waits for the lock, or held it lately: the record is likely marked.
+    #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has marks"))]
+    pub(crate) contended: bool,
 }
 
 impl ReleaseRequest {
     pub(crate) fn new(token: OwnerToken, expire: Duration, lasts: Instant) -> Self {
-        Self { token, expire, lasts, yields: false, keeps: None }
+        Self { token, expire, lasts, yields: false, keeps: None, contended: false }
     }
 
     /// The lock is granted to the next waiter, or free.
