@@ -61,7 +61,7 @@ impl Sub for Instant {
 }
 
 fn in_nanoseconds(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+    time.as_secs().saturating_mul(1_000_000_000).saturating_add(time.subsec_nanos().into())
 }
 
 #[cfg(target_os = "linux")]

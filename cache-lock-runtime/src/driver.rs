@@ -11,7 +11,7 @@ use std::{
     process,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
         mpsc,
     },
     task::{Context, Poll, Waker},
@@ -51,6 +51,8 @@ struct DriverState {
     timers: TimerQueue<Waker>,
     tasks: AtomicUsize,
     idle: Signal,
+    /// A shutdown has waited for `idle`. Until then a section need not lock the signal.
+    is_awaited: AtomicBool,
     stop: Notify,
 }
 
@@ -61,6 +63,7 @@ impl Driver {
             timers: TimerQueue::new(),
             tasks: AtomicUsize::new(0),
             idle: Signal::default(),
+            is_awaited: AtomicBool::new(false),
             stop: Notify::new(),
         };
         Self { runtime: OnceLock::new(), starting: Mutex::default(), shared: Arc::new(shared) }
@@ -215,6 +218,8 @@ impl DriverState {
     }
 
     async fn idle(&self) {
+        // Written before `tasks` is read: the last task reads it after it has counted down.
+        self.is_awaited.store(true, Ordering::SeqCst);
         loop {
             let idle = self.idle.given();
             if self.tasks.load(Ordering::SeqCst) == 0 {
@@ -232,7 +237,9 @@ pub(crate) struct Running(Arc<DriverState>);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        if self.0.tasks.fetch_sub(1, Ordering::SeqCst) == 1 {
+        if self.0.tasks.fetch_sub(1, Ordering::SeqCst) == 1
+            && self.0.is_awaited.load(Ordering::SeqCst)
+        {
             self.0.idle.give();
         }
     }

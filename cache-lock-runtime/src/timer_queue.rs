@@ -21,6 +21,10 @@ pub(crate) type TimerId = (Instant, u64);
 /// runtime stands still while the machine is suspended, and [`Instant`] does not.
 const LOOK: Duration = Duration::from_secs(1);
 
+/// The same for a precise queue while entries come and go. Most are due later than this, so their callers need not wake
+/// the consumer, which costs a call of the system.
+const BUSY_LOOK: Duration = Duration::from_millis(40);
+
 /// The timer of the runtime counts whole milliseconds, and rounds up. What is due sooner than this is
 /// waited for by a thread as well.
 const FINE: Duration = Duration::from_millis(1);
@@ -44,13 +48,16 @@ struct TimerEntries<T> {
     by_time: BTreeMap<TimerId, T>,
     /// Tells entries of the same moment apart.
     serial: u64,
+    /// `serial` at the last look of the consumer.
+    seen: u64,
     /// Until when the consumer sleeps; `None` while it is awake.
     asleep_until: Option<Instant>,
 }
 
 impl<T> TimerQueue<T> {
     pub(crate) fn new() -> Self {
-        let entries = TimerEntries { by_time: BTreeMap::new(), serial: 0, asleep_until: None };
+        let entries =
+            TimerEntries { by_time: BTreeMap::new(), serial: 0, seen: 0, asleep_until: None };
         let (earlier, precise) = (Notify::new(), AtomicBool::new(false));
         Self { entries: Mutex::new(entries), earlier, precise }
     }
@@ -117,7 +124,10 @@ impl<T> TimerQueue<T> {
                 // next short section would wake it again, and so on. After one look an empty queue is at rest.
                 let woken_for = entries.asleep_until.filter(|until| now + FINE < *until);
                 let next = woken_for.map_or(next, |until| until.min(next).min(now + LOOK));
-                entries.asleep_until = Some(next);
+                let is_busy =
+                    entries.seen != entries.serial && self.precise.load(Ordering::Relaxed);
+                let next = if is_busy { next.min(now + BUSY_LOOK) } else { next };
+                (entries.asleep_until, entries.seen) = (Some(next), entries.serial);
                 (next != Instant::FAR).then(|| (next - now).min(LOOK))
             };
             let earlier = self.earlier.notified();
@@ -164,6 +174,18 @@ mod tests {
         fn wake(self: Arc<Self>) {
             self.0.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    #[tokio::test]
+    async fn busy_queue_looks_again_and_then_rests() {
+        let timers = TimerQueue::precise();
+        let look = || {
+            assert!(pin!(timers.due()).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+            timers.entries.lock().asleep_until.take()
+        };
+        timers.remove(timers.insert(Instant::FAR, ()));
+        assert!(look() <= Some(Instant::now() + BUSY_LOOK));
+        assert_eq!(look(), Some(Instant::FAR));
     }
 
     /// Each entry is gone before the consumer looks, as that of a section of a microsecond is.
