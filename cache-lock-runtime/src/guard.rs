@@ -6,7 +6,6 @@ use std::{
     ops::Deref,
     pin::{Pin, pin},
     sync::Arc,
-    task::Poll,
     time::Duration,
 };
 
@@ -226,7 +225,7 @@ impl UnfencedGuard {
     pub async fn extend(&self, duration: Duration) -> Result<(), LockError> {
         check_lease("extend", duration)?;
         let lease = &self.acquired.lease;
-        let check = || lease.lost_reason().map_or(Ok(()), |reason| Err(lease.lost_error(reason)));
+        let check = || lease.check(Instant::now());
         check()?;
         self.check_process()?;
         let started = Instant::now();
@@ -272,7 +271,7 @@ impl UnfencedGuard {
         self.check_process()?;
         let running = self.manager.driver.running();
         let (over, in_time) = match self.state {
-            GuardState::Held => self.let_go(),
+            GuardState::Held => self.let_go(Instant::now()),
             GuardState::Releasing(_) | GuardState::Done => (None, true),
         };
         let released = match over {
@@ -303,7 +302,8 @@ impl UnfencedGuard {
         let mut released = span.around(pin!(store.release(key, request, give_up))).await;
         let waited = started.elapsed();
         if let Ok(released) = &mut released {
-            *released = answered(&guard.manager, &guard.acquired, *released, in_time);
+            *released =
+                answered(&guard.manager, &guard.acquired, *released, in_time, started + waited);
             guard.state = GuardState::Done;
         }
         let outcome = match &released {
@@ -330,9 +330,12 @@ impl UnfencedGuard {
 
     /// Ends the lease on this side. Returns the request that the server is still to be sent and whether the lease had
     /// not ended before, or the outcome.
-    pub(crate) fn begin_release(&mut self) -> Result<(ReleaseRequest, bool), ReleaseOutcome> {
+    pub(crate) fn begin_release(
+        &mut self,
+        now: Instant,
+    ) -> Result<(ReleaseRequest, bool), ReleaseOutcome> {
         let (outcome, in_time) = match self.state {
-            GuardState::Held => self.let_go(),
+            GuardState::Held => self.let_go(now),
             GuardState::Releasing(_) | GuardState::Done => (None, true),
         };
         match &self.state {
@@ -342,9 +345,14 @@ impl UnfencedGuard {
     }
 
     /// The server has answered the release. Returns the outcome for the caller.
-    pub(crate) fn end_release(mut self, found: ReleaseOutcome, in_time: bool) -> ReleaseOutcome {
+    pub(crate) fn end_release(
+        &mut self,
+        found: ReleaseOutcome,
+        in_time: bool,
+        now: Instant,
+    ) -> ReleaseOutcome {
         self.state = GuardState::Done;
-        answered(&self.manager, &self.acquired, found, in_time)
+        answered(&self.manager, &self.acquired, found, in_time, now)
     }
 
     /// The lease is the process's that acquired it.
@@ -355,14 +363,13 @@ impl UnfencedGuard {
 
     /// Ends the lease on this side. Returns what came of it, unless the server is still to be told,
     /// and whether it had not ended before.
-    fn let_go(&mut self) -> (Option<ReleaseOutcome>, bool) {
-        let now = Instant::now();
+    fn let_go(&mut self, now: Instant) -> (Option<ReleaseOutcome>, bool) {
         let (ending, in_time) = self.manager.end(&self.acquired, now);
         let lease = &self.acquired.lease;
         self.manager.counts.let_go(self.prefix, lease, now, in_time);
         let released = match ending {
-            Ending::Release(_) if self.acquired.lease.lost_reason() == Some(LostReason::Gone) => {
-                self.manager.queues.released(&self.acquired);
+            Ending::Release(_) if lease.lost_reason_by(now) == Some(LostReason::Gone) => {
+                self.manager.queues.released(&self.acquired, now);
                 ReleaseOutcome::AlreadyExpired
             }
             Ending::Release(request) => {
@@ -389,16 +396,18 @@ impl UnfencedGuard {
     ) -> Result<F::Output, LockError> {
         let lease = &self.acquired.lease;
         let cancel = lease.settings.on_lost == OnLost::Cancel;
-        let mut loss = std::pin::pin!(lease.loss());
+        let mut loss = None;
         std::future::poll_fn(|context| {
-            if cancel {
-                // Registered before the state is looked at, so that no loss falls in between.
-                let _: Poll<()> = loss.as_mut().poll(context);
-                if let Some(reason) = lease.lost_reason() {
-                    return Poll::Ready(Err(lease.lost_error(reason)));
-                }
+            if !cancel {
+                return scope::poll_in(lease, body.as_mut(), context).map(Ok);
             }
-            scope::poll_in(lease, body.as_mut(), context).map(Ok)
+            let now = Instant::now();
+            lease.check(now)?;
+            let polled = scope::poll_in(lease, body.as_mut(), context);
+            if polled.is_pending() {
+                lease.watch(&mut loss, now, context)?;
+            }
+            polled.map(Ok)
         })
         .await
     }
@@ -424,7 +433,7 @@ impl UnfencedGuard {
         }
         // A shutdown waits for this thread, though the lease has left the renewer.
         let _running = self.manager.driver.running();
-        if self.let_go().0.is_some() {
+        if self.let_go(Instant::now()).0.is_some() {
             return None;
         }
         // Otherwise the waiter has gone meanwhile.
@@ -452,8 +461,9 @@ fn answered(
     acquired: &Acquired,
     found: ReleaseOutcome,
     in_time: bool,
+    now: Instant,
 ) -> ReleaseOutcome {
-    let passed_on = !manager.queues.released(acquired);
+    let passed_on = !manager.queues.released(acquired, now);
     match found {
         // The pass of a caller that came meanwhile was faster.
         ReleaseOutcome::AlreadyExpired if passed_on && in_time => ReleaseOutcome::Released,
@@ -468,7 +478,7 @@ impl Drop for UnfencedGuard {
         }
         let _running = self.manager.driver.running();
         if matches!(self.state, GuardState::Held) {
-            let _ = self.let_go();
+            let _ = self.let_go(Instant::now());
         }
         if let GuardState::Releasing(request) = mem::replace(&mut self.state, GuardState::Done) {
             self.manager.queues.release_detached(&self.acquired.entry, request);

@@ -34,7 +34,7 @@ use crate::{
     owner::{OwnerToken, TokenSource},
     protocol::{
         cohort::YieldTimes,
-        effects::{Effects, Env, TakeOver},
+        effects::{Effects, Env, LeaseEvent, TakeOver},
         machine::Machine,
         messages::{
             AcquireError, AcquireRequest, Adoption, Fate, Inbox, Progress, Push, ReleaseOutcome,
@@ -60,6 +60,10 @@ const LARGEST_BLOCK: u32 = 1000;
 
 /// A release that the caller's runtime has not finished within this time is the driver's.
 const NEARBY: Duration = Duration::from_millis(100);
+
+/// The timer of a retention may be this early, so that short sections share one. An earlier timer would go off while
+/// the key is in use.
+const EARLY: Duration = Duration::from_millis(1);
 
 /// The queues of all keys of a manager.
 pub(crate) struct KeyQueues {
@@ -148,7 +152,7 @@ impl KeyQueues {
     pub(crate) fn acquire(self: &Arc<Self>, key: &LockKey, waiter: Waiter) -> Acquire<'_> {
         let waiter = Arc::new(waiter);
         let retains = !waiter.settings.retain.is_zero();
-        let (entry, contended) = self.at_key(key, |entry, machine| {
+        let (entry, contended) = self.at_key(key, Instant::now(), |entry, machine| {
             // Looked at under the lock of the key: a shutdown that comes later finds the waiter.
             if self.closed.load(Ordering::SeqCst) {
                 machine.effects.wake.extend(waiter.resolve(Err(Refusal::ShutDown)));
@@ -169,9 +173,14 @@ impl KeyQueues {
     }
 
     /// A section has ended. `in_time`: its lease had not ended before.
-    pub(crate) fn end(self: &Arc<Self>, acquired: &Acquired, in_time: bool) -> Ending {
+    pub(crate) fn end(
+        self: &Arc<Self>,
+        acquired: &Acquired,
+        in_time: bool,
+        now: Instant,
+    ) -> Ending {
         let Acquired { lease, entry } = acquired;
-        self.at(entry, |machine| {
+        self.happens(entry, entry.lock(), now, |machine| {
             let request = machine.end_adopted(lease, in_time).or_else(|| {
                 machine.end(lease, in_time);
                 let is_releasing = machine.queue.is_releasing();
@@ -201,7 +210,7 @@ impl KeyQueues {
         numbers: Numbers,
         sent_at: Instant,
     ) -> Acquired {
-        self.at_key(&adoption.key, |entry, machine| {
+        self.at_key(&adoption.key, Instant::now(), |entry, machine| {
             let lease = machine.adopt(&Arc::new(adopter), adoption.token, numbers, sent_at);
             Acquired { lease, entry: Arc::clone(entry) }
         })
@@ -213,8 +222,9 @@ impl KeyQueues {
     }
 
     /// A release was answered. False if the lock was passed on before.
-    pub(crate) fn released(self: &Arc<Self>, acquired: &Acquired) -> bool {
-        self.at(&acquired.entry, |machine| machine.released(&acquired.lease.owner))
+    pub(crate) fn released(self: &Arc<Self>, acquired: &Acquired, now: Instant) -> bool {
+        let Acquired { lease, entry } = acquired;
+        self.happens(entry, entry.lock(), now, |machine| machine.released(&lease.owner))
     }
 
     /// The lease of a section may have been lost. The waiters do not wait for the end of the section.
@@ -363,7 +373,7 @@ impl KeyQueues {
         event: impl FnOnce(&mut Machine<'_>, OwnerToken),
     ) {
         if let Some(token) = self.tokens.read(token) {
-            self.at_key(key, |_, machine| event(machine, token));
+            self.at_key(key, Instant::now(), |_, machine| event(machine, token));
         }
     }
 
@@ -371,13 +381,14 @@ impl KeyQueues {
     fn at_key<R>(
         self: &Arc<Self>,
         key: &LockKey,
+        now: Instant,
         event: impl FnOnce(&Arc<KeyEntry>, &mut Machine<'_>) -> R,
     ) -> R {
         loop {
             let entry = self.keys.get_or_insert(key);
             let state = entry.lock();
             if !entry.is_gone() {
-                return self.happens(&entry, state, |machine| event(&entry, machine));
+                return self.happens(&entry, state, now, |machine| event(&entry, machine));
             }
         }
     }
@@ -388,7 +399,7 @@ impl KeyQueues {
         entry: &Arc<KeyEntry>,
         event: impl FnOnce(&mut Machine<'_>) -> R,
     ) -> R {
-        self.happens(entry, entry.lock(), event)
+        self.happens(entry, entry.lock(), Instant::now(), event)
     }
 
     /// An event, and what follows from it.
@@ -396,11 +407,13 @@ impl KeyQueues {
         self: &Arc<Self>,
         entry: &Arc<KeyEntry>,
         mut state: MutexGuard<'_, EntryState>,
+        now: Instant,
         event: impl FnOnce(&mut Machine<'_>) -> R,
     ) -> R {
         let mut effects = Effects::default();
-        // Read inside of the lock, so that the events of a key are in the order of their times.
-        let now = Instant::now();
+        // Another event may have come first since the clock was read. The time of a key never goes back.
+        state.time = state.time.max(now);
+        let now = state.time;
         let env = Env {
             key: &entry.key,
             manager: self.manager,
@@ -413,14 +426,16 @@ impl KeyQueues {
             contended: self.contended.contain(entry.hash),
             now,
         };
-        let EntryState { queue, timer } = &mut *state;
+        let EntryState { queue, timer, .. } = &mut *state;
         // A timer that is due has gone off, or need not any more.
         if let Some(timer) = timer.take_if(|timer| timer.0 <= now) {
             drop(self.timers.remove(timer));
         }
         let mut machine = Machine { queue, env: &env, effects: &mut effects };
         let result = event(&mut machine);
-        self.answer_now(&mut machine);
+        if machine.effects.has_work() {
+            self.answer_now(&mut machine);
+        }
         if let Some(contended) = machine.effects.contended {
             self.contended.set(entry.hash, contended);
         }
@@ -431,12 +446,17 @@ impl KeyQueues {
         {
             asker.ask_directly(self.send(entry, request, Handle::try_current().ok()));
         }
-        self.set_timer(timer, due, effects.postponed, entry);
+        self.set_timer(timer, due, &effects, entry);
         drop(state);
         if leaves {
             self.keys.remove(entry);
         }
-        self.carry_out(entry, effects);
+        if let Some(counted) = effects.counted {
+            self.counts.lease_event(&entry.key, counted);
+        }
+        if effects.has_work() {
+            self.carry_out(entry, &mut effects);
+        }
         result
     }
 
@@ -458,18 +478,22 @@ impl KeyQueues {
         }
     }
 
-    /// A timer that is earlier than needed stays, unless the machine has postponed what is due: when it goes
-    /// off, it is set anew.
+    /// A timer that is earlier than needed stays, unless it is too early by far: when it goes off, it is set anew.
     fn set_timer(
         &self,
         timer: &mut Option<TimerId>,
         due: Option<Instant>,
-        postponed: bool,
+        effects: &Effects,
         entry: &Arc<KeyEntry>,
     ) {
-        if let (Some(due), Some(timer), false) = (due, &timer, postponed)
-            && timer.0 <= due
-        {
+        let stays = timer.is_some_and(|(set_for, _)| match (due, effects.counted) {
+            // The next retention is likely to follow at once.
+            (None, Some(LeaseEvent::Reused)) => true,
+            (None, _) => false,
+            (Some(due), Some(LeaseEvent::Retained)) => set_for <= due && due <= set_for + EARLY,
+            (Some(due), _) => set_for <= due && !effects.postponed,
+        });
+        if stays {
             return;
         }
         if let Some(timer) = timer.take() {
@@ -478,28 +502,24 @@ impl KeyQueues {
         *timer = due.map(|due| self.timers.insert(due, Timer::Key(Arc::clone(entry))));
     }
 
-    fn carry_out(self: &Arc<Self>, entry: &Arc<KeyEntry>, effects: Effects) {
-        let Effects { acquire, take_over, cancel, release, wake, counted, .. } = effects;
-        if let Some(counted) = counted {
-            self.counts.lease_event(&entry.key, counted);
-        }
-        if let Some(request) = acquire {
+    fn carry_out(self: &Arc<Self>, entry: &Arc<KeyEntry>, effects: &mut Effects) {
+        if let Some(request) = effects.acquire.take() {
             self.drive(entry, self.send(entry, request, None), Duration::MAX);
         }
-        if let Some(TakeOver { waiter, patience }) = take_over
+        if let Some(TakeOver { waiter, patience }) = effects.take_over.take()
             && let Some(request) = waiter.take_over()
         {
             self.drive(entry, request, patience);
             // It keeps its own time from now on.
             wake_all(waiter.take_waker());
         }
-        if let Some(waiter) = cancel {
+        if let Some(waiter) = effects.cancel.take() {
             drop(waiter.take_over());
         }
-        if let Some(request) = release {
+        if let Some(request) = effects.release.take() {
             self.release_detached(entry, request);
         }
-        wake_all(wake);
+        wake_all(effects.wake.drain(..));
     }
 
     /// A request over the connection of `runtime`, or over the driver's.

@@ -2,10 +2,12 @@
 
 use std::{
     ops::Deref,
+    pin::Pin,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
+    task::{Context, Poll},
     time::Duration,
 };
 
@@ -99,6 +101,7 @@ impl LeaseTerms {
 }
 
 impl Lease {
+    #[inline]
     pub(crate) fn new(terms: LeaseTerms) -> Self {
         let deadline = terms.valid_until.min(terms.last_end());
         let lasts = terms.valid_until + drift(terms.settings.expire);
@@ -158,7 +161,8 @@ impl Lease {
 
     /// Renewal cannot make it last any longer.
     pub(crate) fn reaches_last_end(&self) -> bool {
-        self.deadline() + drift(self.settings.expire) >= self.last_end()
+        self.settings.max_hold.is_some()
+            && self.deadline() + drift(self.settings.expire) >= self.last_end()
     }
 
     /// Whether a section may run under it. Changes nothing, unlike [`lost_reason`](Self::lost_reason).
@@ -172,7 +176,7 @@ impl Lease {
         self.lost_reason_by(Instant::now())
     }
 
-    fn lost_reason_by(&self, now: Instant) -> Option<LostReason> {
+    pub(crate) fn lost_reason_by(&self, now: Instant) -> Option<LostReason> {
         if !self.is_over() && now >= self.deadline() {
             self.lose(self.how_it_runs_out());
         }
@@ -222,6 +226,23 @@ impl Lease {
     /// [`lost_reason`](Self::lost_reason).
     pub(crate) fn loss(&self) -> Given<'_> {
         self.lost.given()
+    }
+
+    /// Fails if the lease is lost by `now`.
+    pub(crate) fn check(&self, now: Instant) -> Result<(), LockError> {
+        self.lost_reason_by(now).map_or(Ok(()), |reason| Err(self.lost_error(reason)))
+    }
+
+    /// Has a loss wake the task for as long as `loss` lives. Fails if the lease is lost already.
+    pub(crate) fn watch<'a>(
+        &'a self,
+        loss: &mut Option<Given<'a>>,
+        now: Instant,
+        context: &mut Context<'_>,
+    ) -> Result<(), LockError> {
+        // Registered before the state is read, so that no loss falls in between.
+        let _: Poll<()> = Pin::new(loss.get_or_insert_with(|| self.loss())).poll(context);
+        self.check(now)
     }
 
     /// Takes note of a successful extension. It never ends the lease earlier, nor later than the

@@ -66,17 +66,18 @@ impl LockSet {
         if last.lease().settings.on_lost == OnLost::Finish {
             return Ok(last.hold_to_end(body).await);
         }
-        let leases: Vec<_> = self.guards.iter().map(|guard| &**guard.lease()).collect();
-        let mut losses: Vec<_> = leases.iter().map(|lease| Box::pin(lease.loss())).collect();
+        let mut losses = Vec::new();
         std::future::poll_fn(|context| {
-            for (lease, loss) in leases.iter().zip(&mut losses) {
-                // Registered before the state is looked at, so that no loss falls in between.
-                let _: Poll<()> = loss.as_mut().poll(context);
-                if let Some(reason) = lease.lost_reason() {
-                    return Poll::Ready(Err(lease.lost_error(reason)));
+            let now = Instant::now();
+            check(&self.guards, now)?;
+            let polled = scope::poll_in(last.lease(), body.as_mut(), context);
+            if polled.is_pending() {
+                losses.resize_with(self.guards.len(), || None);
+                for (guard, loss) in self.guards.iter().zip(&mut losses) {
+                    guard.lease().watch(loss, now, context)?;
                 }
             }
-            scope::poll_in(last.lease(), body.as_mut(), context).map(Ok)
+            polled.map(Ok)
         })
         .await
     }
@@ -149,19 +150,23 @@ pub(crate) async fn acquire_all(
         if guards.len() < keys.len() {
             continue;
         }
-        match guards.iter().find_map(|guard| guard.lease().lost_reason().map(|how| (guard, how))) {
-            None => break,
-            Some((guard, how)) if Instant::now() >= end => {
-                return Err(guard.lease().lost_error(how));
-            }
+        let now = Instant::now();
+        match check(&guards, now) {
+            Ok(()) => break,
+            Err(lost) if now >= end => return Err(lost),
             // One was lost while another one was waited for.
-            Some(_) => guards.clear(),
+            Err(_) => guards.clear(),
         }
     }
     guards.iter().for_each(|guard| guard.lease().begin());
     // Otherwise a loop of calls that need not wait keeps its thread from all other tasks.
     tokio::task::coop::consume_budget().await;
     Ok(LockSet { guards })
+}
+
+/// Fails if one of the locks is lost by `now`.
+fn check(guards: &[LockGuard], now: Instant) -> Result<(), LockError> {
+    guards.iter().try_for_each(|guard| guard.lease().check(now))
 }
 
 /// Acquires the locks before the first that is taken, for a call that has `started` before.
@@ -176,21 +181,26 @@ async fn acquire_free(
     let _running = manager.driver.running();
     let patience = Instant::now();
     let waiter = || Waiter::new(settings, scope::enclosing(), patience, end);
-    let (waits, request) = manager.queues.acquire_all(keys, waiter);
+    let (mut waits, request) = manager.queues.acquire_all(keys, patience, waiter);
     if let Some(request) = request {
         request.await;
     }
-    for (wait, key) in waits.into_iter().zip(keys) {
-        let acquired = match wait.await {
+    let mut now = Instant::now();
+    for (wait, key) in waits.iter_mut().zip(keys) {
+        let mut outcome = wait.at_once().map(Ok);
+        if outcome.is_none() {
+            outcome = wait.await;
+            now = Instant::now();
+        }
+        let acquired = match outcome {
             Some(Ok(acquired)) => acquired,
             // Another request would take the time of another attempt.
-            Some(Err(Refusal::Backend(error))) if Instant::now() >= end => {
+            Some(Err(Refusal::Backend(error))) if now >= end => {
                 manager.counts.failed(key);
                 return Err(LockError::backend(key, started.elapsed(), error));
             }
             _ => break,
         };
-        let now = Instant::now();
         if !acquired.lease.is_valid(now) {
             manager.give_back(&acquired);
             break;
@@ -213,7 +223,7 @@ async fn release_all(guards: Vec<UnfencedGuard>) -> Result<ReleaseOutcome, LockE
     let (mut together, mut alone) = (Vec::with_capacity(guards.len()), Vec::new());
     let mut requests = Vec::with_capacity(guards.len());
     for mut guard in guards {
-        match guard.begin_release() {
+        match guard.begin_release(started) {
             Ok((request, in_time)) if manager.store.supports_sets() && request.is_plain() => {
                 requests.push((guard.key().clone(), request));
                 together.push((guard, in_time));
@@ -227,8 +237,9 @@ async fn release_all(guards: Vec<UnfencedGuard>) -> Result<ReleaseOutcome, LockE
         let give_up = started + manager.attempt_timeout;
         match manager.store.release_all(&requests, give_up).await {
             Ok(released) => {
-                for ((guard, in_time), found) in together.into_iter().zip(released) {
-                    outcome = worse(outcome, guard.end_release(found, in_time));
+                let now = Instant::now();
+                for ((guard, in_time), found) in together.iter_mut().zip(released) {
+                    outcome = worse(outcome, guard.end_release(found, *in_time, now));
                 }
             }
             Err(error) => failed = Err(LockError::backend(&key, started.elapsed(), error)),

@@ -62,7 +62,7 @@ impl Core {
     /// had not ended before.
     pub(crate) fn end(&self, acquired: &Acquired, now: Instant) -> (Ending, bool) {
         let in_time = self.end_lease(&acquired.lease, now);
-        (self.queues.end(acquired, in_time), in_time)
+        (self.queues.end(acquired, in_time, now), in_time)
     }
 
     /// Ends a lease, and has it released in the background.

@@ -20,6 +20,7 @@ pub struct KeyBuilder {
 impl KeyBuilder {
     /// A key that starts with `prefix`, as it is.
     #[must_use]
+    #[inline]
     pub fn new(prefix: &str) -> Self {
         let mut key = Self { prefix: prefix.len(), start: [0; INLINE], len: 0, spilled: None };
         key.push_str(prefix);
@@ -27,6 +28,7 @@ impl KeyBuilder {
     }
 
     /// Adds text of a template, as it is.
+    #[inline]
     pub fn text(&mut self, text: &str) -> &mut Self {
         self.push_str(text);
         self
@@ -50,12 +52,21 @@ impl KeyBuilder {
         self.push_str(c.encode_utf8(&mut [0; 4]));
     }
 
+    #[inline]
     pub(super) fn push_str(&mut self, text: &str) {
+        match self.start.get_mut(self.len..self.len + text.len()) {
+            Some(free) if self.spilled.is_none() => {
+                free.copy_from_slice(text.as_bytes());
+                self.len += text.len();
+            }
+            _ => self.spill(text),
+        }
+    }
+
+    #[cold]
+    fn spill(&mut self, text: &str) {
         if let Some(spilled) = &mut self.spilled {
             spilled.push_str(text);
-        } else if let Some(free) = self.start.get_mut(self.len..self.len + text.len()) {
-            free.copy_from_slice(text.as_bytes());
-            self.len += text.len();
         } else {
             let mut spilled = String::with_capacity(2 * (self.len + text.len()));
             spilled.push_str(self.as_str());

@@ -35,6 +35,7 @@ impl<'a> Acquire<'a> {
     }
 
     /// The lock, if the caller has it without waiting.
+    #[inline]
     pub(crate) fn at_once(&mut self) -> Option<Acquired> {
         let lease = self.waiter.as_ref()?.take_handed()?;
         self.waiter = None;

@@ -4,7 +4,7 @@
 //! caller comes and when a key is idle again, and events of different keys do not wait for each other.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, hash_map::Entry},
     fmt,
     hash::{BuildHasher, Hash, Hasher, RandomState},
     sync::{
@@ -42,12 +42,15 @@ pub(super) struct EntryState {
     pub(super) queue: KeyQueue,
     /// The timer that is set for it.
     pub(super) timer: Option<TimerId>,
+    /// The time of its last event.
+    pub(super) time: Instant,
 }
 
 impl KeyEntry {
     fn new(HashedKey { hash, key }: HashedKey) -> Self {
-        let queue = KeyQueue::new(hash ^ Instant::now().as_nanos());
-        let state = Mutex::new(EntryState { queue, timer: None });
+        let time = Instant::now();
+        let queue = KeyQueue::new(hash ^ time.as_nanos());
+        let state = Mutex::new(EntryState { queue, timer: None, time });
         Self { key, hash, gone: AtomicBool::new(false), state }
     }
 
@@ -100,17 +103,15 @@ struct Shard {
     spare: Option<Arc<KeyEntry>>,
 }
 
-impl Shard {
-    fn new_entry(&mut self, key: HashedKey) -> Arc<KeyEntry> {
-        if let Some(mut spare) = self.spare.take()
-            // Otherwise a task or a guard still keeps the entry of its earlier key.
-            && let Some(free) = Arc::get_mut(&mut spare)
-        {
-            free.reset(key);
-            return spare;
-        }
-        Arc::new(KeyEntry::new(key))
+/// An entry for a key: the spare one, unless a task or a guard still keeps that for its earlier key.
+fn new_entry(spare: Option<Arc<KeyEntry>>, key: HashedKey) -> Arc<KeyEntry> {
+    if let Some(mut spare) = spare
+        && let Some(free) = Arc::get_mut(&mut spare)
+    {
+        free.reset(key);
+        return spare;
     }
+    Arc::new(KeyEntry::new(key))
 }
 
 /// The entries of a manager, by key.
@@ -129,15 +130,14 @@ impl KeyMap {
     /// By the time that the entry is locked it may be gone.
     pub(super) fn get_or_insert(&self, key: &LockKey) -> Arc<KeyEntry> {
         let key = self.hashed(key);
-        let mut shard = self.shard(key.hash);
-        if let Some(entry) = shard.entries.get(&key)
-            && !entry.is_gone()
-        {
-            return Arc::clone(entry);
+        let Shard { entries, spare } = &mut *self.shard(key.hash);
+        match entries.entry(key) {
+            Entry::Occupied(place) if !place.get().is_gone() => Arc::clone(place.get()),
+            place => {
+                let entry = new_entry(spare.take(), place.key().clone());
+                Arc::clone(place.insert_entry(entry).get())
+            }
         }
-        let entry = shard.new_entry(key.clone());
-        shard.entries.insert(key, Arc::clone(&entry));
-        entry
     }
 
     /// Takes out an entry that is gone.
@@ -145,8 +145,10 @@ impl KeyMap {
         let key = HashedKey { hash: gone.hash, key: gone.key.clone() };
         let mut shard = self.shard(gone.hash);
         // A caller that came meanwhile has inserted another one.
-        if shard.entries.get(&key).is_some_and(|entry| Arc::ptr_eq(entry, gone)) {
-            shard.spare = shard.entries.remove(&key);
+        if let Entry::Occupied(place) = shard.entries.entry(key)
+            && Arc::ptr_eq(place.get(), gone)
+        {
+            shard.spare = Some(place.remove());
         }
         let (room, len) = (shard.entries.capacity(), shard.entries.len());
         if room > ROOM && room / 8 > len {

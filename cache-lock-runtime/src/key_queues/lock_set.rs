@@ -40,7 +40,7 @@ pub(super) struct SharedRequest(Mutex<Option<Driven>>);
 
 struct Driven {
     answers: Pin<Box<dyn Future<Output = Answers> + Send>>,
-    asked: Asked,
+    asked: AskedLocks,
     /// The runtime whose connection it goes over.
     runtime: Option<Handle>,
     /// How long the other callers wait for this one.
@@ -52,8 +52,13 @@ struct Driven {
 
 type Answers = Vec<Result<AcquireResponse, AcquireError>>;
 
-/// The keys that are asked for, and the tokens under which they are.
-type Asked = Vec<(Arc<KeyEntry>, OwnerToken)>;
+/// The locks that one request asks for.
+struct AskedLocks {
+    token: OwnerToken,
+    waiters: Vec<(Arc<KeyEntry>, Arc<Waiter>)>,
+    /// The caller waits for no other request.
+    is_whole: bool,
+}
 
 impl KeyQueues {
     /// Asks for locks in the order of their keys, up to the first that is taken, in one request. Returns a wait for each
@@ -62,41 +67,47 @@ impl KeyQueues {
     pub(crate) fn acquire_all(
         self: &Arc<Self>,
         keys: &[LockKey],
+        now: Instant,
         waiter: impl Fn() -> Waiter,
     ) -> (Vec<Acquire<'_>>, Option<SetRequest<'_>>) {
         let (mut waits, mut requests) =
             (Vec::with_capacity(keys.len()), Vec::with_capacity(keys.len()));
-        let mut token = None;
+        let (mut waiters, mut token) = (Vec::with_capacity(keys.len()), None);
         for key in keys {
             let waiter = Arc::new(waiter());
-            let (entry, request) = self.at_key(key, |entry, machine| {
+            let (entry, is_taken) = self.at_key(key, now, |entry, machine| {
                 // As for a single lock.
                 if self.closed.load(Ordering::SeqCst) {
                     machine.effects.wake.extend(waiter.resolve(Err(Refusal::ShutDown)));
-                    return (Arc::clone(entry), None);
+                    return (Arc::clone(entry), true);
                 }
                 let is_batched = machine.join_set(&waiter, &mut token);
                 self.answer_now(machine);
                 machine.polled(&waiter);
-                (Arc::clone(entry), machine.effects.acquire.take_if(|_| is_batched))
+                let Some(request) = machine.effects.acquire.take_if(|_| is_batched) else {
+                    return (Arc::clone(entry), waiter.is_refused());
+                };
+                requests.push(request);
+                waiters.push((Arc::clone(entry), Arc::clone(&waiter)));
+                (Arc::clone(entry), false)
             });
-            let is_taken = waiter.is_refused();
-            waits.push(Acquire::new(self, Arc::clone(&entry), waiter));
+            waits.push(Acquire::new(self, entry, waiter));
             if is_taken {
                 break;
             }
-            requests.extend(request.map(|request| (entry, request)));
         }
-        let request = (!requests.is_empty()).then(|| self.request(requests));
-        (waits, request)
+        let is_whole = waiters.len() == waits.len();
+        let token = token.filter(|_| !requests.is_empty());
+        (waits, token.map(|token| self.request(requests, AskedLocks { token, waiters, is_whole })))
     }
 
-    fn request(self: &Arc<Self>, requests: Vec<(Arc<KeyEntry>, AcquireRequest)>) -> SetRequest<'_> {
-        let (entries, requests): (Vec<_>, Vec<_>) = requests.into_iter().unzip();
+    fn request(
+        self: &Arc<Self>,
+        requests: Vec<AcquireRequest>,
+        asked: AskedLocks,
+    ) -> SetRequest<'_> {
         let expire = requests.first().map_or(Duration::MAX, |request| request.expire);
         let patience = polled_within(self.attempt, expire);
-        let tokens = requests.iter().map(|request| request.token.clone());
-        let asked = iter::zip(entries, tokens).collect();
         let runtime = Handle::try_current().ok();
         let (store, over) = (self.store.clone(), runtime.clone());
         let answers = Box::pin(async move { store.acquire_all(&requests, over.as_ref()).await });
@@ -118,16 +129,24 @@ impl KeyQueues {
             let first = queues.unless_stalled(&mut answers, runtime.as_ref(), patience).await;
             // A request without an answer is taken back before the next one is sent.
             drop(answers);
-            let none = || asked.iter().map(|_| Err(abandoned())).collect();
+            let none = || asked.waiters.iter().map(|_| Err(abandoned())).collect();
             let first = first.unwrap_or_else(none);
-            queues.all_answered(asked, first);
+            queues.all_answered(&asked, first, false);
         });
         wake_all(caller);
     }
 
-    fn all_answered(self: &Arc<Self>, asked: Asked, answers: Answers) {
-        for ((entry, token), answer) in iter::zip(asked, answers) {
-            self.at(&entry, |machine| machine.answered(&token, answer));
+    /// `is_polled`: the caller runs. It takes the leases before the first lock that it did not get, so they need no timers.
+    fn all_answered(self: &Arc<Self>, asked: &AskedLocks, answers: Answers, mut is_polled: bool) {
+        let now = Instant::now();
+        for ((entry, waiter), answer) in iter::zip(&asked.waiters, answers) {
+            is_polled &= matches!(answer, Ok(AcquireResponse::Got { .. }));
+            self.happens(entry, entry.lock(), now, |machine| {
+                machine.answered(&asked.token, answer);
+                if is_polled {
+                    machine.polled(waiter);
+                }
+            });
         }
     }
 }
@@ -148,7 +167,7 @@ impl Future for SetRequest<'_> {
         let driven = shared.take();
         drop(shared);
         if let Some(Driven { asked, _running, .. }) = driven {
-            self.queues.all_answered(asked, answers);
+            self.queues.all_answered(&asked, answers, asked.is_whole);
         }
         Poll::Ready(())
     }

@@ -66,7 +66,7 @@ fn caller_whose_entry_goes_gets_another() {
         let queues = Arc::clone(&queues);
         move || {
             let acquired = queues.acquire(&key(), waiter()).at_once().expect("it is free");
-            queues.end(&acquired, true);
+            queues.end(&acquired, true, Instant::now());
             acquired.entry
         }
     });
@@ -77,6 +77,16 @@ fn caller_whose_entry_goes_gets_another() {
     queues.keys.remove(&gone);
     assert!(!Arc::ptr_eq(&caller.join().expect("no panic"), &gone));
     assert_eq!(queues.len(), 0);
+}
+
+/// Its thread was held up between the clock and the lock of the key.
+#[test]
+fn late_event_does_not_turn_time_of_key_back() {
+    let queues = queues();
+    let _held = queues.acquire(&key(), waiter()).at_once().expect("it is free");
+    let time = |now| queues.at_key(&key(), now, |_, machine| machine.env.now);
+    let now = Instant::now();
+    assert_eq!([time(now), time(now - Duration::from_secs(1))], [now, now]);
 }
 
 /// A caller may look whether the manager is closed before it closes, and join after that.

@@ -72,6 +72,17 @@ pub(crate) struct Effects {
     pub(crate) counted: Option<LeaseEvent>,
 }
 
+impl Effects {
+    /// Whether the event leaves a request to handle or a waiter to wake. Most events of an uncontended lock do not.
+    pub(crate) fn has_work(&self) -> bool {
+        self.acquire.is_some()
+            || self.take_over.is_some()
+            || self.cancel.is_some()
+            || self.release.is_some()
+            || !self.wake.is_empty()
+    }
+}
+
 /// An event that `LockStats` counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LeaseEvent {
