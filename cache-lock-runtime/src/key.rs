@@ -51,8 +51,8 @@ impl LockKey {
     /// A key that is nothing but `prefix`. The prefix is a namespace that you choose; keys of
     /// different prefixes are only as different as you make the prefixes.
     #[must_use]
-    pub fn new(prefix: impl Into<String>) -> Self {
-        Self { text: prefix.into().into(), prefix: None }
+    pub fn new(prefix: impl AsRef<str>) -> Self {
+        Self { text: prefix.as_ref().into(), prefix: None }
     }
 
     /// Adds `:` and the part, percent-escaped.
@@ -131,22 +131,31 @@ pub(crate) struct RecordName<'a> {
 }
 
 #[cfg(any(feature = "redis", test))]
-impl<'a> RecordName<'a> {
-    /// The name, in the parts that it is put together from.
-    pub(crate) fn parts(self) -> [&'a str; 5] {
+impl RecordName<'_> {
+    /// Appends the name to `text`.
+    pub(crate) fn push_to(self, text: &mut String) {
         let Self { lock, suffix } = self;
-        if hash_tag(lock).is_some() {
-            return [lock, ":", suffix, "", ""];
+        // By bytes: on a short key, to set up the search for a `char` costs more than to search.
+        if lock.as_bytes().contains(&b'{') && hash_tag(lock).is_some() {
+            text.push_str(lock);
+            text.push(':');
+        } else {
+            let start = lock.bytes().rposition(|byte| byte == b':').unwrap_or(lock.len());
+            text.push_str(&lock[..start]);
+            text.push_str(":{");
+            text.push_str(lock);
+            text.push('}');
         }
-        let start = lock.rsplit_once(':').map_or(lock, |(start, _)| start);
-        [start, ":{", lock, "}", suffix]
+        text.push_str(suffix);
     }
 }
 
 #[cfg(any(feature = "redis", test))]
 impl fmt::Display for RecordName<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.parts().iter().try_for_each(|part| f.write_str(part))
+        let mut text = String::new();
+        self.push_to(&mut text);
+        f.write_str(&text)
     }
 }
 
@@ -285,6 +294,10 @@ impl<'a> PartWriter<'a> {
         let is_special = |c: char| {
             matches!(c, '%' | ':' | '{' | '}') || c == escape || c.is_control() || Some(c) == end
         };
+        // Most parts are ASCII and have no special character. To decode them would cost more than to copy them.
+        if text.bytes().all(|byte| byte.is_ascii() && !is_special(char::from(byte))) {
+            return self.key.push_str(text);
+        }
         let mut rest = 0;
         for (at, special) in text.match_indices(is_special) {
             self.key.push_str(&text[rest..at]);

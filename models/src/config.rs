@@ -147,6 +147,8 @@ pub struct Config {
     pub mixed: bool,
     /// Whether every second waiter of a manager needs no number, the first one among them.
     pub unfenced: bool,
+    /// Whether a waiter that finds its manager idle asks as for one lock of a set.
+    pub sets: bool,
     /// Whether every second waiter of a manager keeps the lock after its section, the first one among them.
     pub keeps: bool,
     /// How many waiters give up at most.
@@ -180,6 +182,7 @@ impl Default for Config {
             kinds: Kinds::ALL,
             mixed: false,
             unfenced: false,
+            sets: false,
             keeps: false,
             cancels: 0,
             renewals: 0,

@@ -31,6 +31,9 @@ struct Arguments {
     /// Every second waiter of a manager needs no number.
     #[arg(long)]
     unfenced: bool,
+    /// A waiter that finds its manager idle asks as for one lock of a set.
+    #[arg(long)]
+    sets: bool,
     /// Every second waiter of a manager keeps the lock after its section.
     #[arg(long)]
     keeps: bool,
@@ -107,6 +110,7 @@ impl Arguments {
             kinds: self.kinds(),
             mixed: self.mixed,
             unfenced: self.unfenced,
+            sets: self.sets,
             keeps: self.keeps,
             cancels: self.cancels,
             renewals: self.renewals,

@@ -210,7 +210,7 @@ impl Desk<'_> {
 
     pub(crate) fn on_reply(&mut self, flight: Flight) -> Option<Section> {
         let (token, expire) = match flight.request {
-            Request::Set { token, expire }
+            Request::Set { token, expire, .. }
             | Request::Acquire { token, expire, .. }
             | Request::Extend { token, expire } => (token, expire),
             Request::Pass { new, expire, .. } => (new, expire),
@@ -458,10 +458,10 @@ impl Desk<'_> {
     }
 
     /// The first request for a waiter that finds the manager idle. A lock without a number is asked for by
-    /// a plain command, as it is likely free.
+    /// a plain command, as it is likely free. A lock of a set is asked for in the same way, with numbers.
     fn ask_first(&mut self) {
         let token = self.new_token();
-        if self.manager.leader_needs_number(self.config) {
+        if self.manager.leader_needs_number(self.config) && !self.config.sets {
             self.ask(token);
         } else {
             self.set(token);
@@ -471,7 +471,8 @@ impl Desk<'_> {
     fn set(&mut self, token: Token) {
         self.manager.phase = Phase::Asking { token, granted: false, plain: true };
         self.manager.others = false;
-        self.send(Request::Set { token, expire: self.expire() });
+        let block = if self.config.sets { self.block() } else { 0 };
+        self.send(Request::Set { token, expire: self.expire(), block });
     }
 
     fn ask(&mut self, token: Token) {

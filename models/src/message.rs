@@ -17,12 +17,14 @@ impl Token {
 /// What a manager asks the server to do, in one step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Request {
-    /// Take the lock if it is free, without a number: a plain command.
+    /// Take the lock if it is free, without a look at the waiting list: a plain command, or one lock of a set.
     Set {
         /// Under which token, which no request was sent under before.
         token: Token,
         /// For how many ticks.
         expire: u8,
+        /// How many numbers to reserve: none for a plain command.
+        block: u16,
     },
     /// Take the lock, or raise what was granted.
     Acquire {
@@ -126,7 +128,7 @@ pub(crate) enum Reply {
     /// The lock is the asker's. `epoch` is not sent: it tells the properties what may be expected. `others`:
     /// `W` has other members, which matters only to a manager that may retain the lock.
     Got { block: Option<Block>, epoch: u8, others: bool },
-    /// A plain command has not taken it: it is another's, and nothing more is known.
+    /// A `Set` has not taken it: it is another's, and nothing more is known.
     Taken,
     /// It is taken, for this time.
     Busy { ttl: u8 },

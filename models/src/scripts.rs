@@ -22,7 +22,7 @@ pub(crate) struct Execution<'a> {
 impl Execution<'_> {
     pub(crate) fn run(&mut self, request: Request) -> Reply {
         match request {
-            Request::Set { token, expire } => self.set_if_free(token, expire),
+            Request::Set { token, expire, block } => self.set_if_free(token, expire, block),
             Request::Acquire { token, expire, block, wait } => {
                 self.acquire(token, expire, block, wait)
             }
@@ -43,13 +43,14 @@ impl Execution<'_> {
         }
     }
 
-    /// A plain command does not look at `W`, so the record is not marked, even if `W` has members.
-    fn set_if_free(&mut self, token: Token, ttl: u8) -> Reply {
+    /// Does not look at `W`, so the record is not marked, even if `W` has members.
+    fn set_if_free(&mut self, token: Token, ttl: u8, block: u16) -> Reply {
         if self.server.lock.is_some() {
             return Reply::Taken;
         }
         self.set(token, ttl);
-        Reply::Got { block: None, epoch: self.server.epoch, others: false }
+        let block = (block > 0).then(|| self.reserve(block));
+        Reply::Got { block, epoch: self.server.epoch, others: false }
     }
 
     fn acquire(&mut self, token: Token, expire: u8, block: u16, wait: bool) -> Reply {

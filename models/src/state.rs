@@ -91,7 +91,7 @@ pub(crate) struct Lease {
 pub(crate) enum Phase {
     Idle,
     /// `granted`: a grant for the token was read, which the reply may not know of. `plain`: the
-    /// request is a plain command.
+    /// request is a `Set`.
     Asking {
         token: Token,
         granted: bool,

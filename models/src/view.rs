@@ -148,7 +148,7 @@ pub enum Answer {
         /// Whether the holder knows nothing of the protocol.
         foreign: bool,
     },
-    /// A plain command has not taken it.
+    /// A `Set` has not taken it.
     Taken,
     /// After a pass the lock is free: no member of the list had a receiver, or the pass yielded.
     Free,

@@ -108,6 +108,20 @@ fn locks_without_numbers() {
 }
 
 #[test]
+fn locks_of_sets() {
+    assert_holds(Config { sets: true, yields: 1, ..cancels(1) });
+    assert_holds(Config {
+        sets: true,
+        managers: 3,
+        waiters: 1,
+        yields: 1,
+        retains: 1,
+        ..cancels(1)
+    });
+    assert_holds(Config { sets: true, waiters: 1, cancels: 1, ..Config::default() });
+}
+
+#[test]
 fn retained_leases() {
     let config = Config { retains: 2, unfenced: true, renewals: 1, yields: 1, ..cancels(1) };
     assert_holds(config);

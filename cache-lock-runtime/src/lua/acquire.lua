@@ -9,7 +9,7 @@
 -- ARGV[2]  how long the lease lasts, in milliseconds
 -- ARGV[3]  how many numbers to reserve, 0 if none are wanted; 1 if left out
 -- ARGV[4]  0 not to join the waiting list; 1, or left out, to join it if the lock is taken
--- ARGV[5]  1 if the token may be on the waiting list; otherwise left out
+-- ARGV[5]  1 if the token may be on the waiting list, 2 if a push has told of its grant; otherwise left out
 --
 -- Returns what `ask` does.
 

@@ -1,19 +1,58 @@
 
--- Asks for several locks in their order, up to the first that is taken. None joins a waiting list.
+-- Takes several locks in their order, up to the first that is taken, and numbers the grants. Like a plain SET, it reads no
+-- waiting list: the waiters of a free lock ask again by their timers, and mark the record then.
 --
--- KEYS     the locks, then their waiting lists, then their fences
+-- KEYS     the locks, then their fences
 -- ARGV[1]  the owner token, the same for all
 -- ARGV[2]  how long the leases last, in milliseconds
--- ARGV[3]  how many numbers to reserve for each, 0 if none are wanted
+-- ARGV[3]  how many numbers to reserve for each; 1 if left out
 --
--- Returns for each lock that was asked for what `ask` does; or a number alone, if that is the answer for each.
+-- Returns for each lock that it took what `take` in ask.lua does, and then nil for a lock that is taken, or an error.
+-- Returns one answer alone if that is the answer for each.
 
-for place = #answers + 1, locks do
-  local list, fence = KEYS[locks + place], KEYS[2 * locks + place]
-  local answer = ask(KEYS[place], fence, list, ARGV[1], ARGV[2], tonumber(ARGV[3]), false)
-  answers[place] = answer
-  if type(answer) == 'table' and answer[1] ~= 1 then
-    break
+local now = microseconds()
+if type(now) == 'table' then
+  return now
+end
+-- The loop reads locals faster than globals.
+local call, keys, token, expire = redis.pcall, KEYS, ARGV[1], ARGV[2]
+local locks, time, block = #keys / 2, tonumber(now), ARGV[3] and tonumber(ARGV[3]) or 1
+-- False as well if the user may not call EXISTS.
+local are_free = call('EXISTS', unpack(keys, 1, locks)) == 0
+-- The times of eleven days begin with the same four digits.
+local recent = now:sub(1, 4)
+
+-- The usual answer is the time, so the loop notes only the others.
+local answers, asked = {}, locks
+for place = 1, locks do
+  local lock, fence = keys[place], keys[locks + place]
+  -- With GET, success is `false`: an OK would cost a table.
+  if not are_free or call('SET', lock, token, 'PX', expire, 'GET') then
+    local mine = call('SET', lock, token, 'NX', 'PX', expire)
+    if not mine or mine.err then
+      answers[place], asked = mine, place
+      break
+    end
+  end
+  local last = call('SET', fence, now, 'PX', '86400000', 'GET')
+  -- A recent number is compared as text: to parse it would cost half a command.
+  if last and not (block == 1 and #last == #now and recent < last and last < now) then
+    local low, high = reserve(fence, block, time, last)
+    if not high then
+      drop(lock)
+      answers[place], asked = low, place
+      break
+    elseif low ~= time or high ~= time then
+      answers[place] = {1, low, high, 0}
+    end
+  end
+end
+if not next(answers) then
+  return time
+end
+for place = 1, asked do
+  if answers[place] == nil then
+    answers[place] = time
   end
 end
 return answers

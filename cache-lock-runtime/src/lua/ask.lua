@@ -60,7 +60,7 @@ local function ask(lock, fence, list, token, expire, block, waits, listed, taken
     return take(lock, fence, list, token, block, listed, marked)
   end
   local ours = holder:sub(1, 4) == 'cl2:'
-  local kept = holder:sub(1, 4) == 'cl0:' and holder:sub(-1) == 'k'
+  local kept = not ours and holder:sub(1, 4) == 'cl0:' and holder:sub(-1) == 'k'
   -- A foreign holder hands nothing over, so a place on the list has no use.
   local joins = waits and ours and (marked or mark(lock, holder))
   local waiting = joins and wait(list, token, listed) or 0

@@ -20,18 +20,17 @@ end
 -- The last number is kept until a day after its time; from then on the time alone keeps the numbers rising. A string
 -- that is not a fencing number is put back, without the expiry that it may have had.
 --
--- `now`, `time`: the time as text and as a number, if the caller has read it already.
+-- `high`, `last`: the time and the answer of the SET, if the caller has set the fence to the time already.
 --
 -- Returns the lowest and the highest number, or an error.
-local function reserve(fence, block, now, time)
-  if not now then
-    now = microseconds()
+local function reserve(fence, block, high, last)
+  if not high then
+    local now = microseconds()
     if type(now) == 'table' then
       return now
     end
+    high, last = tonumber(now), redis.pcall('SET', fence, now, 'PX', '86400000', 'GET')
   end
-  local high = time or tonumber(now)
-  local last = redis.pcall('SET', fence, now, 'PX', '86400000', 'GET')
   if not last then
     return high, high
   end

@@ -18,7 +18,7 @@ end
 local claim = ARGV[2] or '500'
 if record == ARGV[1] or record == ARGV[1] .. '+' then
   local granted = grant(KEYS[1], KEYS[2], claim, ARGV[3])
-  return type(granted) == 'table' and granted or math.max(1, granted)
+  return granted == 0 and 1 or granted
 end
 redis.pcall('ZREM', KEYS[2], ARGV[1])
 -- The owner may have been told of a yield, with its own turn after that.

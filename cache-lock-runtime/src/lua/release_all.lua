@@ -6,9 +6,9 @@
 -- ARGV[2]  1 if the user may not count the subscribers of a channel
 -- ARGV     from the third on, the owner token for each lock; one alone if all have the same
 --
--- Returns for each lock what release.lua does; or 1 alone, if that is the answer for each.
+-- Returns for each lock what release.lua does.
 
-local answers, uncounted = {}, ARGV[2] == '1'
+local locks, answers, uncounted = #KEYS / 2, {}, ARGV[2] == '1'
 for place = 1, locks do
   local lock, list, token = KEYS[place], KEYS[locks + place], ARGV[place + 2] or ARGV[3]
   local record = redis.pcall('GET', lock)
@@ -16,7 +16,7 @@ for place = 1, locks do
     answers[place] = 1
   elseif record == token or record == token .. '+' then
     local granted = grant(lock, list, ARGV[1], uncounted)
-    answers[place] = type(granted) == 'table' and granted or math.max(1, granted)
+    answers[place] = granted == 0 and 1 or granted
   else
     redis.pcall('ZREM', list, token)
     if not record then

@@ -423,19 +423,31 @@ impl RedisStore {
         self.read_release(&value, repeated)
     }
 
-    /// Releases several locks in one request.
+    /// Releases several locks in one request, or in two if another manager waits and this one did not know.
     pub(crate) async fn release_all(
         &self,
         ended: &[(LockKey, ReleaseRequest)],
-        give_up: Instant,
+        mut give_up: Instant,
     ) -> Result<Vec<ReleaseOutcome>, BackendError> {
+        let lasts = ended.iter().map(|(_, request)| request.lasts).max().unwrap_or(give_up);
+        let mut may_be_released = false;
+        if let Some(call) = Call::release_unmarked(&self.inner.scripts, ended) {
+            let (value, repeated) =
+                self.run(Lane::Releases, give_up, give_up.max(lasts), &call).await?;
+            if value == Value::Int(1) {
+                return Ok(vec![ReleaseOutcome::Released; ended.len()]);
+            }
+            may_be_released = repeated || value != Value::Int(0);
+            give_up = self.attempt_end();
+            // From now on a demand tells of a waiter before the release.
+            self.connections().attend();
+        }
         let rights = self.connections().mailbox.rights();
         let call = Call::release_all(&self.inner.scripts, ended, rights);
-        let lasts = ended.iter().map(|(_, request)| request.lasts).max().unwrap_or(give_up);
         let (value, repeated) =
             self.run(Lane::Releases, give_up, give_up.max(lasts), &call).await?;
+        let repeated = repeated || may_be_released;
         match &value {
-            Value::Int(1) => Ok(vec![ReleaseOutcome::Released; ended.len()]),
             Value::Array(answers) if answers.len() == ended.len() => {
                 answers.iter().map(|answer| self.read_release(answer, repeated)).collect()
             }

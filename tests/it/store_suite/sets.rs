@@ -20,7 +20,7 @@ use crate::common::{
     fleet::{Fleet, PATIENT, on_both_stores, release},
     monitor::Monitor,
     poll::poll_once,
-    waiters::wait_until_idle,
+    waiters::{listed, wait_until_idle, wait_until_listed},
 };
 
 on_both_stores!(
@@ -184,6 +184,9 @@ async fn free_locks_cost_one_request() {
     assert_eq!(set.len(), 8);
     let calls = monitor.calls(server);
     assert_eq!(calls.len(), 1, "{calls:?}");
+    set.release().await.expect("no failure");
+    let keys: Vec<_> = monitor.calls(server).iter().map(|call| call.keys).collect();
+    assert_eq!(keys, [16, 8], "no request names a waiting list");
 }
 
 /// One of the records is no lock. The locks before it are not left behind.
@@ -286,18 +289,50 @@ async fn outlive(options: LockOptions) -> Result<(), LockError> {
     Ok(())
 }
 
-/// Otherwise its release would not grant the lock to the waiter.
-#[tokio::test]
-async fn set_marks_free_lock_that_others_wait_for() {
+/// The set does not read the waiting list, so the waiter's timer has to mark its record.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiter_of_free_lock_follows_set_that_took_it() {
     let fleet = Fleet::redis();
-    let (locks, server) = (fleet.manager().await, fleet.server().expect("it is on Redis"));
-    // As after a holder whose record was deleted by hand.
-    server.cli(&["ZADD", "job:{job}:waiting", "1", "cl2:elsewhere.1.2:3"]);
-    let set = locks.acquire_all(["job", "other"], &PATIENT).await.expect("both are free");
-    assert!(server.cli(&["GET", "job"]).ends_with('+'));
-    assert!(!server.cli(&["GET", "other"]).ends_with('+'));
-    set.release().await.expect("no failure");
-    assert_eq!(server.cli(&["EXISTS", "job"]), "0");
+    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let server = fleet.server().expect("it is on Redis");
+    server.cli(&["SET", "room", "cl2:elsewhere.1.2:3", "EX", "3600"]);
+    let waits = tokio::spawn(async move {
+        release(there.acquire("room", &PATIENT).await.expect("it gets its turn")).await;
+    });
+    wait_until_listed(server, 1);
+    server.cli(&["DEL", "room"]);
+    let set = here.acquire_all(["other", "room"], &PATIENT).await.expect("both are free");
+    // On a busy machine the waiter may come first.
+    wait_until("it is marked", || {
+        waits.is_finished() || server.cli(&["GET", "room"]).ends_with('+')
+    });
+    assert_eq!(set.release().await.expect("no failure"), ReleaseOutcome::Released);
+    assert_eq!(listed(server), [""; 0], "the release grants the lock");
+    waits.await.expect("no panic");
+    assert_eq!(fleet.records(), 0);
+}
+
+/// The first release finds a mark that its manager did not know of. From then on the manager hears demands.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn release_of_demanded_set_costs_one_request() {
+    let fleet = Fleet::redis();
+    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let server = fleet.server().expect("it is on Redis");
+    // A demand may come after the release.
+    for _ in 0..20 {
+        let set = here.acquire_all(["other", "room"], &PATIENT).await.expect("both are free");
+        let (token, there) = (server.cli(&["GET", "other"]), there.clone());
+        let waits = tokio::spawn(async move { there.acquire("room", &PATIENT).await });
+        wait_until_listed(server, 1);
+        let monitor = Monitor::of(server);
+        assert_eq!(set.release().await.expect("no failure"), ReleaseOutcome::Released);
+        release(waits.await.expect("no panic").expect("it gets its turn")).await;
+        // Only the request without the waiting lists has the token as its first argument.
+        if monitor.calls(server).iter().all(|call| call.owner != token) {
+            return;
+        }
+    }
+    panic!("each release took two requests");
 }
 
 async fn late_release_of_set_leaves_next_holder_alone(fleet: Fleet) {
@@ -314,15 +349,26 @@ async fn late_release_of_set_leaves_next_holder_alone(fleet: Fleet) {
 /// One fence is ahead of the server's clock, so the locks cannot have one number.
 #[tokio::test]
 async fn each_lock_of_set_is_numbered_above_its_fence() {
-    const AHEAD: i64 = 8_000_000_000_000_000;
     let fleet = Fleet::redis();
     let (locks, server) = (fleet.manager().await, fleet.server().expect("it is on Redis"));
-    server.cli(&["SET", "account:{account:2}:fence", &AHEAD.to_string()]);
-    let set = locks.acquire_all([1, 2, 3].map(account), &PATIENT).await.expect("all are free");
-    assert_eq!(set[1].token().as_i64(), AHEAD + 1);
-    for lock in set.iter() {
-        let fence = server.cli(&["GET", &format!("account:{{{}}}:fence", lock.key())]);
-        assert_eq!(fence, lock.token().as_i64().to_string());
+    let all = async || locks.acquire_all([1, 2, 3].map(account), &PATIENT).await;
+    let now = all().await.expect("all are free")[0].token().as_i64();
+    for ahead in [now + 3_600_000_000, 8_000_000_000_000_000] {
+        wait_until_idle(&locks);
+        server.cli(&["SET", "account:{account:2}:fence", &ahead.to_string()]);
+        let set = all().await.expect("all are free");
+        assert_eq!(set[1].token().as_i64(), ahead + 1);
+        for lock in set.iter() {
+            let fence = server.cli(&["GET", &format!("account:{{{}}}:fence", lock.key())]);
+            assert_eq!(fence, lock.token().as_i64().to_string());
+        }
+    }
+    // As text, each of them comes before the time.
+    for foreign in [format!("{now}0"), "0123456789abcdef".to_owned()] {
+        wait_until_idle(&locks);
+        server.cli(&["SET", "account:{account:2}:fence", &foreign]);
+        all().await.expect_err("it is no fencing number");
+        assert_eq!(server.cli(&["GET", "account:{account:2}:fence"]), foreign);
     }
 }
 

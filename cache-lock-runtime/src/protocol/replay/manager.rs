@@ -256,7 +256,8 @@ impl ReplayedManager {
         let value = value.as_ref().ok_or("not carried out yet")?;
         // The model takes a whole tick off a lease. It is as if it had been sent so much earlier.
         let sent_at = match asked {
-            Asked::Acquire { request: AcquireRequest { expire, .. }, .. } => {
+            Asked::Acquire { request: AcquireRequest { expire, .. }, .. }
+            | Asked::OfSet(AcquireRequest { expire, .. }) => {
                 flight.sent_at - (TICK - drift(*expire))
             }
             Asked::Extension(extension) => flight.sent_at - (TICK - drift(extension.expire)),

@@ -1,6 +1,6 @@
 //! A request for a lock, and what becomes of it if its answer is not seen.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{mem, pin::pin, sync::Arc, time::Duration};
 
 use redis::{RedisError, Value};
 use tokio::runtime::Handle;
@@ -87,24 +87,27 @@ impl RedisStore {
             Err(error) => return refused(error),
         };
         let sent_at = Instant::now();
-        let mut permit = Some(permit);
-        let pending = |request| {
-            let sent = SentAcquire {
-                connection: Arc::clone(&connection),
-                sent_at,
-                permit: permit.take(),
-                order_lost: false,
-            };
-            PendingAcquire { store: self, request, sent: Some(sent) }
+        let sent = SentAcquire {
+            connection: Arc::clone(&connection),
+            sent_at,
+            permit: Some(permit),
+            order_lost: false,
         };
-        let mut pending: Vec<_> = requests.iter().map(pending).collect();
+        let mut pending = PendingSet { store: self, requests, sent };
         let call = Call::acquire_all(&self.inner.scripts, requests);
         let answer = self.run_over(&connection, &call, give_up).await;
         if is_answer(&answer)
-            && let Some(permit) = pending[0].sent.as_mut().and_then(|sent| sent.permit.take())
+            && let Some(permit) = pending.sent.permit.take()
         {
             permit.answered();
         }
+        if let Ok(number @ Value::Int(_)) = &answer
+            && let Some(got) = read_acquired(number, sent_at)
+        {
+            pending.requests = &[];
+            return requests.iter().map(|_| Ok(got.clone())).collect();
+        }
+        let mut pending = pending.split();
         let mut answers = match answer {
             Ok(Value::Array(answers)) => answers.into_iter(),
             // It is the answer to each.
@@ -222,6 +225,35 @@ struct PendingAcquire<'a> {
     request: &'a AcquireRequest,
     /// Until the asker has seen the answer, or it is known that the request was not carried out.
     sent: Option<SentAcquire>,
+}
+
+/// The same for the locks of one request, for as long as they share their fate.
+struct PendingSet<'a> {
+    store: &'a RedisStore,
+    /// Those whose answers the asker has not seen.
+    requests: &'a [AcquireRequest],
+    sent: SentAcquire,
+}
+
+impl<'a> PendingSet<'a> {
+    fn split(&mut self) -> Vec<PendingAcquire<'a>> {
+        let Self { store, requests, sent } = self;
+        let pending = |request| {
+            let (connection, permit) = (Arc::clone(&sent.connection), sent.permit.take());
+            PendingAcquire {
+                store,
+                request,
+                sent: Some(SentAcquire { connection, permit, ..*sent }),
+            }
+        };
+        mem::take(requests).iter().map(pending).collect()
+    }
+}
+
+impl Drop for PendingSet<'_> {
+    fn drop(&mut self) {
+        drop(self.split());
+    }
 }
 
 struct SentAcquire {

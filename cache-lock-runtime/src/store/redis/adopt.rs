@@ -26,7 +26,7 @@ impl RedisStore {
     ) -> Result<Option<(FencingToken, Instant)>, BackendError> {
         let Adoption { key, ticket, token, expire } = adoption;
         let mut call = Call::new(&self.inner.scripts.adopt, 3, 3, room(key, 2) + 2 * TOKEN);
-        call.arg(key.as_str()).record_name(key.fence_key()).record_name(key.waiting_key());
+        call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]);
         call.arg(token.as_str()).arg(milliseconds(*expire)).arg(&**ticket);
         // It may be sent twice; the lease counts from the first time.
         let sent_at = Instant::now();

@@ -1,6 +1,6 @@
 //! Calls of the scripts: what a request sends, and what its answer says.
 
-use std::{io::Write as _, time::Duration};
+use std::time::Duration;
 
 use redis::{Cmd, RedisWrite, ToRedisArgs, Value};
 
@@ -25,6 +25,8 @@ const CLAIM: Duration = Duration::from_millis(500);
 const OVERHEAD: usize = 80;
 /// The room that a name beside a key takes more than twice the key.
 const SUFFIX: usize = 12;
+/// The room that most names beside a key fit into.
+const NAME: usize = 128;
 /// A token's form and random part, and the host and process of most.
 pub(super) const TOKEN: usize = 64;
 
@@ -60,14 +62,17 @@ impl<'a> Call<'a> {
         self
     }
 
-    /// The name of a record beside a lock's, put together in place.
-    pub(super) fn record_name(&mut self, name: RecordName<'_>) -> &mut Self {
-        let mut argument = self.command.writer_for_next_arg();
-        for part in name.parts() {
-            // A command takes all that is written to it.
-            let _ = argument.write_all(part.as_bytes());
+    /// The names of records beside locks.
+    pub(super) fn record_names<'k>(
+        &mut self,
+        names: impl IntoIterator<Item = RecordName<'k>>,
+    ) -> &mut Self {
+        let mut text = String::with_capacity(NAME);
+        for name in names {
+            text.clear();
+            name.push_to(&mut text);
+            self.command.write_arg(text.as_bytes());
         }
-        drop(argument);
         self
     }
 
@@ -91,7 +96,7 @@ impl<'a> Call<'a> {
         let script = if old.is_some() { &scripts.pass } else { &scripts.acquire };
         let tokens = 1 + usize::from(old.is_some());
         let mut call = Self::new(script, 3, 7, room(key, 2) + TOKEN * tokens);
-        call.arg(key.as_str()).record_name(key.fence_key()).record_name(key.waiting_key());
+        call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]);
         call.arg(token.as_str()).arg(milliseconds(*expire));
         let listed = matches!(kind, RequestKind::Again | RequestKind::Claim) || !rights.reads;
         // Each argument costs the server as much as a tenth of a command.
@@ -104,7 +109,7 @@ impl<'a> Call<'a> {
                 call.arg(old.token.as_str()).arg(claim(old)).uncounted(rights);
             }
             None if listed => {
-                call.arg(1);
+                call.arg(if matches!(kind, RequestKind::Claim) { 2 } else { 1 });
             }
             None => {}
         }
@@ -114,27 +119,24 @@ impl<'a> Call<'a> {
     /// Requests for several locks, which differ in their keys alone.
     pub(super) fn acquire_all(scripts: &'a Scripts, requests: &[AcquireRequest]) -> Self {
         let keys = requests.iter().map(|request| &request.key);
-        let text = keys.clone().map(|key| room(key, 2)).sum::<usize>() + TOKEN;
-        let mut call = Self::new(&scripts.acquire_all, 3 * requests.len(), 3, text);
-        call.locks_and_lists(keys.clone());
-        for key in keys {
-            call.record_name(key.fence_key());
-        }
+        let text = keys.clone().map(|key| room(key, 1)).sum::<usize>() + TOKEN;
+        let mut call = Self::new(&scripts.acquire_all, 2 * requests.len(), 3, text);
+        call.locks(keys.clone()).record_names(keys.map(LockKey::fence_key));
         if let Some(first) = requests.first() {
             debug_assert!(requests.iter().all(|request| request.token == first.token));
-            call.arg(first.token.as_str()).arg(milliseconds(first.expire)).arg(first.block);
+            call.arg(first.token.as_str()).arg(milliseconds(first.expire));
+            if first.block != 1 {
+                call.arg(first.block);
+            }
         }
         call
     }
 
-    /// The locks stand side by side, so that a script passes them to one command.
-    fn locks_and_lists<'k>(&mut self, keys: impl Iterator<Item = &'k LockKey> + Clone) {
-        for key in keys.clone() {
+    fn locks<'k>(&mut self, keys: impl Iterator<Item = &'k LockKey>) -> &mut Self {
+        for key in keys {
             self.arg(key.as_str());
         }
-        for key in keys {
-            self.record_name(key.waiting_key());
-        }
+        self
     }
 
     /// Takes the lock if it is free.
@@ -168,7 +170,7 @@ impl<'a> Call<'a> {
         let kept = request.keeps.map(|until| until - Instant::now()).filter(|rest| !rest.is_zero());
         let script = if kept.is_some() { &scripts.keep } else { &scripts.release };
         let mut call = Self::new(script, 2, 3, room(key, 1) + TOKEN);
-        call.arg(key.as_str()).record_name(key.waiting_key()).arg(request.token.as_str());
+        call.arg(key.as_str()).record_names([key.waiting_key()]).arg(request.token.as_str());
         if let Some((rest, until)) = kept.zip(request.keeps) {
             call.arg(milliseconds(rest)).arg(request.token.kept(key, until));
             return call;
@@ -178,6 +180,22 @@ impl<'a> Call<'a> {
             call.arg(claim).uncounted(rights);
         }
         call
+    }
+
+    /// The releases of several locks without the names of their waiting lists. `None` if a record is likely marked, or
+    /// if the tokens differ, as they do after a wait.
+    pub(super) fn release_unmarked(
+        scripts: &'a Scripts,
+        requests: &[(LockKey, ReleaseRequest)],
+    ) -> Option<Self> {
+        let token = &requests.first()?.1.token;
+        if requests.iter().any(|(_, request)| request.contended || request.token != *token) {
+            return None;
+        }
+        let text = requests.iter().map(|(key, _)| room(key, 0)).sum::<usize>() + TOKEN;
+        let mut call = Self::new(&scripts.release_unmarked, requests.len(), 1, text);
+        call.locks(requests.iter().map(|(key, _)| key)).arg(token.as_str());
+        Some(call)
     }
 
     /// The releases of several locks, whose claims are as long.
@@ -191,7 +209,7 @@ impl<'a> Call<'a> {
         let keys = requests.iter().map(|(key, _)| key);
         let text = keys.clone().map(|key| room(key, 1)).sum::<usize>() + TOKEN * tokens;
         let mut call = Self::new(&scripts.release_all, 2 * requests.len(), 2 + tokens, text);
-        call.locks_and_lists(keys);
+        call.locks(keys.clone()).record_names(keys.map(LockKey::waiting_key));
         call.arg(requests.iter().map(|(_, request)| claim(request)).min().unwrap_or_default());
         call.arg(!rights.counts);
         for (_, request) in requests.iter().take(tokens) {

@@ -75,7 +75,7 @@ impl RedisStore {
         give_up: Instant,
     ) -> Result<Option<FencingToken>, BackendError> {
         let mut call = Call::new(&self.inner.scripts.force, 3, 1, room(key, 2) + token.len());
-        call.arg(key.as_str()).record_name(key.fence_key()).record_name(key.waiting_key());
+        call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]);
         call.arg(token);
         match self.run(Lane::Releases, give_up, give_up, &call).await? {
             // The first request, whose answer was lost, may have taken the lock away.

@@ -61,6 +61,8 @@ pub(crate) enum Asked {
         /// The asker can be told of its turn.
         heard: bool,
     },
+    /// One lock of a set.
+    OfSet(AcquireRequest),
     Extension(Extension),
     Release(ReleaseRequest),
 }
@@ -272,6 +274,9 @@ impl ReplayServer {
             Asked::Acquire { request, heard } => {
                 Call::acquire(&self.scripts, request, request.wait && *heard, ALL)
             }
+            Asked::OfSet(request) => {
+                Call::acquire_all(&self.scripts, std::slice::from_ref(request))
+            }
             Asked::Extension(extension) => {
                 Call::extend(&self.scripts, std::slice::from_ref(extension))
             }
@@ -315,8 +320,8 @@ impl ReplayServer {
         let answered = asked.read(value, Instant::from_nanos(0)).ok_or_else(told)?;
         let agrees = match (served.answer, &answered) {
             (Answer::Got { block, others }, Answered::Acquired(AcquireResponse::Got { numbers, others: told, .. })) => {
-                // A plain command does not look at the list.
-                let looks = !matches!(value, Value::Okay);
+                // A plain command and a set do not look at the list.
+                let looks = !matches!(value, Value::Okay) && !matches!(asked, Asked::OfSet(_));
                 let as_many = match block {
                     Some(block) => self.reserved(block, *numbers)?,
                     None => numbers.is_empty(),
@@ -439,6 +444,13 @@ impl Asked {
     pub(crate) fn read(&self, value: &Value, sent_at: Instant) -> Option<Answered> {
         match self {
             Self::Acquire { .. } => read_acquired(value, sent_at).map(Answered::Acquired),
+            Self::OfSet(_) => {
+                let answer = match value {
+                    Value::Array(answers) => answers.first()?,
+                    of_each => of_each,
+                };
+                read_acquired(answer, sent_at).map(Answered::Acquired)
+            }
             Self::Extension(_) => read_extended(value, 1)?.first().copied().map(Answered::Extended),
             Self::Release(_) => read_released(value).map(Answered::Released),
         }

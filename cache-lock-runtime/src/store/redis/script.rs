@@ -15,6 +15,7 @@ pub(super) struct Scripts {
     pub(super) extend: LuaScript,
     pub(super) release: LuaScript,
     pub(super) release_all: LuaScript,
+    pub(super) release_unmarked: LuaScript,
     pub(super) keep: LuaScript,
     pub(super) find: LuaScript,
     pub(super) force: LuaScript,
@@ -34,21 +35,15 @@ macro_rules! script {
 impl Scripts {
     pub(super) fn new() -> Self {
         Self {
-            acquire: script!("fence", "free", "drop", "tell", "waiting", "mark", "ask", "acquire"),
-            acquire_all: script!(
-                "fence",
-                "free_all",
-                "drop",
-                "tell",
-                "waiting",
-                "mark",
-                "ask",
-                "acquire_all"
+            acquire: script!(
+                "fence", "free", "claim", "drop", "tell", "waiting", "mark", "ask", "acquire"
             ),
+            acquire_all: script!("drop", "fence", "acquire_all"),
             pass: script!("drop", "tell", "grant", "fence", "waiting", "mark", "ask", "pass"),
             extend: script!("extend"),
             release: script!("unmarked", "drop", "tell", "grant", "release"),
-            release_all: script!("unmarked_all", "drop", "tell", "grant", "release_all"),
+            release_all: script!("drop", "tell", "grant", "release_all"),
+            release_unmarked: script!("release_unmarked"),
             keep: script!("keep"),
             find: script!("find"),
             force: script!("drop", "tell", "grant", "fence", "force"),

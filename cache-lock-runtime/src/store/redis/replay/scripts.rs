@@ -29,6 +29,7 @@ fn the_scripts_do_what_the_model_does() {
         let config = Config {
             foreign: seed % 4 == 0,
             unfenced: seed % 3 == 0,
+            sets: seed % 3 == 1,
             keeps: seed % 5 == 0,
             ..config.clone()
         };
@@ -71,16 +72,20 @@ fn replay(
             tokens.entry(token).or_insert_with(|| sources.next()).clone()
         };
         let asked = match served.request {
-            Request::Set { token, expire } => {
+            Request::Set { token, expire, block } => {
                 let request = AcquireRequest {
                     key: server.key.clone(),
                     token: real(token),
                     kind: RequestKind::Plain,
                     expire: TICK * u32::from(expire),
-                    block: 0,
+                    block: many(block),
                     wait: true,
                 };
-                Asked::Acquire { request, heard: true }
+                if block == 0 {
+                    Asked::Acquire { request, heard: true }
+                } else {
+                    Asked::OfSet(request)
+                }
             }
             Request::Acquire { token, expire, block, wait } => {
                 let listed = before.waiting.contains(&token);
