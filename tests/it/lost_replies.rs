@@ -244,8 +244,8 @@ fn outlive_runtime(asked: Asked) {
         drop(first.block_on(locks.acquire_all(["hall", "room"], &OPTIONS)).expect("free"));
         wait_until("they are released", || server.cli(&["EXISTS", "hall", "room"]) == "0");
     }
-    // Three keys for each lock.
-    let requests = || monitor.calls(server).iter().filter(|call| call.keys % 3 == 0).count();
+    let keys = if asked == Asked::Several { 4 } else { 3 };
+    let requests = || monitor.calls(server).iter().filter(|call| call.keys == keys).count();
     let before = requests();
     proxy.set(Direction::Requests, Fault::Delay(Duration::from_secs(4)));
     first.spawn({
@@ -268,6 +268,38 @@ fn outlive_runtime(asked: Asked) {
     wait_until("the request arrives", || requests() > before);
     runtime().block_on(network.assert_clean());
     wait_until("no other record is left", || server.cli(&["EXISTS", "hall"]) == "0");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unanswered_request_for_several_is_taken_back() {
+    let network = Network::new(Duration::from_secs(30)).await;
+    let Network { server, proxy, locks, .. } = &network;
+    let both = || locks.acquire_all(["hall", "room"], &OPTIONS);
+    both().await.expect("free").release().await.expect("no failure");
+    // The driver's own connection answers, so the driver gives the request up.
+    proxy.set(Direction::Replies, Fault::Swallow);
+    let mut set = Box::pin(both());
+    assert!(poll_fn(|context| Poll::Ready(set.as_mut().poll(context))).await.is_pending());
+    wait_until("both are taken", || server.cli(&["EXISTS", "hall", "room"]) == "2");
+    drop(set);
+    proxy.pass();
+    wait_until("both are free", || server.cli(&["EXISTS", "hall", "room"]) == "0");
+}
+
+/// The next tries find no record, which does not mean that the leases had ended.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn release_of_several_with_lost_answer_is_not_called_late() {
+    let network = Network::new(Duration::from_secs(30)).await;
+    let Network { server, proxy, locks, .. } = &network;
+    let both = async || locks.acquire_all(["hall", "room"], &OPTIONS).await.expect("free");
+    both().await.release().await.expect("no failure");
+    let set = both().await;
+    proxy.set(Direction::Replies, Fault::Hold);
+    let released = tokio::spawn(set.release());
+    wait_until("both are free", || server.cli(&["EXISTS", "hall", "room"]) == "0");
+    proxy.cut();
+    proxy.pass();
+    assert_eq!(released.await.expect("no panic").expect("no failure"), ReleaseOutcome::Unknown);
 }
 
 #[test]
