@@ -451,8 +451,8 @@ impl KeyQueues {
         if leaves {
             self.keys.remove(entry);
         }
-        if let Some(counted) = effects.counted {
-            self.counts.lease_event(&entry.key, counted);
+        if let Some(event) = effects.lease_event {
+            self.counts.lease_event(&entry.key, event);
         }
         if effects.has_work() {
             self.carry_out(entry, &mut effects);
@@ -486,7 +486,7 @@ impl KeyQueues {
         effects: &Effects,
         entry: &Arc<KeyEntry>,
     ) {
-        let stays = timer.is_some_and(|(set_for, _)| match (due, effects.counted) {
+        let stays = timer.is_some_and(|(set_for, _)| match (due, effects.lease_event) {
             // The next retention is likely to follow at once.
             (None, Some(LeaseEvent::Reused)) => true,
             (None, _) => false,

@@ -45,7 +45,7 @@ impl LockSet {
     }
 
     /// Releases the locks, and waits for the server's answer. [`ReleaseOutcome::AlreadyExpired`] if one of the leases had
-    /// ended before.
+    /// ended before. If another process has just begun to wait for one of the locks, that takes a second request.
     ///
     /// # Errors
     /// [`LockError::Backend`] if the server did not answer, as for [`UnfencedGuard::release`]. Each lock is then released in

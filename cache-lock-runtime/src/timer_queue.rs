@@ -21,8 +21,8 @@ pub(crate) type TimerId = (Instant, u64);
 /// runtime stands still while the machine is suspended, and [`Instant`] does not.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// The same for a precise queue while entries come and go. Most are due later than this, so their callers need not wake
-/// the consumer, which costs a call of the system.
+/// The longest time between two looks of a precise queue while entries come and go. Most are due later than this, so
+/// their callers need not wake the consumer, which costs a call of the system.
 const BUSY_LOOK: Duration = Duration::from_millis(40);
 
 /// The timer of the runtime counts whole milliseconds, and rounds up. What is due sooner than this is

@@ -57,7 +57,7 @@ struct AskedLocks {
     token: OwnerToken,
     waiters: Vec<(Arc<KeyEntry>, Arc<Waiter>)>,
     /// The caller waits for no other request.
-    is_whole: bool,
+    covers_all: bool,
 }
 
 impl KeyQueues {
@@ -73,9 +73,11 @@ impl KeyQueues {
         let (mut waits, mut requests) =
             (Vec::with_capacity(keys.len()), Vec::with_capacity(keys.len()));
         let (mut waiters, mut token) = (Vec::with_capacity(keys.len()), None);
+        let mut retains = false;
         for key in keys {
             let waiter = Arc::new(waiter());
-            let (entry, is_taken) = self.at_key(key, now, |entry, machine| {
+            retains |= !waiter.settings.retain.is_zero();
+            let (entry, is_refused) = self.at_key(key, now, |entry, machine| {
                 // As for a single lock.
                 if self.closed.load(Ordering::SeqCst) {
                     machine.effects.wake.extend(waiter.resolve(Err(Refusal::ShutDown)));
@@ -92,13 +94,20 @@ impl KeyQueues {
                 (Arc::clone(entry), false)
             });
             waits.push(Acquire::new(self, entry, waiter));
-            if is_taken {
+            if is_refused {
                 break;
             }
         }
-        let is_whole = waiters.len() == waits.len();
+        if retains {
+            // A lease is retained only while demands arrive.
+            self.store.attend();
+        }
+        let covers_all = waiters.len() == waits.len();
         let token = token.filter(|_| !requests.is_empty());
-        (waits, token.map(|token| self.request(requests, AskedLocks { token, waiters, is_whole })))
+        (
+            waits,
+            token.map(|token| self.request(requests, AskedLocks { token, waiters, covers_all })),
+        )
     }
 
     fn request(
@@ -136,7 +145,8 @@ impl KeyQueues {
         wake_all(caller);
     }
 
-    /// `is_polled`: the caller runs. It takes the leases before the first lock that it did not get, so they need no timers.
+    /// `is_polled`: the caller runs, and waits for nothing else.
+    /// It takes the leases before the first lock that it did not get, so they need no timers.
     fn all_answered(self: &Arc<Self>, asked: &AskedLocks, answers: Answers, mut is_polled: bool) {
         let now = Instant::now();
         for ((entry, waiter), answer) in iter::zip(&asked.waiters, answers) {
@@ -167,7 +177,7 @@ impl Future for SetRequest<'_> {
         let driven = shared.take();
         drop(shared);
         if let Some(Driven { asked, _running, .. }) = driven {
-            self.queues.all_answered(&asked, answers, asked.is_whole);
+            self.queues.all_answered(&asked, answers, asked.covers_all);
         }
         Poll::Ready(())
     }

@@ -19,8 +19,8 @@ local call, keys, token, expire = redis.pcall, KEYS, ARGV[1], ARGV[2]
 local locks, time, block = #keys / 2, tonumber(now), ARGV[3] and tonumber(ARGV[3]) or 1
 -- False as well if the user may not call EXISTS.
 local are_free = call('EXISTS', unpack(keys, 1, locks)) == 0
--- The times of eleven days begin with the same four digits.
-local recent = now:sub(1, 4)
+-- A last number that is known to be below the time. Locks that were acquired together before have the same one.
+local below
 
 -- The usual answer is the time, so the loop notes only the others.
 local answers, asked = {}, locks
@@ -35,8 +35,10 @@ for place = 1, locks do
     end
   end
   local last = call('SET', fence, now, 'PX', '86400000', 'GET')
-  -- A recent number is compared as text: to parse it would cost half a command.
-  if last and not (block == 1 and #last == #now and recent < last and last < now) then
+  -- It is compared as text: to parse it would cost a fifth of a command.
+  if last and (last == below or block == 1 and #last == #now and last < now and last:find('^%d+$')) then
+    below = last
+  elseif last then
     local low, high = reserve(fence, block, time, last)
     if not high then
       drop(lock)

@@ -1,4 +1,4 @@
--- The common claim next, as the section of a hand-off waits for it. A grant takes its token off the waiting list, and
+-- Claims a grant for which no other manager waits. A grant takes its token off the waiting list, and
 -- marks the record if others wait. So the claim of an unmarked record has no use for the list, nor for the functions that
 -- follow. After a failure the request begins anew there.
 if ARGV[5] == '2' and redis.pcall('GET', KEYS[1]) == ARGV[1] then

@@ -69,7 +69,7 @@ pub(crate) struct Effects {
     pub(crate) postponed: bool,
     /// The key was found taken, or free.
     pub(crate) contended: Option<bool>,
-    pub(crate) counted: Option<LeaseEvent>,
+    pub(crate) lease_event: Option<LeaseEvent>,
 }
 
 impl Effects {
@@ -83,7 +83,7 @@ impl Effects {
     }
 }
 
-/// An event that `LockStats` counts.
+/// What became of a lease. `LockStats` counts it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LeaseEvent {
     /// The lease was handed from one section to the next.

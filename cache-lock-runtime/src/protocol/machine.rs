@@ -280,8 +280,8 @@ impl Machine<'_> {
         self.queue.phase =
             Phase::Releasing(Releasing { token: token.clone(), expire, yields, again });
         let request = ReleaseRequest::new(token, expire, lasts);
-        let contended = cohort.others || self.env.contended;
-        self.effects.release = Some(ReleaseRequest { yields, contended, ..request });
+        let likely_marked = cohort.others || self.env.contended;
+        self.effects.release = Some(ReleaseRequest { yields, likely_marked, ..request });
     }
 
     /// `was_free`: callers on no list could have had the lock, too.

@@ -169,14 +169,14 @@ pub(crate) struct ReleaseRequest {
     pub(crate) yields: bool,
     /// The lock is no holder's, and is taken until then.
     pub(crate) keeps: Option<Instant>,
-    /// Another manager waits for the lock, or held it lately: the record is likely marked.
+    /// Another manager waits for the lock, or held it lately.
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has marks"))]
-    pub(crate) contended: bool,
+    pub(crate) likely_marked: bool,
 }
 
 impl ReleaseRequest {
     pub(crate) fn new(token: OwnerToken, expire: Duration, lasts: Instant) -> Self {
-        Self { token, expire, lasts, yields: false, keeps: None, contended: false }
+        Self { token, expire, lasts, yields: false, keeps: None, likely_marked: false }
     }
 
     /// The lock is granted to the next waiter, or free.

@@ -423,36 +423,38 @@ impl RedisStore {
         self.read_release(&value, repeated)
     }
 
-    /// Releases several locks in one request, or in two if another manager waits and this one did not know.
+    /// Releases several locks. If the short request finds a record that is marked or not the owner's, a second request
+    /// follows, with an attempt of its own.
     pub(crate) async fn release_all(
         &self,
         ended: &[(LockKey, ReleaseRequest)],
-        mut give_up: Instant,
+        give_up: Instant,
     ) -> Result<Vec<ReleaseOutcome>, BackendError> {
-        let lasts = ended.iter().map(|(_, request)| request.lasts).max().unwrap_or(give_up);
-        let mut may_be_released = false;
-        if let Some(call) = Call::release_unmarked(&self.inner.scripts, ended) {
-            let (value, repeated) =
-                self.run(Lane::Releases, give_up, give_up.max(lasts), &call).await?;
-            if value == Value::Int(1) {
-                return Ok(vec![ReleaseOutcome::Released; ended.len()]);
-            }
-            may_be_released = repeated || value != Value::Int(0);
-            give_up = self.attempt_end();
-            // From now on a demand tells of a waiter before the release.
-            self.connections().attend();
+        let scripts = &self.inner.scripts;
+        let with_lists = || Call::release_all(scripts, ended, self.connections().mailbox.rights());
+        let lasts = ended.iter().map(|(_, request)| request.lasts).fold(give_up, Instant::max);
+        let short = Call::release_unmarked(scripts, ended);
+        let is_short = short.is_some();
+        let call = short.unwrap_or_else(with_lists);
+        let (value, repeated) = self.run(Lane::Releases, give_up, lasts, &call).await?;
+        if value == Value::Int(1) {
+            return Ok(vec![ReleaseOutcome::Released; ended.len()]);
         }
-        let rights = self.connections().mailbox.rights();
-        let call = Call::release_all(&self.inner.scripts, ended, rights);
-        let (value, repeated) =
-            self.run(Lane::Releases, give_up, give_up.max(lasts), &call).await?;
-        let repeated = repeated || may_be_released;
-        match &value {
+        let read = |value: &Value| match value {
             Value::Array(answers) if answers.len() == ended.len() => {
                 answers.iter().map(|answer| self.read_release(answer, repeated)).collect()
             }
-            _ => Err(unexpected(&value)),
+            _ => Err(unexpected(value)),
+        };
+        if is_short {
+            // From now on a demand tells of a waiter before the release.
+            self.connections().attend();
+            let (second, _) =
+                self.run(Lane::Releases, self.attempt_end(), lasts, &with_lists()).await?;
+            // Only its errors count: the shortened records may have run out meanwhile.
+            read(&second)?;
         }
+        read(&value)
     }
 
     /// `repeated`: the first request, whose answer was lost, may have released the lock.

@@ -148,3 +148,20 @@ async fn release_of_set_that_next_caller_overtakes_is_in_time() {
     assert_eq!(released.expect("no failure"), ReleaseOutcome::Released);
     release(next.expect("it gets its turn")).await;
 }
+
+/// The first request finds a mark, and the caller does not send the second.
+#[tokio::test]
+async fn unpolled_release_of_set_frees_its_locks() {
+    let fleet = Fleet::redis();
+    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let long = PATIENT.expire(Duration::from_secs(3600));
+    let both = async || here.acquire_all([1, 2].map(account), &long).await.expect("free");
+    // The server knows the script from then on.
+    both().await.release().await.expect("no failure");
+    let mut released = Box::pin(both().await.release());
+    fleet.server().expect("it is one").cli(&["APPEND", "account:2", "+"]);
+    assert!(released.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    let next = there.acquire_all([1, 2].map(account), &PATIENT).await.expect("it gets its turn");
+    assert_eq!(released.await.expect("no failure"), ReleaseOutcome::Released);
+    assert_eq!(next.release().await.expect("no failure"), ReleaseOutcome::Released);
+}

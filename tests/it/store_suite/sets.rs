@@ -364,7 +364,7 @@ async fn each_lock_of_set_is_numbered_above_its_fence() {
         }
     }
     // As text, each of them comes before the time.
-    for foreign in [format!("{now}0"), "0123456789abcdef".to_owned()] {
+    for foreign in [format!("{now}0"), format!("{}-abcde", now / 1_000_000 - 1)] {
         wait_until_idle(&locks);
         server.cli(&["SET", "account:{account:2}:fence", &foreign]);
         all().await.expect_err("it is no fencing number");
@@ -385,4 +385,19 @@ async fn set_that_waited_releases_each_lock() {
     let set = waits.await.expect("no panic").expect("it gets its turn");
     assert_eq!(set.release().await.expect("no failure"), ReleaseOutcome::Released);
     assert_eq!(fleet.records(), 0);
+}
+
+#[tokio::test]
+async fn set_of_fresh_manager_is_retained() {
+    let fleet = Fleet::redis();
+    let (locks, options) = (fleet.manager().await, PATIENT.retain(Duration::from_secs(1)));
+    // The inbox opens meanwhile.
+    for _ in 0..5000 {
+        let set = locks.acquire_all([1, 2].map(account), &options).await.expect("both are free");
+        set.release().await.expect("no failure");
+        if locks.stats().reused > 0 {
+            return;
+        }
+    }
+    panic!("no lease was reused");
 }

@@ -46,7 +46,7 @@ impl Machine<'_> {
             }
             self.next(tenure);
             let is_handed_over = matches!(self.queue.phase, Phase::Holding(_));
-            self.effects.counted = is_handed_over.then_some(LeaseEvent::HandedOver);
+            self.effects.lease_event = is_handed_over.then_some(LeaseEvent::HandedOver);
         } else if self.queue.waiters.is_empty() {
             self.release(*tenure, false);
         } else {

@@ -48,7 +48,7 @@ impl Machine<'_> {
             Phase::Holding(tenure) if tenure.token == token => tenure.cohort.others = true,
             Phase::Retaining(retained) if retained.tenure.token == token => {
                 self.stop_retaining();
-                self.effects.counted = Some(LeaseEvent::Demanded);
+                self.effects.lease_event = Some(LeaseEvent::Demanded);
             }
             Phase::Asking(pending) | Phase::Passing(pending)
                 if pending.token == token || pending.kind.old() == Some(&token) =>

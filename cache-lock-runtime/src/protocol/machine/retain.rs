@@ -40,7 +40,7 @@ impl Machine<'_> {
     pub(super) fn retain(&mut self, tenure: Box<Tenure>, retain: Duration) {
         let until = (self.env.now + retain).min(tenure.valid_until);
         self.queue.phase = Phase::Retaining(Retained { tenure, until });
-        self.effects.counted = Some(LeaseEvent::Retained);
+        self.effects.lease_event = Some(LeaseEvent::Retained);
     }
 
     /// The only waiter has the retained lease, if that suits it.
@@ -48,7 +48,7 @@ impl Machine<'_> {
         let Some(tenure) = self.take_retained() else { return };
         if tenure.suits(&waiter.settings, self.env.now) {
             self.hand_over(tenure, self.env.now);
-            self.effects.counted = Some(LeaseEvent::Reused);
+            self.effects.lease_event = Some(LeaseEvent::Reused);
         } else {
             self.ask_directly(Some(tenure.token), waiter);
         }

@@ -120,7 +120,7 @@ fn a_lock_that_was_asked_for_does_not_count_as_handed_over() {
     let got = AcquireResponse::Got { numbers, sent_at: START, others: false };
     key.at(START, |machine| machine.answered(&token, Ok(got)));
     assert!(second.leave().is_some(), "it was handed the lock");
-    assert_eq!(key.effects.counted, None);
+    assert_eq!(key.effects.lease_event, None);
 }
 
 /// The lock was asked for without a number, and the waiter that leads by then needs one.
@@ -259,7 +259,10 @@ fn retaining() -> (Key, OwnerToken) {
 fn retained_lease_is_released_after_its_time() {
     let (mut key, token) = retaining();
     assert!(key.effects.release.is_none());
-    assert_eq!((key.effects.counted, key.due()), (Some(LeaseEvent::Retained), START + EXPIRE / 10));
+    assert_eq!(
+        (key.effects.lease_event, key.due()),
+        (Some(LeaseEvent::Retained), START + EXPIRE / 10)
+    );
     key.at(START + EXPIRE / 10, |machine| machine.on_timer());
     assert_eq!(key.effects.release.map(|release| release.token), Some(token));
 }
@@ -268,7 +271,7 @@ fn retained_lease_is_released_after_its_time() {
 fn retained_lease_is_released_when_another_manager_may_wait() {
     let (mut key, token) = retaining();
     key.at(START, |machine| machine.demanded(token.clone()));
-    assert_eq!(key.effects.counted, Some(LeaseEvent::Demanded));
+    assert_eq!(key.effects.lease_event, Some(LeaseEvent::Demanded));
     assert_eq!(key.effects.release.map(|release| release.token), Some(token));
     let (mut key, token) = retaining();
     key.at(START, |machine| machine.missed_pushes());
@@ -280,7 +283,7 @@ fn caller_reuses_a_retained_lease() {
     let (mut key, _) = retaining();
     let second = waiter(EXPIRE);
     key.at(START, |machine| machine.join(&second));
-    assert_eq!(key.effects.counted, Some(LeaseEvent::Reused));
+    assert_eq!(key.effects.lease_event, Some(LeaseEvent::Reused));
     assert!(key.effects.acquire.is_none() && second.take_handed().is_some());
 }
 

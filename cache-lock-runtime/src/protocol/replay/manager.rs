@@ -204,8 +204,8 @@ impl ReplayedManager {
             self.waiters[0] = replaced;
         }
         self.at(self.now, |machine| machine.end(&lease, true));
-        if self.effects.counted != becomes {
-            return Err(format!("{:?} instead of {becomes:?}", self.effects.counted));
+        if self.effects.lease_event != becomes {
+            return Err(format!("{:?} instead of {becomes:?}", self.effects.lease_event));
         }
         Ok(())
     }

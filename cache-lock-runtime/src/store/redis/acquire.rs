@@ -227,7 +227,7 @@ struct PendingAcquire<'a> {
     sent: Option<SentAcquire>,
 }
 
-/// The same for the locks of one request, for as long as they share their fate.
+/// A request for several locks. Unless one answer grants all, it becomes a [`PendingAcquire`] for each.
 struct PendingSet<'a> {
     store: &'a RedisStore,
     /// Those whose answers the asker has not seen.

@@ -189,7 +189,7 @@ impl<'a> Call<'a> {
         requests: &[(LockKey, ReleaseRequest)],
     ) -> Option<Self> {
         let token = &requests.first()?.1.token;
-        if requests.iter().any(|(_, request)| request.contended || request.token != *token) {
+        if requests.iter().any(|(_, request)| request.likely_marked || request.token != *token) {
             return None;
         }
         let text = requests.iter().map(|(key, _)| room(key, 0)).sum::<usize>() + TOKEN;
