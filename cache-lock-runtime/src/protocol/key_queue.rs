@@ -49,7 +49,7 @@ impl KeyQueue {
     pub(crate) fn has_section(&self, now: Instant) -> bool {
         let held = match &self.phase {
             Phase::Holding(tenure) => Some(tenure),
-            _ => self.adopted.as_ref(),
+            _ => self.adopted.as_deref(),
         };
         held.is_some_and(|tenure| tenure.leases().any(|lease| lease.is_valid(now)))
     }

@@ -203,7 +203,7 @@ impl Machine<'_> {
         }
     }
 
-    fn got(&mut self, tenure: Box<Tenure>) {
+    fn got(&mut self, tenure: Tenure) {
         let now = self.env.now;
         self.queue.backoff.reset();
         // The old token of a pass has its answer, too.
@@ -213,7 +213,7 @@ impl Machine<'_> {
             let error = BackendError::new(BackendErrorKind::Timeout, message);
             self.refuse_late(Some(Refusal::Backend(error)));
             if self.queue.waiters.is_empty() {
-                return self.release(*tenure, false);
+                return self.release(tenure, false);
             }
             return self.ask(tenure.token, RequestKind::Again);
         }
@@ -224,7 +224,7 @@ impl Machine<'_> {
             }
             // Another waiter leads than when the lock was asked for.
             Some(_) => self.next(tenure),
-            None => self.release(*tenure, false),
+            None => self.release(tenure, false),
         }
         self.refuse_late(Some(Refusal::BUSY));
     }

@@ -20,7 +20,7 @@ pub(super) enum Phase {
     /// The lock is another holder's, or the server cannot be asked.
     Registered(Registered),
     /// The lock is held, and its tenure has a lease.
-    Holding(Box<Tenure>),
+    Holding(Tenure),
     /// The lock is held, and no section runs: the next caller has it without a request.
     Retaining(Retained),
     /// A release is out, and no caller waits.
@@ -122,7 +122,7 @@ pub(super) struct Releasing {
 /// See [`Phase::Retaining`].
 #[derive(Debug)]
 pub(super) struct Retained {
-    pub(super) tenure: Box<Tenure>,
+    pub(super) tenure: Tenure,
     /// When it is released if no caller comes.
     pub(super) until: Instant,
 }

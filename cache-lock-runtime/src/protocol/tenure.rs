@@ -25,7 +25,7 @@ pub(super) struct Tenure {
     pub(super) cohort: Cohort,
     /// The server has answered that the record is not the token's.
     pub(super) is_gone: bool,
-    /// Apart from the rest, so that an exclusive lock allocates no list.
+    /// Apart from the rest, so that an exclusive lock allocates nothing.
     first: Option<Lent>,
     rest: Vec<Lent>,
 }
@@ -39,16 +39,16 @@ struct Lent {
 }
 
 impl Tenure {
-    /// Its validity counts from the request that began the cohort. Boxed, as it moves from phase to phase with each section.
+    /// Its validity counts from the request that began the cohort.
     pub(super) fn new(
         token: OwnerToken,
         expire: Duration,
         numbers: Numbers,
         cohort: Cohort,
-    ) -> Box<Self> {
+    ) -> Self {
         let valid_until = valid_until(cohort.asked, expire);
         let (first, rest) = (None, Vec::new());
-        Box::new(Self { token, expire, valid_until, numbers, cohort, is_gone: false, first, rest })
+        Self { token, expire, valid_until, numbers, cohort, is_gone: false, first, rest }
     }
 
     /// Makes a lease for a waiter, which counts as a holder from `acquired` on.

@@ -23,7 +23,7 @@ impl Machine<'_> {
     ) -> Arc<Lease> {
         let cohort = Cohort::new(sent_at, false, Instant::FAR);
         let tenure = Tenure::new(token, adopter.settings.expire, numbers, cohort);
-        self.queue.adopted.insert(tenure).lend(adopter, sent_at, self.env)
+        self.queue.adopted.insert(Box::new(tenure)).lend(adopter, sent_at, self.env)
     }
 
     /// The request that ends an adopted lease; `None` if the lease is none. `in_time`: it had not ended before.

@@ -39,7 +39,7 @@ impl Machine<'_> {
         };
         if in_time && !tenure.is_gone {
             if let Some(until) = lease.kept_until(self.env.now) {
-                return self.keep(*tenure, until);
+                return self.keep(tenure, until);
             }
             if self.should_retain(&tenure, lease) {
                 return self.retain(tenure, lease.settings.retain);
@@ -48,7 +48,7 @@ impl Machine<'_> {
             let is_handed_over = matches!(self.queue.phase, Phase::Holding(_));
             self.effects.lease_event = is_handed_over.then_some(LeaseEvent::HandedOver);
         } else if self.queue.waiters.is_empty() {
-            self.release(*tenure, false);
+            self.release(tenure, false);
         } else {
             self.ask_anew(Some(tenure.token));
         }
@@ -83,7 +83,7 @@ impl Machine<'_> {
     }
 
     /// Decides what follows a section while the tenure lasts.
-    pub(super) fn next(&mut self, tenure: Box<Tenure>) {
+    pub(super) fn next(&mut self, tenure: Tenure) {
         let now = self.env.now;
         while self.queue.waiters.front().is_some_and(|front| now >= front.end)
             && let Some(late) = self.queue.waiters.pop_front()
@@ -92,7 +92,7 @@ impl Machine<'_> {
         }
         let Some(front) = self.queue.waiters.front() else {
             let yields = tenure.cohort.yields(now);
-            return self.release(*tenure, yields);
+            return self.release(tenure, yields);
         };
         match tenure.cohort.succession(now) {
             Succession::HandOver if tenure.suits(&front.settings, now) => {
@@ -104,11 +104,11 @@ impl Machine<'_> {
     }
 
     /// Hands a lease to the first waiter, which counts as its holder from `acquired` on.
-    pub(super) fn hand_over(&mut self, mut tenure: Box<Tenure>, acquired: Instant) {
+    pub(super) fn hand_over(&mut self, mut tenure: Tenure, acquired: Instant) {
         match self.queue.waiters.front() {
             Some(front) if tenure.has_number_for(&front.settings) => {}
             Some(_) => return self.ask_anew(Some(tenure.token)),
-            None => return self.release(*tenure, false),
+            None => return self.release(tenure, false),
         }
         let Some(waiter) = self.queue.waiters.pop_front() else { return };
         let lease = tenure.lend(&waiter, acquired, self.env);

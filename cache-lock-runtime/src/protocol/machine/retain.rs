@@ -37,7 +37,7 @@ impl Machine<'_> {
     }
 
     /// The lease is not renewed while it is retained.
-    pub(super) fn retain(&mut self, tenure: Box<Tenure>, retain: Duration) {
+    pub(super) fn retain(&mut self, tenure: Tenure, retain: Duration) {
         let until = (self.env.now + retain).min(tenure.valid_until);
         self.queue.phase = Phase::Retaining(Retained { tenure, until });
         self.effects.lease_event = Some(LeaseEvent::Retained);
@@ -57,11 +57,11 @@ impl Machine<'_> {
     /// The lease is released, as no caller came or another manager waits.
     pub(super) fn stop_retaining(&mut self) {
         if let Some(tenure) = self.take_retained() {
-            self.release(*tenure, false);
+            self.release(tenure, false);
         }
     }
 
-    fn take_retained(&mut self) -> Option<Box<Tenure>> {
+    fn take_retained(&mut self) -> Option<Tenure> {
         match mem::replace(&mut self.queue.phase, Phase::Idle) {
             Phase::Retaining(Retained { tenure, .. }) => Some(tenure),
             other => {
