@@ -55,7 +55,7 @@ mod lock_set;
 #[cfg(test)]
 mod tests;
 
-/// The most fencing numbers that are reserved at a time.
+/// The most fencing numbers that are reserved at a time. A standing request has four digits for it.
 const LARGEST_BLOCK: u32 = 1000;
 
 /// A release that the caller's runtime has not finished within this time is the driver's.
@@ -356,6 +356,9 @@ impl KeyQueues {
             }
             Push::Yielded { key, token } => {
                 self.at_token(&key, &token, |machine, token| machine.yielded(token));
+            }
+            Push::Transfer { key, token, numbers } => {
+                self.at_token(&key, &token, |machine, token| machine.transferred(token, numbers));
             }
             Push::Missed => {
                 for entry in self.keys.all() {

@@ -7,7 +7,7 @@ use std::{
     process,
     sync::{
         Arc, Weak,
-        atomic::{AtomicU8, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering},
     },
     time::{SystemTime, UNIX_EPOCH},
 };
@@ -192,7 +192,8 @@ impl TokenSource {
         push_hexadecimal(&mut text, random, 16);
         push_hexadecimal(&mut text, serial, 1);
         text.push_str(end);
-        let written = Arc::new(Written { source: Arc::clone(self), serial, random, text });
+        let (source, of_set) = (Arc::clone(self), AtomicBool::new(false));
+        let written = Arc::new(Written { source, serial, random, text, of_set });
         issued.alive.insert(serial, Arc::downgrade(&written));
         written
     }
@@ -254,7 +255,8 @@ impl TokenSource {
                     return None;
                 }
                 let (source, text) = (Arc::clone(self), token.to_owned());
-                let written = Arc::new(Written { source, serial, random, text });
+                let of_set = AtomicBool::new(false);
+                let written = Arc::new(Written { source, serial, random, text, of_set });
                 issued.alive.insert(serial, Arc::downgrade(&written));
                 written
             }
@@ -292,6 +294,7 @@ struct Written {
     serial: u64,
     random: u64,
     text: String,
+    of_set: AtomicBool,
 }
 
 impl Drop for Written {
@@ -318,6 +321,19 @@ impl OwnerToken {
             TokenForm::Local(_) => None,
             TokenForm::Written(written) => Some(written),
         }
+    }
+
+    /// Makes it the token that the locks of a set share.
+    pub(crate) fn for_set(self) -> Self {
+        if let Some(written) = self.written() {
+            written.of_set.store(true, Ordering::Relaxed);
+        }
+        self
+    }
+
+    #[cfg(feature = "redis")]
+    pub(crate) fn is_of_set(&self) -> bool {
+        self.written().is_some_and(|written| written.of_set.load(Ordering::Relaxed))
     }
 
     /// Its text; empty in a store of this process.

@@ -246,7 +246,9 @@ pub(crate) fn overtaking(manager: &Manager) -> Option<(usize, usize)> {
     let pass = open(&|request| matches!(request, Request::Pass { .. }))?;
     let Request::Pass { token: old, .. } = manager.flights[pass].request else { return None };
     let ends = |request| match request {
-        Request::Release { token, .. } | Request::Keep { token } => token == old,
+        Request::Release { token, .. } | Request::Transfer { token } | Request::Keep { token } => {
+            token == old
+        }
         _ => false,
     };
     let release = open(&ends)?;

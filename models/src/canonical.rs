@@ -31,6 +31,8 @@ fn representative(world: &World, gap: u16) -> World {
     rename_tokens(&mut world);
     for manager in &mut world.managers {
         manager.pushes.sort_unstable();
+        // In the other phases the next request has a new token.
+        manager.listed &= matches!(manager.phase, Phase::Asking { .. } | Phase::Registered { .. });
         for Flight { request, reply, .. } in &mut manager.flights {
             // Its answer changes nothing.
             if request.takes_back().is_some() && reply.is_some() {
@@ -113,7 +115,7 @@ fn rename_tokens(world: &mut World) {
 
 fn each_token(world: &mut World, visit: &mut impl FnMut(&mut Token)) {
     let World { server, managers, ghost: _, budget: _ } = world;
-    let Server { lock, fence: _, waiting, waiting_ttl: _, time: _, epoch: _ } = server;
+    let Server { lock, fence: _, waiting, waiting_ttl: _, standing: _, time: _, epoch: _ } = server;
     lock.iter_mut().for_each(|record| visit(&mut record.token));
     waiting.iter_mut().for_each(&mut *visit);
     for manager in managers {
@@ -138,6 +140,7 @@ fn each_token(world: &mut World, visit: &mut impl FnMut(&mut Token)) {
                 Request::Set { token, .. }
                 | Request::Acquire { token, .. }
                 | Request::Release { token, .. }
+                | Request::Transfer { token }
                 | Request::Keep { token }
                 | Request::Extend { token, .. }
                 | Request::Forget { token } => visit(token),
@@ -149,7 +152,10 @@ fn each_token(world: &mut World, visit: &mut impl FnMut(&mut Token)) {
         }
         for push in pushes {
             match push {
-                Push::Grant(token) | Push::Demand(token) | Push::Yielded(token) => visit(token),
+                Push::Grant(token)
+                | Push::Demand(token)
+                | Push::Yielded(token)
+                | Push::Transfer { token, .. } => visit(token),
             }
         }
     }
@@ -157,7 +163,7 @@ fn each_token(world: &mut World, visit: &mut impl FnMut(&mut Token)) {
 
 fn each_number(world: &mut World, visit: &mut impl FnMut(&mut u16)) {
     let World { server, managers, ghost, budget: _ } = world;
-    let Server { lock: _, fence, waiting: _, waiting_ttl: _, time, epoch: _ } = server;
+    let Server { lock: _, fence, waiting: _, waiting_ttl: _, standing: _, time, epoch: _ } = server;
     let Ghost { top, used, .. } = ghost;
     [time, top, used].into_iter().chain(fence).for_each(&mut *visit);
     let mut both = |Block { low, high }: &mut Block| {
@@ -169,6 +175,11 @@ fn each_number(world: &mut World, visit: &mut impl FnMut(&mut u16)) {
             && let Some(block) = &mut lease.block
         {
             both(block);
+        }
+        for push in &mut manager.pushes {
+            if let Push::Transfer { block: Some(block), .. } = push {
+                both(block);
+            }
         }
         for flight in &mut manager.flights {
             if let Flight { reply: Some(Reply::Got { block: Some(block), .. }), .. } = flight {

@@ -126,6 +126,14 @@ pub enum Broken {
     RetainedBesideOthers,
     /// The section that follows a retention has the time of a new lease.
     RetainedAnew,
+    /// A transfer begins a section however late it comes, with the validity that its request once had.
+    LateTransferAccepted,
+    /// A request stands though its token has been on the list before.
+    StandsAgain,
+    /// A transfer begins a section though a demand has overtaken it.
+    TransferAfterDemand,
+    /// The lock is transferred though the list has other members.
+    TransferBesideOthers,
     /// A lock is kept under the token of the section that has ended.
     KeptUnderOldToken,
     /// A waiter that comes while the lock is about to be kept asks at once, as it does during a release.
@@ -202,6 +210,11 @@ impl Config {
     /// How long a request that succeeds lets its sender hold, counted from when it was sent.
     pub(crate) fn validity(&self, expire: u8) -> u8 {
         if self.breaks(Broken::NoDrift) { expire } else { expire - self.times.drift }
+    }
+
+    /// Whether the managers' tokens say that their leases may be retained.
+    pub(crate) fn is_retaining(&self) -> bool {
+        self.retains > 0 && self.push
     }
 
     pub(crate) fn breaks(&self, rule: Broken) -> bool {

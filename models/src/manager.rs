@@ -4,7 +4,7 @@
 
 use crate::{
     config::{Broken, Config, Times},
-    message::{Block, Push, Reply, Request, Token},
+    message::{Block, Listing, Push, Reply, Request, Token},
     state::{Flight, Health, Inbox, Lease, Manager, Phase},
 };
 
@@ -165,6 +165,15 @@ impl Desk<'_> {
             }
             return None;
         }
+        if let Push::Transfer { block, epoch, .. } = push
+            && let Phase::Registered { standing: Some(validity), .. } = self.manager.phase
+        {
+            let got = Reply::Got { block, epoch, others: false };
+            return self.on_reply_while_asking(token, false, got, validity);
+        }
+        if !self.config.breaks(Broken::TransferAfterDemand) {
+            self.manager.end_standing();
+        }
         if matches!(push, Push::Demand(_)) {
             self.on_demand(token);
             return None;
@@ -200,7 +209,11 @@ impl Desk<'_> {
     fn on_demand(&mut self, token: Token) {
         match self.manager.phase {
             Phase::Retaining { .. } if self.config.breaks(Broken::DemandIgnored) => {}
-            Phase::Retaining { .. } => self.release(token, false),
+            Phase::Retaining { .. } => {
+                self.manager.others = false;
+                self.manager.phase = Phase::Releasing { token, yields: false };
+                self.send(Request::Transfer { token });
+            }
             Phase::Asking { .. } | Phase::Passing { .. } | Phase::Holding(_) => {
                 self.manager.others = self.config.retains > 0;
             }
@@ -214,7 +227,7 @@ impl Desk<'_> {
             | Request::Acquire { token, expire, .. }
             | Request::Extend { token, expire } => (token, expire),
             Request::Pass { new, expire, .. } => (new, expire),
-            Request::Release { token, .. } => {
+            Request::Release { token, .. } | Request::Transfer { token } => {
                 match self.manager.phase {
                     Phase::Releasing { token: ours, yields } if ours == token => {
                         self.manager.phase =
@@ -281,6 +294,9 @@ impl Desk<'_> {
         reply: Reply,
         validity: u8,
     ) -> Option<Section> {
+        let unlisted =
+            matches!(reply, Reply::Taken | Reply::Busy { listing: Listing::Unlisted, .. });
+        self.manager.listed |= self.config.is_retaining() && !unlisted;
         match reply {
             Reply::Got { .. } if self.manager.queue == 0 => self.release_for_nobody(token),
             Reply::Got { .. } if validity == 0 => self.ask(token),
@@ -302,7 +318,14 @@ impl Desk<'_> {
             Reply::Taken => self.ask(token),
             Reply::Busy { .. } | Reply::Free if self.manager.queue == 0 => self.forget(token),
             Reply::Busy { .. } | Reply::Free if granted => self.ask(token),
-            Reply::Busy { ttl } => self.register(token, ttl),
+            Reply::Busy { ttl, listing } => {
+                self.register(token, ttl);
+                // A transfer would not tell of the manager whose demand has come already.
+                let stands = listing == Listing::Standing && !self.manager.others;
+                if let Phase::Registered { standing, .. } = &mut self.manager.phase {
+                    *standing = stands.then_some(validity);
+                }
+            }
             Reply::Free => self.register(token, 0),
             Reply::Kept | Reply::Lost | Reply::Done => {}
         }
@@ -314,6 +337,7 @@ impl Desk<'_> {
     pub(crate) fn disconnect(&mut self) {
         self.manager.connected = false;
         self.manager.stalled = false;
+        self.manager.end_standing();
         for flight in std::mem::take(&mut self.manager.flights) {
             if flight.request.takes_back().is_some() {
                 self.send(flight.request);
@@ -454,7 +478,7 @@ impl Desk<'_> {
         let cap =
             if self.config.breaks(Broken::NoTimerCap) { u8::MAX } else { self.config.times.cap };
         let timer = (!self.config.breaks(Broken::NoTimer)).then(|| ttl.clamp(1, cap));
-        self.manager.phase = Phase::Registered { token, timer };
+        self.manager.phase = Phase::Registered { token, timer, standing: None };
     }
 
     /// The first request for a waiter that finds the manager idle. A lock without a number is asked for by
@@ -483,7 +507,9 @@ impl Desk<'_> {
 
     fn request(&mut self, token: Token) {
         let (expire, block, wait) = (self.expire(), self.block(), self.waits_for_pushes());
-        self.send(Request::Acquire { token, expire, block, wait });
+        let is_new = !self.manager.listed || self.config.breaks(Broken::StandsAgain);
+        let may_stand = self.config.is_retaining() && is_new;
+        self.send(Request::Acquire { token, expire, block, wait, may_stand });
     }
 
     fn request_pass(&mut self, old: Token, new: Token, yields: bool) {
@@ -508,8 +534,7 @@ impl Desk<'_> {
     fn block(&self) -> u16 {
         let wanted = self.manager.numbers_wanted(self.config).min(self.config.block);
         let wanted = if self.config.unfenced { wanted } else { wanted.max(1) };
-        let retains = self.config.retains > 0 && self.config.push;
-        if retains && wanted > 0 { self.config.block } else { wanted }
+        if self.config.is_retaining() && wanted > 0 { self.config.block } else { wanted }
     }
 
     /// There is no point in a place in the list for a token that cannot be told of its turn.
@@ -518,6 +543,7 @@ impl Desk<'_> {
     }
 
     fn new_token(&mut self) -> Token {
+        self.manager.listed = false;
         self.manager.serial += 1;
         Token { manager: self.id, serial: self.manager.serial }
     }
@@ -527,7 +553,10 @@ impl Desk<'_> {
     fn send(&mut self, request: Request) {
         if self.manager.connected {
             let validity = match request {
-                Request::Release { .. } | Request::Keep { .. } | Request::Forget { .. } => 0,
+                Request::Release { .. }
+                | Request::Transfer { .. }
+                | Request::Keep { .. }
+                | Request::Forget { .. } => 0,
                 Request::Set { expire, .. }
                 | Request::Acquire { expire, .. }
                 | Request::Pass { expire, .. }

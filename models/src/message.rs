@@ -36,6 +36,8 @@ pub enum Request {
         block: u16,
         /// Whether the token is to wait in the list if the lock is taken.
         wait: bool,
+        /// Whether the request may stand: leases are retained, and the token has never been on the list.
+        may_stand: bool,
     },
     /// Give the lock on, or else leave the list.
     Release {
@@ -43,6 +45,11 @@ pub enum Request {
         token: Token,
         /// Leave the lock free for a moment instead of giving it on.
         yields: bool,
+    },
+    /// End a retained lease, and carry out the request that stands; without such a request, release.
+    Transfer {
+        /// The token that is over.
+        token: Token,
     },
     /// Keep the lock from all others for a while.
     Keep {
@@ -83,9 +90,10 @@ impl Request {
     #[must_use]
     pub fn takes_back(self) -> Option<Token> {
         match self {
-            Self::Release { token, .. } | Self::Keep { token } | Self::Forget { token } => {
-                Some(token)
-            }
+            Self::Release { token, .. }
+            | Self::Transfer { token }
+            | Self::Keep { token }
+            | Self::Forget { token } => Some(token),
             Self::Set { .. } | Self::Acquire { .. } | Self::Pass { .. } | Self::Extend { .. } => {
                 None
             }
@@ -99,6 +107,7 @@ impl Request {
             | Self::Acquire { token, .. }
             | Self::Pass { new: token, .. } => Some(token),
             Self::Release { .. }
+            | Self::Transfer { .. }
             | Self::Keep { .. }
             | Self::Extend { .. }
             | Self::Forget { .. } => None,
@@ -131,7 +140,7 @@ pub(crate) enum Reply {
     /// A `Set` has not taken it: it is another's, and nothing more is known.
     Taken,
     /// It is taken, for this time.
-    Busy { ttl: u8 },
+    Busy { ttl: u8, listing: Listing },
     /// It was left free.
     Free,
     /// The lease was extended.
@@ -140,6 +149,15 @@ pub(crate) enum Reply {
     Lost,
     /// The record was the asker's, and is so no longer.
     Done,
+}
+
+/// What a request that finds the lock taken leaves in `W`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) enum Listing {
+    Unlisted,
+    Listed,
+    /// The token, and the terms of its request.
+    Standing,
 }
 
 /// What the server sends to an inbox.
@@ -151,6 +169,15 @@ pub enum Push {
     Demand(Token),
     /// The holder yields: the lock is free for a moment, and then it is the token's turn.
     Yielded(Token),
+    /// The server has carried out the token's standing request.
+    Transfer {
+        /// The token that has the lock.
+        token: Token,
+        /// Its numbers, if it has asked for any.
+        block: Option<Block>,
+        /// How often the data was lost before. Only the properties read it.
+        epoch: u8,
+    },
 }
 
 impl Push {
@@ -158,7 +185,10 @@ impl Push {
     #[must_use]
     pub fn token(self) -> Token {
         match self {
-            Self::Grant(token) | Self::Demand(token) | Self::Yielded(token) => token,
+            Self::Grant(token)
+            | Self::Demand(token)
+            | Self::Yielded(token)
+            | Self::Transfer { token, .. } => token,
         }
     }
 }

@@ -38,6 +38,7 @@ impl LockModel {
             fence: None,
             waiting: Vec::new(),
             waiting_ttl: 0,
+            standing: None,
             time: 10,
             epoch: 0,
         };
@@ -50,6 +51,7 @@ impl LockModel {
             queue: 0,
             phase: Phase::Idle,
             others: false,
+            listed: false,
             serial: 0,
             flights: Vec::new(),
             late: Vec::new(),

@@ -5,8 +5,8 @@
 
 use crate::{
     config::{Broken, Config},
-    message::{Block, Push, Reply, Request, Token},
-    state::{Claim, Ghost, Inbox, Record, Server},
+    message::{Block, Listing, Push, Reply, Request, Token},
+    state::{Claim, Ghost, Inbox, Record, Server, Terms},
 };
 
 /// A request being carried out.
@@ -23,8 +23,8 @@ impl Execution<'_> {
     pub(crate) fn run(&mut self, request: Request) -> Reply {
         match request {
             Request::Set { token, expire, block } => self.set_if_free(token, expire, block),
-            Request::Acquire { token, expire, block, wait } => {
-                self.acquire(token, expire, block, wait)
+            Request::Acquire { token, expire, block, wait, may_stand } => {
+                self.acquire(token, Terms { expire, block }, wait, may_stand)
             }
             Request::Pass { token, new, wait, yields: true, .. } if self.is_held_by(token) => {
                 self.leave_it_free();
@@ -38,6 +38,7 @@ impl Execution<'_> {
             }
             Request::Extend { token, expire } => self.extend(token, expire),
             Request::Release { token, yields } => self.release(token, yields),
+            Request::Transfer { token } => self.transfer(token),
             Request::Keep { token } => self.keep(token),
             Request::Forget { token } => self.release(token, false),
         }
@@ -53,22 +54,46 @@ impl Execution<'_> {
         Reply::Got { block, epoch: self.server.epoch, others: false }
     }
 
-    fn acquire(&mut self, token: Token, expire: u8, block: u16, wait: bool) -> Reply {
+    fn acquire(&mut self, token: Token, terms: Terms, wait: bool, may_stand: bool) -> Reply {
+        let Terms { expire, block } = terms;
         match self.server.lock {
             None => self.take(token, expire, block),
             Some(record) if record.token == token => {
                 self.raise(expire);
                 self.got(token, block)
             }
+            // A foreign holder hands nothing over.
+            Some(record) if !wait || record.token == Token::FOREIGN => {
+                Reply::Busy { ttl: record.ttl, listing: Listing::Unlisted }
+            }
             Some(record) => {
-                // A foreign holder hands nothing over.
-                if wait && record.token != Token::FOREIGN {
-                    self.wait(token);
-                    self.publish(Push::Demand(record.token));
+                let stands = may_stand && self.server.waiting.is_empty();
+                self.wait(token);
+                if self.server.waiting[0] == token {
+                    self.server.standing = stands.then_some(terms);
                 }
-                Reply::Busy { ttl: record.ttl }
+                self.publish(Push::Demand(record.token));
+                let listing = if stands { Listing::Standing } else { Listing::Listed };
+                Reply::Busy { ttl: record.ttl, listing }
             }
         }
+    }
+
+    fn transfer(&mut self, old: Token) -> Reply {
+        let alone =
+            self.server.waiting.len() == 1 || self.config.breaks(Broken::TransferBesideOthers);
+        let transfers = self.is_held_by(old) && self.is_marked() && alone;
+        let Some(Terms { expire, block }) = self.server.standing.filter(|_| transfers) else {
+            return self.release(old, false);
+        };
+        let token = self.server.waiting[0];
+        let block = (block > 0).then(|| self.reserve(block));
+        self.leave(token);
+        self.set(token, expire);
+        if self.publish(Push::Transfer { token, block, epoch: self.server.epoch }).is_none() {
+            self.server.lock = None;
+        }
+        Reply::Done
     }
 
     fn release(&mut self, token: Token, yields: bool) -> Reply {
@@ -114,7 +139,7 @@ impl Execution<'_> {
     fn pass(&mut self, token: Token, new: Token, expire: u8, block: u16, wait: bool) -> Reply {
         if !self.is_held_by(token) {
             self.leave(token);
-            return self.acquire(new, expire, block, wait);
+            return self.acquire(new, Terms { expire, block }, wait, self.config.is_retaining());
         }
         if !self.is_marked() || self.server.waiting.is_empty() {
             return self.take(new, expire, block);
@@ -126,8 +151,9 @@ impl Execution<'_> {
         if wait {
             self.wait(new);
         }
+        let listing = if wait { Listing::Listed } else { Listing::Unlisted };
         match self.server.lock {
-            Some(record) => Reply::Busy { ttl: record.ttl },
+            Some(record) => Reply::Busy { ttl: record.ttl, listing },
             None => Reply::Free,
         }
     }
@@ -221,6 +247,9 @@ impl Execution<'_> {
     }
 
     fn leave(&mut self, token: Token) {
+        if self.server.waiting.first() == Some(&token) {
+            self.server.standing = None;
+        }
         self.server.waiting.retain(|&waiting| waiting != token);
         if self.server.waiting.is_empty() {
             self.server.waiting_ttl = 0;

@@ -35,10 +35,19 @@ pub(crate) struct Server {
     /// `W`, in the order of its scores.
     pub(crate) waiting: Vec<Token>,
     pub(crate) waiting_ttl: u8,
+    /// The request of the first member of `W`, if it stands.
+    pub(crate) standing: Option<Terms>,
     /// In the unit of the numbers.
     pub(crate) time: u16,
     /// How often the data was lost.
     pub(crate) epoch: u8,
+}
+
+/// What a standing request asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) struct Terms {
+    pub(crate) expire: u8,
+    pub(crate) block: u16,
 }
 
 /// A request, and its reply as soon as the server has carried it out.
@@ -101,6 +110,8 @@ pub(crate) enum Phase {
     Registered {
         token: Token,
         timer: Option<u8>,
+        /// The validity of the request that stands, until the next tick.
+        standing: Option<u8>,
     },
     Holding(Lease),
     /// No section runs, and the next waiter has the lease without a request.
@@ -143,6 +154,8 @@ pub(crate) struct Manager {
     /// Another manager is known to wait for the lock that is held or asked for. It matters only where leases are
     /// retained.
     pub(crate) others: bool,
+    /// The newest token may have been on the list, or may have had the lock. It matters only where leases are retained.
+    pub(crate) listed: bool,
     pub(crate) serial: u16,
     /// The connection: requests in order, those that are carried out first.
     pub(crate) flights: Vec<Flight>,
@@ -194,6 +207,13 @@ impl Manager {
                 Some(lease)
             }
             _ => None,
+        }
+    }
+
+    /// From now on a transfer counts as a grant, which the manager claims.
+    pub(crate) fn end_standing(&mut self) {
+        if let Phase::Registered { standing, .. } = &mut self.phase {
+            *standing = None;
         }
     }
 

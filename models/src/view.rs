@@ -1,7 +1,7 @@
 //! What a trace shows: as much as is seen from outside of a manager and of the server.
 
 use crate::{
-    message::{Block, Push, Reply, Request, Token},
+    message::{Block, Listing, Push, Reply, Request, Token},
     state::{Flight, Health, Inbox, Lease, Manager, Phase, Record, World},
     step::Served,
 };
@@ -147,6 +147,8 @@ pub enum Answer {
         ttl: u8,
         /// Whether the holder knows nothing of the protocol.
         foreign: bool,
+        /// Whether the request stands.
+        stands: bool,
     },
     /// A `Set` has not taken it.
     Taken,
@@ -183,7 +185,9 @@ impl ServedView {
         let foreign = world.server.lock.is_some_and(|record| record.token == Token::FOREIGN);
         let answer = match served.reply {
             Reply::Got { block, .. } => Answer::Got { block, others },
-            Reply::Busy { ttl } => Answer::Busy { ttl, foreign },
+            Reply::Busy { ttl, listing } => {
+                Answer::Busy { ttl, foreign, stands: listing == Listing::Standing }
+            }
             Reply::Taken => Answer::Taken,
             Reply::Free => Answer::Free,
             Reply::Kept => Answer::Kept { others },
@@ -239,7 +243,7 @@ impl From<Phase> for PhaseView {
         match phase {
             Phase::Idle => Self::Idle,
             Phase::Asking { token, granted, .. } => Self::Asking { token, granted },
-            Phase::Registered { token, timer } => Self::Registered { token, timer },
+            Phase::Registered { token, timer, .. } => Self::Registered { token, timer },
             Phase::Holding(Lease { token, validity, block, .. }) => {
                 Self::Holding { token, validity, left: block.map_or(0, Block::left) }
             }

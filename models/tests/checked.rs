@@ -336,6 +336,31 @@ fn a_retained_lease_lasts_no_longer_for_that() {
 }
 
 #[test]
+fn a_late_transfer_is_claimed() {
+    let config = Config { retains: 1, ..faults(1, Kinds { pause: true, ..Kinds::NONE }) };
+    assert_needed(Broken::LateTransferAccepted, properties::EXCLUSION, config);
+}
+
+/// The push of the first request would count as the answer to the second.
+#[test]
+fn one_request_of_a_token_stands_at_most() {
+    let config = Config { retains: 1, ..faults(1, Kinds { pause: true, ..Kinds::NONE }) };
+    assert_needed(Broken::StandsAgain, properties::EXCLUSION, config);
+}
+
+#[test]
+fn a_transfer_behind_a_demand_is_claimed() {
+    let config = Config { retains: 2, ..retains() };
+    assert_needed(Broken::TransferAfterDemand, properties::DEMANDS, config);
+}
+
+#[test]
+fn a_lock_is_transferred_to_the_only_member() {
+    let config = Config { managers: 3, waiters: 1, ..retains() };
+    assert_needed(Broken::TransferBesideOthers, properties::YIELDS, config);
+}
+
+#[test]
 fn a_lock_is_kept_under_no_token() {
     let config = Config { keeps: true, ..faults(0, Kinds::NONE) };
     assert_needed(Broken::KeptUnderOldToken, properties::KEPT_LONG, config);

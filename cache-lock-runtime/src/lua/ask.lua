@@ -35,7 +35,7 @@ end
 -- to have a record.
 --
 -- Returns what `take` does if the lock is the asker's. Returns {0, remaining milliseconds, the holder's token if
--- its manager hands the lock over, or keeps it after a section, 1 if the asker is on the waiting list} if the lock is taken; -1 milliseconds
+-- its manager hands the lock over, or keeps it after a section, the result of `wait` or 0} if the lock is taken; -1 milliseconds
 -- mean a record without an end. A failure, such as a record that is not a lock, leaves nothing behind and is
 -- returned as an error.
 local function ask(lock, fence, list, token, expire, block, waits, listed, taken)
@@ -63,11 +63,14 @@ local function ask(lock, fence, list, token, expire, block, waits, listed, taken
   local kept = not ours and holder:sub(1, 4) == 'cl0:' and holder:sub(-1) == 'k'
   -- A foreign holder hands nothing over, so a place on the list has no use.
   local joins = waits and ours and (marked or mark(lock, holder))
-  local waiting = joins and wait(list, token, listed) or 0
+  local retains = holder:sub(-1) == 'r'
+  -- One request of a token stands at most, so a transfer cannot be taken for the answer to a later one.
+  local terms = retains and not listed and string.format('%s%04d', expire, block)
+  local waiting = joins and wait(list, token, listed, terms) or 0
   -- The holder hands the lock from one of its own callers to the next until it knows this. If the message is
   -- lost, the holder learns of it when it next asks. A retained lease has no section, so its holder also releases
   -- it for an asker that does not wait.
-  if joins or holder:sub(-1) == 'r' then
+  if joins or retains then
     tell('demand', holder, lock, true)
   end
   return {0, remaining, (ours or kept) and holder, waiting}

@@ -7,7 +7,7 @@ use super::{
     effects::{Effects, Env},
     key_queue::KeyQueue,
     messages::{AcquireError, AcquireRequest, AcquireResponse, Fate, ReleaseRequest, RequestKind},
-    phase::{Pending, Phase, Registered, Releasing},
+    phase::{Pending, Phase, Registered, Releasing, Standing},
     tenure::Tenure,
     waiter::{Refusal, Waiter},
 };
@@ -87,7 +87,8 @@ impl Machine<'_> {
         }
         self.queue.refusal = None;
         self.queue.waiters.push_back(waiter);
-        self.ask(token.get_or_insert_with(|| self.new_token()).clone(), RequestKind::New);
+        let token = token.get_or_insert_with(|| self.new_token().for_set());
+        self.ask(token.clone(), RequestKind::New);
         true
     }
 
@@ -95,8 +96,7 @@ impl Machine<'_> {
     /// that comes again and again would take each gap for itself.
     fn wait_out_yield(&mut self, waiter: &Waiter, due: Instant) {
         let (token, expire) = (self.new_token(), waiter.settings.expire);
-        self.queue.phase =
-            Phase::Registered(Registered { token, kind: RequestKind::New, expire, due });
+        self.queue.phase = Phase::Registered(Registered::new(token, RequestKind::New, expire, due));
     }
 
     /// A waiter's future is gone.
@@ -180,7 +180,14 @@ impl Machine<'_> {
                     self.ask(pending.token, RequestKind::New);
                 }
             }
-            Ok(AcquireResponse::Busy { remaining, holder, listed, retains, kept }) => {
+            Ok(AcquireResponse::Busy {
+                remaining,
+                holder,
+                listed,
+                stands_since,
+                retains,
+                kept,
+            }) => {
                 self.effects.contended = Some(true);
                 if retains && !listed && self.ask_after_demand(&pending) {
                     return;
@@ -192,12 +199,20 @@ impl Machine<'_> {
                 } else {
                     self.queue.backoff.polling(now, remaining)
                 };
-                self.register(pending, listed, due);
+                let until = now + self.env.polled_within(pending.expire);
+                // A transfer would not tell of the manager whose demand has come already.
+                let sent_at = stands_since.filter(|_| !pending.others);
+                self.register(
+                    pending,
+                    listed,
+                    due,
+                    sent_at.map(|sent_at| Standing { sent_at, until }),
+                );
             }
             Ok(AcquireResponse::Free { listed }) => {
                 self.refuse_late(Some(Refusal::BUSY));
                 let due = self.queue.backoff.after_yield(now);
-                self.register(pending, listed, due);
+                self.register(pending, listed, due, None);
             }
             Err(failed) => self.failed(pending, failed),
         }
@@ -267,7 +282,7 @@ impl Machine<'_> {
                 (self.new_token(), RequestKind::New)
             }
         };
-        self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
+        self.queue.phase = Phase::Registered(Registered::new(token, kind, expire, due));
         if self.queue.waiters.is_empty() {
             self.stop_waiting();
         }
@@ -313,7 +328,13 @@ impl Machine<'_> {
         }
     }
 
-    fn register(&mut self, pending: Pending, listed: bool, due: Instant) {
+    fn register(
+        &mut self,
+        pending: Pending,
+        listed: bool,
+        due: Instant,
+        standing: Option<Standing>,
+    ) {
         let Pending { token, kind, expire, granted, .. } = pending;
         if granted && !self.queue.waiters.is_empty() {
             return self.ask(token, RequestKind::Again);
@@ -321,7 +342,7 @@ impl Machine<'_> {
         // A request that does not ask to wait leaves the token on the list where an earlier one has put it.
         let kind =
             if listed || kind.may_be_listed() { RequestKind::Again } else { RequestKind::New };
-        self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
+        self.queue.phase = Phase::Registered(Registered { token, kind, expire, due, standing });
         if self.queue.waiters.is_empty() {
             self.stop_waiting();
         }

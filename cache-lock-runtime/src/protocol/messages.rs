@@ -83,6 +83,8 @@ pub(crate) enum AcquireResponse {
         holder: Option<Arc<str>>,
         /// The token is on the waiting list, and its manager is told when its turn comes.
         listed: bool,
+        /// When the request was sent, if it stands: a [`Push::Transfer`] is then its second answer.
+        stands_since: Option<Instant>,
         /// The holder may retain the lock without a section: it lets go of it then, as it was told that
         /// another manager asks.
         retains: bool,
@@ -172,11 +174,22 @@ pub(crate) struct ReleaseRequest {
     /// Another manager waits for the lock, or held it lately.
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has marks"))]
     pub(crate) likely_marked: bool,
+    /// The lease was retained, and is demanded: the server carries out a standing request.
+    #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has pushes"))]
+    pub(crate) transfers: bool,
 }
 
 impl ReleaseRequest {
     pub(crate) fn new(token: OwnerToken, expire: Duration, lasts: Instant) -> Self {
-        Self { token, expire, lasts, yields: false, keeps: None, likely_marked: false }
+        Self {
+            token,
+            expire,
+            lasts,
+            yields: false,
+            keeps: None,
+            likely_marked: false,
+            transfers: false,
+        }
     }
 
     /// The lock is granted to the next waiter, or free.
@@ -198,7 +211,7 @@ pub enum ReleaseOutcome {
     Unknown,
 }
 
-/// What a store tells a manager unasked. Hints: they may be lost, late or doubled, and overtake
+/// What a store tells a manager unasked. Pushes may be lost, late or doubled, and overtake
 /// the answers to requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has pushes"))]
@@ -209,6 +222,8 @@ pub(crate) enum Push {
     Demand { key: LockKey, token: String },
     /// The holder yields: the lock is left free for a moment, and the token's turn is after that.
     Yielded { key: LockKey, token: String },
+    /// The server has carried out the token's standing request.
+    Transfer { key: LockKey, token: String, numbers: Numbers },
     /// Pushes may have been lost.
     Missed,
 }

@@ -105,6 +105,27 @@ pub(super) struct Registered {
     pub(super) expire: Duration,
     /// When to ask again if nothing happens.
     pub(super) due: Instant,
+    pub(super) standing: Option<Standing>,
+}
+
+impl Registered {
+    pub(super) fn new(
+        token: OwnerToken,
+        kind: RequestKind,
+        expire: Duration,
+        due: Instant,
+    ) -> Self {
+        Self { token, kind, expire, due, standing: None }
+    }
+}
+
+/// A request that the server carries out when a retained lease ends.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Standing {
+    /// The lease of a transfer counts from here.
+    pub(super) sent_at: Instant,
+    /// The manager claims a later transfer, as too much of its lease is used up.
+    pub(super) until: Instant,
 }
 
 /// See [`Phase::Releasing`].

@@ -288,18 +288,22 @@ impl Replay<'_> {
                     Asked::Acquire { request, heard: self.config.push }
                 }
                 Request::Release { token, .. }
+                | Request::Transfer { token }
                 | Request::Keep { token }
                 | Request::Forget { token } => {
                     let token = real(token)?;
                     let own = release.as_ref().filter(|release| release.token == token).cloned();
                     let keeps = matches!(request, Request::Keep { .. });
-                    if own.as_ref().is_some_and(|own| own.keeps.is_some() != keeps) {
+                    let transfers = matches!(request, Request::Transfer { .. });
+                    if own.as_ref().is_some_and(|own| {
+                        own.keeps.is_some() != keeps || own.transfers != transfers
+                    }) {
                         return Err(format!("releases {own:?} instead of {request:?}"));
                     }
                     let yields = matches!(request, Request::Release { yields: true, .. });
                     // What is sent again, or by the store.
                     let again = ReleaseRequest::new(token, TICK * 4, crate::clock::Instant::FAR);
-                    let released = own.unwrap_or(ReleaseRequest { yields, ..again });
+                    let released = own.unwrap_or(ReleaseRequest { yields, transfers, ..again });
                     // In the model the lock is kept for a time that begins here.
                     let keeps =
                         keeps.then(|| crate::clock::Instant::now() + TICK * u32::from(TIMES.keep));
@@ -531,6 +535,14 @@ fn locks_that_are_kept() {
     let config = Config { keeps: true, cancels: 0, retains: 0, ..large() };
     walk("kept", config.clone(), 240);
     walk("kept, no pushes", Config { push: false, ..config }, 80);
+}
+
+/// Few waiters leave the locks retained more often, and the waiting list with one member.
+#[test]
+fn locks_that_are_transferred() {
+    let config = Config { waiters: 1, faults: 1, cancels: 1, renewals: 1, yields: 0, ..large() };
+    walk("transfers", config.clone(), 1500);
+    walk("transfers, unfenced", Config { unfenced: true, cancels: 0, ..config }, 500);
 }
 
 #[test]

@@ -2,12 +2,14 @@
 
 use super::Machine;
 use crate::{
+    fence::Numbers,
     options::MAX_EXPIRE,
     owner::OwnerToken,
     protocol::{
         effects::LeaseEvent,
         messages::{ReleaseRequest, RequestKind},
         phase::{Phase, Registered},
+        tenure::Tenure,
     },
 };
 
@@ -30,12 +32,29 @@ impl Machine<'_> {
         }
     }
 
+    /// A push told that the server has carried out the token's standing request. Any other push about the token, and
+    /// any other request under it, has ended the standing: then the transfer counts as a grant.
+    pub(crate) fn transferred(&mut self, token: OwnerToken, numbers: Numbers) {
+        match &self.queue.phase {
+            Phase::Registered(Registered {
+                token: own, expire, standing: Some(standing), ..
+            }) if *own == token && self.env.now < standing.until => {
+                let cohort = self.cohort(standing.sent_at, false, false);
+                let tenure = Tenure::new(token, *expire, numbers, cohort);
+                self.queue.phase = Phase::Idle;
+                self.got(tenure);
+            }
+            _ => self.granted(token),
+        }
+    }
+
     /// A push told that the holder yields, and that the token's turn is next.
     pub(crate) fn yielded(&mut self, token: OwnerToken) {
         match &mut self.queue.phase {
             Phase::Registered(registered) if registered.token == token => {
                 let due = self.queue.backoff.in_yield(self.env.now);
                 registered.due = registered.due.min(due);
+                registered.standing = None;
             }
             // The answer that is on its way may be older, and the pause is short enough.
             _ => self.granted(token),
@@ -48,6 +67,9 @@ impl Machine<'_> {
             Phase::Holding(tenure) if tenure.token == token => tenure.cohort.others = true,
             Phase::Retaining(retained) if retained.tenure.token == token => {
                 self.stop_retaining();
+                if let Some(release) = &mut self.effects.release {
+                    release.transfers = true;
+                }
                 self.effects.lease_event = Some(LeaseEvent::Demanded);
             }
             Phase::Asking(pending) | Phase::Passing(pending)
@@ -61,7 +83,9 @@ impl Machine<'_> {
             }
             // A grant whose push was lost. The next request is under this token, so it must not be
             // released: the release could be carried out after that request, and free what it got.
-            Phase::Registered(registered) if registered.token == token => {}
+            Phase::Registered(registered) if registered.token == token => {
+                registered.standing = None
+            }
             Phase::Keeping(kept) if *kept == token => {}
             _ => self.forget(token),
         }
@@ -73,9 +97,10 @@ impl Machine<'_> {
             Phase::Registered(Registered {
                 kind: RequestKind::Again | RequestKind::Claim,
                 due,
+                standing,
                 ..
             }) => {
-                *due = self.env.now;
+                (*due, *standing) = (self.env.now, None);
             }
             // The first of the waiting list may not have been told of the yield.
             Phase::Releasing(releasing) => releasing.yields = false,

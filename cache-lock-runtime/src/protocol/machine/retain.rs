@@ -88,7 +88,7 @@ impl Machine<'_> {
         }
         let Pending { token, expire, .. } = pending;
         let (token, expire, kind) = (token.clone(), *expire, RequestKind::Demanded);
-        self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
+        self.queue.phase = Phase::Registered(Registered::new(token, kind, expire, due));
         true
     }
 

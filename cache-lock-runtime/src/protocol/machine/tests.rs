@@ -82,6 +82,7 @@ fn busy(listed: bool) -> Result<AcquireResponse, AcquireError> {
         remaining: Some(EXPIRE),
         holder: Some("host.1".into()),
         listed,
+        stands_since: None,
         retains: false,
         kept: false,
     })
@@ -318,7 +319,14 @@ fn holder_that_may_retain_the_lock_is_asked_twice() {
     let token = key.request().token;
     let busy = || {
         let (remaining, holder) = (Some(EXPIRE), Some("host.1".into()));
-        Ok(AcquireResponse::Busy { remaining, holder, listed: false, retains: true, kept: false })
+        Ok(AcquireResponse::Busy {
+            remaining,
+            holder,
+            listed: false,
+            stands_since: None,
+            retains: true,
+            kept: false,
+        })
     };
     let later = START + EXPIRE / 1000;
     key.at(later, |machine| machine.answered(&token, busy()));
@@ -339,8 +347,14 @@ fn caller_whose_time_ends_on_the_way_leaves_the_list() {
     let request = key.request();
     assert!(request.wait, "{request:?}");
     let (remaining, holder) = (Some(EXPIRE), Some("host.1".into()));
-    let busy =
-        AcquireResponse::Busy { remaining, holder, listed: true, retains: true, kept: false };
+    let busy = AcquireResponse::Busy {
+        remaining,
+        holder,
+        listed: true,
+        stands_since: None,
+        retains: true,
+        kept: false,
+    };
     key.at(START + EXPIRE / 500, |machine| machine.answered(&request.token, Ok(busy)));
     assert_eq!(key.effects.release.map(|release| release.token), Some(request.token));
 }
@@ -353,8 +367,14 @@ fn caller_that_does_not_wait_is_told_that_the_lock_is_taken() {
     key.at(START, |machine| machine.join(&once));
     let token = key.request().token;
     let (remaining, holder) = (Some(EXPIRE), Some("host.1".into()));
-    let busy =
-        AcquireResponse::Busy { remaining, holder, listed: false, retains: true, kept: false };
+    let busy = AcquireResponse::Busy {
+        remaining,
+        holder,
+        listed: false,
+        stands_since: None,
+        retains: true,
+        kept: false,
+    };
     key.at(START, |machine| machine.answered(&token, Ok(busy)));
     let due = key.due();
     key.at(due, |machine| machine.on_timer());

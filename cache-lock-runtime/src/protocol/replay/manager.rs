@@ -236,8 +236,10 @@ impl ReplayedManager {
     }
 
     pub(super) fn pushed(&mut self, push: &Push) -> Result<(), String> {
-        let (Push::Grant { token, .. } | Push::Demand { token, .. } | Push::Yielded { token, .. }) =
-            push
+        let (Push::Grant { token, .. }
+        | Push::Demand { token, .. }
+        | Push::Yielded { token, .. }
+        | Push::Transfer { token, .. }) = push
         else {
             return Err(format!("{push:?} came"));
         };
@@ -245,6 +247,7 @@ impl ReplayedManager {
         self.at(self.now, |machine| match push {
             Push::Grant { .. } => machine.granted(token),
             Push::Yielded { .. } => machine.yielded(token),
+            Push::Transfer { numbers, .. } => machine.transferred(token, *numbers),
             _ => machine.demanded(token),
         });
         Ok(())

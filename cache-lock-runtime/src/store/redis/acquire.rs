@@ -274,6 +274,7 @@ impl PendingAcquire<'_> {
         attempt: Duration,
     ) -> Result<AcquireResponse, AcquireError> {
         let mailbox = &self.store.connections().mailbox;
+        let listener = mailbox.listener();
         // Its manager may get pushes only since it made the token. The next request is under another one.
         let wait =
             self.request.wait && self.request.token.can_be_granted() && mailbox.receives_pushes();
@@ -309,7 +310,20 @@ impl PendingAcquire<'_> {
             }
             answer => answer,
         };
-        self.read(answer, sent_at)
+        let mut response = self.read(answer, sent_at);
+        if let Ok(AcquireResponse::Busy { stands_since, .. }) = &mut response {
+            stands_since.take_if(|_| !self.accepts_transfer(listener));
+        }
+        response
+    }
+
+    /// Whether a transfer may begin a section; otherwise the manager claims it. No replica has confirmed a transfer. And
+    /// only its token proves that a script has sent it, so no earlier push may have shown the token to other
+    /// subscribers: not about another lock of a set, and not while the manager did not listen.
+    fn accepts_transfer(&self, listener: u64) -> bool {
+        self.store.inner.replicas.is_none()
+            && !self.request.token.is_of_set()
+            && self.store.connections().mailbox.listener() == listener
     }
 
     async fn confirmed(&self, sent_at: Instant, give_up: Instant) -> Result<(), BackendError> {

@@ -168,9 +168,15 @@ impl<'a> Call<'a> {
     ) -> Self {
         // A try that comes late keeps the lock for the rest of its time.
         let kept = request.keeps.map(|until| until - Instant::now()).filter(|rest| !rest.is_zero());
-        let script = if kept.is_some() { &scripts.keep } else { &scripts.release };
-        let mut call = Self::new(script, 2, 3, room(key, 1) + TOKEN);
-        call.arg(key.as_str()).record_names([key.waiting_key()]).arg(request.token.as_str());
+        let (script, fence) = match kept {
+            Some(_) => (&scripts.keep, None),
+            None if request.transfers => (&scripts.transfer, Some(key.fence_key())),
+            None => (&scripts.release, None),
+        };
+        let beside = 1 + usize::from(fence.is_some());
+        let mut call = Self::new(script, 1 + beside, 3, room(key, beside) + TOKEN);
+        call.arg(key.as_str()).record_names([key.waiting_key()].into_iter().chain(fence));
+        call.arg(request.token.as_str());
         if let Some((rest, until)) = kept.zip(request.keeps) {
             call.arg(milliseconds(rest)).arg(request.token.kept(key, until));
             return call;
@@ -263,7 +269,8 @@ pub(super) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
             };
             let (retains, kept) = (token.is_some_and(is_retainable), token.is_some_and(is_kept));
             let holder = token.map(|token| process_of(token).into());
-            Some(AcquireResponse::Busy { remaining, holder, listed: *listed == 1, retains, kept })
+            let (listed, stands_since) = (*listed > 0, (*listed == 2).then_some(sent_at));
+            Some(AcquireResponse::Busy { remaining, holder, listed, stands_since, retains, kept })
         }
         [Value::Int(2), Value::Int(listed), Value::Int(_)] => {
             Some(AcquireResponse::Free { listed: *listed == 1 })

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 
 use super::failure::{NO_TIME, is_over};
 use crate::{
+    fence::Numbers,
     key::LockKey,
     log,
     owner::{Mute, TokenSource},
@@ -70,7 +71,12 @@ impl Mailbox {
 
     /// Pushes arrive now.
     pub(super) fn receives_pushes(&self) -> bool {
-        self.live.load(Ordering::Acquire) != NONE && !self.tokens.is_mute()
+        self.listener() != NONE && !self.tokens.is_mute()
+    }
+
+    /// The number of the connection on which pushes arrive now.
+    pub(super) fn listener(&self) -> u64 {
+        self.live.load(Ordering::Acquire)
     }
 
     /// False if it is known that no pushes arrive. Until the manager has tried to listen, they may.
@@ -302,6 +308,11 @@ fn read(text: &str) -> Option<Push> {
         "grant" => Some(Push::Grant { key, token }),
         "demand" => Some(Push::Demand { key, token }),
         "yielded" => Some(Push::Yielded { key, token }),
-        _ => None,
+        "transfer" => Some(Push::Transfer { key, token, numbers: Numbers::NONE }),
+        _ => {
+            let (low, high) = what.strip_prefix("transfer:")?.split_once('-')?;
+            let numbers = Numbers::new(low.parse().ok()?, high.parse().ok()?);
+            Some(Push::Transfer { key, token, numbers })
+        }
     }
 }

@@ -322,17 +322,14 @@ impl ReplayServer {
             (Answer::Got { block, others }, Answered::Acquired(AcquireResponse::Got { numbers, others: told, .. })) => {
                 // A plain command and a set do not look at the list.
                 let looks = !matches!(value, Value::Okay) && !matches!(asked, Asked::OfSet(_));
-                let as_many = match block {
-                    Some(block) => self.reserved(block, *numbers)?,
-                    None => numbers.is_empty(),
-                };
-                as_many && (others == *told || !looks && !told)
+                self.reserved(block, *numbers)? && (others == *told || !looks && !told)
             }
-            (Answer::Busy { ttl, foreign }, Answered::Acquired(AcquireResponse::Busy { remaining, holder, listed, kept, .. })) => {
+            (Answer::Busy { ttl, foreign, stands }, Answered::Acquired(AcquireResponse::Busy { remaining, holder, listed, stands_since, kept, .. })) => {
                 let waits = matches!(asked, Asked::Acquire { heard: true, .. });
                 remaining.is_some_and(|left| in_ticks(left) == u128::from(ttl))
                     && foreign == (holder.is_none() || *kept)
                     && *listed == (waits && !foreign)
+                    && stands == stands_since.is_some()
             }
             (Answer::Taken, Answered::Acquired(AcquireResponse::Taken))
             | (Answer::Free, Answered::Acquired(AcquireResponse::Free { .. }))
@@ -347,7 +344,12 @@ impl ReplayServer {
     }
 
     /// Takes note of numbers. Each block is above all before, and as long as the model's.
-    fn reserved(&mut self, block: lock_model::Block, mut numbers: Numbers) -> Result<bool, String> {
+    fn reserved(
+        &mut self,
+        block: Option<lock_model::Block>,
+        mut numbers: Numbers,
+    ) -> Result<bool, String> {
+        let Some(block) = block else { return Ok(numbers.is_empty()) };
         let real: Vec<_> =
             std::iter::from_fn(|| numbers.take()).map(|number| number.as_i64()).collect();
         if real.first().is_none_or(|&first| first <= self.last_number) {
@@ -371,7 +373,7 @@ impl ReplayServer {
     /// Whether the pushes that came are those that the model's server has published. Managers that
     /// do not listen any more have got some all the same.
     pub(crate) fn check_pushes(
-        &self,
+        &mut self,
         pushes: &[Vec<Push>],
         served: &ServedView,
         after: &View,
@@ -388,6 +390,12 @@ impl ReplayServer {
             if !agrees {
                 return Err(format!("{real:?} came instead of {expected:?}"));
             }
+            if let ([ModelPush::Transfer { block, .. }], [Push::Transfer { numbers, .. }]) =
+                (&expected[..], &real[..])
+                && !self.reserved(*block, *numbers)?
+            {
+                return Err(format!("{numbers:?} were transferred instead of {block:?}"));
+            }
         }
         Ok(())
     }
@@ -402,6 +410,11 @@ impl ReplayServer {
                 ModelPush::Grant(_) => Push::Grant { key, token },
                 ModelPush::Demand(_) => Push::Demand { key, token },
                 ModelPush::Yielded(_) => Push::Yielded { key, token },
+                ModelPush::Transfer { .. } => {
+                    // `check_pushes` compares the numbers.
+                    let Push::Transfer { numbers, .. } = *real else { return false };
+                    Push::Transfer { key, token, numbers }
+                }
             }
     }
 

@@ -30,6 +30,7 @@ fn the_scripts_do_what_the_model_does() {
             foreign: seed % 4 == 0,
             unfenced: seed % 3 == 0,
             sets: seed % 3 == 1,
+            retains: if seed % 2 == 1 && seed % 5 != 0 { 6 } else { 0 },
             keeps: seed % 5 == 0,
             ..config.clone()
         };
@@ -38,7 +39,7 @@ fn the_scripts_do_what_the_model_does() {
         let mut walk = trace(config.clone(), seed, 400);
         let mut before = walk.view();
         for (number, step) in walk.by_ref().enumerate() {
-            let done = replay(&mut server, &sources, &mut tokens, &before, &step);
+            let done = replay(&mut server, &config, &sources, &mut tokens, &before, &step);
             served += u32::from(step.served.is_some());
             if let Err(difference) = done {
                 panic!("seed {seed}, step {number}, {:?}: {difference}\n{step:?}", step.action);
@@ -51,6 +52,7 @@ fn the_scripts_do_what_the_model_does() {
 
 fn replay(
     server: &mut ReplayServer,
+    config: &Config,
     sources: &[Arc<TokenSource>],
     tokens: &mut Tokens,
     before: &View,
@@ -69,7 +71,9 @@ fn replay(
         let many = |block: u16| u32::from(if block > 1 { block * scale } else { block });
         let mut real = |token: Token| {
             let sources = &sources[usize::from(token.manager)];
-            tokens.entry(token).or_insert_with(|| sources.next()).clone()
+            let new =
+                || if config.retains > 0 { sources.next_retainable() } else { sources.next() };
+            tokens.entry(token).or_insert_with(new).clone()
         };
         let asked = match served.request {
             Request::Set { token, expire, block } => {
@@ -87,8 +91,8 @@ fn replay(
                     Asked::OfSet(request)
                 }
             }
-            Request::Acquire { token, expire, block, wait } => {
-                let listed = before.waiting.contains(&token);
+            Request::Acquire { token, expire, block, wait, may_stand } => {
+                let listed = before.waiting.contains(&token) || config.retains > 0 && !may_stand;
                 let request = AcquireRequest {
                     key: server.key.clone(),
                     token: real(token),
@@ -119,6 +123,7 @@ fn replay(
                 expire: TICK * u32::from(expire),
             }),
             Request::Release { token, .. }
+            | Request::Transfer { token }
             | Request::Keep { token }
             | Request::Forget { token } => {
                 let yields = matches!(served.request, Request::Release { yields: true, .. });
@@ -126,7 +131,8 @@ fn replay(
                     .then(|| Instant::now() + TICK * u32::from(TIMES.keep));
                 let expire = TICK * u32::from(TIMES.expire);
                 let release = ReleaseRequest::new(real(token), expire, Instant::FAR);
-                Asked::Release(ReleaseRequest { yields, keeps, ..release })
+                let transfers = matches!(served.request, Request::Transfer { .. });
+                Asked::Release(ReleaseRequest { yields, keeps, transfers, ..release })
             }
         };
         let (value, pushes) = server.serve(&asked)?;

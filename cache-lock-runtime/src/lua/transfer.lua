@@ -1,0 +1,36 @@
+
+-- Ends a retained lease that another manager has demanded. If the only member of the waiting list has a standing
+-- request, the script carries that request out and pushes the answer, so the member needs no claim. Otherwise, and
+-- after a refusal, the script goes on as release.lua, which follows this part.
+--
+-- KEYS and ARGV as in release.lua
+-- KEYS[3]  the fence
+--
+-- The terms of a standing request are its lease in milliseconds, and then its count of numbers in four digits.
+
+-- The push comes last: its receiver begins a section.
+local function transfer(lock, list, fence, uncounted)
+  local first = redis.pcall('ZRANGE', list, '0', '1', 'WITHSCORES')
+  local token, terms = first[1], -(first[2] or 0)
+  if terms <= 0 or first[3] then
+    return false
+  end
+  local expire, block = math.floor(terms / 10000), terms % 10000
+  local what = 'transfer'
+  if block > 0 then
+    local low, high = reserve(fence, block)
+    if not high then
+      return false
+    end
+    what = string.format('transfer:%.0f-%.0f', low, high)
+  end
+  if redis.pcall('SET', lock, token, 'PX', expire).err or redis.pcall('ZREM', list, token) ~= 1 then
+    return false
+  end
+  local heard = tell(what, token, lock, uncounted)
+  return type(heard) == 'number' and heard > 0
+end
+
+if record == ARGV[1] .. '+' and transfer(KEYS[1], KEYS[2], KEYS[3], ARGV[3]) then
+  return 1
+end
