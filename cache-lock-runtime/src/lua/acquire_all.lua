@@ -16,7 +16,7 @@ if type(now) == 'table' then
 end
 -- The loop reads locals faster than globals.
 local call, keys, token, expire = redis.pcall, KEYS, ARGV[1], ARGV[2]
-local locks, time, block = #keys / 2, tonumber(now), ARGV[3] and tonumber(ARGV[3]) or 1
+local locks, block = #keys / 2, ARGV[3] and tonumber(ARGV[3]) or 1
 -- False as well if the user may not call EXISTS.
 local are_free = call('EXISTS', unpack(keys, 1, locks)) == 0
 -- A last number that is known to be below the time. Locks that were acquired together before have the same one.
@@ -35,26 +35,26 @@ for place = 1, locks do
     end
   end
   local last = call('SET', fence, now, 'PX', '86400000', 'GET')
-  -- It is compared as text: to parse it would cost a fifth of a command.
+  -- The usual case of `reserve`, without the cost of a call.
   if last and (last == below or block == 1 and #last == #now and last < now and last:find('^%d+$')) then
     below = last
   elseif last then
-    local low, high = reserve(fence, block, time, last)
-    if not high then
+    local high, count = reserve(fence, block, now, last)
+    if not count then
       drop(lock)
-      answers[place], asked = low, place
+      answers[place], asked = high, place
       break
-    elseif low ~= time or high ~= time then
-      answers[place] = {1, low, high, 0}
+    elseif high ~= now or count > 1 then
+      answers[place] = {1, high, count, 0}
     end
   end
 end
 if not next(answers) then
-  return time
+  return now
 end
 for place = 1, asked do
   if answers[place] == nil then
-    answers[place] = time
+    answers[place] = now
   end
 end
 return answers

@@ -26,4 +26,4 @@ end
 local others = redis.pcall('ZCARD', KEYS[3])
 local mark = type(others) == 'number' and others > 0 and '+' or ''
 local mine = redis.pcall('SET', KEYS[1], ARGV[1] .. mark, 'PX', expire)
-return mine.err and mine or number
+return mine.err and mine or tonumber(number)

@@ -3,16 +3,16 @@
 
 -- The lock is the asker's: numbers the grant, and takes the token off the waiting list if it is `listed`.
 --
--- Returns {1, lowest number, highest number, other waiters}; without numbers if none are wanted; the last is
+-- Returns {1, highest number, count of numbers, other waiters}; without a number if none are wanted; the last is
 -- -1 if the user may not read the waiting list or leave it. Returns the number alone if there is one, and no
 -- other waiter.
 local function take(lock, fence, list, token, block, listed, marked)
-  local low, high = false, false
+  local high, count = false, 0
   if block > 0 then
-    low, high = reserve(fence, block)
-    if type(low) == 'table' then
+    high, count = reserve(fence, block)
+    if not count then
       drop(lock)
-      return low
+      return high
     end
   end
   local others = redis.pcall('ZCARD', list)
@@ -26,9 +26,9 @@ local function take(lock, fence, list, token, block, listed, marked)
     end
   end
   if others == 0 and block == 1 then
-    return low
+    return high
   end
-  return {1, low, high, others}
+  return {1, high, count, others}
 end
 
 -- `listed`: the token may be on the waiting list, or may have been granted the lock. `taken`: the lock is known

@@ -1,16 +1,15 @@
 -- Claims a grant for which no other manager waits. A grant takes its token off the waiting list, and
 -- marks the record if others wait. So the claim of an unmarked record has no use for the list, nor for the functions that
 -- follow. After a failure the request begins anew there.
-if ARGV[5] == '2' and redis.pcall('GET', KEYS[1]) == ARGV[1] then
-  -- Never shorten it.
-  if redis.call('PTTL', KEYS[1]) < tonumber(ARGV[2]) then
-    redis.call('PEXPIRE', KEYS[1], ARGV[2])
-  end
+--
+-- GT never shortens the lease. It came with Redis 7, as did REDIS_VERSION.
+if ARGV[5] == '2' and redis.REDIS_VERSION and redis.pcall('GET', KEYS[1]) == ARGV[1]
+  and redis.pcall('PEXPIRE', KEYS[1], ARGV[2], 'GT') == 1 then
   if ARGV[3] == '0' then
-    return {1, false, false, 0}
+    return {1, false, 0, 0}
   end
-  local low, high = reserve(KEYS[2], tonumber(ARGV[3]))
-  if high then
-    return low == high and low or {1, low, high, 0}
+  local high, count = reserve(KEYS[2], ARGV[3] == '1' and 1 or tonumber(ARGV[3]))
+  if count then
+    return count == 1 and high or {1, high, count, 0}
   end
 end

@@ -6,7 +6,7 @@ local function microseconds()
     -- Servers refuse it in many words, and some do not name the command.
     return {err = 'NOTIME ' .. time.err}
   end
-  return time[1] .. ('000000'):sub(#time[2] + 1) .. time[2]
+  return time[1] .. (#time[2] == 6 and '' or ('000000'):sub(#time[2] + 1)) .. time[2]
 end
 
 -- Reserves fencing numbers. A part of the scripts that grant the lock to their asker.
@@ -22,32 +22,35 @@ end
 --
 -- `high`, `last`: the time and the answer of the SET, if the caller has set the fence to the time already.
 --
--- Returns the lowest and the highest number, or an error.
+-- Returns the highest number as text and the count of numbers, or an error.
 local function reserve(fence, block, high, last)
   if not high then
-    local now = microseconds()
-    if type(now) == 'table' then
-      return now
+    high = microseconds()
+    if type(high) == 'table' then
+      return high
     end
-    high, last = tonumber(now), redis.pcall('SET', fence, now, 'PX', '86400000', 'GET')
+    last = redis.pcall('SET', fence, high, 'PX', '86400000', 'GET')
   end
-  if not last then
-    return high, high
+  -- Compared as text: to parse both numbers costs as much as a command.
+  if not last or block == 1 and #last == #high and last < high and last:match('^%d+$') then
+    return high, 1
   end
   if type(last) == 'table' then
     return last
   end
   -- From 2^53 on doubles leave numbers out, so a fencing number and the one after it are below that.
-  local next = last:find('^%d+$') and last + 1
+  local next = last:match('^%d+$') and last + 1
   if not next or next > 9007199254740991 then
     redis.call('SET', fence, last)
     return {err = 'WRONGTYPE the fence is not a number below 2^53'}
   end
-  -- The server's clock was set back.
-  if next > high then
-    local ahead = (next - high) / 1000
-    high = next
-    redis.call('SET', fence, string.format('%.0f', high), 'PX', string.format('%.0f', 86400000 + ahead))
+  local unused = high - next + 1
+  if unused > 0 then
+    return high, unused < block and unused or block
   end
-  return block == 1 and high or math.max(next, high - block + 1), high
+  -- The server's clock was set back.
+  local ahead = (next - high) / 1000
+  high = string.format('%.0f', next)
+  redis.call('SET', fence, high, 'PX', string.format('%.0f', 86400000 + ahead))
+  return high, 1
 end

@@ -19,4 +19,4 @@ end
 -- A lease that is retained is not used again.
 tell('demand', ARGV[1], KEYS[1], true)
 local granted = grant(KEYS[1], KEYS[3], '500')
-return type(granted) == 'table' and granted or number
+return type(granted) == 'table' and granted or tonumber(number)

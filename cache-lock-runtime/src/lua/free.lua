@@ -4,14 +4,14 @@ local mine
 if (ARGV[3] or '1') == '1' and not ARGV[5] then
   mine = redis.pcall('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2])
   if mine and not mine.err then
-    local number = reserve(KEYS[2], 1)
-    local others = type(number) == 'number' and redis.pcall('ZCARD', KEYS[3])
+    local number, count = reserve(KEYS[2], 1)
+    local others = count and redis.pcall('ZCARD', KEYS[3])
     if others == 0 then
       return number
     end
     -- A user who may not read the list is told so, as by `take`.
     if type(others) == 'table' and not others.err:find('WRONGTYPE', 1, true) then
-      return {1, number, number, -1}
+      return {1, number, 1, -1}
     end
     redis.pcall('DEL', KEYS[1])
   end

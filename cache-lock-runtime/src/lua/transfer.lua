@@ -11,18 +11,17 @@
 -- The push comes last: its receiver begins a section.
 local function transfer(lock, list, fence, uncounted)
   local first = redis.pcall('ZRANGE', list, '0', '1', 'WITHSCORES')
-  local token, terms = first[1], -(first[2] or 0)
-  if terms <= 0 or first[3] then
+  local expire, block = (first[2] or ''):match('^%-(%d+)(%d%d%d%d)$')
+  if not expire or first[3] then
     return false
   end
-  local expire, block = math.floor(terms / 10000), terms % 10000
-  local what = 'transfer'
-  if block > 0 then
-    local low, high = reserve(fence, block)
-    if not high then
+  local token, what = first[1], 'transfer'
+  if block ~= '0000' then
+    local high, count = reserve(fence, tonumber(block))
+    if not count then
       return false
     end
-    what = string.format('transfer:%.0f-%.0f', low, high)
+    what = string.format('transfer:%s:%d', high, count)
   end
   if redis.pcall('SET', lock, token, 'PX', expire).err or redis.pcall('ZREM', list, token) ~= 1 then
     return false

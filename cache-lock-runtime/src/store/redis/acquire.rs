@@ -101,7 +101,7 @@ impl RedisStore {
         {
             permit.answered();
         }
-        if let Ok(number @ Value::Int(_)) = &answer
+        if let Ok(number @ Value::BulkString(_)) = &answer
             && let Some(got) = read_acquired(number, sent_at)
         {
             pending.requests = &[];

@@ -251,15 +251,15 @@ pub(super) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
         Value::Array(reply) => &reply[..],
         Value::Okay => return got(Numbers::NONE, false),
         Value::Nil => return Some(AcquireResponse::Taken),
-        Value::Int(number) => return got(Numbers::new(*number, *number), false),
+        Value::BulkString(number) => return got(read_numbers(number, 1)?, false),
         _ => return None,
     };
     match reply {
-        [Value::Int(1), Value::Nil, Value::Nil, Value::Int(others)] => {
+        [Value::Int(1), Value::Nil, Value::Int(0), Value::Int(others)] => {
             got(Numbers::NONE, *others > 0)
         }
-        [Value::Int(1), Value::Int(low), Value::Int(high), Value::Int(others)] => {
-            got(Numbers::new(*low, *high), *others > 0)
+        [Value::Int(1), Value::BulkString(high), Value::Int(count), Value::Int(others)] => {
+            got(read_numbers(high, *count)?, *others > 0)
         }
         [Value::Int(0), Value::Int(remaining), holder, Value::Int(listed)] => {
             let remaining = u64::try_from(*remaining).ok().map(Duration::from_millis);
@@ -277,6 +277,12 @@ pub(super) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
         }
         _ => None,
     }
+}
+
+/// The numbers that a script has reserved: the highest as text, and their count.
+pub(super) fn read_numbers(high: &[u8], count: i64) -> Option<Numbers> {
+    let high: i64 = str::from_utf8(high).ok()?.parse().ok()?;
+    (0 < count && count <= high && high < 1 << 53).then(|| Numbers::new(high - count + 1, high))
 }
 
 /// The answer to [`Call::extend`] of so many leases.

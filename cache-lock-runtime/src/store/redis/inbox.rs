@@ -11,7 +11,10 @@ use redis::{
 };
 use tokio::sync::mpsc;
 
-use super::failure::{NO_TIME, is_over};
+use super::{
+    call::read_numbers,
+    failure::{NO_TIME, is_over},
+};
 use crate::{
     fence::Numbers,
     key::LockKey,
@@ -310,8 +313,8 @@ fn read(text: &str) -> Option<Push> {
         "yielded" => Some(Push::Yielded { key, token }),
         "transfer" => Some(Push::Transfer { key, token, numbers: Numbers::NONE }),
         _ => {
-            let (low, high) = what.strip_prefix("transfer:")?.split_once('-')?;
-            let numbers = Numbers::new(low.parse().ok()?, high.parse().ok()?);
+            let (high, count) = what.strip_prefix("transfer:")?.split_once(':')?;
+            let numbers = read_numbers(high.as_bytes(), count.parse().ok()?)?;
             Some(Push::Transfer { key, token, numbers })
         }
     }
