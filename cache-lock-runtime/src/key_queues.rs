@@ -10,7 +10,6 @@ use std::{
         Arc, MutexGuard,
         atomic::{AtomicBool, Ordering},
     },
-    task::Poll,
     time::Duration,
 };
 
@@ -312,26 +311,20 @@ impl KeyQueues {
         }
     }
 
-    /// Keeps the timers and reads the pushes, for ever. For the driver.
-    pub(crate) async fn run(self: Arc<Self>, mut inbox: Option<Inbox>) {
+    /// Keeps the timers, for ever. For the driver.
+    pub(crate) async fn keep_timers(self: Arc<Self>) {
         loop {
-            let mut due = std::pin::pin!(self.timers.due());
-            // The wait for the next timer goes on while pushes are read.
-            let timers = std::future::poll_fn(|context| {
-                while let Some(pushes) = &mut inbox
-                    && let Poll::Ready(push) = pushes.poll_recv(context)
-                {
-                    match push {
-                        // A waker that panics must not cost all waiters their timers.
-                        Some(push) => unharmed(|| self.pushed(push)),
-                        None => inbox = None,
-                    }
-                }
-                due.as_mut().poll(context)
-            });
-            for timer in timers.await {
+            for timer in self.timers.due().await {
+                // A waker that panics must not cost all waiters their timers.
                 unharmed(|| self.on_timer(timer));
             }
+        }
+    }
+
+    /// Reads the pushes until the store ends. For the driver.
+    pub(crate) async fn read_pushes(self: Arc<Self>, mut inbox: Inbox) {
+        while let Some(push) = inbox.recv().await {
+            unharmed(|| self.pushed(push));
         }
     }
 
@@ -357,8 +350,10 @@ impl KeyQueues {
             Push::Yielded { key, token } => {
                 self.at_token(&key, &token, |machine, token| machine.yielded(token));
             }
-            Push::Transfer { key, token, numbers } => {
-                self.at_token(&key, &token, |machine, token| machine.transferred(token, numbers));
+            Push::Transfer { key, token, secret, numbers } => {
+                self.at_token(&key, &token, |machine, token| {
+                    machine.transferred(token, secret, numbers)
+                });
             }
             Push::Missed => {
                 for entry in self.keys.all() {

@@ -49,10 +49,14 @@ impl Core {
     pub(crate) fn start(&self) -> Result<(), BackendError> {
         self.driver.start(|| {
             let inbox = self.inbox.lock().take();
-            let queues = Arc::clone(&self.queues).run(inbox);
+            let pushes = inbox.map(|inbox| Arc::clone(&self.queues).read_pushes(inbox));
+            let timers = Arc::clone(&self.queues).keep_timers();
             let renewer = Arc::clone(&self.renewer).run();
             async move {
-                tokio::spawn(queues);
+                if let Some(pushes) = pushes {
+                    tokio::spawn(pushes);
+                }
+                tokio::spawn(timers);
                 renewer.await;
             }
         })

@@ -108,7 +108,7 @@ impl LockOptions {
 
     /// Keeps the lease for this long after the release, while no other process wants the lock: the next caller of
     /// this process gets the lock without a request. For work that comes back to its own keys, such as shards, sessions
-    /// or devices. Another process that asks gets the lock two round trips later than a free one; if this process
+    /// or devices. Another process that asks gets the lock one round trip later than a free one; if this process
     /// crashes meanwhile, it waits for the rest of `expire`.
     ///
     /// Default: the manager's. Range: 0 (off) to 1 s, and at most half of `expire`. Without effect in memory, where

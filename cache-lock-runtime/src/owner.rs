@@ -7,12 +7,15 @@ use std::{
     process,
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering},
+        atomic::{AtomicU8, AtomicU64, Ordering},
     },
     time::{SystemTime, UNIX_EPOCH},
 };
 
+pub(crate) use self::commitment::Commitment;
 use crate::{clock::Instant, key::LockKey, mutex::Mutex, number_hasher::BuildNumberHasher};
+
+mod commitment;
 
 /// Token prefix of managers that grant the lock to other managers; the scripts match on it. It contains the version
 /// of the records: to a manager of another version the holder is a foreign one.
@@ -51,6 +54,15 @@ pub(crate) enum Mute {
     Publish = 1,
     /// The user may not use the waiting lists.
     Lists = 2,
+}
+
+/// What may become of a token's lease after its last section.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Retention {
+    Never,
+    /// It may be retained, but not transferred: the locks of a set share their token, and so would share its secret.
+    UntilRelease,
+    UntilTransfer,
 }
 
 #[derive(Debug, Default)]
@@ -145,37 +157,33 @@ impl TokenSource {
         RandomState::new().hash_one("manager")
     }
 
-    /// A token that no tenure and no wait has had.
+    #[cfg(test)]
     pub(crate) fn next(self: &Arc<Self>) -> OwnerToken {
-        self.make("")
+        self.next_with(Retention::Never)
     }
 
-    /// The same, of a lease that may be retained.
-    pub(crate) fn next_retainable(self: &Arc<Self>) -> OwnerToken {
-        self.make(RETAINABLE)
-    }
-
-    /// The same, of a lease that is not handed over.
+    /// A new token of a lease that is not handed over.
     pub(crate) fn next_mute(self: &Arc<Self>) -> OwnerToken {
-        self.make_in(MUTE, "")
+        self.make_in(MUTE, Retention::Never)
     }
 
-    fn make(self: &Arc<Self>, end: &str) -> OwnerToken {
+    /// A token that no tenure and no wait has had.
+    pub(crate) fn next_with(self: &Arc<Self>, retention: Retention) -> OwnerToken {
         let is_mute = self.mute.load(Ordering::Relaxed) != 0;
-        self.make_in(if is_mute { MUTE } else { TOLD }, end)
+        self.make_in(if is_mute { MUTE } else { TOLD }, retention)
     }
 
-    fn make_in(self: &Arc<Self>, form: &str, end: &str) -> OwnerToken {
+    fn make_in(self: &Arc<Self>, form: &str, retention: Retention) -> OwnerToken {
         /// Counts for all managers, as two of them may share a store.
         static LOCAL: AtomicU64 = AtomicU64::new(0);
         if !self.shared {
             return OwnerToken(TokenForm::Local(LOCAL.fetch_add(1, Ordering::Relaxed)));
         }
         let serial = self.serial.fetch_add(1, Ordering::Relaxed);
-        OwnerToken(TokenForm::Written(self.write(serial, form, end)))
+        OwnerToken(TokenForm::Written(self.write(serial, form, retention)))
     }
 
-    fn write(self: &Arc<Self>, serial: u64, form: &str, end: &str) -> Arc<Written> {
+    fn write(self: &Arc<Self>, serial: u64, form: &str, retention: Retention) -> Arc<Written> {
         // A call of the system, so before others are kept waiting.
         let drawn = Drawn::new();
         let mut issued = self.issued.lock();
@@ -184,16 +192,19 @@ impl TokenSource {
         }
         let identity = issued.identity();
         // The serial number makes it unique in this process, the rest among all.
-        let random = identity.fresh(&drawn, serial);
+        let fresh = identity.fresh(&drawn, serial);
+        let secret = (retention == Retention::UntilTransfer).then_some(fresh);
+        let random = secret.map_or(fresh, |secret| Commitment::to(secret).0);
         let mut text = String::with_capacity(form.len() + identity.manager.len() + 35);
         for part in [form, ":", &identity.manager, ":"] {
             text.push_str(part);
         }
         push_hexadecimal(&mut text, random, 16);
         push_hexadecimal(&mut text, serial, 1);
-        text.push_str(end);
-        let (source, of_set) = (Arc::clone(self), AtomicBool::new(false));
-        let written = Arc::new(Written { source, serial, random, text, of_set });
+        if retention != Retention::Never {
+            text.push_str(RETAINABLE);
+        }
+        let written = Arc::new(Written { source: Arc::clone(self), serial, random, text, secret });
         issued.alive.insert(serial, Arc::downgrade(&written));
         written
     }
@@ -255,8 +266,7 @@ impl TokenSource {
                     return None;
                 }
                 let (source, text) = (Arc::clone(self), token.to_owned());
-                let of_set = AtomicBool::new(false);
-                let written = Arc::new(Written { source, serial, random, text, of_set });
+                let written = Arc::new(Written { source, serial, random, text, secret: None });
                 issued.alive.insert(serial, Arc::downgrade(&written));
                 written
             }
@@ -294,7 +304,7 @@ struct Written {
     serial: u64,
     random: u64,
     text: String,
-    of_set: AtomicBool,
+    secret: Option<u64>,
 }
 
 impl Drop for Written {
@@ -323,17 +333,10 @@ impl OwnerToken {
         }
     }
 
-    /// Makes it the token that the locks of a set share.
-    pub(crate) fn for_set(self) -> Self {
-        if let Some(written) = self.written() {
-            written.of_set.store(true, Ordering::Relaxed);
-        }
-        self
-    }
-
-    #[cfg(feature = "redis")]
-    pub(crate) fn is_of_set(&self) -> bool {
-        self.written().is_some_and(|written| written.of_set.load(Ordering::Relaxed))
+    /// The secret behind its [`Commitment`], if its lease may be transferred.
+    #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has transfers"))]
+    pub(crate) fn secret(&self) -> Option<u64> {
+        self.written()?.secret
     }
 
     /// Its text; empty in a store of this process.

@@ -31,8 +31,6 @@ fn representative(world: &World, gap: u16) -> World {
     rename_tokens(&mut world);
     for manager in &mut world.managers {
         manager.pushes.sort_unstable();
-        // In the other phases the next request has a new token.
-        manager.listed &= matches!(manager.phase, Phase::Asking { .. } | Phase::Registered { .. });
         for Flight { request, reply, .. } in &mut manager.flights {
             // Its answer changes nothing.
             if request.takes_back().is_some() && reply.is_some() {
@@ -134,6 +132,14 @@ fn each_token(world: &mut World, visit: &mut impl FnMut(&mut Token)) {
                 visit(new);
             }
         }
+        if let Phase::Registered { standing: Some((holder, _)), .. } = phase {
+            visit(holder);
+        }
+        for flight in &mut *flights {
+            if let Some(Reply::Busy { behind: Some(holder), .. }) = &mut flight.reply {
+                visit(holder);
+            }
+        }
         let requests = flights.iter_mut().map(|flight| &mut flight.request);
         for request in requests.chain(late).chain(unsent) {
             match request {
@@ -152,10 +158,11 @@ fn each_token(world: &mut World, visit: &mut impl FnMut(&mut Token)) {
         }
         for push in pushes {
             match push {
-                Push::Grant(token)
-                | Push::Demand(token)
-                | Push::Yielded(token)
-                | Push::Transfer { token, .. } => visit(token),
+                Push::Grant(token) | Push::Demand(token) | Push::Yielded(token) => visit(token),
+                Push::Transfer { token, from, .. } => {
+                    visit(token);
+                    visit(from);
+                }
             }
         }
     }

@@ -128,8 +128,8 @@ pub enum Broken {
     RetainedAnew,
     /// A transfer begins a section however late it comes, with the validity that its request once had.
     LateTransferAccepted,
-    /// A request stands though its token has been on the list before.
-    StandsAgain,
+    /// A transfer begins a section though it is not from the holder that the request has found.
+    TransferFromAnyHolder,
     /// A transfer begins a section though a demand has overtaken it.
     TransferAfterDemand,
     /// The lock is transferred though the list has other members.

@@ -4,7 +4,7 @@
 
 use crate::{
     config::{Broken, Config, Times},
-    message::{Block, Listing, Push, Reply, Request, Token},
+    message::{Block, Push, Reply, Request, Token},
     state::{Flight, Health, Inbox, Lease, Manager, Phase},
 };
 
@@ -165,8 +165,9 @@ impl Desk<'_> {
             }
             return None;
         }
-        if let Push::Transfer { block, epoch, .. } = push
-            && let Phase::Registered { standing: Some(validity), .. } = self.manager.phase
+        if let Push::Transfer { from, block, epoch, .. } = push
+            && let Phase::Registered { standing: Some((holder, validity)), .. } = self.manager.phase
+            && (holder == from || self.config.breaks(Broken::TransferFromAnyHolder))
         {
             let got = Reply::Got { block, epoch, others: false };
             return self.on_reply_while_asking(token, false, got, validity);
@@ -294,9 +295,6 @@ impl Desk<'_> {
         reply: Reply,
         validity: u8,
     ) -> Option<Section> {
-        let unlisted =
-            matches!(reply, Reply::Taken | Reply::Busy { listing: Listing::Unlisted, .. });
-        self.manager.listed |= self.config.is_retaining() && !unlisted;
         match reply {
             Reply::Got { .. } if self.manager.queue == 0 => self.release_for_nobody(token),
             Reply::Got { .. } if validity == 0 => self.ask(token),
@@ -318,12 +316,13 @@ impl Desk<'_> {
             Reply::Taken => self.ask(token),
             Reply::Busy { .. } | Reply::Free if self.manager.queue == 0 => self.forget(token),
             Reply::Busy { .. } | Reply::Free if granted => self.ask(token),
-            Reply::Busy { ttl, listing } => {
+            Reply::Busy { ttl, behind } => {
                 self.register(token, ttl);
                 // A transfer would not tell of the manager whose demand has come already.
-                let stands = listing == Listing::Standing && !self.manager.others;
-                if let Phase::Registered { standing, .. } = &mut self.manager.phase {
-                    *standing = stands.then_some(validity);
+                if !self.manager.others
+                    && let Phase::Registered { standing, .. } = &mut self.manager.phase
+                {
+                    *standing = behind.map(|holder| (holder, validity));
                 }
             }
             Reply::Free => self.register(token, 0),
@@ -507,9 +506,7 @@ impl Desk<'_> {
 
     fn request(&mut self, token: Token) {
         let (expire, block, wait) = (self.expire(), self.block(), self.waits_for_pushes());
-        let is_new = !self.manager.listed || self.config.breaks(Broken::StandsAgain);
-        let may_stand = self.config.is_retaining() && is_new;
-        self.send(Request::Acquire { token, expire, block, wait, may_stand });
+        self.send(Request::Acquire { token, expire, block, wait });
     }
 
     fn request_pass(&mut self, old: Token, new: Token, yields: bool) {
@@ -543,7 +540,6 @@ impl Desk<'_> {
     }
 
     fn new_token(&mut self) -> Token {
-        self.manager.listed = false;
         self.manager.serial += 1;
         Token { manager: self.id, serial: self.manager.serial }
     }

@@ -36,8 +36,6 @@ pub enum Request {
         block: u16,
         /// Whether the token is to wait in the list if the lock is taken.
         wait: bool,
-        /// Whether the request may stand: leases are retained, and the token has never been on the list.
-        may_stand: bool,
     },
     /// Give the lock on, or else leave the list.
     Release {
@@ -139,8 +137,8 @@ pub(crate) enum Reply {
     Got { block: Option<Block>, epoch: u8, others: bool },
     /// A `Set` has not taken it: it is another's, and nothing more is known.
     Taken,
-    /// It is taken, for this time.
-    Busy { ttl: u8, listing: Listing },
+    /// It is taken, for this time. `behind`: the holder, if the request stands.
+    Busy { ttl: u8, behind: Option<Token> },
     /// It was left free.
     Free,
     /// The lease was extended.
@@ -149,15 +147,6 @@ pub(crate) enum Reply {
     Lost,
     /// The record was the asker's, and is so no longer.
     Done,
-}
-
-/// What a request that finds the lock taken leaves in `W`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) enum Listing {
-    Unlisted,
-    Listed,
-    /// The token, and the terms of its request.
-    Standing,
 }
 
 /// What the server sends to an inbox.
@@ -173,6 +162,8 @@ pub enum Push {
     Transfer {
         /// The token that has the lock.
         token: Token,
+        /// The token that had it, whose secret the push reveals.
+        from: Token,
         /// Its numbers, if it has asked for any.
         block: Option<Block>,
         /// How often the data was lost before. Only the properties read it.

@@ -51,7 +51,7 @@ impl LockModel {
             queue: 0,
             phase: Phase::Idle,
             others: false,
-            listed: false,
+
             serial: 0,
             flights: Vec::new(),
             late: Vec::new(),

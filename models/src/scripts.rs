@@ -5,7 +5,7 @@
 
 use crate::{
     config::{Broken, Config},
-    message::{Block, Listing, Push, Reply, Request, Token},
+    message::{Block, Push, Reply, Request, Token},
     state::{Claim, Ghost, Inbox, Record, Server, Terms},
 };
 
@@ -23,8 +23,8 @@ impl Execution<'_> {
     pub(crate) fn run(&mut self, request: Request) -> Reply {
         match request {
             Request::Set { token, expire, block } => self.set_if_free(token, expire, block),
-            Request::Acquire { token, expire, block, wait, may_stand } => {
-                self.acquire(token, Terms { expire, block }, wait, may_stand)
+            Request::Acquire { token, expire, block, wait } => {
+                self.acquire(token, expire, block, wait)
             }
             Request::Pass { token, new, wait, yields: true, .. } if self.is_held_by(token) => {
                 self.leave_it_free();
@@ -54,8 +54,7 @@ impl Execution<'_> {
         Reply::Got { block, epoch: self.server.epoch, others: false }
     }
 
-    fn acquire(&mut self, token: Token, terms: Terms, wait: bool, may_stand: bool) -> Reply {
-        let Terms { expire, block } = terms;
+    fn acquire(&mut self, token: Token, expire: u8, block: u16, wait: bool) -> Reply {
         match self.server.lock {
             None => self.take(token, expire, block),
             Some(record) if record.token == token => {
@@ -64,17 +63,16 @@ impl Execution<'_> {
             }
             // A foreign holder hands nothing over.
             Some(record) if !wait || record.token == Token::FOREIGN => {
-                Reply::Busy { ttl: record.ttl, listing: Listing::Unlisted }
+                Reply::Busy { ttl: record.ttl, behind: None }
             }
             Some(record) => {
-                let stands = may_stand && self.server.waiting.is_empty();
+                let stands = self.config.is_retaining() && self.server.waiting.is_empty();
                 self.wait(token);
                 if self.server.waiting[0] == token {
-                    self.server.standing = stands.then_some(terms);
+                    self.server.standing = stands.then_some(Terms { expire, block });
                 }
                 self.publish(Push::Demand(record.token));
-                let listing = if stands { Listing::Standing } else { Listing::Listed };
-                Reply::Busy { ttl: record.ttl, listing }
+                Reply::Busy { ttl: record.ttl, behind: stands.then_some(record.token) }
             }
         }
     }
@@ -90,7 +88,8 @@ impl Execution<'_> {
         let block = (block > 0).then(|| self.reserve(block));
         self.leave(token);
         self.set(token, expire);
-        if self.publish(Push::Transfer { token, block, epoch: self.server.epoch }).is_none() {
+        let push = Push::Transfer { token, from: old, block, epoch: self.server.epoch };
+        if self.publish(push).is_none() {
             self.server.lock = None;
         }
         Reply::Done
@@ -139,7 +138,7 @@ impl Execution<'_> {
     fn pass(&mut self, token: Token, new: Token, expire: u8, block: u16, wait: bool) -> Reply {
         if !self.is_held_by(token) {
             self.leave(token);
-            return self.acquire(new, Terms { expire, block }, wait, self.config.is_retaining());
+            return self.acquire(new, expire, block, wait);
         }
         if !self.is_marked() || self.server.waiting.is_empty() {
             return self.take(new, expire, block);
@@ -151,9 +150,8 @@ impl Execution<'_> {
         if wait {
             self.wait(new);
         }
-        let listing = if wait { Listing::Listed } else { Listing::Unlisted };
         match self.server.lock {
-            Some(record) => Reply::Busy { ttl: record.ttl, listing },
+            Some(record) => Reply::Busy { ttl: record.ttl, behind: None },
             None => Reply::Free,
         }
     }

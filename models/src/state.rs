@@ -110,8 +110,8 @@ pub(crate) enum Phase {
     Registered {
         token: Token,
         timer: Option<u8>,
-        /// The validity of the request that stands, until the next tick.
-        standing: Option<u8>,
+        /// Until the next tick: the holder that the request stands behind, and the validity of the request.
+        standing: Option<(Token, u8)>,
     },
     Holding(Lease),
     /// No section runs, and the next waiter has the lease without a request.
@@ -154,8 +154,6 @@ pub(crate) struct Manager {
     /// Another manager is known to wait for the lock that is held or asked for. It matters only where leases are
     /// retained.
     pub(crate) others: bool,
-    /// The newest token may have been on the list, or may have had the lock. It matters only where leases are retained.
-    pub(crate) listed: bool,
     pub(crate) serial: u16,
     /// The connection: requests in order, those that are carried out first.
     pub(crate) flights: Vec<Flight>,

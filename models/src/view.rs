@@ -1,7 +1,7 @@
 //! What a trace shows: as much as is seen from outside of a manager and of the server.
 
 use crate::{
-    message::{Block, Listing, Push, Reply, Request, Token},
+    message::{Block, Push, Reply, Request, Token},
     state::{Flight, Health, Inbox, Lease, Manager, Phase, Record, World},
     step::Served,
 };
@@ -185,9 +185,7 @@ impl ServedView {
         let foreign = world.server.lock.is_some_and(|record| record.token == Token::FOREIGN);
         let answer = match served.reply {
             Reply::Got { block, .. } => Answer::Got { block, others },
-            Reply::Busy { ttl, listing } => {
-                Answer::Busy { ttl, foreign, stands: listing == Listing::Standing }
-            }
+            Reply::Busy { ttl, behind } => Answer::Busy { ttl, foreign, stands: behind.is_some() },
             Reply::Taken => Answer::Taken,
             Reply::Free => Answer::Free,
             Reply::Kept => Answer::Kept { others },

@@ -343,9 +343,9 @@ fn a_late_transfer_is_claimed() {
 
 /// The push of the first request would count as the answer to the second.
 #[test]
-fn one_request_of_a_token_stands_at_most() {
+fn a_transfer_from_another_holder_is_claimed() {
     let config = Config { retains: 1, ..faults(1, Kinds { pause: true, ..Kinds::NONE }) };
-    assert_needed(Broken::StandsAgain, properties::EXCLUSION, config);
+    assert_needed(Broken::TransferFromAnyHolder, properties::EXCLUSION, config);
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod leaks;
 mod local;
 mod mixed;
 mod retained;
+mod transfers;
 mod turns;
 mod unpolled;
 

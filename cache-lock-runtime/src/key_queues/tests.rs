@@ -1,4 +1,4 @@
-use std::{thread, time::Duration};
+use std::{task::Poll, thread, time::Duration};
 
 use super::*;
 use crate::{

@@ -64,8 +64,7 @@ local function ask(lock, fence, list, token, expire, block, waits, listed, taken
   -- A foreign holder hands nothing over, so a place on the list has no use.
   local joins = waits and ours and (marked or mark(lock, holder))
   local retains = holder:sub(-1) == 'r'
-  -- One request of a token stands at most, so a transfer cannot be taken for the answer to a later one.
-  local terms = retains and not listed and string.format('%s%04d', expire, block)
+  local terms = retains and string.format('%s%04d', expire, block)
   local waiting = joins and wait(list, token, listed, terms) or 0
   -- The holder hands the lock from one of its own callers to the next until it knows this. If the message is
   -- lost, the holder learns of it when it next asks. A retained lease has no section, so its holder also releases

@@ -15,7 +15,7 @@ use crate::{
     clock::Instant,
     error::{BackendError, BackendErrorKind},
     options::MIN_EXPIRE,
-    owner::OwnerToken,
+    owner::{OwnerToken, Retention},
 };
 
 mod adopt;
@@ -87,7 +87,7 @@ impl Machine<'_> {
         }
         self.queue.refusal = None;
         self.queue.waiters.push_back(waiter);
-        let token = token.get_or_insert_with(|| self.new_token().for_set());
+        let token = token.get_or_insert_with(|| self.new_token_with(Retention::UntilRelease));
         self.ask(token.clone(), RequestKind::New);
         true
     }
@@ -180,14 +180,7 @@ impl Machine<'_> {
                     self.ask(pending.token, RequestKind::New);
                 }
             }
-            Ok(AcquireResponse::Busy {
-                remaining,
-                holder,
-                listed,
-                stands_since,
-                retains,
-                kept,
-            }) => {
+            Ok(AcquireResponse::Busy { remaining, holder, listed, stands, retains, kept }) => {
                 self.effects.contended = Some(true);
                 if retains && !listed && self.ask_after_demand(&pending) {
                     return;
@@ -201,13 +194,9 @@ impl Machine<'_> {
                 };
                 let until = now + self.env.polled_within(pending.expire);
                 // A transfer would not tell of the manager whose demand has come already.
-                let sent_at = stands_since.filter(|_| !pending.others);
-                self.register(
-                    pending,
-                    listed,
-                    due,
-                    sent_at.map(|sent_at| Standing { sent_at, until }),
-                );
+                let request = stands.filter(|_| !pending.others);
+                let standing = request.map(|request| Standing { request, until });
+                self.register(pending, listed, due, standing);
             }
             Ok(AcquireResponse::Free { listed }) => {
                 self.refuse_late(Some(Refusal::BUSY));

@@ -4,7 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::sync::mpsc;
 
-use crate::{clock::Instant, error::BackendError, fence::Numbers, key::LockKey, owner::OwnerToken};
+use crate::{
+    clock::Instant,
+    error::BackendError,
+    fence::Numbers,
+    key::LockKey,
+    owner::{Commitment, OwnerToken},
+};
 
 /// A request for a lock.
 #[derive(Clone, Debug)]
@@ -83,8 +89,8 @@ pub(crate) enum AcquireResponse {
         holder: Option<Arc<str>>,
         /// The token is on the waiting list, and its manager is told when its turn comes.
         listed: bool,
-        /// When the request was sent, if it stands: a [`Push::Transfer`] is then its second answer.
-        stands_since: Option<Instant>,
+        /// The request stands, so a [`Push::Transfer`] may be its second answer.
+        stands: Option<StandingRequest>,
         /// The holder may retain the lock without a section: it lets go of it then, as it was told that
         /// another manager asks.
         retains: bool,
@@ -96,6 +102,15 @@ pub(crate) enum AcquireResponse {
     Taken,
     /// The lock was free when the answer was given, and the asker did not take it.
     Free { listed: bool },
+}
+
+/// A request that the server carries out when a retained lease ends.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StandingRequest {
+    /// The lease of a transfer counts from here.
+    pub(crate) sent_at: Instant,
+    /// A transfer has to reveal the secret behind it.
+    pub(crate) holder: Commitment,
 }
 
 /// How far an [`AcquireRequest`] has come that did not go out at once.
@@ -222,8 +237,8 @@ pub(crate) enum Push {
     Demand { key: LockKey, token: String },
     /// The holder yields: the lock is left free for a moment, and the token's turn is after that.
     Yielded { key: LockKey, token: String },
-    /// The server has carried out the token's standing request.
-    Transfer { key: LockKey, token: String, numbers: Numbers },
+    /// The server has carried out the token's standing request. `secret` is that of the holder before.
+    Transfer { key: LockKey, token: String, secret: u64, numbers: Numbers },
     /// Pushes may have been lost.
     Missed,
 }

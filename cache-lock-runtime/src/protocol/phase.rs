@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     effects::{Env, TakeOver},
-    messages::RequestKind,
+    messages::{RequestKind, StandingRequest},
     tenure::Tenure,
     waiter::Waiter,
 };
@@ -119,11 +119,10 @@ impl Registered {
     }
 }
 
-/// A request that the server carries out when a retained lease ends.
+/// The time in which a transfer begins a section.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Standing {
-    /// The lease of a transfer counts from here.
-    pub(super) sent_at: Instant,
+    pub(super) request: StandingRequest,
     /// The manager claims a later transfer, as too much of its lease is used up.
     pub(super) until: Instant,
 }

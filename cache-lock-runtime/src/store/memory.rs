@@ -104,7 +104,7 @@ impl MemoryStore {
                 remaining,
                 holder: None,
                 listed: false,
-                stands_since: None,
+                stands: None,
                 retains: false,
                 kept: record.token.is_none(),
             };

@@ -13,12 +13,12 @@ use crate::common::{
 
 const RETAINED: LockOptions = LONG.retain(SECOND);
 
-async fn manager(server: &RedisServer) -> LockManager {
+pub(super) async fn manager(server: &RedisServer) -> LockManager {
     LockManager::connect(&server.url()).await.expect("the server runs")
 }
 
 /// Has a manager retain the lock. It does so as soon as it listens, and while it has asked the server lately.
-async fn retain(locks: &LockManager) {
+pub(super) async fn retain(locks: &LockManager) {
     let before = locks.stats().retained;
     while locks.stats().retained == before {
         release(locks.acquire("room", &RETAINED).await.expect("it gets its turn")).await;

@@ -4,7 +4,7 @@ use super::Machine;
 use crate::{
     fence::Numbers,
     options::MAX_EXPIRE,
-    owner::OwnerToken,
+    owner::{Commitment, OwnerToken},
     protocol::{
         effects::LeaseEvent,
         messages::{ReleaseRequest, RequestKind},
@@ -34,12 +34,15 @@ impl Machine<'_> {
 
     /// A push told that the server has carried out the token's standing request. Any other push about the token, and
     /// any other request under it, has ended the standing: then the transfer counts as a grant.
-    pub(crate) fn transferred(&mut self, token: OwnerToken, numbers: Numbers) {
+    pub(crate) fn transferred(&mut self, token: OwnerToken, secret: u64, numbers: Numbers) {
         match &self.queue.phase {
             Phase::Registered(Registered {
                 token: own, expire, standing: Some(standing), ..
-            }) if *own == token && self.env.now < standing.until => {
-                let cohort = self.cohort(standing.sent_at, false, false);
+            }) if *own == token
+                && self.env.now < standing.until
+                && Commitment::to(secret) == standing.request.holder =>
+            {
+                let cohort = self.cohort(standing.request.sent_at, false, false);
                 let tenure = Tenure::new(token, *expire, numbers, cohort);
                 self.queue.phase = Phase::Idle;
                 self.got(tenure);

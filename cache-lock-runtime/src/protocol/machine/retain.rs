@@ -8,7 +8,7 @@ use std::{mem, sync::Arc, time::Duration};
 use super::Machine;
 use crate::{
     lease::Lease,
-    owner::OwnerToken,
+    owner::{OwnerToken, Retention},
     protocol::{
         cohort::Succession,
         effects::LeaseEvent,
@@ -94,11 +94,12 @@ impl Machine<'_> {
 
     /// A new token, which says whether its lease may be retained.
     pub(super) fn new_token(&self) -> OwnerToken {
-        if self.leader_retains() {
-            self.env.tokens.next_retainable()
-        } else {
-            self.env.tokens.next()
-        }
+        self.new_token_with(Retention::UntilTransfer)
+    }
+
+    /// `retention` applies if the leader retains.
+    pub(super) fn new_token_with(&self, retention: Retention) -> OwnerToken {
+        self.env.tokens.next_with(if self.leader_retains() { retention } else { Retention::Never })
     }
 
     /// How many fencing numbers are reserved: one for each waiter that needs one, and more where others may come

@@ -5,10 +5,13 @@ use crate::{
     error::LostReason,
     fence::Numbers,
     key::LockKey,
-    lease::Lease,
+    lease::{Lease, valid_until},
     options::{OnLost, Settings},
-    owner::TokenSource,
-    protocol::{cohort::YieldTimes, effects::LeaseEvent, waiter_queue::WaiterQueue},
+    owner::{Commitment, TokenSource},
+    protocol::{
+        cohort::YieldTimes, effects::LeaseEvent, messages::StandingRequest,
+        waiter_queue::WaiterQueue,
+    },
 };
 
 const EXPIRE: Duration = Duration::from_secs(10);
@@ -82,7 +85,7 @@ fn busy(listed: bool) -> Result<AcquireResponse, AcquireError> {
         remaining: Some(EXPIRE),
         holder: Some("host.1".into()),
         listed,
-        stands_since: None,
+        stands: None,
         retains: false,
         kept: false,
     })
@@ -279,6 +282,49 @@ fn retained_lease_is_released_when_another_manager_may_wait() {
     assert_eq!(key.effects.release.map(|release| release.token), Some(token));
 }
 
+const SECRET: u64 = 42;
+
+/// A key whose request has stood since the start.
+fn standing(waiter: &Arc<Waiter>) -> (Key, OwnerToken) {
+    let mut key = Key::new();
+    key.at(START, |machine| machine.join(waiter));
+    let (token, mut answer) = (key.request().token, busy(true));
+    if let Ok(AcquireResponse::Busy { stands, .. }) = &mut answer {
+        *stands = Some(StandingRequest { sent_at: START, holder: Commitment::to(SECRET) });
+    }
+    key.at(START, |machine| machine.answered(&token, answer));
+    (key, token)
+}
+
+#[test]
+fn transferred_lease_counts_from_the_standing_request() {
+    let waiter = waiter(EXPIRE);
+    let (mut key, token) = standing(&waiter);
+    key.at(START + EXPIRE / 200, |machine| machine.transferred(token, SECRET, Numbers::new(7, 7)));
+    let lease = waiter.take_handed().expect("it needs no claim");
+    assert_eq!((lease.deadline(), lease.fence()), (valid_until(START, EXPIRE), Some(7)));
+    assert!(key.effects.acquire.is_none());
+}
+
+#[test]
+fn transfer_is_claimed_once_the_standing_has_ended() {
+    type Event = fn(&mut Machine<'_>, OwnerToken);
+    let ends: [(Instant, Event); 4] = [
+        (START + Duration::from_millis(100), |_, _| ()),
+        (START, |machine, token| machine.demanded(token)),
+        (START, |machine, token| machine.yielded(token)),
+        (START, |machine, _| machine.missed_pushes()),
+    ];
+    for (now, event) in ends {
+        let waiter = waiter(EXPIRE);
+        let (mut key, token) = standing(&waiter);
+        key.at(now, |machine| event(machine, token.clone()));
+        key.at(now, |machine| machine.transferred(token, SECRET, Numbers::new(7, 7)));
+        assert!(waiter.take_handed().is_none());
+        assert!(matches!(key.request().kind, RequestKind::Claim));
+    }
+}
+
 #[test]
 fn caller_reuses_a_retained_lease() {
     let (mut key, _) = retaining();
@@ -323,7 +369,7 @@ fn holder_that_may_retain_the_lock_is_asked_twice() {
             remaining,
             holder,
             listed: false,
-            stands_since: None,
+            stands: None,
             retains: true,
             kept: false,
         })
@@ -351,7 +397,7 @@ fn caller_whose_time_ends_on_the_way_leaves_the_list() {
         remaining,
         holder,
         listed: true,
-        stands_since: None,
+        stands: None,
         retains: true,
         kept: false,
     };
@@ -371,7 +417,7 @@ fn caller_that_does_not_wait_is_told_that_the_lock_is_taken() {
         remaining,
         holder,
         listed: false,
-        stands_since: None,
+        stands: None,
         retains: true,
         kept: false,
     };

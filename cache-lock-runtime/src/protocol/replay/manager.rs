@@ -247,7 +247,7 @@ impl ReplayedManager {
         self.at(self.now, |machine| match push {
             Push::Grant { .. } => machine.granted(token),
             Push::Yielded { .. } => machine.yielded(token),
-            Push::Transfer { numbers, .. } => machine.transferred(token, *numbers),
+            Push::Transfer { secret, numbers, .. } => machine.transferred(token, *secret, *numbers),
             _ => machine.demanded(token),
         });
         Ok(())

@@ -311,18 +311,16 @@ impl PendingAcquire<'_> {
             answer => answer,
         };
         let mut response = self.read(answer, sent_at);
-        if let Ok(AcquireResponse::Busy { stands_since, .. }) = &mut response {
-            stands_since.take_if(|_| !self.accepts_transfer(listener));
+        if let Ok(AcquireResponse::Busy { stands, .. }) = &mut response {
+            stands.take_if(|_| !self.accepts_transfer(listener));
         }
         response
     }
 
     /// Whether a transfer may begin a section; otherwise the manager claims it. No replica has confirmed a transfer. And
-    /// only its token proves that a script has sent it, so no earlier push may have shown the token to other
-    /// subscribers: not about another lock of a set, and not while the manager did not listen.
+    /// if the inbox has changed, a push that the manager missed may have shown the holder's secret to other subscribers.
     fn accepts_transfer(&self, listener: u64) -> bool {
         self.store.inner.replicas.is_none()
-            && !self.request.token.is_of_set()
             && self.store.connections().mailbox.listener() == listener
     }
 

@@ -12,9 +12,10 @@ use crate::{
     clock::Instant,
     fence::Numbers,
     key::{LockKey, RecordName},
-    owner::{OwnerToken, is_kept, is_retainable, process_of},
+    owner::{Commitment, OwnerToken, is_kept, is_retainable, process_of},
     protocol::messages::{
         AcquireRequest, AcquireResponse, Extended, Extension, ReleaseRequest, RequestKind,
+        StandingRequest,
     },
 };
 
@@ -168,13 +169,14 @@ impl<'a> Call<'a> {
     ) -> Self {
         // A try that comes late keeps the lock for the rest of its time.
         let kept = request.keeps.map(|until| until - Instant::now()).filter(|rest| !rest.is_zero());
+        let secret = request.token.secret().filter(|_| request.transfers);
         let (script, fence) = match kept {
             Some(_) => (&scripts.keep, None),
-            None if request.transfers => (&scripts.transfer, Some(key.fence_key())),
+            None if secret.is_some() => (&scripts.transfer, Some(key.fence_key())),
             None => (&scripts.release, None),
         };
         let beside = 1 + usize::from(fence.is_some());
-        let mut call = Self::new(script, 1 + beside, 3, room(key, beside) + TOKEN);
+        let mut call = Self::new(script, 1 + beside, 4, room(key, beside) + TOKEN);
         call.arg(key.as_str()).record_names([key.waiting_key()].into_iter().chain(fence));
         call.arg(request.token.as_str());
         if let Some((rest, until)) = kept.zip(request.keeps) {
@@ -184,6 +186,9 @@ impl<'a> Call<'a> {
         let claim = claim(request);
         if claim != milliseconds(CLAIM) || !rights.counts {
             call.arg(claim).uncounted(rights);
+        }
+        if let Some(secret) = secret {
+            call.arg(secret);
         }
         call
     }
@@ -269,8 +274,10 @@ pub(super) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
             };
             let (retains, kept) = (token.is_some_and(is_retainable), token.is_some_and(is_kept));
             let holder = token.map(|token| process_of(token).into());
-            let (listed, stands_since) = (*listed > 0, (*listed == 2).then_some(sent_at));
-            Some(AcquireResponse::Busy { remaining, holder, listed, stands_since, retains, kept })
+            let behind = token.filter(|_| *listed == 2).and_then(Commitment::in_token);
+            let stands = behind.map(|holder| StandingRequest { sent_at, holder });
+            let listed = *listed > 0;
+            Some(AcquireResponse::Busy { remaining, holder, listed, stands, retains, kept })
         }
         [Value::Int(2), Value::Int(listed), Value::Int(_)] => {
             Some(AcquireResponse::Free { listed: *listed == 1 })

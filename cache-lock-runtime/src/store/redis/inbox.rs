@@ -311,11 +311,14 @@ fn read(text: &str) -> Option<Push> {
         "grant" => Some(Push::Grant { key, token }),
         "demand" => Some(Push::Demand { key, token }),
         "yielded" => Some(Push::Yielded { key, token }),
-        "transfer" => Some(Push::Transfer { key, token, numbers: Numbers::NONE }),
         _ => {
-            let (high, count) = what.strip_prefix("transfer:")?.split_once(':')?;
-            let numbers = read_numbers(high.as_bytes(), count.parse().ok()?)?;
-            Some(Push::Transfer { key, token, numbers })
+            let mut parts = what.strip_prefix("transfer:")?.split(':');
+            let secret = parts.next()?.parse().ok()?;
+            let numbers = match parts.next() {
+                Some(high) => read_numbers(high.as_bytes(), parts.next()?.parse().ok()?)?,
+                None => Numbers::NONE,
+            };
+            Some(Push::Transfer { key, token, secret, numbers })
         }
     }
 }

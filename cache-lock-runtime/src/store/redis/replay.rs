@@ -324,12 +324,12 @@ impl ReplayServer {
                 let looks = !matches!(value, Value::Okay) && !matches!(asked, Asked::OfSet(_));
                 self.reserved(block, *numbers)? && (others == *told || !looks && !told)
             }
-            (Answer::Busy { ttl, foreign, stands }, Answered::Acquired(AcquireResponse::Busy { remaining, holder, listed, stands_since, kept, .. })) => {
+            (Answer::Busy { ttl, foreign, stands }, Answered::Acquired(AcquireResponse::Busy { remaining, holder, listed, stands: request, kept, .. })) => {
                 let waits = matches!(asked, Asked::Acquire { heard: true, .. });
                 remaining.is_some_and(|left| in_ticks(left) == u128::from(ttl))
                     && foreign == (holder.is_none() || *kept)
                     && *listed == (waits && !foreign)
-                    && stands == stands_since.is_some()
+                    && stands == request.is_some()
             }
             (Answer::Taken, Answered::Acquired(AcquireResponse::Taken))
             | (Answer::Free, Answered::Acquired(AcquireResponse::Free { .. }))
@@ -410,10 +410,13 @@ impl ReplayServer {
                 ModelPush::Grant(_) => Push::Grant { key, token },
                 ModelPush::Demand(_) => Push::Demand { key, token },
                 ModelPush::Yielded(_) => Push::Yielded { key, token },
-                ModelPush::Transfer { .. } => {
+                ModelPush::Transfer { from, .. } => {
+                    let Some(secret) = tokens.get(&from).and_then(OwnerToken::secret) else {
+                        return false;
+                    };
                     // `check_pushes` compares the numbers.
                     let Push::Transfer { numbers, .. } = *real else { return false };
-                    Push::Transfer { key, token, numbers }
+                    Push::Transfer { key, token, secret, numbers }
                 }
             }
     }

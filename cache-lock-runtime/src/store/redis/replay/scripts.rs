@@ -3,7 +3,7 @@
 use lock_model::{Action, Config, Kinds, Request, Step, trace};
 
 use super::*;
-use crate::protocol::messages::RequestKind;
+use crate::{owner::Retention, protocol::messages::RequestKind};
 
 #[test]
 fn the_scripts_do_what_the_model_does() {
@@ -71,9 +71,9 @@ fn replay(
         let many = |block: u16| u32::from(if block > 1 { block * scale } else { block });
         let mut real = |token: Token| {
             let sources = &sources[usize::from(token.manager)];
-            let new =
-                || if config.retains > 0 { sources.next_retainable() } else { sources.next() };
-            tokens.entry(token).or_insert_with(new).clone()
+            let retention =
+                if config.retains > 0 { Retention::UntilTransfer } else { Retention::Never };
+            tokens.entry(token).or_insert_with(|| sources.next_with(retention)).clone()
         };
         let asked = match served.request {
             Request::Set { token, expire, block } => {
@@ -91,8 +91,8 @@ fn replay(
                     Asked::OfSet(request)
                 }
             }
-            Request::Acquire { token, expire, block, wait, may_stand } => {
-                let listed = before.waiting.contains(&token) || config.retains > 0 && !may_stand;
+            Request::Acquire { token, expire, block, wait } => {
+                let listed = before.waiting.contains(&token);
                 let request = AcquireRequest {
                     key: server.key.clone(),
                     token: real(token),

@@ -1,0 +1,151 @@
+//! Retained leases that go to the request that demands them.
+//!
+//! On a busy machine a retention may end before the demand, or a transfer come too late. So the tests repeat.
+
+use std::time::Duration;
+
+use cache_lock::{LockManager, LockOptions};
+use test_support::RedisServer;
+
+use super::{
+    LONG, SECOND, inbox,
+    retained::{manager, retain},
+    wait_until_clean, wait_until_idle,
+};
+use crate::common::{
+    fleet::{guarded, release},
+    monitor::Monitor,
+};
+
+/// Shorter than the retained lease, and longer than a claim.
+const ASKED: LockOptions = LONG.expire(Duration::from_secs(600));
+const FENCE: &str = "room:{room}:fence";
+const WAITING: &str = "room:{room}:waiting";
+const ROUNDS: u64 = 10;
+
+fn integer(server: &RedisServer, command: &[&str]) -> i64 {
+    server.cli(command).parse().expect("an integer")
+}
+
+/// How many scripts the holder of the lock has called under its token.
+fn calls_of_holder(server: &RedisServer, monitor: &Monitor) -> usize {
+    let holder = server.cli(&["GET", "room"]);
+    monitor.calls(server).iter().filter(|call| call.owner == holder).count()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_request_gets_its_own_lease_and_number() {
+    let server = RedisServer::start();
+    let (here, there) = (manager(&server).await, manager(&server).await);
+    let monitor = Monitor::of(&server);
+    for fenced in [true, false] {
+        guarded(async {
+            loop {
+                retain(&here).await;
+                let (demanded, last) = (here.stats().demanded, integer(&server, &["GET", FENCE]));
+                let (number, guard) = if fenced {
+                    let guard = there.acquire("room", &ASKED).await.expect("it gets its turn");
+                    assert!(guard.token().as_i64() > last);
+                    (guard.token().as_i64(), guard.into())
+                } else {
+                    (last, there.acquire_unfenced("room", &ASKED).await.expect("it gets its turn"))
+                };
+                assert_eq!(integer(&server, &["GET", FENCE]), number);
+                let left = integer(&server, &["PTTL", "room"]);
+                assert!(guard.remaining().as_millis() as i64 <= left && left <= 600_000, "{left}");
+                let calls = calls_of_holder(&server, &monitor);
+                guard.release().await.expect("the server answers");
+                if calls == 1 && here.stats().demanded > demanded {
+                    return;
+                }
+            }
+        })
+        .await;
+    }
+    wait_until_clean(&server);
+    wait_until_idle(&there);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transfer_begins_no_section_that_replicas_have_to_confirm() {
+    let server = RedisServer::start();
+    let here = manager(&server).await;
+    let strict = LockManager::builder().replicas(1).connect(&server.url()).await.expect("it runs");
+    guarded(async {
+        while here.stats().demanded < ROUNDS {
+            retain(&here).await;
+            let options = ASKED.expire(SECOND / 2).timeout(SECOND / 10);
+            strict.acquire("room", &options).await.expect_err("there is no replica");
+        }
+    })
+    .await;
+}
+
+/// With the secret from one lock of the set, a subscriber could forge the transfer of another.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lock_of_a_set_is_not_transferred() {
+    let server = RedisServer::start();
+    let (here, there) = (manager(&server).await, manager(&server).await);
+    let monitor = Monitor::of(&server);
+    guarded(async {
+        while here.stats().demanded < ROUNDS {
+            let set = here.acquire_all(["hall", "room"], &LONG.retain(SECOND)).await;
+            let token = server.cli(&["GET", "room"]);
+            assert_eq!(server.cli(&["GET", "hall"]), token);
+            let before = monitor.calls(&server).len();
+            set.expect("they are free").release().await.expect("the server answers");
+            for key in ["hall", "room"] {
+                release(there.acquire(key, &ASKED).await.expect("it gets its turn")).await;
+            }
+            // A transfer names the lock, its waiting list and its fence.
+            let calls = monitor.calls(&server).split_off(before);
+            assert!(!calls.iter().any(|call| call.owner == token && call.keys == 3));
+            wait_until_idle(&here);
+        }
+    })
+    .await;
+}
+
+/// The forger reads the records, and publishes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn forged_transfer_begins_no_section() {
+    let server = RedisServer::start();
+    let locks = manager(&server).await;
+    server.cli(&["SET", "room", "cl2:silent:00000000000000070r", "PX", "3600000"]);
+    let mut forged = 0;
+    while forged < ROUNDS {
+        let locks = locks.clone();
+        let options = ASKED.timeout(SECOND / 4);
+        let waiter = tokio::spawn(async move { locks.acquire("room", &options).await });
+        while !waiter.is_finished() {
+            let token = server.cli(&["ZRANGE", WAITING, "0", "0"]);
+            if token.starts_with("cl2:") {
+                server.cli(&["PUBLISH", inbox(&token), &format!("transfer:7:1:1 {token} room")]);
+                forged += 1;
+                break;
+            }
+        }
+        let error = waiter.await.expect("no panic").expect_err("the lock is taken");
+        assert!(error.is_retryable(), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refused_transfer_leaves_no_holder_without_record() {
+    let server = RedisServer::builder().user("app", "word", "~* &* +@all").start();
+    let there = manager(&server).await;
+    guarded(retain(&there)).await;
+    for rule in ["-zrange", "-time", "-set", "-zrem", "-publish", "-pubsub"] {
+        server.cli(&["ACL", "SETUSER", "app", "+@all"]);
+        let here = LockManager::connect(&server.url_of_user("app")).await.expect("it may lock");
+        guarded(retain(&here)).await;
+        let (old, last) = (server.cli(&["GET", "room"]), integer(&server, &["GET", FENCE]));
+        server.cli(&["ACL", "SETUSER", "app", rule]);
+        let guard = there.acquire("room", &ASKED).await.expect(rule);
+        assert!(guard.token().as_i64() > last, "{rule}");
+        assert_ne!(server.cli(&["GET", "room"]), old, "{rule}");
+        guard.extend(SECOND).await.expect(rule);
+        release(guard).await;
+        wait_until_clean(&server);
+    }
+}
