@@ -190,7 +190,6 @@ pub(crate) struct ReleaseRequest {
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has marks"))]
     pub(crate) likely_marked: bool,
     /// The lease was retained, and is demanded: the server carries out a standing request.
-    #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has pushes"))]
     pub(crate) transfers: bool,
 }
 

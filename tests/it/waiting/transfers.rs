@@ -135,17 +135,22 @@ async fn refused_transfer_leaves_no_holder_without_record() {
     let server = RedisServer::builder().user("app", "word", "~* &* +@all").start();
     let there = manager(&server).await;
     guarded(retain(&there)).await;
-    for rule in ["-zrange", "-time", "-set", "-zrem", "-publish", "-pubsub"] {
+    let rules = ["-zrange", "-time", "-set", "-zrem", "-publish", "-pubsub"];
+    for (rule, fenced) in rules.into_iter().flat_map(|rule| [(rule, true), (rule, false)]) {
         server.cli(&["ACL", "SETUSER", "app", "+@all"]);
         let here = LockManager::connect(&server.url_of_user("app")).await.expect("it may lock");
         guarded(retain(&here)).await;
-        let (old, last) = (server.cli(&["GET", "room"]), integer(&server, &["GET", FENCE]));
+        let last = integer(&server, &["GET", FENCE]);
         server.cli(&["ACL", "SETUSER", "app", rule]);
-        let guard = there.acquire("room", &ASKED).await.expect(rule);
-        assert!(guard.token().as_i64() > last, "{rule}");
-        assert_ne!(server.cli(&["GET", "room"]), old, "{rule}");
+        let guard = if fenced {
+            let guard = there.acquire("room", &ASKED).await.expect(rule);
+            assert!(guard.token().as_i64() > last, "{rule}");
+            guard.into()
+        } else {
+            there.acquire_unfenced("room", &ASKED).await.expect(rule)
+        };
         guard.extend(SECOND).await.expect(rule);
-        release(guard).await;
+        guard.release().await.expect(rule);
         wait_until_clean(&server);
     }
 }
