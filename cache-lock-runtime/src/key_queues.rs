@@ -54,8 +54,9 @@ mod lock_set;
 #[cfg(test)]
 mod tests;
 
-/// The most fencing numbers that are reserved at a time. A standing request has four digits for it.
+/// The most fencing numbers that are reserved at a time.
 const LARGEST_BLOCK: u32 = 1000;
+const _: () = assert!(LARGEST_BLOCK < 10_000, "transfer.lua has four digits for it");
 
 /// A release that the caller's runtime has not finished within this time is the driver's.
 const NEARBY: Duration = Duration::from_millis(100);

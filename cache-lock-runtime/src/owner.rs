@@ -43,7 +43,7 @@ pub(crate) struct TokenSource {
     shared: bool,
     issued: Mutex<Issued>,
     /// Hashes keys into the records of kept locks.
-    secret: RandomState,
+    kept_hasher: RandomState,
 }
 
 /// A reason for which a manager cannot hand a lock on.
@@ -56,7 +56,7 @@ pub(crate) enum Mute {
     Lists = 2,
 }
 
-/// What may become of a token's lease after its last section.
+/// Whether a token's lease may be retained, and how the retention ends on demand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Retention {
     Never,
@@ -148,7 +148,13 @@ impl TokenSource {
     /// The tokens of a store in this process's memory.
     pub(crate) fn local() -> Self {
         let (serial, mute) = (AtomicU64::new(0), AtomicU8::new(0));
-        Self { serial, mute, shared: false, issued: Mutex::default(), secret: RandomState::new() }
+        Self {
+            serial,
+            mute,
+            shared: false,
+            issued: Mutex::default(),
+            kept_hasher: RandomState::new(),
+        }
     }
 
     /// Tells managers of one process apart. It is no part of a token: nothing is drawn for those yet, as
@@ -359,12 +365,12 @@ impl OwnerToken {
         })
     }
 
-    /// The record that keeps its lock until then, when its section is over. It is the secret of a ticket, so it differs
+    /// The record that keeps its lock until then, when its section is over. A ticket consists of it, so it differs
     /// between the locks of a set, which share a token.
     pub(crate) fn kept(&self, key: &LockKey, until: Instant) -> String {
         match self.written() {
             Some(written) => {
-                let of_key = written.source.secret.hash_one((written.random, key));
+                let of_key = written.source.kept_hasher.hash_one((written.random, key));
                 format!("{MUTE}{}{of_key:016x}k", &written.text[MUTE.len()..])
             }
             None => kept_in_memory(until),

@@ -6,7 +6,7 @@
 use crate::{
     config::{Broken, Config},
     message::{Block, Push, Reply, Request, Token},
-    state::{Claim, Ghost, Inbox, Record, Server, Terms},
+    state::{Claim, Ghost, Inbox, Record, Server, Wanted},
 };
 
 /// A request being carried out.
@@ -57,8 +57,9 @@ impl Execution<'_> {
     fn acquire(&mut self, token: Token, expire: u8, block: u16, wait: bool) -> Reply {
         match self.server.lock {
             None => self.take(token, expire, block),
+            // No section runs under the token, so the lease may get shorter.
             Some(record) if record.token == token => {
-                self.raise(expire);
+                self.server.lock = Some(Record { ttl: expire, claim: Claim::Asked, ..record });
                 self.got(token, block)
             }
             // A foreign holder hands nothing over.
@@ -68,8 +69,8 @@ impl Execution<'_> {
             Some(record) => {
                 let stands = self.config.is_retaining() && self.server.waiting.is_empty();
                 self.wait(token);
-                if self.server.waiting[0] == token {
-                    self.server.standing = stands.then_some(Terms { expire, block });
+                if stands {
+                    self.server.standing = Some(Wanted { expire, block });
                 }
                 self.publish(Push::Demand(record.token));
                 Reply::Busy { ttl: record.ttl, behind: stands.then_some(record.token) }
@@ -78,10 +79,9 @@ impl Execution<'_> {
     }
 
     fn transfer(&mut self, old: Token) -> Reply {
-        let alone =
-            self.server.waiting.len() == 1 || self.config.breaks(Broken::TransferBesideOthers);
-        let transfers = self.is_held_by(old) && self.is_marked() && alone;
-        let Some(Terms { expire, block }) = self.server.standing.filter(|_| transfers) else {
+        let is_recent = self.server.waiting_ttl == self.config.times.wait;
+        let transfers = self.is_held_by(old) && self.is_marked() && is_recent;
+        let Some(Wanted { expire, block }) = self.server.standing.filter(|_| transfers) else {
             return self.release(old, false);
         };
         let token = self.server.waiting[0];
@@ -233,8 +233,11 @@ impl Execution<'_> {
         Block { low, high }
     }
 
-    /// A token that waits already keeps its place.
+    /// A token that waits already keeps its place. No earlier request stands any more.
     fn wait(&mut self, token: Token) {
+        if !self.config.breaks(Broken::TransferBesideOthers) {
+            self.server.standing = None;
+        }
         if !self.server.waiting.contains(&token) {
             self.server.waiting.push(token);
         }

@@ -36,16 +36,16 @@ pub(crate) struct Server {
     pub(crate) waiting: Vec<Token>,
     pub(crate) waiting_ttl: u8,
     /// The request of the first member of `W`, if it stands.
-    pub(crate) standing: Option<Terms>,
+    pub(crate) standing: Option<Wanted>,
     /// In the unit of the numbers.
     pub(crate) time: u16,
     /// How often the data was lost.
     pub(crate) epoch: u8,
 }
 
-/// What a standing request asks for.
+/// The lease length and the count of numbers of a standing request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) struct Terms {
+pub(crate) struct Wanted {
     pub(crate) expire: u8,
     pub(crate) block: u16,
 }

@@ -126,6 +126,7 @@ fn retained_leases() {
     let config = Config { retains: 2, unfenced: true, renewals: 1, yields: 1, ..cancels(1) };
     assert_holds(config);
     assert_holds(Config { managers: 3, waiters: 1, retains: 1, ..cancels(1) });
+    assert_holds(Config { mixed: true, retains: 1, ..cancels(1) });
     assert_holds(Config { waiters: 1, retains: 1, cancels: 1, ..Config::default() });
     let checker = LockModel::new(Config { retains: 2, ..faults(2, Kinds::ALL) })
         .checker()

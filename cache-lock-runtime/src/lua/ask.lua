@@ -51,21 +51,20 @@ local function ask(lock, fence, list, token, expire, block, waits, listed, taken
     return record
   end
   local holder, marked = read(record)
-  local remaining = redis.call('PTTL', lock)
   if holder == token then
-    -- A grant that is claimed. Never shorten it.
-    if remaining < tonumber(expire) then
-      redis.call('PEXPIRE', lock, expire)
-    end
+    -- A grant or a transfer is claimed. No section runs under it yet, so its lease may get shorter: the waiter that
+    -- asked for a longer one may have gone.
+    redis.call('PEXPIRE', lock, expire)
     return take(lock, fence, list, token, block, listed, marked)
   end
+  local remaining = redis.call('PTTL', lock)
   local ours = holder:sub(1, 4) == 'cl2:'
   local kept = not ours and holder:sub(1, 4) == 'cl0:' and holder:sub(-1) == 'k'
   -- A foreign holder hands nothing over, so a place on the list has no use.
   local joins = waits and ours and (marked or mark(lock, holder))
   local retains = holder:sub(-1) == 'r'
-  local terms = retains and string.format('%s%04d', expire, block)
-  local waiting = joins and wait(list, token, listed, terms) or 0
+  local standing = retains and string.format('-%s%04d', expire, block)
+  local waiting = joins and wait(list, token, listed, standing) or 0
   -- The holder hands the lock from one of its own callers to the next until it knows this. If the message is
   -- lost, the holder learns of it when it next asks. A retained lease has no section, so its holder also releases
   -- it for an asker that does not wait.

@@ -1,10 +1,8 @@
 -- Claims a grant for which no other manager waits. A grant takes its token off the waiting list, and
 -- marks the record if others wait. So the claim of an unmarked record has no use for the list, nor for the functions that
 -- follow. After a failure the request begins anew there.
---
--- GT never shortens the lease. It came with Redis 7, as did REDIS_VERSION.
-if ARGV[5] == '2' and redis.REDIS_VERSION and redis.pcall('GET', KEYS[1]) == ARGV[1]
-  and redis.pcall('PEXPIRE', KEYS[1], ARGV[2], 'GT') == 1 then
+if ARGV[5] == '2' and redis.pcall('GET', KEYS[1]) == ARGV[1] then
+  redis.call('PEXPIRE', KEYS[1], ARGV[2])
   if ARGV[3] == '0' then
     return {1, false, 0, 0}
   end

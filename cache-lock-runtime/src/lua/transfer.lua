@@ -1,38 +1,43 @@
 
--- Ends a retained lease that another manager has demanded. If the only member of the waiting list has a standing
--- request, the script carries that request out and pushes the answer, so the member needs no claim. Otherwise, and
--- after a refusal, the script goes on as release.lua, which follows this part.
+-- Ends a retained lease that another manager has demanded. If a request stands, the script carries it out and pushes
+-- the response, so the waiter needs no claim. Otherwise, and after a refusal, the script goes on as release.lua,
+-- which follows this part.
 --
--- KEYS and ARGV as in release.lua
+-- KEYS[1]  the lock
+-- KEYS[2]  the waiting list
 -- KEYS[3]  the fence
--- ARGV[n]  after those of release.lua: the owner's secret, which proves to the member that the push is no forgery
+-- ARGV     those of release.lua, and last the owner's secret, which proves to the waiter that the push is no forgery
 --
--- The terms of a standing request are its lease in milliseconds, and then its count of numbers in four digits.
+-- The score of a standing request is negative: its lease in milliseconds, then its count of numbers in four digits.
 
--- The push comes last: its receiver begins a section.
-local function transfer(lock, list, fence, secret, uncounted)
-  local first = redis.pcall('ZRANGE', list, '0', '1', 'WITHSCORES')
+-- Returns the result of release.lua, or nil if no manager was told of a transfer.
+local function transfer(lock, list, fence, secret)
+  local first = redis.pcall('ZRANGE', list, '0', '0', 'WITHSCORES')
   local expire, block = (first[2] or ''):match('^%-(%d+)(%d%d%d%d)$')
-  if not expire or first[3] then
-    return false
+  -- The request gave the list 5 s. After 100 ms its process may have stopped, and would block the key for a whole lease.
+  local left = expire and redis.pcall('PTTL', list)
+  if type(left) ~= 'number' or left < 4900 then
+    return
   end
   local token, what = first[1], 'transfer:' .. secret
   if block ~= '0000' then
     local high, count = reserve(fence, tonumber(block))
     if not count then
-      return false
+      return
     end
     what = string.format('%s:%s:%d', what, high, count)
   end
-  if redis.pcall('SET', lock, token, 'PX', expire).err or redis.pcall('ZREM', list, token) ~= 1 then
-    return false
+  -- The record comes before the push, whose receiver begins a section.
+  local heard = not redis.pcall('SET', lock, token, 'PX', expire).err and tell(what, token, lock)
+  if type(heard) == 'number' and heard > 0 then
+    return redis.pcall('ZREM', list, token) == 1 and 1 or 2
   end
-  local heard = tell(what, token, lock, uncounted)
-  return type(heard) == 'number' and heard > 0
 end
 
 local secret = ARGV[#ARGV]
+-- release.lua would take it for an optional argument.
 ARGV[#ARGV] = nil
-if record == ARGV[1] .. '+' and transfer(KEYS[1], KEYS[2], KEYS[3], secret, ARGV[3]) then
-  return 1
+local released = record == ARGV[1] .. '+' and transfer(KEYS[1], KEYS[2], KEYS[3], secret)
+if released then
+  return released
 end

@@ -2,11 +2,11 @@
 -- scores. It lives for 5 s after the last request of any of them. They ask every second or so: the token of a
 -- dead manager goes with the list, or when its turn comes. A part of the scripts that wait.
 
--- A token joins at the end; a `listed` one may be there already, and keeps its place. A request with `terms` stands
--- if the list is empty: its score is the negative of the terms (see transfer.lua), until the token asks again.
+-- A token joins at the end; a `listed` one may be there already, and keeps its place. A request that may stand brings
+-- its `standing` score (see transfer.lua). It stands if the list is empty, and until the next request to wait.
 --
 -- Returns 1, 2 if the request stands, or 0 if the user or the server does not permit it: then its manager polls.
-local function wait(list, token, listed, terms)
+local function wait(list, token, listed, standing)
   local place = listed and redis.pcall('ZSCORE', list, token)
   local stands = false
   if not place or type(place) == 'table' then
@@ -14,8 +14,13 @@ local function wait(list, token, listed, terms)
     if last.err then
       return 0
     end
-    stands = terms and not last[2]
-    local score = stands and '-' .. terms or last[2] and math.max(last[2], 0) + 1 or '1'
+    local highest = last[2] and tonumber(last[2])
+    if highest and highest < 0 then
+      highest = 0
+      redis.pcall('ZADD', list, '0', last[1])
+    end
+    stands = standing and not highest
+    local score = highest and highest + 1 or standing or '1'
     if type(redis.pcall('ZADD', list, score, token)) == 'table' then
       return 0
     end

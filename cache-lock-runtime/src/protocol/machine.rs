@@ -170,7 +170,7 @@ impl Machine<'_> {
                 // Between two of its sections a lease that may be retained is hardly ever free.
                 let was_free = found && !pending.token.is_retainable();
                 let cohort = self.cohort(sent_at, others || pending.others, was_free);
-                self.got(Tenure::new(pending.token, pending.expire, numbers, cohort));
+                self.got(Tenure::new(pending.token, pending.expire, numbers, cohort), sent_at);
             }
             Ok(AcquireResponse::Taken) => {
                 self.effects.contended = Some(true);
@@ -180,7 +180,7 @@ impl Machine<'_> {
                     self.ask(pending.token, RequestKind::New);
                 }
             }
-            Ok(AcquireResponse::Busy { remaining, holder, listed, stands, retains, kept }) => {
+            Ok(AcquireResponse::Busy { remaining, holder, listed, standing, retains, kept }) => {
                 self.effects.contended = Some(true);
                 if retains && !listed && self.ask_after_demand(&pending) {
                     return;
@@ -194,7 +194,7 @@ impl Machine<'_> {
                 };
                 let until = now + self.env.polled_within(pending.expire);
                 // A transfer would not tell of the manager whose demand has come already.
-                let request = stands.filter(|_| !pending.others);
+                let request = standing.filter(|_| !pending.others);
                 let standing = request.map(|request| Standing { request, until });
                 self.register(pending, listed, due, standing);
             }
@@ -207,7 +207,8 @@ impl Machine<'_> {
         }
     }
 
-    fn got(&mut self, tenure: Tenure) {
+    /// The first waiter counts as a holder from `acquired` on.
+    fn got(&mut self, tenure: Tenure, acquired: Instant) {
         let now = self.env.now;
         self.queue.backoff.reset();
         // The old token of a pass has its answer, too.
@@ -223,7 +224,6 @@ impl Machine<'_> {
         }
         match self.queue.waiters.front() {
             Some(front) if front.settings.expire == tenure.expire => {
-                let acquired = tenure.cohort.asked;
                 self.hand_over(tenure, acquired);
             }
             // Another waiter leads than when the lock was asked for.

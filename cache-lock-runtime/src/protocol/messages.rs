@@ -89,8 +89,8 @@ pub(crate) enum AcquireResponse {
         holder: Option<Arc<str>>,
         /// The token is on the waiting list, and its manager is told when its turn comes.
         listed: bool,
-        /// The request stands, so a [`Push::Transfer`] may be its second answer.
-        stands: Option<StandingRequest>,
+        /// The request stands, so a [`Push::Transfer`] may be its second response.
+        standing: Option<StandingRequest>,
         /// The holder may retain the lock without a section: it lets go of it then, as it was told that
         /// another manager asks.
         retains: bool,

@@ -104,7 +104,7 @@ impl MemoryStore {
                 remaining,
                 holder: None,
                 listed: false,
-                stands: None,
+                standing: None,
                 retains: false,
                 kept: record.token.is_none(),
             };

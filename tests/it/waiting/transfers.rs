@@ -8,9 +8,9 @@ use cache_lock::{LockManager, LockOptions};
 use test_support::RedisServer;
 
 use super::{
-    LONG, SECOND, inbox,
+    LONG, SECOND, acquiring, inbox, listed,
     retained::{manager, retain},
-    wait_until_clean, wait_until_idle,
+    wait_until_clean, wait_until_idle, wait_until_listed,
 };
 use crate::common::{
     fleet::{guarded, release},
@@ -21,6 +21,8 @@ use crate::common::{
 const ASKED: LockOptions = LONG.expire(Duration::from_secs(600));
 const FENCE: &str = "room:{room}:fence";
 const WAITING: &str = "room:{room}:waiting";
+/// A holder that may retain the lock, and reads no demand.
+const SILENT: &str = "cl2:silent:00000000000000070r";
 const ROUNDS: u64 = 10;
 
 fn integer(server: &RedisServer, command: &[&str]) -> i64 {
@@ -111,7 +113,7 @@ async fn lock_of_a_set_is_not_transferred() {
 async fn forged_transfer_begins_no_section() {
     let server = RedisServer::start();
     let locks = manager(&server).await;
-    server.cli(&["SET", "room", "cl2:silent:00000000000000070r", "PX", "3600000"]);
+    server.cli(&["SET", "room", SILENT, "PX", "3600000"]);
     let mut forged = 0;
     while forged < ROUNDS {
         let locks = locks.clone();
@@ -135,7 +137,7 @@ async fn refused_transfer_leaves_no_holder_without_record() {
     let server = RedisServer::builder().user("app", "word", "~* &* +@all").start();
     let there = manager(&server).await;
     guarded(retain(&there)).await;
-    let rules = ["-zrange", "-time", "-set", "-zrem", "-publish", "-pubsub"];
+    let rules = ["-zrange", "-pttl", "-time", "-set", "-zrem", "-publish", "-pubsub"];
     for (rule, fenced) in rules.into_iter().flat_map(|rule| [(rule, true), (rule, false)]) {
         server.cli(&["ACL", "SETUSER", "app", "+@all"]);
         let here = LockManager::connect(&server.url_of_user("app")).await.expect("it may lock");
@@ -153,4 +155,40 @@ async fn refused_transfer_leaves_no_holder_without_record() {
         guard.release().await.expect(rule);
         wait_until_clean(&server);
     }
+}
+
+/// The record is as a transfer leaves it whose push was lost, and whose waiter has made way for another.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn claim_shortens_a_lease_to_that_of_its_waiter() {
+    let server = RedisServer::start();
+    let locks = manager(&server).await;
+    for pushed in [true, false] {
+        server.cli(&["SET", "room", SILENT, "PX", "3600000"]);
+        let waiter = tokio::spawn(acquiring(&locks, ASKED));
+        wait_until_listed(&server, 1);
+        let token = &listed(&server)[0];
+        let transfer = "redis.call('DEL', KEYS[2]) redis.call('SET', KEYS[1], ARGV[1], 'KEEPTTL')";
+        server.cli(&["EVAL", transfer, "2", "room", WAITING, token]);
+        if pushed {
+            server.cli(&["PUBLISH", inbox(token), &format!("grant {token} room")]);
+        }
+        let guard = waiter.await.expect("no panic").expect("the record is its own");
+        assert!(integer(&server, &["PTTL", "room"]) <= 600_000);
+        release(guard).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn holder_learns_by_a_transfer_that_it_may_not_publish() {
+    let server = RedisServer::builder().user("app", "word", "~* &* +@all").start();
+    let there = manager(&server).await;
+    guarded(retain(&there)).await;
+    let here = LockManager::connect(&server.url_of_user("app")).await.expect("it may lock");
+    guarded(retain(&here)).await;
+    server.cli(&["ACL", "SETUSER", "app", "-publish"]);
+    release(there.acquire("room", &ASKED).await.expect("its timer goes off")).await;
+    wait_until_idle(&here);
+    let guard = here.acquire("room", &ASKED).await.expect("it is free");
+    assert!(here.stats().demanded == 0 || server.cli(&["GET", "room"]).starts_with("cl0:"));
+    release(guard).await;
 }

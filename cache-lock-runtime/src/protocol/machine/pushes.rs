@@ -45,7 +45,8 @@ impl Machine<'_> {
                 let cohort = self.cohort(standing.request.sent_at, false, false);
                 let tenure = Tenure::new(token, *expire, numbers, cohort);
                 self.queue.phase = Phase::Idle;
-                self.got(tenure);
+                // The lock was another holder's when the request was sent, so `hold_at_least` counts from now.
+                self.got(tenure, self.env.now);
             }
             _ => self.granted(token),
         }

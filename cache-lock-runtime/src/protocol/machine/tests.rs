@@ -85,7 +85,7 @@ fn busy(listed: bool) -> Result<AcquireResponse, AcquireError> {
         remaining: Some(EXPIRE),
         holder: Some("host.1".into()),
         listed,
-        stands: None,
+        standing: None,
         retains: false,
         kept: false,
     })
@@ -289,8 +289,8 @@ fn standing(waiter: &Arc<Waiter>) -> (Key, OwnerToken) {
     let mut key = Key::new();
     key.at(START, |machine| machine.join(waiter));
     let (token, mut answer) = (key.request().token, busy(true));
-    if let Ok(AcquireResponse::Busy { stands, .. }) = &mut answer {
-        *stands = Some(StandingRequest { sent_at: START, holder: Commitment::to(SECRET) });
+    if let Ok(AcquireResponse::Busy { standing, .. }) = &mut answer {
+        *standing = Some(StandingRequest { sent_at: START, holder: Commitment::to(SECRET) });
     }
     key.at(START, |machine| machine.answered(&token, answer));
     (key, token)
@@ -303,6 +303,7 @@ fn transferred_lease_counts_from_the_standing_request() {
     key.at(START + EXPIRE / 200, |machine| machine.transferred(token, SECRET, Numbers::new(7, 7)));
     let lease = waiter.take_handed().expect("it needs no claim");
     assert_eq!((lease.deadline(), lease.fence()), (valid_until(START, EXPIRE), Some(7)));
+    assert_eq!(lease.acquired, START + EXPIRE / 200);
     assert!(key.effects.acquire.is_none());
 }
 
@@ -369,7 +370,7 @@ fn holder_that_may_retain_the_lock_is_asked_twice() {
             remaining,
             holder,
             listed: false,
-            stands: None,
+            standing: None,
             retains: true,
             kept: false,
         })
@@ -397,7 +398,7 @@ fn caller_whose_time_ends_on_the_way_leaves_the_list() {
         remaining,
         holder,
         listed: true,
-        stands: None,
+        standing: None,
         retains: true,
         kept: false,
     };
@@ -417,7 +418,7 @@ fn caller_that_does_not_wait_is_told_that_the_lock_is_taken() {
         remaining,
         holder,
         listed: false,
-        stands: None,
+        standing: None,
         retains: true,
         kept: false,
     };

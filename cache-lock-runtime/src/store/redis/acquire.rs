@@ -311,8 +311,8 @@ impl PendingAcquire<'_> {
             answer => answer,
         };
         let mut response = self.read(answer, sent_at);
-        if let Ok(AcquireResponse::Busy { stands, .. }) = &mut response {
-            stands.take_if(|_| !self.accepts_transfer(listener));
+        if let Ok(AcquireResponse::Busy { standing, .. }) = &mut response {
+            standing.take_if(|_| !self.accepts_transfer(listener));
         }
         response
     }

@@ -169,7 +169,8 @@ impl<'a> Call<'a> {
     ) -> Self {
         // A try that comes late keeps the lock for the rest of its time.
         let kept = request.keeps.map(|until| until - Instant::now()).filter(|rest| !rest.is_zero());
-        let secret = request.token.secret().filter(|_| request.transfers);
+        // Without a count of subscribers a dead waiter may look alive, and would get a whole lease.
+        let secret = request.token.secret().filter(|_| request.transfers && rights.counts);
         let (script, fence) = match kept {
             Some(_) => (&scripts.keep, None),
             None if secret.is_some() => (&scripts.transfer, Some(key.fence_key())),
@@ -275,9 +276,9 @@ pub(super) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
             let (retains, kept) = (token.is_some_and(is_retainable), token.is_some_and(is_kept));
             let holder = token.map(|token| process_of(token).into());
             let behind = token.filter(|_| *listed == 2).and_then(Commitment::in_token);
-            let stands = behind.map(|holder| StandingRequest { sent_at, holder });
+            let standing = behind.map(|holder| StandingRequest { sent_at, holder });
             let listed = *listed > 0;
-            Some(AcquireResponse::Busy { remaining, holder, listed, stands, retains, kept })
+            Some(AcquireResponse::Busy { remaining, holder, listed, standing, retains, kept })
         }
         [Value::Int(2), Value::Int(listed), Value::Int(_)] => {
             Some(AcquireResponse::Free { listed: *listed == 1 })

@@ -324,12 +324,12 @@ impl ReplayServer {
                 let looks = !matches!(value, Value::Okay) && !matches!(asked, Asked::OfSet(_));
                 self.reserved(block, *numbers)? && (others == *told || !looks && !told)
             }
-            (Answer::Busy { ttl, foreign, stands }, Answered::Acquired(AcquireResponse::Busy { remaining, holder, listed, stands: request, kept, .. })) => {
+            (Answer::Busy { ttl, foreign, stands }, Answered::Acquired(AcquireResponse::Busy { remaining, holder, listed, standing, kept, .. })) => {
                 let waits = matches!(asked, Asked::Acquire { heard: true, .. });
                 remaining.is_some_and(|left| in_ticks(left) == u128::from(ttl))
                     && foreign == (holder.is_none() || *kept)
                     && *listed == (waits && !foreign)
-                    && stands == request.is_some()
+                    && stands == standing.is_some()
             }
             (Answer::Taken, Answered::Acquired(AcquireResponse::Taken))
             | (Answer::Free, Answered::Acquired(AcquireResponse::Free { .. }))
