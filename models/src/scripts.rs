@@ -85,13 +85,13 @@ impl Execution<'_> {
             return self.release(old, false);
         };
         let token = self.server.waiting[0];
+        if self.inboxes[usize::from(token.manager)] == Inbox::Gone {
+            return self.release(old, false);
+        }
         let block = (block > 0).then(|| self.reserve(block));
         self.leave(token);
         self.set(token, expire);
-        let push = Push::Transfer { token, from: old, block, epoch: self.server.epoch };
-        if self.publish(push).is_none() {
-            self.server.lock = None;
-        }
+        self.publish(Push::Transfer { token, from: old, block, epoch: self.server.epoch });
         Reply::Done
     }
 

@@ -10,7 +10,7 @@
 --
 -- The score of a standing request is negative: its lease in milliseconds, then its count of numbers in four digits.
 
--- Returns the result of release.lua, or nil if no manager was told of a transfer.
+-- Returns the result of release.lua, or nil if no transfer was published.
 local function transfer(lock, list, fence, secret)
   local first = redis.pcall('ZRANGE', list, '0', '0', 'WITHSCORES')
   local expire, block = (first[2] or ''):match('^%-(%d+)(%d%d%d%d)$')
@@ -20,6 +20,11 @@ local function transfer(lock, list, fence, secret)
     return
   end
   local token, what = first[1], 'transfer:' .. secret
+  -- A published transfer must stay true: an inbox on a replica receives it, though this server counts no subscriber.
+  local subscribers = redis.pcall('PUBSUB', 'NUMSUB', token:match('^(cl2:.+):') or '')[2]
+  if not subscribers or subscribers == 0 then
+    return
+  end
   if block ~= '0000' then
     local high, count = reserve(fence, tonumber(block))
     if not count then
@@ -28,8 +33,8 @@ local function transfer(lock, list, fence, secret)
     what = string.format('%s:%s:%d', what, high, count)
   end
   -- The record comes before the push, whose receiver begins a section.
-  local heard = not redis.pcall('SET', lock, token, 'PX', expire).err and tell(what, token, lock)
-  if type(heard) == 'number' and heard > 0 then
+  local heard = not redis.pcall('SET', lock, token, 'PX', expire).err and tell(what, token, lock, true)
+  if type(heard) == 'number' then
     return redis.pcall('ZREM', list, token) == 1 and 1 or 2
   end
 end

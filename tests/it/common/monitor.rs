@@ -68,6 +68,12 @@ impl Monitor {
         Self { stream, lines }
     }
 
+    /// Whether a command so far, also one of a script, contains the text.
+    pub(crate) fn has_seen(&self, server: &RedisServer, text: &str) -> bool {
+        self.calls(server);
+        self.lines.lock().expect("no panic").iter().any(|line| line.contains(text))
+    }
+
     /// All calls that the server has got by now, in order.
     pub(crate) fn calls(&self, server: &RedisServer) -> Vec<Call> {
         let lines = || self.lines.lock().expect("no panic");

@@ -192,3 +192,23 @@ async fn holder_learns_by_a_transfer_that_it_may_not_publish() {
     assert!(here.stats().demanded == 0 || server.cli(&["GET", "room"]).starts_with("cl0:"));
     release(guard).await;
 }
+
+/// An inbox on a replica receives a push that the primary does not count. So the lock must not be freed after the push.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiter_that_counts_as_dead_is_told_of_no_transfer() {
+    let server = RedisServer::start();
+    let here = manager(&server).await;
+    let monitor = Monitor::of(&server);
+    // A standing request, and its demand.
+    let ask = "local holder = redis.call('GET', KEYS[1]) if not holder then return 0 end \
+               redis.call('APPEND', KEYS[1], '+') redis.call('ZADD', KEYS[2], '-10000001', ARGV[1]) \
+               redis.call('PEXPIRE', KEYS[2], 5000) \
+               return redis.call('PUBLISH', holder:match('(.+):'), 'demand ' .. holder .. ' room')";
+    while here.stats().demanded < ROUNDS {
+        guarded(retain(&here)).await;
+        server.cli(&["EVAL", ask, "2", "room", WAITING, SILENT]);
+        wait_until_clean(&server);
+    }
+    assert!(monitor.has_seen(&server, r#""cl2:silent" "grant "#));
+    assert!(!monitor.has_seen(&server, r#""cl2:silent" "transfer"#));
+}
