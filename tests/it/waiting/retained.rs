@@ -134,7 +134,7 @@ async fn manager_that_ends_leaves_nothing_retained() {
 /// Another manager could not say that it waits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn manager_that_hears_nothing_retains_nothing() {
-    let server = RedisServer::builder().user("silent", "silent", "~* +@all").start();
+    let server = RedisServer::builder().user("silent", "silent", "resetchannels ~* +@all").start();
     let locks = LockManager::connect(&server.url_of_user("silent")).await.expect("it may lock");
     for _ in 0..20 {
         release(locks.acquire("room", &RETAINED).await.expect("it is free")).await;
