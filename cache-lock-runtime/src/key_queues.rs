@@ -24,8 +24,8 @@ use self::{
 use crate::{
     clock::Instant,
     counts::Counts,
-    driver::{Driver, Running, race},
-    error::{BackendError, BackendErrorKind, LostReason},
+    driver::{Driver, Running},
+    error::LostReason,
     fence::Numbers,
     key::LockKey,
     lease::Lease,
@@ -35,11 +35,8 @@ use crate::{
         cohort::YieldTimes,
         effects::{Effects, Env, LeaseEvent, TakeOver},
         machine::Machine,
-        messages::{
-            AcquireError, AcquireRequest, Adoption, Fate, Inbox, Progress, Push, ReleaseOutcome,
-            ReleaseRequest,
-        },
-        waiter::{Refusal, RequestFuture, Waiter},
+        messages::{Adoption, Inbox, Push, ReleaseOutcome, ReleaseRequest},
+        waiter::{Refusal, Waiter},
     },
     signal::wake_all,
     store::Store,
@@ -51,6 +48,7 @@ mod acquire;
 mod contended;
 mod key_map;
 mod lock_set;
+mod requests;
 #[cfg(test)]
 mod tests;
 
@@ -520,63 +518,6 @@ impl KeyQueues {
         }
         wake_all(effects.wake.drain(..));
     }
-
-    /// A request over the connection of `runtime`, or over the driver's.
-    fn send(
-        self: &Arc<Self>,
-        entry: &Arc<KeyEntry>,
-        request: AcquireRequest,
-        runtime: Option<Handle>,
-    ) -> RequestFuture {
-        let (queues, token, over) = (Arc::clone(self), request.token.clone(), runtime.clone());
-        let progress = {
-            let (queues, entry, token) = (Arc::clone(self), Arc::clone(entry), token.clone());
-            move |progress| {
-                queues.at(&entry, |machine| match progress {
-                    Progress::Delayed => machine.delayed(&token),
-                    Progress::Sent => machine.sent(&token),
-                });
-            }
-        };
-        let answer = async move { queues.store.acquire(&request, over.as_ref(), &progress).await };
-        RequestFuture { token, answer: Box::pin(answer), runtime }
-    }
-
-    /// Has the driver wait for the answer to a request, unless the connection that it went over
-    /// brings no answer within the patience.
-    fn drive(self: &Arc<Self>, entry: &Arc<KeyEntry>, request: RequestFuture, patience: Duration) {
-        let (queues, entry) = (Arc::clone(self), Arc::clone(entry));
-        self.driver.spawn(async move {
-            let RequestFuture { token, mut answer, runtime } = request;
-            let first = queues.unless_stalled(&mut answer, runtime.as_ref(), patience).await;
-            // A request without an answer is taken back before the next one is sent.
-            drop(answer);
-            let first = first.unwrap_or_else(|| Err(abandoned()));
-            queues.at(&entry, |machine| machine.answered(&token, first));
-        });
-    }
-
-    /// The answer to a request, or `None` if the connection of its runtime brings no answer within the patience.
-    async fn unless_stalled<F: Future + Unpin>(
-        &self,
-        answer: &mut F,
-        runtime: Option<&Handle>,
-        patience: Duration,
-    ) -> Option<F::Output> {
-        let stalled = async {
-            match runtime {
-                Some(runtime) => self.store.stalled(runtime, patience).await,
-                None => std::future::pending().await,
-            }
-        };
-        race(answer, stalled).await
-    }
-}
-
-/// What becomes of a request on a connection that stands still.
-fn abandoned() -> AcquireError {
-    let error = BackendError::new(BackendErrorKind::Timeout, "the server did not answer");
-    AcquireError { error, fate: Fate::Abandoned }
 }
 
 impl fmt::Debug for KeyQueues {

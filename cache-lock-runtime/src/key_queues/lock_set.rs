@@ -10,7 +10,7 @@ use std::{
 
 use tokio::runtime::Handle;
 
-use super::{Acquire, KeyEntry, KeyQueues, Timer, abandoned};
+use super::{Acquire, KeyEntry, KeyQueues, Timer, requests::abandoned};
 use crate::{
     clock::Instant,
     driver::Running,
