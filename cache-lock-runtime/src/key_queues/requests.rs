@@ -62,13 +62,9 @@ impl KeyQueues {
         runtime: Option<&Handle>,
         patience: Duration,
     ) -> Option<F::Output> {
-        let stalled = async {
-            match runtime {
-                Some(runtime) => self.store.stalled(runtime, patience).await,
-                None => std::future::pending().await,
-            }
-        };
-        race(answer, stalled).await
+        let Some(runtime) = runtime else { return Some(answer.await) };
+        // Boxed, or the task of each claim and each pass would have 5 KB of room for it.
+        race(answer, Box::pin(self.store.stalled(runtime, patience))).await
     }
 }
 
