@@ -14,5 +14,5 @@
 -- Returns what `ask` does.
 
 -- `mine` is false if free.lua, which stands before this part, has found the lock taken.
-local block, waits = tonumber(ARGV[3] or 1), ARGV[4] ~= '0'
+local block, waits = ARGV[3] or '1', ARGV[4] ~= '0'
 return ask(KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2], block, waits, ARGV[5], mine == false)

@@ -1,5 +1,7 @@
 
 -- Asks for the lock. Parts of the scripts that acquire.
+--
+-- `expire` and `block` stay text: on cold caches it costs as much as a command to format a number.
 
 -- The lock is the asker's: numbers the grant, and takes the token off the waiting list if it is `listed`.
 --
@@ -8,8 +10,8 @@
 -- other waiter.
 local function take(lock, fence, list, token, block, listed, marked)
   local high, count = false, 0
-  if block > 0 then
-    high, count = reserve(fence, block)
+  if block ~= '0' then
+    high, count = reserve(fence, tonumber(block))
     if not count then
       drop(lock)
       return high
@@ -25,7 +27,7 @@ local function take(lock, fence, list, token, block, listed, marked)
       mark(lock, token)
     end
   end
-  if others == 0 and block == 1 then
+  if others == 0 and block == '1' then
     return high
   end
   return {1, high, count, others}
@@ -63,7 +65,7 @@ local function ask(lock, fence, list, token, expire, block, waits, listed, taken
   -- A foreign holder hands nothing over, so a place on the list has no use.
   local joins = waits and ours and (marked or mark(lock, holder))
   local retains = holder:sub(-1) == 'r'
-  local standing = retains and string.format('-%s%04d', expire, block)
+  local standing = retains and '-' .. expire .. ('000' .. block):sub(-4)
   local waiting = joins and wait(list, token, listed, standing) or 0
   -- The holder hands the lock from one of its own callers to the next until it knows this. If the message is
   -- lost, the holder learns of it when it next asks. A retained lease has no section, so its holder also releases

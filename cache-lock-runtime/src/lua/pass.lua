@@ -11,7 +11,7 @@
 -- Returns what `ask` does; or {2, 1 if the asker is on the waiting list, 1 if the user may not hand the lock
 -- over} if the lock is free now, after a yield or since the user may not publish.
 
-local block, waits = tonumber(ARGV[3]), ARGV[4] == '1'
+local block, waits = ARGV[3], ARGV[4] == '1'
 local record = redis.pcall('GET', KEYS[1])
 local marked = record == ARGV[5] .. '+'
 if record ~= ARGV[5] and not marked then
