@@ -20,8 +20,9 @@ local function transfer(lock, list, fence, secret)
     return
   end
   local token, what = first[1], 'transfer:' .. secret
+  local inbox = token:match('^(cl2:.+):')
   -- A published transfer must stay true: an inbox on a replica receives it, though this server counts no subscriber.
-  local subscribers = redis.pcall('PUBSUB', 'NUMSUB', token:match('^(cl2:.+):') or '')[2]
+  local subscribers = inbox and redis.pcall('PUBSUB', 'NUMSUB', inbox)[2]
   if not subscribers or subscribers == 0 then
     return
   end
@@ -30,10 +31,11 @@ local function transfer(lock, list, fence, secret)
     if not count then
       return
     end
-    what = string.format('%s:%s:%d', what, high, count)
+    what = what .. ':' .. high .. ':' .. count
   end
   -- The record comes before the push, whose receiver begins a section.
-  local heard = not redis.pcall('SET', lock, token, 'PX', expire).err and tell(what, token, lock, true)
+  local heard = not redis.pcall('SET', lock, token, 'PX', expire).err
+    and redis.pcall('PUBLISH', inbox, what .. ' ' .. token .. ' ' .. lock)
   if type(heard) == 'number' then
     return redis.pcall('ZREM', list, token) == 1 and 1 or 2
   end

@@ -45,7 +45,7 @@ impl Scripts {
             release: script!("unmarked", "drop", "tell", "grant", "release"),
             release_all: script!("drop", "tell", "grant", "release_all"),
             release_unmarked: script!("release_unmarked"),
-            transfer: script!("unmarked", "drop", "tell", "fence", "transfer", "grant", "release"),
+            transfer: script!("unmarked", "fence", "transfer", "drop", "tell", "grant", "release"),
             keep: script!("keep"),
             find: script!("find"),
             force: script!("drop", "tell", "grant", "fence", "force"),
