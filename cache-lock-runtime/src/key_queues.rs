@@ -46,6 +46,7 @@ use crate::{
 
 mod acquire;
 mod contended;
+mod early_wake;
 mod key_map;
 mod lock_set;
 mod requests;
@@ -350,6 +351,9 @@ impl KeyQueues {
                 self.at_token(&key, &token, |machine, token| machine.yielded(token));
             }
             Push::Transfer { key, token, secret, numbers } => {
+                if let Some(entry) = self.keys.get(&key) {
+                    early_wake::wake_leader(&entry);
+                }
                 self.at_token(&key, &token, |machine, token| {
                     machine.transferred(token, secret, numbers)
                 });
@@ -501,7 +505,7 @@ impl KeyQueues {
 
     fn carry_out(self: &Arc<Self>, entry: &Arc<KeyEntry>, effects: &mut Effects) {
         if let Some(request) = effects.acquire.take() {
-            self.drive(entry, self.send(entry, request, None), Duration::MAX);
+            self.send_from_driver(entry, request);
         }
         if let Some(TakeOver { waiter, patience }) = effects.take_over.take()
             && let Some(request) = waiter.take_over()

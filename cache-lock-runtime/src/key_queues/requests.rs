@@ -4,12 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::runtime::Handle;
 
-use super::{KeyEntry, KeyQueues};
+use super::{KeyEntry, KeyQueues, early_wake};
 use crate::{
     driver::race,
     error::{BackendError, BackendErrorKind},
     protocol::{
-        messages::{AcquireError, AcquireRequest, Fate, Progress},
+        messages::{AcquireError, AcquireRequest, Fate, Progress, RequestKind},
         waiter::RequestFuture,
     },
 };
@@ -34,6 +34,20 @@ impl KeyQueues {
         };
         let answer = async move { queues.store.acquire(&request, over.as_ref(), &progress).await };
         RequestFuture { token, answer: Box::pin(answer), runtime }
+    }
+
+    /// Sends a request over the driver's connection, and has the driver wait for the answer.
+    pub(super) fn send_from_driver(
+        self: &Arc<Self>,
+        entry: &Arc<KeyEntry>,
+        request: AcquireRequest,
+    ) {
+        let is_claim = matches!(request.kind, RequestKind::Claim);
+        let mut request = self.send(entry, request, None);
+        if is_claim {
+            request.answer = early_wake::at_answer(Arc::clone(entry), request.answer);
+        }
+        self.drive(entry, request, Duration::MAX);
     }
 
     /// Has the driver wait for the answer to a request, unless the connection that it went over

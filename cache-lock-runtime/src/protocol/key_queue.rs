@@ -1,5 +1,7 @@
 //! The state of one key: its local waiters, and how far their manager has come with it.
 
+use std::task::Waker;
+
 use super::{
     backoff::Backoff, phase::Phase, tenure::Tenure, waiter::Refusal, waiter_queue::WaiterQueue,
 };
@@ -43,6 +45,11 @@ impl KeyQueue {
 
     pub(crate) fn has_waiters(&self) -> bool {
         !self.waiters.is_empty()
+    }
+
+    /// The waker that the first waiter has left.
+    pub(crate) fn take_leader_waker(&self) -> Option<Waker> {
+        self.waiters.front()?.take_waker()
     }
 
     /// A section runs, and its lease is not lost.

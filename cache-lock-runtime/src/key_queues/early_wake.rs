@@ -1,0 +1,30 @@
+//! The early wake-up: the driver wakes the leader before it makes the leader's lease.
+//!
+//! A sleeping thread takes longer to wake than the driver takes to read a response and lend the lease, so the two
+//! overlap. A leader that is polled too soon leaves its waker again, and the lease wakes it a second time. That wasted
+//! poll is the reason why only a claim and a transfer wake early: other responses often say that the lock is taken.
+
+use std::{future::poll_fn, sync::Arc};
+
+use super::KeyEntry;
+use crate::{protocol::waiter::ResponseFuture, signal::wake_all};
+
+/// Wakes the first waiter of a key, if there is one.
+pub(super) fn wake_leader(entry: &KeyEntry) {
+    let waker = entry.lock().queue.take_leader_waker();
+    // Outside of the key's lock: a waker is the caller's code.
+    wake_all(waker);
+}
+
+/// Wakes the leader at the second poll of `answer`. The first poll sends the request, so the answer usually causes the
+/// second.
+pub(super) fn at_answer(entry: Arc<KeyEntry>, mut answer: ResponseFuture) -> ResponseFuture {
+    let mut polls = 0_u8;
+    Box::pin(poll_fn(move |context| {
+        polls = polls.saturating_add(1);
+        if polls == 2 {
+            wake_leader(&entry);
+        }
+        answer.as_mut().poll(context)
+    }))
+}
