@@ -9,22 +9,22 @@ use std::{future::poll_fn, sync::Arc};
 use super::KeyEntry;
 use crate::{protocol::waiter::ResponseFuture, signal::wake_all};
 
-/// Wakes the first waiter of a key, if there is one.
+/// Wakes the leader of a key, if it has one.
 pub(super) fn wake_leader(entry: &KeyEntry) {
     let waker = entry.lock().queue.take_leader_waker();
     // Outside of the key's lock: a waker is the caller's code.
     wake_all(waker);
 }
 
-/// Wakes the leader at the second poll of `answer`. The first poll sends the request, so the answer usually causes the
-/// second.
-pub(super) fn at_answer(entry: Arc<KeyEntry>, mut answer: ResponseFuture) -> ResponseFuture {
+/// Wakes the leader at the second poll of `response`. The first poll sends the request, so the response usually causes the
+/// second. After another cause, such as a new connection, the leader is merely polled too soon.
+pub(super) fn at_response(entry: Arc<KeyEntry>, mut response: ResponseFuture) -> ResponseFuture {
     let mut polls = 0_u8;
     Box::pin(poll_fn(move |context| {
         polls = polls.saturating_add(1);
         if polls == 2 {
             wake_leader(&entry);
         }
-        answer.as_mut().poll(context)
+        response.as_mut().poll(context)
     }))
 }

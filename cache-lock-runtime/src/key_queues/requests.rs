@@ -45,7 +45,7 @@ impl KeyQueues {
         let is_claim = matches!(request.kind, RequestKind::Claim);
         let mut request = self.send(entry, request, None);
         if is_claim {
-            request.answer = early_wake::at_answer(Arc::clone(entry), request.answer);
+            request.answer = early_wake::at_response(Arc::clone(entry), request.answer);
         }
         self.drive(entry, request, Duration::MAX);
     }
@@ -77,7 +77,7 @@ impl KeyQueues {
         patience: Duration,
     ) -> Option<F::Output> {
         let Some(runtime) = runtime else { return Some(answer.await) };
-        // Boxed, or the task of each claim and each pass would have 5 KB of room for it.
+        // Boxed, or the task of each claim and each pass would be 5 KB larger.
         race(answer, Box::pin(self.store.stalled(runtime, patience))).await
     }
 }

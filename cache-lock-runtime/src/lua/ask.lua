@@ -1,7 +1,7 @@
 
 -- Asks for the lock. Parts of the scripts that acquire.
 --
--- `expire` and `block` stay text: on cold caches it costs as much as a command to format a number.
+-- `expire` and `block` stay text: on cold caches, formatting a number costs as much as a command.
 
 -- The lock is the asker's: numbers the grant, and takes the token off the waiting list if it is `listed`.
 --

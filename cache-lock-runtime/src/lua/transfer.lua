@@ -33,7 +33,7 @@ local function transfer(lock, list, fence, secret)
     end
     what = what .. ':' .. high .. ':' .. count
   end
-  -- The record comes before the push, whose receiver begins a section.
+  -- The record comes before the push, whose receiver begins a section. The push has the form of those of tell.lua.
   local heard = not redis.pcall('SET', lock, token, 'PX', expire).err
     and redis.pcall('PUBLISH', inbox, what .. ' ' .. token .. ' ' .. lock)
   if type(heard) == 'number' then

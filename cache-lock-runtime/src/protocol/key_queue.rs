@@ -47,7 +47,7 @@ impl KeyQueue {
         !self.waiters.is_empty()
     }
 
-    /// The waker that the first waiter has left.
+    /// Takes the leader's waker. The leader leaves another one when it is polled.
     pub(crate) fn take_leader_waker(&self) -> Option<Waker> {
         self.waiters.front()?.take_waker()
     }
