@@ -216,7 +216,7 @@ impl ReleaseRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ReleaseOutcome {
-    /// The lock was held to the end, and is free now, or its next holder's.
+    /// The lock was held to the end, and is free now, retained, or its next holder's.
     Released,
     /// The lease had ended before: another holder may have had the lock since.
     AlreadyExpired,
