@@ -156,10 +156,10 @@ impl LockOptions {
         self
     }
 
-    /// These options, with the others' where these leave one out. Of `retain` and `hold_at_least` one excludes the other, so
-    /// these options decide.
+    /// These options, with the others' where these leave one out. `hold_at_least` turns the others' `retain` off. The
+    /// reverse would drop a guarantee for speed, so [`resolve`](Self::resolve) refuses that pair.
     pub(crate) fn or(&self, others: &Self) -> Self {
-        let (retains, holds) = (self.retain.is_some(), self.hold_at_least.is_some());
+        let holds = self.hold_at_least.is_some();
         Self {
             timeout: self.timeout.or(others.timeout),
             expire: self.expire.or(others.expire),
@@ -168,7 +168,7 @@ impl LockOptions {
             on_lost: self.on_lost.or(others.on_lost),
             background_release: self.background_release.or(others.background_release),
             retain: self.retain.or(others.retain.filter(|_| !holds)),
-            hold_at_least: self.hold_at_least.or(others.hold_at_least.filter(|_| !retains)),
+            hold_at_least: self.hold_at_least.or(others.hold_at_least),
         }
     }
 
@@ -396,8 +396,16 @@ mod tests {
         assert!(prefixes.check(&DEFAULTS).is_ok());
         prefixes.insert("", none);
         assert!(matches!(prefixes.check(&DEFAULTS), Err(LockError::InvalidKey { .. })));
-        let (held, retained) = (none.hold_at_least(seconds(1)), none.retain(seconds(1)));
-        assert_eq!((held.or(&retained), retained.or(&held)), (held, retained));
+    }
+
+    #[test]
+    fn retain_never_cancels_an_inherited_hold_at_least() {
+        let (none, second) = (LockOptions::new(), Duration::from_secs(1));
+        let (held, retained) = (none.hold_at_least(second), none.retain(second));
+        assert_eq!(held.or(&retained), held);
+        assert!(refusal(retained.or(&held)).expect("they conflict").contains("excludes `retain`"));
+        let unretained = none.retain(Duration::ZERO).or(&held).resolve(&DEFAULTS, true);
+        assert_eq!(unretained.expect("they agree").hold_at_least, second);
     }
 
     #[test]
