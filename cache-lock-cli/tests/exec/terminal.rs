@@ -23,7 +23,9 @@ struct Terminal {
 
 impl Terminal {
     fn open(redis: &RedisServer, program: &str) -> Self {
-        let mut process = Command::new("script")
+        // A background job of a script ignores Ctrl-C, and its children inherit that.
+        let mut process = Command::new("env")
+            .args(["--default-signal", "script"])
             .args(["--quiet", "--flush", "--command", program, "/dev/null"])
             .envs([("SHELL", "/bin/sh"), ("TERM", "dumb")])
             .env("REDIS_URL", redis.url())
@@ -32,7 +34,7 @@ impl Terminal {
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()
-            .expect("there is script(1)");
+            .expect("there is env(1)");
         let screen = Arc::new(Mutex::new(String::new()));
         let mut output = process.stdout.take().expect("it is a pipe");
         let seen = Arc::clone(&screen);
