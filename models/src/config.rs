@@ -167,6 +167,8 @@ pub struct Config {
     pub yields: u8,
     /// How often at most a manager retains a lease after a section.
     pub retains: u8,
+    /// How many grants and transfers at most a manager reads twice, as echo and as push.
+    pub echoes: u8,
     /// The most numbers reserved at a time.
     pub block: u16,
     /// How many numbers' worth of time goes by at least between two reservations.
@@ -196,6 +198,7 @@ impl Default for Config {
             renewals: 0,
             yields: 0,
             retains: 0,
+            echoes: 0,
             block: 2,
             pace: 1,
             push: true,

@@ -49,6 +49,9 @@ struct Arguments {
     /// How often at most a manager retains a lease after a section.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=8))]
     retains: u8,
+    /// How many grants and transfers at most a manager reads twice, as echo and as push.
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=8))]
+    echoes: u8,
     /// The most numbers reserved at a time.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=9))]
     block: u16,
@@ -116,6 +119,7 @@ impl Arguments {
             renewals: self.renewals,
             yields: self.yields,
             retains: self.retains,
+            echoes: self.echoes,
             block: self.block,
             push: !self.no_push,
             foreign: self.foreign,

@@ -172,6 +172,11 @@ pub enum Push {
 }
 
 impl Push {
+    /// The waiter's runtime may receive a copy.
+    pub(crate) fn has_echo(self) -> bool {
+        matches!(self, Self::Grant(_) | Self::Transfer { .. })
+    }
+
     /// The token, which names the inbox too.
     #[must_use]
     pub fn token(self) -> Token {

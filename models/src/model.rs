@@ -65,6 +65,7 @@ impl LockModel {
             renewals: config.renewals,
             yields: config.yields,
             retains: config.retains,
+            echoes: config.echoes,
             lags: u8::from(config.kinds.lag),
         };
         let ghost = Ghost {

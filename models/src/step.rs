@@ -89,6 +89,12 @@ pub(crate) fn apply(config: &Config, world: &mut World, action: Action) -> Effec
             effects.section = desk(config, world, id).on_push(push);
             began(world, id, effects.section);
         }
+        Action::Echo(id, push) => {
+            world.budget.echoes -= 1;
+            let push = world.managers[usize::from(id)].pushes[push];
+            effects.section = desk(config, world, id).on_push(push);
+            began(world, id, effects.section);
+        }
         Action::Reconnect(id) => {
             world.ghost.idle = 0;
             desk(config, world, id).reconnect();

@@ -91,6 +91,12 @@ fn three_managers_without_faults() {
 }
 
 #[test]
+fn grants_and_transfers_that_are_read_twice() {
+    assert_holds(Config { retains: 1, echoes: 1, ..cancels(1) });
+    assert_holds(Config { waiters: 1, retains: 1, echoes: 1, ..Config::default() });
+}
+
+#[test]
 fn leases_of_different_lengths() {
     assert_holds(Config { mixed: true, ..cancels(1) });
 }

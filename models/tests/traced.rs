@@ -14,6 +14,7 @@ fn large() -> Config {
         renewals: 8,
         yields: 4,
         retains: 4,
+        echoes: 4,
         mixed: true,
         block: 4,
         pace: 4,
@@ -118,7 +119,9 @@ fn a_step_shows_what_was_done_in_it() {
                         let first = then.flights.first().copied();
                         assert_eq!(step.answered.map(|request| (request, true)), first, "{told}");
                     }
-                    Action::Push(_, push) => assert_eq!(step.push, Some(then.pushes[push])),
+                    Action::Push(_, push) | Action::Echo(_, push) => {
+                        assert_eq!(step.push, Some(then.pushes[push]))
+                    }
                     Action::Reconnect(_) => assert!(step.sent.starts_with(&then.unsent), "{told}"),
                     _ => {}
                 }
