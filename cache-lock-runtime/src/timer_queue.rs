@@ -50,14 +50,21 @@ struct TimerEntries<T> {
     serial: u64,
     /// `serial` at the last look of the consumer.
     seen: u64,
+    /// [`BUSY_LOOK`] after the last look that found new entries.
+    busy_until: Instant,
     /// Until when the consumer sleeps; `None` while it is awake.
     asleep_until: Option<Instant>,
 }
 
 impl<T> TimerQueue<T> {
     pub(crate) fn new() -> Self {
-        let entries =
-            TimerEntries { by_time: BTreeMap::new(), serial: 0, seen: 0, asleep_until: None };
+        let entries = TimerEntries {
+            by_time: BTreeMap::new(),
+            serial: 0,
+            seen: 0,
+            busy_until: Instant::from_nanos(0),
+            asleep_until: None,
+        };
         let (earlier, precise) = (Notify::new(), AtomicBool::new(false));
         Self { entries: Mutex::new(entries), earlier, precise }
     }
@@ -124,9 +131,11 @@ impl<T> TimerQueue<T> {
                 // next short section would wake it again, and so on. After one look an empty queue is at rest.
                 let woken_for = entries.asleep_until.filter(|until| now + FINE < *until);
                 let next = woken_for.map_or(next, |until| until.min(next).min(now + LOOK));
-                let is_busy =
-                    entries.seen != entries.serial && self.precise.load(Ordering::Relaxed);
-                let next = if is_busy { next.min(now + BUSY_LOOK) } else { next };
+                if entries.seen != entries.serial && self.precise.load(Ordering::Relaxed) {
+                    entries.busy_until = now + BUSY_LOOK;
+                }
+                let is_busy = now + FINE < entries.busy_until;
+                let next = if is_busy { next.min(entries.busy_until) } else { next };
                 (entries.asleep_until, entries.seen) = (Some(next), entries.serial);
                 (next != Instant::FAR).then(|| (next - now).min(LOOK))
             };
@@ -185,6 +194,10 @@ mod tests {
         };
         timers.remove(timers.insert(Instant::FAR, ()));
         assert!(look() <= Some(Instant::now() + BUSY_LOOK));
+        let busy_until = timers.entries.lock().busy_until;
+        // An earlier look does not end that time.
+        assert!(look() == Some(busy_until) || busy_until <= Instant::now() + FINE);
+        thread::sleep(BUSY_LOOK);
         assert_eq!(look(), Some(Instant::FAR));
     }
 
