@@ -20,6 +20,7 @@ use self::{
     contended::ContendedKeys,
     key_map::{EntryState, KeyMap},
     lock_set::SharedRequest,
+    pushes::EarlyEchoes,
 };
 use crate::{
     clock::Instant,
@@ -35,7 +36,7 @@ use crate::{
         cohort::YieldTimes,
         effects::{Effects, Env, LeaseEvent, TakeOver},
         machine::Machine,
-        messages::{Adoption, Inbox, Push, ReleaseOutcome, ReleaseRequest},
+        messages::{Adoption, ReleaseOutcome, ReleaseRequest},
         waiter::{Refusal, Waiter},
     },
     signal::wake_all,
@@ -49,6 +50,7 @@ mod contended;
 mod early_wake;
 mod key_map;
 mod lock_set;
+mod pushes;
 mod requests;
 #[cfg(test)]
 mod tests;
@@ -75,6 +77,7 @@ pub(crate) struct KeyQueues {
     attempt: Duration,
     keys: KeyMap,
     contended: ContendedKeys,
+    early_echoes: EarlyEchoes,
     yield_times: YieldTimes,
     timers: TimerQueue<Timer>,
     counts: Arc<Counts>,
@@ -132,6 +135,7 @@ impl KeyQueues {
             attempt,
             keys: KeyMap::default(),
             contended: ContendedKeys::default(),
+            early_echoes: EarlyEchoes::default(),
             yield_times: YieldTimes::new(fastrand::u64(..)),
             timers: TimerQueue::precise(),
             counts,
@@ -321,13 +325,6 @@ impl KeyQueues {
         }
     }
 
-    /// Reads the pushes until the store ends. For the driver.
-    pub(crate) async fn read_pushes(self: Arc<Self>, mut inbox: Inbox) {
-        while let Some(push) = inbox.recv().await {
-            unharmed(|| self.pushed(push));
-        }
-    }
-
     fn on_timer(self: &Arc<Self>, timer: Timer) {
         match timer {
             Timer::Key(entry) => self.at(&entry, |machine| machine.on_timer()),
@@ -336,45 +333,6 @@ impl KeyQueues {
                 self.release_detached(&entry, request);
             }
             Timer::Set(request) => self.take_over(&request),
-        }
-    }
-
-    fn pushed(self: &Arc<Self>, push: Push) {
-        match push {
-            Push::Grant { key, token } => {
-                self.at_token(&key, &token, |machine, token| machine.granted(token));
-            }
-            Push::Demand { key, token } => {
-                self.at_token(&key, &token, |machine, token| machine.demanded(token));
-            }
-            Push::Yielded { key, token } => {
-                self.at_token(&key, &token, |machine, token| machine.yielded(token));
-            }
-            Push::Transfer { key, token, secret, numbers } => {
-                if let Some(entry) = self.keys.get(&key) {
-                    early_wake::wake_leader(&entry);
-                }
-                self.at_token(&key, &token, |machine, token| {
-                    machine.transferred(token, secret, numbers)
-                });
-            }
-            Push::Missed => {
-                for entry in self.keys.all() {
-                    self.at(&entry, |machine| machine.missed_pushes());
-                }
-            }
-        }
-    }
-
-    /// An event about a token of this manager.
-    fn at_token(
-        self: &Arc<Self>,
-        key: &LockKey,
-        token: &str,
-        event: impl FnOnce(&mut Machine<'_>, OwnerToken),
-    ) {
-        if let Some(token) = self.tokens.read(token) {
-            self.at_key(key, Instant::now(), |_, machine| event(machine, token));
         }
     }
 

@@ -339,6 +339,14 @@ impl OwnerToken {
         }
     }
 
+    /// Tells it from the other tokens of its manager.
+    pub(crate) fn serial(&self) -> u64 {
+        match &self.0 {
+            TokenForm::Local(serial) => *serial,
+            TokenForm::Written(written) => written.serial,
+        }
+    }
+
     /// The secret behind its [`Commitment`], if its lease may be transferred.
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has transfers"))]
     pub(crate) fn secret(&self) -> Option<u64> {

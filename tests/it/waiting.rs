@@ -3,6 +3,7 @@
 mod between;
 mod cancelled;
 mod crew;
+mod echoes;
 mod fairness;
 mod foreign;
 mod leaks;
@@ -51,7 +52,7 @@ fn inbox(token: &str) -> &str {
 /// The connections over which managers listen, by their numbers.
 fn inbox_connections(server: &RedisServer) -> Vec<String> {
     let clients = server.cli(&["CLIENT", "LIST"]);
-    let inboxes = clients.lines().filter(|line| line.contains(" sub=1 "));
+    let inboxes = clients.lines().filter(|line| line.contains(" sub=2 "));
     let number = |line: &str| line.split([' ', '=']).nth(1).expect("an id").to_owned();
     inboxes.map(number).collect()
 }

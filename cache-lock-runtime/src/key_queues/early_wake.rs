@@ -9,7 +9,7 @@ use std::{future::poll_fn, sync::Arc};
 use super::KeyEntry;
 use crate::{protocol::waiter::ResponseFuture, signal::wake_all};
 
-/// Wakes the leader of a key, if it has one.
+/// Wakes the leader of a key, unless an echo is about to.
 pub(super) fn wake_leader(entry: &KeyEntry) {
     let waker = entry.lock().queue.take_leader_waker();
     // Outside of the key's lock: a waker is the caller's code.

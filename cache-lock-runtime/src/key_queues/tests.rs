@@ -10,6 +10,7 @@ use super::*;
 use crate::{
     counts::Counts,
     options::{OnLost, Settings},
+    protocol::messages::Push,
     store::memory::MemoryStore,
 };
 

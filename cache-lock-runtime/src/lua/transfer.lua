@@ -33,9 +33,9 @@ local function transfer(lock, list, fence, secret)
     end
     what = what .. ':' .. high .. ':' .. count
   end
-  -- The record comes before the push, whose receiver begins a section. The push has the form of those of tell.lua.
+  -- The record comes before the push, whose receiver begins a section. The push has the form and channel of a grant in tell.lua.
   local heard = not redis.pcall('SET', lock, token, 'PX', expire).err
-    and redis.pcall('PUBLISH', inbox, what .. ' ' .. token .. ' ' .. lock)
+    and redis.pcall('PUBLISH', inbox .. ':grants', what .. ' ' .. token .. ' ' .. lock)
   if type(heard) == 'number' then
     return redis.pcall('ZREM', list, token) == 1 and 1 or 2
   end

@@ -12,6 +12,10 @@ use crate::{clock::Instant, key::LockKey, lease::attempt, owner::TokenSource};
 /// A waiter that is not polled within this time, or within a tenth of its lease, loses its turn.
 const POLLED_WITHIN: Duration = Duration::from_millis(100);
 
+/// The head start of a runtime is this part of the time within which a waiter must be polled: 5 ms of 100. That is longer than
+/// a trip within a region, and adds little to the time for which a blocked runtime holds a lock up.
+const HEAD_START: u32 = 20;
+
 /// What an event finds beside the state of its key.
 #[derive(Debug)]
 pub(crate) struct Env<'a> {
@@ -42,6 +46,11 @@ impl Env<'_> {
 
     pub(super) fn polled_within(&self, expire: Duration) -> Duration {
         polled_within(self.attempt, expire)
+    }
+
+    /// How long the driver leaves a grant to the runtime that receives its echo.
+    pub(super) fn head_start(&self, expire: Duration) -> Duration {
+        self.polled_within(expire) / HEAD_START
     }
 }
 

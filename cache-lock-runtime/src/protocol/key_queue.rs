@@ -47,8 +47,11 @@ impl KeyQueue {
         !self.waiters.is_empty()
     }
 
-    /// Takes the leader's waker. The leader leaves another one when it is polled.
+    /// Takes the leader's waker, unless the leader expects an echo. The leader leaves another one when it is polled.
     pub(crate) fn take_leader_waker(&self) -> Option<Waker> {
+        if matches!(&self.phase, Phase::Registered(registered) if registered.echo.is_some()) {
+            return None;
+        }
         self.waiters.front()?.take_waker()
     }
 

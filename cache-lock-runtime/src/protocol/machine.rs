@@ -6,8 +6,11 @@ use super::{
     cohort::Cohort,
     effects::{Effects, Env},
     key_queue::KeyQueue,
-    messages::{AcquireError, AcquireRequest, AcquireResponse, Fate, ReleaseRequest, RequestKind},
-    phase::{Pending, Phase, Registered, Releasing, Standing},
+    messages::{
+        AcquireError, AcquireRequest, AcquireResponse, EchoSource, Fate, ReleaseRequest,
+        RequestKind,
+    },
+    phase::{ExpectedEcho, Pending, Phase, Registered, Releasing, Standing},
     tenure::Tenure,
     waiter::{Refusal, Waiter},
 };
@@ -20,6 +23,7 @@ use crate::{
 
 mod adopt;
 mod delayed;
+mod echo;
 mod hold;
 mod keep;
 mod pushes;
@@ -67,7 +71,8 @@ impl Machine<'_> {
             Phase::Asking(pending) | Phase::Passing(pending) => {
                 self.effects.take_over = pending.take_over(self.env);
             }
-            Phase::Registered(_) | Phase::Keeping(_) => {}
+            Phase::Registered(_) => self.expect_no_echo(),
+            Phase::Keeping(_) => {}
         }
         if waiter.patience <= now && self.queue.phase.pending().is_none() {
             self.refuse_late(None);
@@ -180,7 +185,15 @@ impl Machine<'_> {
                     self.ask(pending.token, RequestKind::New);
                 }
             }
-            Ok(AcquireResponse::Busy { remaining, holder, listed, standing, retains, kept }) => {
+            Ok(AcquireResponse::Busy {
+                remaining,
+                holder,
+                listed,
+                standing,
+                echo,
+                retains,
+                kept,
+            }) => {
                 self.effects.contended = Some(true);
                 if retains && !listed && self.ask_after_demand(&pending) {
                     return;
@@ -196,12 +209,12 @@ impl Machine<'_> {
                 // A transfer would not tell of the manager whose demand has come already.
                 let request = standing.filter(|_| !pending.others);
                 let standing = request.map(|request| Standing { request, until });
-                self.register(pending, listed, due, standing);
+                self.register(pending, listed, due, standing, echo);
             }
             Ok(AcquireResponse::Free { listed }) => {
                 self.refuse_late(Some(Refusal::BUSY));
                 let due = self.queue.backoff.after_yield(now);
-                self.register(pending, listed, due, None);
+                self.register(pending, listed, due, None, None);
             }
             Err(failed) => self.failed(pending, failed),
         }
@@ -323,7 +336,10 @@ impl Machine<'_> {
         listed: bool,
         due: Instant,
         standing: Option<Standing>,
+        echo: Option<EchoSource>,
     ) {
+        let source = echo.filter(|_| listed && pending.may_expect_echo());
+        let echo = source.map(|source| ExpectedEcho { source, head_start: None });
         let Pending { token, kind, expire, granted, .. } = pending;
         if granted && !self.queue.waiters.is_empty() {
             return self.ask(token, RequestKind::Again);
@@ -331,7 +347,8 @@ impl Machine<'_> {
         // A request that does not ask to wait leaves the token on the list where an earlier one has put it.
         let kind =
             if listed || kind.may_be_listed() { RequestKind::Again } else { RequestKind::New };
-        self.queue.phase = Phase::Registered(Registered { token, kind, expire, due, standing });
+        self.queue.phase =
+            Phase::Registered(Registered { token, kind, expire, due, standing, echo });
         if self.queue.waiters.is_empty() {
             self.stop_waiting();
         }
@@ -370,10 +387,11 @@ impl Machine<'_> {
             Phase::Holding(tenure) => tenure.due(),
             Phase::Asking(pending) | Phase::Passing(pending) => {
                 let asker = pending.asker.as_ref()?;
-                Some(match pending.sent {
-                    Some(sent) => sent + self.env.polled_within(pending.expire),
+                Some(match (pending.head_start, pending.sent) {
+                    (Some(end), _) => end,
+                    (None, Some(sent)) => sent + self.env.polled_within(pending.expire),
                     // The asker is the only waiter, and sets no timer while its request is out.
-                    None => asker.end,
+                    (None, None) => asker.end,
                 })
             }
             Phase::Releasing(releasing) => releasing.again,
@@ -402,7 +420,7 @@ impl Machine<'_> {
                 }
             }
             Phase::Asking(pending) | Phase::Passing(pending) => {
-                if pending.sent.is_some() {
+                if pending.sent.is_some() || pending.head_start.is_some() {
                     self.effects.take_over = pending.take_over(self.env);
                 } else {
                     self.refuse_late(Some(Refusal::Backend(BackendError::overloaded())));
@@ -512,6 +530,7 @@ impl Machine<'_> {
             expire,
             sent: Some(now),
             asker: None,
+            head_start: None,
             repeated: false,
             granted: false,
             others: false,

@@ -91,6 +91,8 @@ pub(crate) enum AcquireResponse {
         listed: bool,
         /// The request stands, so a [`Push::Transfer`] may be its second response.
         standing: Option<StandingRequest>,
+        /// The request went over a connection that received echoes by then.
+        echo: Option<EchoSource>,
         /// The holder may retain the lock without a section: it lets go of it then, as it was told that
         /// another manager asks.
         retains: bool,
@@ -244,3 +246,10 @@ pub(crate) enum Push {
 
 /// Where a manager's pushes arrive.
 pub(crate) type Inbox = mpsc::UnboundedReceiver<Push>;
+
+/// The connection of a caller's runtime that receives a copy of each grant and transfer, by its number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct EchoSource(pub(crate) u64);
+
+/// Handles an echo, in the task of the connection that has received it.
+pub(crate) type EchoReader = Box<dyn Fn(EchoSource, Push) + Send + Sync>;

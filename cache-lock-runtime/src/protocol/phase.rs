@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     effects::{Env, TakeOver},
-    messages::{RequestKind, StandingRequest},
+    messages::{EchoSource, RequestKind, StandingRequest},
     tenure::Tenure,
     waiter::Waiter,
 };
@@ -74,6 +74,8 @@ pub(super) struct Pending {
     pub(super) sent: Option<Instant>,
     /// The waiter whose future drives the request, if no task does.
     pub(super) asker: Option<Arc<Waiter>>,
+    /// When the driver takes a claim over from its asker.
+    pub(super) head_start: Option<Instant>,
     /// The request before it failed with its connection.
     pub(super) repeated: bool,
     /// A grant to the token was pushed, of which the answer may not know.
@@ -88,6 +90,11 @@ impl Pending {
         let waiter = self.asker.take()?;
         let patience = env.polled_within(self.expire);
         Some(TakeOver { waiter, patience })
+    }
+
+    /// It is the first request of the only waiter, over the connection of that waiter's runtime.
+    pub(super) fn may_expect_echo(&self) -> bool {
+        self.asker.is_some() && !matches!(self.kind, RequestKind::Claim)
     }
 
     /// The lock is free if this request gets it: no holder has handed it on.
@@ -106,6 +113,7 @@ pub(super) struct Registered {
     /// When to ask again if nothing happens.
     pub(super) due: Instant,
     pub(super) standing: Option<Standing>,
+    pub(super) echo: Option<ExpectedEcho>,
 }
 
 impl Registered {
@@ -115,8 +123,16 @@ impl Registered {
         expire: Duration,
         due: Instant,
     ) -> Self {
-        Self { token, kind, expire, due, standing: None }
+        Self { token, kind, expire, due, standing: None, echo: None }
     }
+}
+
+/// The echo that the only waiter of a key expects.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ExpectedEcho {
+    pub(super) source: EchoSource,
+    /// When the driver claims the lock. `None` until the driver has received the push.
+    pub(super) head_start: Option<Instant>,
 }
 
 /// The time in which a transfer begins a section.

@@ -148,12 +148,15 @@ impl Replay<'_> {
                 let flight = manager.flights.remove(flight);
                 manager.answered(&flight)?;
             }
-            Action::Push(..) | Action::LosePush(..) => {
+            Action::Push(..) | Action::Echo(..) | Action::LosePush(..) => {
                 let push = step.push.ok_or("no push")?;
                 let is_it = |real: &_| self.server.is_same(push, real, &self.tokens);
                 let push = manager.pushes.iter().position(is_it).ok_or("no such push")?;
-                let push = manager.pushes.remove(push);
-                if matches!(step.action, Action::Push(..)) {
+                let push = match step.action {
+                    Action::Echo(..) => manager.pushes[push].clone(),
+                    _ => manager.pushes.remove(push),
+                };
+                if !matches!(step.action, Action::LosePush(..)) {
                     manager.pushed(&push)?;
                 }
             }
@@ -247,7 +250,7 @@ impl Replay<'_> {
             flight.value.is_none()
                 && matches!(&flight.asked, Asked::Acquire { request, .. } if request.token == *real)
         };
-        !matches!(step.action, Action::Push(..))
+        !matches!(step.action, Action::Push(..) | Action::Echo(..))
             && !self.server.knows(real)
             && !manager.flights.iter().chain(&manager.late).any(may_come)
     }
@@ -478,6 +481,7 @@ fn large() -> Config {
         renewals: 8,
         yields: 4,
         retains: 6,
+        echoes: 6,
         ..Config::default()
     }
 }

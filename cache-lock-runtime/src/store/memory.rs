@@ -105,6 +105,7 @@ impl MemoryStore {
                 holder: None,
                 listed: false,
                 standing: None,
+                echo: None,
                 retains: false,
                 kept: record.token.is_none(),
             };

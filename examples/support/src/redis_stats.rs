@@ -7,20 +7,17 @@ use redis::aio::MultiplexedConnection;
 
 use crate::url::ServerUrl;
 
-/// Commands, and for how many each of them counts.
-pub type Counted = &'static [(&'static str, u64)];
+/// The names of the commands that count.
+pub type Counted = &'static [&'static str];
 
 /// Calls of scripts. The commands inside of scripts are counted by the server under their names, as those
 /// of clients are, so plain commands cannot be told apart.
-pub const SCRIPTS: Counted = &[("eval", 1), ("evalsha", 1)];
+pub const SCRIPTS: Counted = &["eval", "evalsha"];
 
-/// What clients of `cache-lock` send besides opening connections, and how many commands it stands for.
+/// What clients of `cache-lock` send besides opening connections.
 /// (Of an opening one EVAL counts, which looks what scripts may do.)
-/// Locks are taken, passed on, extended and released by scripts. A process that has to wait listens
-/// once, by SUBSCRIBE, and tries with one PUBLISH whether it is heard. That is not looked up under its
-/// own name: the commands inside scripts, PUBLISH among them, are counted by the server too, and are
-/// not the client's.
-pub const SENT_FOR_LOCKS: Counted = &[("eval", 1), ("evalsha", 1), ("subscribe", 2)];
+/// Locks are taken, passed on, extended and released by scripts. A process that has to wait subscribes to its channels.
+pub const SENT_FOR_LOCKS: Counted = &["eval", "evalsha", "subscribe"];
 
 /// Reads the server's statistics. Those of other users of the server are among them, so the
 /// numbers are exact on a private one only.
@@ -60,12 +57,11 @@ impl RedisStats {
     }
 }
 
-/// For how much a line such as `cmdstat_evalsha:calls=12,usec=345,...` counts.
+/// The calls in a line such as `cmdstat_evalsha:calls=12,usec=345,...`, if its command counts.
 fn called(line: &str, counted: Counted) -> Option<u64> {
     let (command, numbers) = line.strip_prefix("cmdstat_")?.split_once(':')?;
-    let (_, each) = counted.iter().find(|(name, _)| *name == command)?;
     let calls = numbers.split(',').find_map(|number| number.strip_prefix("calls="))?;
-    Some(each * calls.trim().parse::<u64>().ok()?)
+    calls.trim().parse().ok().filter(|_| counted.contains(&command))
 }
 
 #[cfg(test)]
@@ -77,7 +73,7 @@ mod tests {
         let sent = |line| called(line, SENT_FOR_LOCKS);
         assert_eq!(sent("cmdstat_evalsha:calls=12,usec=345,usec_per_call=28.75"), Some(12));
         assert_eq!(sent("cmdstat_eval:calls=1,usec=3"), Some(1));
-        assert_eq!(sent("cmdstat_subscribe:calls=4,usec=3"), Some(8));
+        assert_eq!(sent("cmdstat_subscribe:calls=4,usec=3"), Some(4));
         assert_eq!(sent("cmdstat_publish:calls=12,usec=34"), None);
         assert_eq!(sent("cmdstat_set:calls=12,usec=34"), None);
         assert_eq!(sent("# Commandstats"), None);

@@ -14,6 +14,8 @@ use crate::{
     },
 };
 
+mod echo;
+
 const EXPIRE: Duration = Duration::from_secs(10);
 const START: Instant = Instant::from_nanos(1_000_000_000);
 
@@ -86,6 +88,7 @@ fn busy(listed: bool) -> Result<AcquireResponse, AcquireError> {
         holder: Some("host.1".into()),
         listed,
         standing: None,
+        echo: None,
         retains: false,
         kept: false,
     })
@@ -371,6 +374,7 @@ fn holder_that_may_retain_the_lock_is_asked_twice() {
             holder,
             listed: false,
             standing: None,
+            echo: None,
             retains: true,
             kept: false,
         })
@@ -399,6 +403,7 @@ fn caller_whose_time_ends_on_the_way_leaves_the_list() {
         holder,
         listed: true,
         standing: None,
+        echo: None,
         retains: true,
         kept: false,
     };
@@ -419,6 +424,7 @@ fn caller_that_does_not_wait_is_told_that_the_lock_is_taken() {
         holder,
         listed: false,
         standing: None,
+        echo: None,
         retains: true,
         kept: false,
     };

@@ -275,6 +275,8 @@ impl PendingAcquire<'_> {
     ) -> Result<AcquireResponse, AcquireError> {
         let mailbox = &self.store.connections().mailbox;
         let listener = mailbox.listener();
+        // Read before the request is sent: a later subscriber could miss a transfer, and receive a forged copy.
+        let source = connection.echo_source(listener);
         // Its manager may get pushes only since it made the token. The next request is under another one.
         let wait =
             self.request.wait && self.request.token.can_be_granted() && mailbox.receives_pushes();
@@ -311,8 +313,12 @@ impl PendingAcquire<'_> {
             answer => answer,
         };
         let mut response = self.read(answer, sent_at);
-        if let Ok(AcquireResponse::Busy { standing, .. }) = &mut response {
+        if let Ok(AcquireResponse::Busy { listed: true, standing, echo, .. }) = &mut response {
             standing.take_if(|_| !self.accepts_transfer(listener));
+            *echo = source;
+            if source.is_none() {
+                self.store.connections().want_echoes(&connection);
+            }
         }
         response
     }

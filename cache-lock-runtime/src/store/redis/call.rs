@@ -278,7 +278,15 @@ pub(super) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
             let behind = token.filter(|_| *listed == 2).and_then(Commitment::in_token);
             let standing = behind.map(|holder| StandingRequest { sent_at, holder });
             let listed = *listed > 0;
-            Some(AcquireResponse::Busy { remaining, holder, listed, standing, retains, kept })
+            Some(AcquireResponse::Busy {
+                remaining,
+                holder,
+                listed,
+                standing,
+                echo: None,
+                retains,
+                kept,
+            })
         }
         [Value::Int(2), Value::Int(listed), Value::Int(_)] => {
             Some(AcquireResponse::Free { listed: *listed == 1 })

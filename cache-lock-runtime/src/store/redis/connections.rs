@@ -21,6 +21,7 @@ use tokio::{
     sync::Notify,
 };
 
+use self::echo::{Echoes, subscribe_to_echoes};
 use self::slot::{OpeningSlot, RuntimeEntry};
 use self::{authentication::authenticate, connection::Destination};
 pub(super) use self::{confirming::ConfirmingConnection, connection::Connection};
@@ -49,6 +50,7 @@ use crate::{
 mod authentication;
 mod confirming;
 mod connection;
+mod echo;
 mod slot;
 
 /// The first and the longest pause before a server is asked again for pushes that it did not refuse.
@@ -69,6 +71,7 @@ pub(in crate::store) struct Connections {
     known: AtomicBool,
     pub(super) driver: Arc<Driver>,
     pub(super) mailbox: Mailbox,
+    echoes: Echoes,
     slots: Mutex<HashMap<Id, Arc<OpeningSlot>, BuildNumberHasher>>,
     pub(super) backoff: ReconnectBackoff,
     /// The server takes no other commands on a connection that is subscribed.
@@ -109,6 +112,7 @@ impl Connections {
             driver,
             backoff: ReconnectBackoff::new(TokenSource::number()),
             mailbox,
+            echoes: Echoes::default(),
             slots: Mutex::default(),
             apart: AtomicBool::new(false),
             broken: AtomicBool::new(false),
@@ -213,10 +217,14 @@ impl Connections {
         if broken || self.listens(id) && self.driver_broken.swap(false, Ordering::Relaxed) {
             self.replaced.notify_one();
         }
-        let driver = Arc::clone(&self.driver);
+        let (driver, listens) = (Arc::clone(&self.driver), self.listens(id));
         drop(self);
         let listening = async {
-            listen_later(&entry.connections, &connection, &driver).await;
+            if listens {
+                listen_later(&entry.connections, &connection, &driver).await;
+            } else {
+                subscribe_to_echoes(&entry.connections, &connection).await;
+            }
             std::future::pending::<()>().await
         };
         race(listening, authenticate(&entry.connections, &connection, &driver)).await;
@@ -461,11 +469,13 @@ impl Connections {
         BackendError::new(BackendErrorKind::Timeout, message)
     }
 
-    /// Takes what the server has sent unasked. It only moves messages: it runs where the connection
-    /// is read.
+    /// Takes what the server has sent unasked. It runs where the connection is read, so it must not block.
     fn receive(&self, number: u64, runtime: Id, info: &PushInfo) {
         if info.kind != PushKind::Disconnection {
-            return self.mailbox.receive(info);
+            return match self.listens(runtime) {
+                true => self.mailbox.receive(info),
+                false => self.echoes.receive(number, info),
+            };
         }
         let current = self.slots.lock().get(&runtime).and_then(|slot| slot.open().cloned());
         match current {

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The number of no connection.
-const NONE: u64 = 0;
+pub(super) const NONE: u64 = 0;
 
 /// The sending end of a manager's inbox, and the channel by which others reach it.
 pub(super) struct Mailbox {
@@ -97,6 +97,12 @@ impl Mailbox {
         Rights { counts, reads: !self.may_not_read.load(Ordering::Relaxed) }
     }
 
+    /// The channel of grants and transfers, which tell.lua and transfer.lua name as well. Other pushes would wake the
+    /// runtime that receives echoes in vain.
+    pub(super) fn grant_channel(&self) -> String {
+        self.tokens.channel() + ":grants"
+    }
+
     /// A connection is to be opened that listens.
     pub(super) fn prepare(&self) {
         self.tokens.begin_to_listen();
@@ -159,7 +165,12 @@ impl Mailbox {
     ) -> Result<bool, RedisError> {
         let server = &*self.server;
         let is_beside = apart.is_none();
-        let listening = apart.unwrap_or(&mut *connection).subscribe(self.tokens.channel());
+        let listener = apart.unwrap_or(&mut *connection);
+        let listening = async {
+            // The scripts count the subscribers of the inbox, so it comes last.
+            listener.subscribe(self.grant_channel()).await?;
+            listener.subscribe(self.tokens.channel()).await
+        };
         let may_not_listen = refused(listening.await)?;
         // A user that may listen but not publish could not hand a lock on.
         let may_not_tell = refused(self.look(connection).await)?;
@@ -241,10 +252,7 @@ impl Mailbox {
 
     /// Takes what the server has sent.
     pub(super) fn receive(&self, info: &PushInfo) {
-        if info.kind == PushKind::Message
-            && let Some(Value::BulkString(text)) = info.data.get(1)
-            && let Some(push) = std::str::from_utf8(text).ok().and_then(read)
-        {
+        if let Some(push) = read_push(info) {
             self.send(push);
         }
     }
@@ -300,6 +308,14 @@ fn is_final(error: &RedisError) -> bool {
 /// them in these words, as every server does in RESP2.
 fn is_refused_beside(error: &RedisError) -> bool {
     error.detail().is_some_and(|said| said.contains("allowed in this context"))
+}
+
+/// The push in a message of the server.
+pub(super) fn read_push(info: &PushInfo) -> Option<Push> {
+    match (&info.kind, info.data.get(1)) {
+        (PushKind::Message, Some(Value::BulkString(text))) => read(str::from_utf8(text).ok()?),
+        _ => None,
+    }
 }
 
 /// Reads what the scripts publish: what it is, a token and a key.

@@ -93,10 +93,9 @@ fn the_commands_of_the_report_are_those_that_clients_sent() {
         count.map_or(0, |count| count.parse::<u64>().expect("it is a number"))
     };
     // Each connection is opened by two CLIENT SETINFO, which a server before 7.2 does not count, and
-    // HELLO, and those for locks that do not listen by a PUBLISH that tells whether the user may; the report
+    // HELLO, and those for locks by a PUBLISH that tells whether the user may; the report
     // itself asks by INFO.
-    let silent = times("hello") - times("subscribe");
-    let for_locks = sent - 2 * proxy.accepted() - times("hello") - silent - times("info");
+    let for_locks = sent - 2 * proxy.accepted() - 2 * times("hello") - times("info");
     let reported = row["redis_commands_per_purchase"].as_f64().expect("Redis counts");
     let reported = (reported * 1000.0).round() as u64;
     // Each connection is looked over by an EVAL, perhaps before the report begins to count.

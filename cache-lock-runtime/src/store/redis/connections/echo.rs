@@ -1,0 +1,113 @@
+//! The connection that receives echoes: that of the first runtime whose caller waits for another process.
+//!
+//! The server writes each grant to each subscriber, so a manager has one such connection, however many runtimes it serves.
+
+use std::sync::{
+    OnceLock, Weak,
+    atomic::{AtomicU64, Ordering},
+};
+
+use redis::PushInfo;
+use tokio::sync::Notify;
+
+use super::{Connection, Connections};
+use crate::{
+    log,
+    protocol::messages::{EchoReader, EchoSource},
+    store::redis::inbox::{self, NONE},
+};
+
+/// What the connections of a manager share.
+#[derive(Default)]
+pub(super) struct Echoes {
+    /// The number of the connection that subscribes.
+    subscriber: AtomicU64,
+    reader: OnceLock<EchoReader>,
+}
+
+/// What one connection has of its own.
+#[derive(Default)]
+pub(super) struct EchoSubscription {
+    /// The number of the listening connection whose grant channel this one has subscribed to. The next listener may have
+    /// another name.
+    listener: AtomicU64,
+    wanted: Notify,
+}
+
+/// Lets another connection subscribe when this one has ended.
+struct Vacate<'a>(&'a Weak<Connections>, u64);
+
+impl Drop for Vacate<'_> {
+    fn drop(&mut self) {
+        if let Some(connections) = self.0.upgrade() {
+            connections.echoes.replace_subscriber(self.1, NONE);
+        }
+    }
+}
+
+impl Echoes {
+    /// True if `new` is the subscriber now.
+    fn replace_subscriber(&self, old: u64, new: u64) -> bool {
+        let order = Ordering::Relaxed;
+        self.subscriber.compare_exchange(old, new, order, order).err().is_none_or(|is| is == new)
+    }
+
+    /// Takes what the server has sent over a connection of a caller's runtime.
+    pub(super) fn receive(&self, number: u64, info: &PushInfo) {
+        if let Some((reader, push)) = self.reader.get().zip(inbox::read_push(info)) {
+            reader(EchoSource(number), push);
+        }
+    }
+}
+
+impl Connection {
+    /// `Some` if the connection receives the echoes of the pushes that `listener` receives.
+    pub(in crate::store::redis) fn echo_source(&self, listener: u64) -> Option<EchoSource> {
+        let is_subscribed = self.echoes.listener.load(Ordering::Acquire) == listener;
+        (is_subscribed && listener != NONE).then_some(EchoSource(self.number))
+    }
+}
+
+impl Connections {
+    /// Sets the receiver of all echoes. The first call counts.
+    pub(in crate::store) fn read_echoes(&self, reader: EchoReader) {
+        let _ = self.echoes.reader.set(reader);
+    }
+
+    /// A caller of this connection waits for a push. The connection subscribes, unless another one has.
+    pub(in crate::store::redis) fn want_echoes(&self, connection: &Connection) {
+        if [NONE, connection.number].contains(&self.echoes.subscriber.load(Ordering::Relaxed)) {
+            connection.echoes.wanted.notify_one();
+        }
+    }
+}
+
+/// Subscribes a connection of a caller's runtime to the grant channel when its callers wait. Returns if the server refuses:
+/// then the driver handles all pushes.
+pub(super) async fn subscribe_to_echoes(connections: &Weak<Connections>, connection: &Connection) {
+    let _vacate = Vacate(connections, connection.number);
+    let (mut multiplexed, mut subscribed) = (connection.multiplexed.clone(), None);
+    loop {
+        connection.echoes.wanted.notified().await;
+        let Some(connections) = connections.upgrade() else { return };
+        // Read before the channel: a name that changes in between belongs to a later listener.
+        let listener = connections.mailbox.listener();
+        if listener == NONE
+            || connection.echo_source(listener).is_some()
+            || connections.apart.load(Ordering::Relaxed)
+            || !connections.echoes.replace_subscriber(NONE, connection.number)
+        {
+            continue;
+        }
+        let channel = connections.mailbox.grant_channel();
+        drop(connections);
+        if let Err(error) = multiplexed.subscribe(&channel).await {
+            return log::debug!(%error, "SUBSCRIBE is refused; the manager's thread claims all grants");
+        }
+        connection.echoes.listener.store(listener, Ordering::Release);
+        if let Some(old) = subscribed.replace(channel.clone()).filter(|old| *old != channel) {
+            // If the user may not, the old channel stays, and stays silent.
+            let _ = multiplexed.unsubscribe(old).await;
+        }
+    }
+}
