@@ -5,6 +5,7 @@ use std::{collections::VecDeque, sync::Arc};
 use super::{KeyQueues, early_wake};
 use crate::{
     clock::Instant,
+    fence::Numbers,
     key::LockKey,
     mutex::Mutex,
     owner::OwnerToken,
@@ -55,9 +56,7 @@ impl KeyQueues {
 
     pub(super) fn pushed(self: &Arc<Self>, push: Push) {
         match push {
-            Push::Grant { key, token } => {
-                self.unless_echoed(&key, &token, |machine, token| machine.granted(token));
-            }
+            Push::Grant { key, token } => self.unless_echoed(&key, &token, None),
             Push::Demand { key, token } => {
                 self.at_token(&key, &token, |machine, token| machine.demanded(token));
             }
@@ -68,9 +67,7 @@ impl KeyQueues {
                 if let Some(entry) = self.keys.get(&key) {
                     early_wake::wake_leader(&entry);
                 }
-                self.unless_echoed(&key, &token, |machine, token| {
-                    machine.transferred(token, secret, numbers)
-                });
+                self.unless_echoed(&key, &token, Some((secret, numbers)));
             }
             Push::Missed => {
                 for entry in self.keys.all() {
@@ -96,18 +93,18 @@ impl KeyQueues {
         });
     }
 
-    /// The event of a push, unless its echo has taken effect or is expected.
+    /// A grant or a transfer at the driver, unless its echo has taken effect.
     fn unless_echoed(
         self: &Arc<Self>,
         key: &LockKey,
         token: &str,
-        event: impl FnOnce(&mut Machine<'_>, OwnerToken),
+        transfer: Option<(u64, Numbers)>,
     ) {
         self.at_token(key, token, |machine, token| {
             if self.early_echoes.take(key, token.serial()) {
-                machine.follow_echo(&token);
-            } else if !machine.await_echo(&token) {
-                event(machine, token);
+                machine.follow_echo(token);
+            } else {
+                machine.pushed(token, transfer);
             }
         });
     }

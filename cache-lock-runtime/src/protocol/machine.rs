@@ -10,7 +10,7 @@ use super::{
         AcquireError, AcquireRequest, AcquireResponse, EchoSource, Fate, ReleaseRequest,
         RequestKind,
     },
-    phase::{ExpectedEcho, Pending, Phase, Registered, Releasing, Standing},
+    phase::{EarlyTransfer, ExpectedEcho, Pending, Phase, Registered, Releasing, Standing},
     tenure::Tenure,
     waiter::{Refusal, Waiter},
 };
@@ -338,19 +338,31 @@ impl Machine<'_> {
         standing: Option<Standing>,
         echo: Option<EchoSource>,
     ) {
+        // Another connection may have missed the true transfer.
+        let early = pending.transfer.as_deref().copied();
+        let early =
+            early.filter(|it| standing.is_some() && (it.source.is_none() || it.source == echo));
         let source = echo.filter(|_| listed && pending.may_expect_echo());
         let echo = source.map(|source| ExpectedEcho { source, head_start: None });
         let Pending { token, kind, expire, granted, .. } = pending;
-        if granted && !self.queue.waiters.is_empty() {
+        if granted && early.is_none() && !self.queue.waiters.is_empty() {
             return self.ask(token, RequestKind::Again);
         }
         // A request that does not ask to wait leaves the token on the list where an earlier one has put it.
         let kind =
             if listed || kind.may_be_listed() { RequestKind::Again } else { RequestKind::New };
-        self.queue.phase =
-            Phase::Registered(Registered { token, kind, expire, due, standing, echo });
+        self.queue.phase = Phase::Registered(Registered {
+            token: token.clone(),
+            kind,
+            expire,
+            due,
+            standing,
+            echo,
+        });
         if self.queue.waiters.is_empty() {
             self.stop_waiting();
+        } else if let Some(EarlyTransfer { secret, numbers, .. }) = early {
+            self.transferred(token, secret, numbers);
         }
     }
 
@@ -533,6 +545,7 @@ impl Machine<'_> {
             head_start: None,
             repeated: false,
             granted: false,
+            transfer: None,
             others: false,
         });
     }

@@ -8,7 +8,7 @@ use super::{
     tenure::Tenure,
     waiter::Waiter,
 };
-use crate::{clock::Instant, owner::OwnerToken};
+use crate::{clock::Instant, fence::Numbers, owner::OwnerToken};
 
 #[derive(Debug)]
 pub(super) enum Phase {
@@ -80,8 +80,19 @@ pub(super) struct Pending {
     pub(super) repeated: bool,
     /// A grant to the token was pushed, of which the answer may not know.
     pub(super) granted: bool,
+    /// That push, if it was a transfer. Boxed, as it is rare and each key has a phase.
+    pub(super) transfer: Option<Box<EarlyTransfer>>,
     /// A push told of another manager that waits, of which the answer may not know.
     pub(super) others: bool,
+}
+
+/// A transfer that has overtaken the response to its request. It takes effect after that response.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct EarlyTransfer {
+    /// `None` if the driver has received it.
+    pub(super) source: Option<EchoSource>,
+    pub(super) secret: u64,
+    pub(super) numbers: Numbers,
 }
 
 impl Pending {

@@ -12,7 +12,7 @@ use crate::{
     owner::OwnerToken,
     protocol::{
         messages::{EchoSource, RequestKind},
-        phase::{Pending, Phase},
+        phase::{EarlyTransfer, Pending, Phase},
     },
 };
 
@@ -30,27 +30,49 @@ impl Machine<'_> {
                 let Some(echo) = registered.echo.filter(|echo| echo.source == source) else {
                     return false;
                 };
-                match transfer {
-                    Some((secret, numbers)) => self.transferred(token, secret, numbers),
-                    None => self.granted(token),
-                }
+                self.take_turn(token, transfer);
                 self.claim_directly(echo.head_start);
                 echo.head_start.is_none()
             }
-            // As at the driver, an echo before the response ends the standing: a forged copy could follow it.
-            Phase::Asking(pending) | Phase::Passing(pending)
-                if pending.token == token && pending.may_expect_echo() && !pending.granted =>
-            {
-                pending.granted = true;
-                true
-            }
-            _ => false,
+            _ => self.hold_back(Some(source), &token, transfer),
         }
     }
 
-    /// The driver has received a grant or a transfer. Returns true if a waiter expects its echo: then the driver claims
-    /// the lock only after the head start.
-    pub(crate) fn await_echo(&mut self, token: &OwnerToken) -> bool {
+    /// Remembers the first grant or transfer that overtakes the response to a waiter's own request. A connection delivers
+    /// both at once if its runtime is slow to wake. Only the first counts: a forged copy could follow a transfer.
+    fn hold_back(
+        &mut self,
+        source: Option<EchoSource>,
+        token: &OwnerToken,
+        transfer: Option<(u64, Numbers)>,
+    ) -> bool {
+        let pending = self.queue.phase.pending_under(token);
+        let Some(pending) = pending.filter(|it| it.may_expect_echo() && !it.granted) else {
+            return false;
+        };
+        pending.granted = true;
+        pending.transfer =
+            transfer.map(|(secret, numbers)| Box::new(EarlyTransfer { source, secret, numbers }));
+        true
+    }
+
+    /// The driver has received a grant, or a transfer, whose echo has not taken effect.
+    pub(crate) fn pushed(&mut self, token: OwnerToken, transfer: Option<(u64, Numbers)>) {
+        if !self.defer(&token, transfer) {
+            self.take_turn(token, transfer);
+        }
+    }
+
+    fn take_turn(&mut self, token: OwnerToken, transfer: Option<(u64, Numbers)>) {
+        match transfer {
+            Some((secret, numbers)) => self.transferred(token, secret, numbers),
+            None => self.granted(token),
+        }
+    }
+
+    /// Returns true if the push takes effect later: after the head start, if a waiter expects its echo, or after the
+    /// response that it has overtaken.
+    fn defer(&mut self, token: &OwnerToken, transfer: Option<(u64, Numbers)>) -> bool {
         if let Phase::Registered(registered) = &mut self.queue.phase
             && registered.token == *token
             && let Some(echo) = &mut registered.echo
@@ -60,15 +82,19 @@ impl Machine<'_> {
             registered.kind = RequestKind::Claim;
             return true;
         }
-        false
+        self.hold_back(None, token, transfer)
     }
 
-    /// The driver has received a push whose echo has taken effect. The head start of the leader's claim begins.
-    pub(crate) fn follow_echo(&mut self, token: &OwnerToken) {
-        if let Some(pending) = self.queue.phase.pending_under(token)
-            && matches!(pending.kind, RequestKind::Claim)
-        {
-            pending.head_start = Some(self.env.now + self.env.head_start(pending.expire));
+    /// The driver has received a push whose echo seems to have taken effect. It counts as a grant while the token waits, as it
+    /// may be a later push, but it releases no token. The head start of the leader's claim begins.
+    pub(crate) fn follow_echo(&mut self, token: OwnerToken) {
+        if let Some(pending) = self.queue.phase.pending_under(&token) {
+            pending.granted = true;
+            if matches!(pending.kind, RequestKind::Claim) {
+                pending.head_start = Some(self.env.now + self.env.head_start(pending.expire));
+            }
+        } else if matches!(&self.queue.phase, Phase::Registered(it) if it.token == token) {
+            self.granted(token);
         }
     }
 

@@ -36,14 +36,14 @@ fn leader_claims_at_the_echo_until_its_head_start_is_over() {
     for echo_is_first in [true, false] {
         let (mut key, token, _waiter) = expecting();
         if !echo_is_first {
-            assert!(key.at(START, |machine| machine.await_echo(&token)));
+            key.at(START, |machine| machine.pushed(token.clone(), None));
         }
         let is_ahead = key.at(START, |machine| machine.echoed(SOURCE, token.clone(), None));
         assert_eq!(is_ahead, echo_is_first);
         assert!(matches!(key.request().kind, RequestKind::Claim));
         assert!(key.effects.asker.is_some() && key.effects.wake.len() == 1);
         if echo_is_first {
-            key.at(START, |machine| machine.follow_echo(&token));
+            key.at(START, |machine| machine.follow_echo(token.clone()));
         }
         // Also if the claim waits for room on its connection.
         key.at(START, |machine| machine.delayed(&token));
@@ -56,7 +56,7 @@ fn leader_claims_at_the_echo_until_its_head_start_is_over() {
 #[test]
 fn driver_claims_when_no_echo_comes() {
     let (mut key, token, waiter) = expecting();
-    assert!(key.at(START, |machine| machine.await_echo(&token)));
+    key.at(START, |machine| machine.pushed(token.clone(), None));
     assert!(key.effects.acquire.is_none());
     let due = key.due();
     assert_eq!(due, START + HEAD_START);
@@ -80,19 +80,20 @@ fn second_waiter_ends_the_wait_for_an_echo() {
     for is_pushed in [true, false] {
         let (mut key, token, _waiter) = expecting();
         if is_pushed {
-            key.at(START, |machine| machine.await_echo(&token));
+            key.at(START, |machine| machine.pushed(token.clone(), None));
         }
         key.at(START, |machine| machine.join(&waiter(EXPIRE)));
         assert_eq!(key.effects.acquire.is_some(), is_pushed);
-        assert!(!key.at(START, |machine| machine.await_echo(&token)));
-        assert!(!key.at(START, |machine| machine.echoed(SOURCE, token, None)));
+        assert!(!key.at(START, |machine| machine.echoed(SOURCE, token.clone(), None)));
+        key.at(START, |machine| machine.pushed(token, None));
+        assert!(matches!(key.request().kind, RequestKind::Claim) && key.effects.asker.is_none());
     }
 }
 
 #[test]
 fn echo_of_a_transfer_begins_the_section() {
     let (mut key, token, waiter) = expecting();
-    key.at(START, |machine| machine.await_echo(&token));
+    key.at(START, |machine| machine.pushed(token.clone(), transfer()));
     key.at(START, |machine| machine.echoed(SOURCE, token, transfer()));
     assert_eq!(waiter.take_handed().expect("it needs no claim").fence(), Some(7));
 }
@@ -105,17 +106,59 @@ fn echo_over_another_connection_begins_no_section() {
     assert!(!key.effects.has_work() && waiter.take_handed().is_none());
 }
 
-/// The true transfer has revealed the secret, and the driver has not read it yet.
-#[test]
-fn echo_before_the_response_ends_the_standing() {
+/// The number of the section after these events and then the response, if it needs no further request.
+fn before_response(events: impl FnOnce(&mut Machine<'_>, OwnerToken)) -> Option<i64> {
     let (mut key, waiter) = (Key::new(), waiter(EXPIRE));
     key.at(START, |machine| machine.join(&waiter));
     let token = key.request().token;
-    assert!(key.at(START, |machine| machine.echoed(SOURCE, token.clone(), transfer())));
+    key.at(START, |machine| events(machine, token.clone()));
     key.at(START, |machine| machine.answered(&token, busy_with_echo()));
-    key.at(START, |machine| machine.echoed(SOURCE, token, transfer()));
+    let lease = waiter.take_handed();
+    assert_eq!(key.effects.acquire.is_some(), lease.is_none());
+    lease?.fence()
+}
+
+#[test]
+fn first_transfer_that_overtakes_the_response_begins_the_section() {
+    let forged = Some((SECRET, Numbers::new(9, 9)));
+    let echo_first = before_response(|machine, token| {
+        assert!(machine.echoed(SOURCE, token.clone(), transfer()));
+        machine.echoed(SOURCE, token.clone(), forged);
+        machine.pushed(token, forged);
+    });
+    let push_first = before_response(|machine, token| {
+        machine.pushed(token.clone(), transfer());
+        assert!(!machine.echoed(SOURCE, token, forged));
+    });
+    assert_eq!([echo_first, push_first], [Some(7), Some(7)]);
+}
+
+#[test]
+fn doubtful_transfer_that_overtakes_the_response_is_claimed() {
+    let doubtful: [fn(&mut Machine<'_>, OwnerToken); 4] = [
+        |machine, token| assert!(machine.echoed(EchoSource(4), token, transfer())),
+        |machine, token| machine.pushed(token, Some((SECRET + 1, Numbers::new(7, 7)))),
+        |machine, token| {
+            machine.pushed(token.clone(), None);
+            machine.pushed(token, transfer());
+        },
+        |machine, token| {
+            machine.pushed(token.clone(), transfer());
+            machine.demanded(token);
+        },
+    ];
+    assert_eq!(doubtful.map(before_response), [None; 4]);
+}
+
+/// The push of an earlier echo was lost, and the driver takes a true transfer for it.
+#[test]
+fn push_that_seems_to_follow_an_echo_ends_the_standing() {
+    let waiter = waiter(EXPIRE);
+    let (mut key, token) = standing(&waiter);
+    key.at(START, |machine| machine.follow_echo(token.clone()));
+    key.at(START, |machine| machine.pushed(token, transfer()));
     assert!(waiter.take_handed().is_none());
-    assert!(matches!(key.request().kind, RequestKind::Again));
+    assert!(matches!(key.request().kind, RequestKind::Claim));
 }
 
 /// A runtime that was blocked reads its echoes late.
