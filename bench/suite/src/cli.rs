@@ -7,7 +7,7 @@ use clap::{Parser, ValueEnum};
 /// Measures cache-lock beside locks written by hand and the other lock crates for Redis.
 ///
 /// It starts Redis servers of its own, lets every implementation run every workload in turn, round
-/// after round, and writes docs/benchmarks.md with its charts. The whole takes about half an hour on
+/// after round, and writes docs/benchmarks.md with its charts. The whole takes about 40 minutes on
 /// two cores; keep the machine quiet meanwhile.
 #[derive(Debug, Parser)]
 #[command(name = "lock-bench", bin_name = "lock-bench", version)]
@@ -24,7 +24,8 @@ pub(crate) struct Options {
     /// comparison
     #[arg(long, value_name = "TEXT")]
     pub(crate) implementation: Vec<String>,
-    /// Rounds, in each of which every implementation runs once [default: 7, with --quick 2]
+    /// Rounds, in each of which every implementation runs once; of hand-off, those without a target run in 7
+    /// at most [default: 7, for hand-off 49, with --quick 2]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) rounds: Option<u32>,
     /// Writes the results as an array of JSON objects, one for each row of the tables
@@ -96,9 +97,12 @@ impl Workload {
     }
 }
 
+/// The usual number of rounds.
+pub(crate) const ROUNDS: u32 = 7;
+
 impl Options {
     pub(crate) fn rounds(&self) -> u32 {
-        self.rounds.unwrap_or(if self.quick { 2 } else { 7 })
+        self.rounds.unwrap_or(if self.quick { 2 } else { ROUNDS })
     }
 
     pub(crate) fn runs(&self, workload: Workload) -> bool {

@@ -63,7 +63,11 @@ impl Sample {
 
 /// Runs all of it.
 pub(crate) async fn all(plans: &[Plan]) -> Result<Vec<Results<'_>>, Error> {
-    let steps = plans.iter().map(|plan| u64::from(plan.rounds) * plan.cases.len() as u64).sum();
+    let steps_of = |plan: &Plan| {
+        let cases = |round| plan.cases.iter().filter(|case| plan.runs(case, round)).count() as u64;
+        (0..plan.rounds).map(cases).sum::<u64>()
+    };
+    let steps = plans.iter().map(steps_of).sum();
     let style = ProgressStyle::with_template("{wide_bar} {pos}/{len} {elapsed} {msg:30!}")?;
     let bar = ProgressBar::new(steps).with_style(style);
     let mut results = Vec::new();
@@ -76,11 +80,14 @@ pub(crate) async fn all(plans: &[Plan]) -> Result<Vec<Results<'_>>, Error> {
             .map(|case| Measured { case: case.clone(), samples: Vec::new() })
             .collect();
         let number = cases.len();
-        for round in 0..plan.rounds as usize {
+        for round in 0..plan.rounds {
             // Another case begins in each round, so the order is no advantage.
             for turn in 0..number {
-                let measured = &mut cases[(round * 7 + turn) % number];
+                let measured = &mut cases[(round as usize * 7 + turn) % number];
                 let case = &measured.case;
+                if !plan.runs(case, round) {
+                    continue;
+                }
                 bar.set_message(format!("{}: {}", plan.workload.name(), case.kind.name()));
                 runs += 1;
                 let server = &servers[case.server];

@@ -9,7 +9,7 @@ use std::{path::Path, time::Duration};
 
 pub(crate) use self::crowds::MANY;
 use crate::{
-    cli::{Options, Workload},
+    cli::{Options, ROUNDS, Workload},
     implementation::{Kind, Peer, Tuning},
     task::Task,
     worker::Flavour,
@@ -59,6 +59,20 @@ pub(crate) enum Figure {
     Wait,
     /// How long the locks were held.
     Held,
+}
+
+impl Plan {
+    /// Whether a case runs in a round. Only the hand-off's targets need all of its many rounds; its other cases are slow, and
+    /// run in the usual number, spread evenly.
+    pub(crate) fn runs(&self, case: &Case, round: u32) -> bool {
+        let has_target = matches!(
+            case.kind,
+            Kind::DirectGrant { raise: true } | Kind::CacheLock { .. } | Kind::Retained
+        );
+        self.workload != Workload::HandOff
+            || has_target
+            || round.is_multiple_of(self.rounds.div_ceil(ROUNDS))
+    }
 }
 
 impl Case {

@@ -10,6 +10,9 @@ use crate::{
     worker::Flavour,
 };
 
+/// The ratio of a round varies by more than the distance to its target: of seven rounds, its interval was 1.1 to 2.3.
+const HAND_OFF_ROUNDS: u32 = 49;
+
 /// How often each process has its turn. Those that ask every 100 ms or so take long for each.
 fn turns(options: &Options, kind: Kind) -> u32 {
     match (is_slow(kind), options.quick) {
@@ -61,7 +64,11 @@ pub(super) fn hand_off(options: &Options, directory: &Path) -> Plan {
     let cases = kinds.filter(waits).map(case).collect();
     Plan {
         workload: Workload::HandOff,
-        rounds: options.rounds(),
+        rounds: options.rounds.unwrap_or(if options.quick {
+            options.rounds()
+        } else {
+            HAND_OFF_ROUNDS
+        }),
         size: "sections of 1 to 20 ms".to_owned(),
         servers: vec![0],
         cases,
