@@ -12,10 +12,14 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use tokio::runtime::{self, Handle};
+
 pub(crate) use self::commitment::Commitment;
 use crate::{clock::Instant, key::LockKey, mutex::Mutex, number_hasher::BuildNumberHasher};
 
 mod commitment;
+#[cfg(test)]
+mod tests;
 
 /// Token prefix of managers that grant the lock to other managers; the scripts match on it. It contains the version
 /// of the records: to a manager of another version the holder is a foreign one.
@@ -24,6 +28,8 @@ const TOLD: &str = "cl2";
 const MUTE: &str = "cl0";
 /// Last character of the token of a lease that may be retained; `ask.lua` looks for it. No hexadecimal digit.
 const RETAINABLE: &str = "r";
+/// Follows the digits of a token whose grant has an echo; `tell.lua` and `transfer.lua` look for it.
+const ECHOED: char = 'g';
 /// Prefix of the record that keeps a lock in a store of this process.
 const KEPT_IN_MEMORY: &str = "kept:";
 /// A map with more capacity than this shrinks when it is less than an eighth full.
@@ -76,6 +82,8 @@ struct Issued {
     over: VecDeque<(u64, u64)>,
     /// The connection that listened to the name has ended, and no other was begun.
     unheard: bool,
+    /// The runtime whose connection receives echoes.
+    echo_runtime: Option<runtime::Id>,
 }
 
 impl Issued {
@@ -165,48 +173,60 @@ impl TokenSource {
 
     #[cfg(test)]
     pub(crate) fn next(self: &Arc<Self>) -> OwnerToken {
-        self.next_with(Retention::Never)
+        self.next_with(Retention::Never, false)
     }
 
     /// A new token of a lease that is not handed over.
     pub(crate) fn next_mute(self: &Arc<Self>) -> OwnerToken {
-        self.make_in(MUTE, Retention::Never)
+        self.make_in(MUTE, Retention::Never, false)
     }
 
-    /// A token that no tenure and no wait has had.
-    pub(crate) fn next_with(self: &Arc<Self>, retention: Retention) -> OwnerToken {
+    /// A token that no tenure and no wait has had. `is_alone`: its waiter is the only one of the key. Then its grant has an
+    /// echo, if the current runtime receives echoes.
+    pub(crate) fn next_with(self: &Arc<Self>, retention: Retention, is_alone: bool) -> OwnerToken {
         let is_mute = self.mute.load(Ordering::Relaxed) != 0;
-        self.make_in(if is_mute { MUTE } else { TOLD }, retention)
+        self.make_in(if is_mute { MUTE } else { TOLD }, retention, is_alone)
     }
 
-    fn make_in(self: &Arc<Self>, form: &str, retention: Retention) -> OwnerToken {
+    fn make_in(self: &Arc<Self>, form: &str, retention: Retention, is_alone: bool) -> OwnerToken {
         /// Counts for all managers, as two of them may share a store.
         static LOCAL: AtomicU64 = AtomicU64::new(0);
         if !self.shared {
             return OwnerToken(TokenForm::Local(LOCAL.fetch_add(1, Ordering::Relaxed)));
         }
         let serial = self.serial.fetch_add(1, Ordering::Relaxed);
-        OwnerToken(TokenForm::Written(self.write(serial, form, retention)))
+        OwnerToken(TokenForm::Written(self.write(serial, form, retention, is_alone)))
     }
 
-    fn write(self: &Arc<Self>, serial: u64, form: &str, retention: Retention) -> Arc<Written> {
+    fn write(
+        self: &Arc<Self>,
+        serial: u64,
+        form: &str,
+        retention: Retention,
+        is_alone: bool,
+    ) -> Arc<Written> {
         // A call of the system, so before others are kept waiting.
         let drawn = Drawn::new();
         let mut issued = self.issued.lock();
         if issued.unheard && issued.alive.is_empty() {
             issued.leave_name();
         }
+        let is_current = |id| Handle::try_current().is_ok_and(|current| current.id() == id);
+        let is_echoed = is_alone && issued.echo_runtime.is_some_and(is_current);
         let identity = issued.identity();
         // The serial number makes it unique in this process, the rest among all.
         let fresh = identity.fresh(&drawn, serial);
         let secret = (retention == Retention::UntilTransfer).then_some(fresh);
         let random = secret.map_or(fresh, |secret| Commitment::to(secret).0);
-        let mut text = String::with_capacity(form.len() + identity.manager.len() + 35);
+        let mut text = String::with_capacity(form.len() + identity.manager.len() + 36);
         for part in [form, ":", &identity.manager, ":"] {
             text.push_str(part);
         }
         push_hexadecimal(&mut text, random, 16);
         push_hexadecimal(&mut text, serial, 1);
+        if is_echoed {
+            text.push(ECHOED);
+        }
         if retention != Retention::Never {
             text.push_str(RETAINABLE);
         }
@@ -230,6 +250,12 @@ impl TokenSource {
         let ended = ended();
         issued.unheard |= ended;
         ended
+    }
+
+    /// Names the runtime whose connection receives echoes from now on.
+    #[cfg(feature = "redis")]
+    pub(crate) fn set_echo_runtime(&self, runtime: Option<runtime::Id>) {
+        self.issued.lock().echo_runtime = runtime;
     }
 
     /// Says of all tokens from now on whether there is this reason for which no lock is handed on.
@@ -260,6 +286,7 @@ impl TokenSource {
         let (name, number) = token.rsplit_once(':')?;
         let (random, serial) = (number.get(..16)?, number.get(16..)?);
         let serial = serial.strip_suffix(RETAINABLE).unwrap_or(serial);
+        let serial = serial.strip_suffix(ECHOED).unwrap_or(serial);
         let random = u64::from_str_radix(random, 16).ok()?;
         let serial = u64::from_str_radix(serial, 16).ok()?;
         let mut issued = self.issued.lock();
@@ -339,7 +366,7 @@ impl OwnerToken {
         }
     }
 
-    /// Tells it from the other tokens of its manager.
+    /// The number that no other token of its manager has.
     pub(crate) fn serial(&self) -> u64 {
         match &self.0 {
             TokenForm::Local(serial) => *serial,
@@ -364,6 +391,12 @@ impl OwnerToken {
     #[cfg(feature = "redis")]
     pub(crate) fn can_be_granted(&self) -> bool {
         self.as_str().starts_with(TOLD)
+    }
+
+    /// The scripts publish the token's grant on the echo channel.
+    #[cfg(feature = "redis")]
+    pub(crate) fn is_echoed(&self) -> bool {
+        self.as_str().trim_end_matches(RETAINABLE).ends_with(ECHOED)
     }
 
     /// It says that no manager can grant the lock to it, and those that are made now do not.
@@ -494,93 +527,4 @@ fn host_name() -> String {
 #[cfg(not(target_os = "linux"))]
 fn host_name() -> String {
     std::env::var("HOSTNAME").or_else(|_| std::env::var("COMPUTERNAME")).unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn tokens_are_unique_across_managers() {
-        let (first, second) = (Arc::new(TokenSource::new()), Arc::new(TokenSource::new()));
-        let mut seen = std::collections::HashSet::new();
-        for _ in 0..1000 {
-            assert!(seen.insert(first.next().to_string()));
-            assert!(seen.insert(second.next().to_string()));
-        }
-        assert_ne!(first.next(), second.next());
-        let token = first.next();
-        let manager = first.issued.lock().identity().manager.clone();
-        assert_eq!(token, token.clone());
-        assert!(token.to_string().starts_with(&format!("cl2:{manager}:")));
-        assert_eq!(token.to_string().split(':').count(), 3);
-        assert_eq!(first.read(&token.to_string()), Some(token.clone()));
-        assert_eq!(second.read(&token.to_string()), None);
-        first.mute.store(1, Ordering::Relaxed);
-        let mute = first.next();
-        assert!(mute.to_string().starts_with(&format!("cl0:{manager}:")));
-        assert_eq!(first.read(&mute.to_string()), Some(mute));
-        assert_eq!(first.read(&token.to_string()), Some(token.clone()), "it stays what it was");
-        for text in ["", "cl2:", "cl2:x:", &format!("{token}0"), &token.to_string()[1..]] {
-            assert_eq!(first.read(text), None, "{text}");
-        }
-    }
-
-    #[test]
-    fn copies_of_an_idle_manager_make_different_tokens() {
-        let tokens = Arc::new(TokenSource::new());
-        drop(tokens.next());
-        let copy = || {
-            let copy = TokenSource::new();
-            copy.serial.store(tokens.serial.load(Ordering::Relaxed), Ordering::Relaxed);
-            copy.issued.lock().identity.clone_from(&tokens.issued.lock().identity);
-            Arc::new(copy)
-        };
-        let (first, second) = (copy(), copy());
-        for _ in 0..100 {
-            let (here, there) = (first.next(), second.next());
-            let serial = |token: &OwnerToken| token.written().expect("it is shared").serial;
-            assert_eq!(serial(&here), serial(&there));
-            assert_ne!(here.to_string(), there.to_string());
-            // They have one channel until one of them has opened a connection.
-            assert_eq!(first.read(&there.to_string()), None);
-            assert_eq!(second.read(&here.to_string()), None);
-        }
-    }
-
-    #[test]
-    fn a_token_that_is_over_is_read() {
-        let tokens = Arc::new(TokenSource::new());
-        let (token, copy) = (tokens.next(), tokens.next());
-        let text = token.to_string();
-        drop(copy.clone());
-        assert_eq!(tokens.read(&copy.to_string()), Some(copy));
-        drop(token);
-        assert_eq!(tokens.read(&text).map(|token| token.to_string()), Some(text));
-        assert!(tokens.issued.lock().alive.is_empty());
-    }
-
-    #[cfg(feature = "redis")]
-    #[test]
-    fn the_name_is_drawn_anew_while_no_token_is_in_use() {
-        let tokens = Arc::new(TokenSource::new());
-        let name = tokens.channel();
-        let token = tokens.next();
-        tokens.begin_to_listen();
-        assert_eq!(tokens.channel(), name, "its holder is told by that name");
-        assert!(tokens.end_listening(|| true));
-        drop(tokens.next());
-        assert_eq!(tokens.channel(), name, "another token is in use");
-        drop(token);
-        let token = tokens.next();
-        assert_ne!(tokens.channel(), name);
-        let name = tokens.channel();
-        assert!(token.to_string().starts_with(&name));
-        drop(tokens.next());
-        tokens.begin_to_listen();
-        drop(token);
-        assert_eq!(tokens.channel(), name, "it is listened to");
-        tokens.begin_to_listen();
-        assert_ne!(tokens.channel(), name);
-    }
 }

@@ -23,7 +23,7 @@ pub(crate) struct Acquire<'a> {
     /// Until the outcome is known.
     waiter: Option<Arc<Waiter>>,
     sleep: Option<(Sleep<'a>, Instant)>,
-    /// Its own first request was answered.
+    /// The waiter has read the response to its first request.
     is_answered: bool,
 }
 

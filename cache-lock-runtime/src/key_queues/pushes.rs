@@ -5,13 +5,12 @@ use std::{collections::VecDeque, sync::Arc};
 use super::{KeyQueues, early_wake};
 use crate::{
     clock::Instant,
-    fence::Numbers,
     key::LockKey,
     mutex::Mutex,
     owner::OwnerToken,
     protocol::{
         machine::Machine,
-        messages::{EchoSource, Inbox, Push},
+        messages::{EchoSource, Inbox, Push, Transfer},
     },
     unharmed::unharmed,
 };
@@ -56,7 +55,7 @@ impl KeyQueues {
 
     pub(super) fn pushed(self: &Arc<Self>, push: Push) {
         match push {
-            Push::Grant { key, token } => self.unless_echoed(&key, &token, None),
+            Push::Grant { key, token } => self.granted(&key, &token, None),
             Push::Demand { key, token } => {
                 self.at_token(&key, &token, |machine, token| machine.demanded(token));
             }
@@ -67,7 +66,7 @@ impl KeyQueues {
                 if let Some(entry) = self.keys.get(&key) {
                     early_wake::wake_leader(&entry);
                 }
-                self.unless_echoed(&key, &token, Some((secret, numbers)));
+                self.granted(&key, &token, Some(Transfer { secret, numbers }));
             }
             Push::Missed => {
                 for entry in self.keys.all() {
@@ -81,7 +80,9 @@ impl KeyQueues {
     fn echoed(self: &Arc<Self>, source: EchoSource, push: Push) {
         let (key, token, transfer) = match push {
             Push::Grant { key, token } => (key, token, None),
-            Push::Transfer { key, token, secret, numbers } => (key, token, Some((secret, numbers))),
+            Push::Transfer { key, token, secret, numbers } => {
+                (key, token, Some(Transfer { secret, numbers }))
+            }
             Push::Demand { .. } | Push::Yielded { .. } | Push::Missed => return,
         };
         self.at_token(&key, &token, |machine, token| {
@@ -93,13 +94,8 @@ impl KeyQueues {
         });
     }
 
-    /// A grant or a transfer at the driver, unless its echo has taken effect.
-    fn unless_echoed(
-        self: &Arc<Self>,
-        key: &LockKey,
-        token: &str,
-        transfer: Option<(u64, Numbers)>,
-    ) {
+    /// The driver has received a grant or a transfer.
+    fn granted(self: &Arc<Self>, key: &LockKey, token: &str, transfer: Option<Transfer>) {
         self.at_token(key, token, |machine, token| {
             if self.early_echoes.take(key, token.serial()) {
                 machine.follow_echo(token);

@@ -32,7 +32,13 @@ impl KeyQueues {
                 });
             }
         };
-        let answer = async move { queues.store.acquire(&request, over.as_ref(), &progress).await };
+        let answer = async move {
+            // The driver has taken over a claim that its waiter never polled. That waiter's runtime may be blocked.
+            let is_taken_over =
+                matches!(request.kind, RequestKind::Claim) && queues.driver.is_current();
+            let over = over.as_ref().filter(|_| !is_taken_over);
+            queues.store.acquire(&request, over, &progress).await
+        };
         RequestFuture { token, answer: Box::pin(answer), runtime }
     }
 

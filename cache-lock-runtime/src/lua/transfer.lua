@@ -34,8 +34,9 @@ local function transfer(lock, list, fence, secret)
     what = what .. ':' .. high .. ':' .. count
   end
   -- The record comes before the push, whose receiver begins a section. The push has the form and channel of a grant in tell.lua.
+  local channel = token:find('g', -2, true) and inbox .. ':echoes' or inbox
   local heard = not redis.pcall('SET', lock, token, 'PX', expire).err
-    and redis.pcall('PUBLISH', inbox .. ':grants', what .. ' ' .. token .. ' ' .. lock)
+    and redis.pcall('PUBLISH', channel, what .. ' ' .. token .. ' ' .. lock)
   if type(heard) == 'number' then
     return redis.pcall('ZREM', list, token) == 1 and 1 or 2
   end

@@ -278,6 +278,11 @@ impl Machine<'_> {
         self.refuse_late(Some(refusal));
         let due = self.queue.backoff.after_failure(self.env.now);
         let Pending { token, kind, expire, .. } = pending;
+        if fate == Fate::Abandoned && matches!(kind, RequestKind::Claim) {
+            // The lock is the token's, and the release behind the claim stands still as well.
+            self.effects.release =
+                Some(ReleaseRequest::new(token.clone(), expire, self.queue.lasts));
+        }
         let (token, kind) = match fate {
             Fate::Refused => (token, kind.retried()),
             Fate::Unanswered | Fate::Broken | Fate::Abandoned => {
@@ -343,7 +348,7 @@ impl Machine<'_> {
         let early =
             early.filter(|it| standing.is_some() && (it.source.is_none() || it.source == echo));
         let source = echo.filter(|_| listed && pending.may_expect_echo());
-        let echo = source.map(|source| ExpectedEcho { source, head_start: None });
+        let echo = source.map(|source| ExpectedEcho { source, head_start_end: None });
         let Pending { token, kind, expire, granted, .. } = pending;
         if granted && early.is_none() && !self.queue.waiters.is_empty() {
             return self.ask(token, RequestKind::Again);
@@ -361,8 +366,8 @@ impl Machine<'_> {
         });
         if self.queue.waiters.is_empty() {
             self.stop_waiting();
-        } else if let Some(EarlyTransfer { secret, numbers, .. }) = early {
-            self.transferred(token, secret, numbers);
+        } else if let Some(EarlyTransfer { transfer, .. }) = early {
+            self.transferred(token, transfer.secret, transfer.numbers);
         }
     }
 
@@ -399,7 +404,7 @@ impl Machine<'_> {
             Phase::Holding(tenure) => tenure.due(),
             Phase::Asking(pending) | Phase::Passing(pending) => {
                 let asker = pending.asker.as_ref()?;
-                Some(match (pending.head_start, pending.sent) {
+                Some(match (pending.head_start_end, pending.sent) {
                     (Some(end), _) => end,
                     (None, Some(sent)) => sent + self.env.polled_within(pending.expire),
                     // The asker is the only waiter, and sets no timer while its request is out.
@@ -432,7 +437,7 @@ impl Machine<'_> {
                 }
             }
             Phase::Asking(pending) | Phase::Passing(pending) => {
-                if pending.sent.is_some() || pending.head_start.is_some() {
+                if pending.sent.is_some() || pending.head_start_end.is_some() {
                     self.effects.take_over = pending.take_over(self.env);
                 } else {
                     self.refuse_late(Some(Refusal::Backend(BackendError::overloaded())));
@@ -542,7 +547,7 @@ impl Machine<'_> {
             expire,
             sent: Some(now),
             asker: None,
-            head_start: None,
+            head_start_end: None,
             repeated: false,
             granted: false,
             transfer: None,

@@ -247,7 +247,14 @@ pub(crate) enum Push {
 /// Where a manager's pushes arrive.
 pub(crate) type Inbox = mpsc::UnboundedReceiver<Push>;
 
-/// The connection of a caller's runtime that receives a copy of each grant and transfer, by its number.
+/// The part of a [`Push::Transfer`] that a grant lacks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Transfer {
+    pub(crate) secret: u64,
+    pub(crate) numbers: Numbers,
+}
+
+/// The connection of a caller's runtime that receives echoes, by its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EchoSource(pub(crate) u64);
 

@@ -4,11 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     effects::{Env, TakeOver},
-    messages::{EchoSource, RequestKind, StandingRequest},
+    messages::{EchoSource, RequestKind, StandingRequest, Transfer},
     tenure::Tenure,
     waiter::Waiter,
 };
-use crate::{clock::Instant, fence::Numbers, owner::OwnerToken};
+use crate::{clock::Instant, owner::OwnerToken};
 
 #[derive(Debug)]
 pub(super) enum Phase {
@@ -75,7 +75,7 @@ pub(super) struct Pending {
     /// The waiter whose future drives the request, if no task does.
     pub(super) asker: Option<Arc<Waiter>>,
     /// When the driver takes a claim over from its asker.
-    pub(super) head_start: Option<Instant>,
+    pub(super) head_start_end: Option<Instant>,
     /// The request before it failed with its connection.
     pub(super) repeated: bool,
     /// A grant to the token was pushed, of which the answer may not know.
@@ -91,8 +91,7 @@ pub(super) struct Pending {
 pub(super) struct EarlyTransfer {
     /// `None` if the driver has received it.
     pub(super) source: Option<EchoSource>,
-    pub(super) secret: u64,
-    pub(super) numbers: Numbers,
+    pub(super) transfer: Transfer,
 }
 
 impl Pending {
@@ -143,7 +142,7 @@ impl Registered {
 pub(super) struct ExpectedEcho {
     pub(super) source: EchoSource,
     /// When the driver claims the lock. `None` until the driver has received the push.
-    pub(super) head_start: Option<Instant>,
+    pub(super) head_start_end: Option<Instant>,
 }
 
 /// The time in which a transfer begins a section.

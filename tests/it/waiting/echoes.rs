@@ -25,7 +25,7 @@ use crate::common::{
     monitor::Monitor,
 };
 
-/// The connections that subscribe to a grant channel alone.
+/// The connections that subscribe to an echo channel alone.
 fn echo_connections(server: &RedisServer) -> usize {
     server.cli(&["CLIENT", "LIST"]).matches(" sub=1 ").count()
 }
@@ -39,6 +39,9 @@ async fn wait(
     loop {
         tokio::time::sleep(Duration::from_millis(2)).await;
         if let Some(token) = listed(server).pop() {
+            // Behind the response on its connection, so the waiter has read that.
+            locks.ping().await.expect("the server answers");
+            tokio::task::yield_now().await;
             return (waiter, token);
         }
     }
@@ -92,7 +95,8 @@ async fn one_runtime_of_a_manager_receives_echoes() {
     guarded(until_echoed(&server, &holder, &locks)).await;
     let on_second_runtime = async {
         for _ in 0..5 {
-            hand_off(&server, &holder, &locks).await;
+            let token = hand_off(&server, &holder, &locks).await;
+            assert!(!token.ends_with('g'), "its echo would pile up for the idle runtime");
         }
         echo_connections(&server)
     };
@@ -211,4 +215,91 @@ async fn refused_subscription_costs_no_turn_and_is_not_repeated() {
     let calls = server.cli(&["INFO", "commandstats"]);
     let subscribe = calls.lines().find(|line| line.starts_with("cmdstat_subscribe:"));
     assert!(subscribe.is_some_and(|line| line.contains("rejected_calls=1,")), "{calls}");
+}
+
+#[tokio::test]
+async fn echo_of_a_transfer_needs_no_claim() {
+    let server = RedisServer::start();
+    let (holder, locks) = (manager(&server).await, manager(&server).await);
+    guarded(until_echoed(&server, &holder, &locks)).await;
+    let monitor = Monitor::of(&server);
+    let rounds = async {
+        loop {
+            super::retained::retain(&holder).await;
+            let demanded = holder.stats().demanded;
+            let guard = locks.acquire("room", &LONG).await.expect("it gets its turn");
+            let token = server.cli(&["GET", "room"]);
+            let calls = monitor.calls(&server).iter().filter(|call| call.owner == token).count();
+            release(guard).await;
+            if calls == 1 && holder.stats().demanded > demanded && token.ends_with('g') {
+                return;
+            }
+        }
+    };
+    guarded(rounds).await;
+    assert!(monitor.has_seen(&server, r#":echoes" "transfer:"#));
+}
+
+#[tokio::test]
+async fn lost_echo_costs_no_turn() {
+    let server = RedisServer::start();
+    let (holder, locks) = (manager(&server).await, manager(&server).await);
+    guarded(until_echoed(&server, &holder, &locks)).await;
+    let held = holder.acquire("room", &LONG).await.expect("it is free");
+    let (waiter, token) = guarded(wait(&server, &locks)).await;
+    let clients = server.cli(&["CLIENT", "LIST"]);
+    let line = clients.lines().find(|line| line.contains(" sub=1 ")).expect("it subscribes");
+    server.cli(&["CLIENT", "KILL", "ID", line.split([' ', '=']).nth(1).expect("an id")]);
+    release(held).await;
+    let turn = guarded(waiter).await.expect("no panic").expect("it gets its turn");
+    assert_eq!(server.cli(&["GET", "room"]), token);
+    release(turn).await;
+    guarded(until_echoed(&server, &holder, &locks)).await;
+}
+
+/// As at the end of a `block_on` whose `select!` has taken another branch.
+#[tokio::test]
+async fn waiter_that_leaves_after_its_echo_lets_no_grant_run_out() {
+    let server = RedisServer::start();
+    let (holder, locks) = (manager(&server).await, manager(&server).await);
+    guarded(until_echoed(&server, &holder, &locks)).await;
+    for is_sent in [false, true] {
+        let rounds = async {
+            loop {
+                let guard = holder.acquire("room", &LONG).await.expect("it is free");
+                let mut waiter = acquiring(&locks, LONG);
+                let polled = tokio::time::timeout(Duration::from_millis(20), &mut waiter).await;
+                assert!(polled.is_err());
+                release(guard).await;
+                // Behind the echo on its connection.
+                locks.ping().await.expect("the server answers");
+                let before = expired(&server);
+                if is_sent
+                    && waiter.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready()
+                {
+                    continue;
+                }
+                drop(waiter);
+                wait_until("the lock is free", || server.cli(&["EXISTS", "room"]) == "0");
+                if expired(&server) == before {
+                    return;
+                }
+            }
+        };
+        guarded(rounds).await;
+    }
+}
+
+#[cfg(all(feature = "serde", feature = "single-flight"))]
+#[tokio::test]
+async fn manager_that_reads_records_subscribes_no_runtime() {
+    let server = RedisServer::start();
+    let (holder, locks) = (manager(&server).await, manager(&server).await);
+    let options = cache_lock::SingleFlight::new().record(super::SECOND);
+    let compute = async || Ok::<_, std::convert::Infallible>(7);
+    locks.single_flight("price", &options, compute).await.expect("it is computed");
+    for _ in 0..5 {
+        guarded(hand_off(&server, &holder, &locks)).await;
+    }
+    assert_eq!(echo_connections(&server), 0);
 }

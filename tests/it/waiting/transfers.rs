@@ -122,7 +122,8 @@ async fn forged_transfer_begins_no_section() {
         while !waiter.is_finished() {
             let token = server.cli(&["ZRANGE", WAITING, "0", "0"]);
             if token.starts_with("cl2:") {
-                let channel = format!("{}:grants", inbox(&token));
+                let echoes = if token.ends_with('g') { ":echoes" } else { "" };
+                let channel = format!("{}{echoes}", inbox(&token));
                 server.cli(&["PUBLISH", &channel, &format!("transfer:7:1:1 {token} room")]);
                 forged += 1;
                 break;
@@ -210,6 +211,6 @@ async fn waiter_that_counts_as_dead_is_told_of_no_transfer() {
         server.cli(&["EVAL", ask, "2", "room", WAITING, SILENT]);
         wait_until_clean(&server);
     }
-    assert!(monitor.has_seen(&server, r#""cl2:silent:grants" "grant "#));
-    assert!(!monitor.has_seen(&server, r#""cl2:silent:grants" "transfer"#));
+    assert!(monitor.has_seen(&server, r#""cl2:silent" "grant "#));
+    assert!(!monitor.has_seen(&server, r#""cl2:silent" "transfer"#));
 }

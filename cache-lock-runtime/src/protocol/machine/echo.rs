@@ -8,22 +8,21 @@ use std::sync::Arc;
 use super::Machine;
 use crate::{
     clock::Instant,
-    fence::Numbers,
     owner::OwnerToken,
     protocol::{
-        messages::{EchoSource, RequestKind},
+        messages::{EchoSource, RequestKind, Transfer},
         phase::{EarlyTransfer, Pending, Phase},
     },
 };
 
 impl Machine<'_> {
-    /// The echo of a grant, or of a transfer with its secret and numbers. An echo that no waiter expects changes nothing:
+    /// The echo of a grant, or of a transfer. An echo that no waiter expects changes nothing:
     /// the driver's push decides. Returns true if the echo has taken effect ahead of that push.
     pub(crate) fn echoed(
         &mut self,
         source: EchoSource,
         token: OwnerToken,
-        transfer: Option<(u64, Numbers)>,
+        transfer: Option<Transfer>,
     ) -> bool {
         match &mut self.queue.phase {
             Phase::Registered(registered) if registered.token == token => {
@@ -31,8 +30,8 @@ impl Machine<'_> {
                     return false;
                 };
                 self.take_turn(token, transfer);
-                self.claim_directly(echo.head_start);
-                echo.head_start.is_none()
+                self.claim_directly(echo.head_start_end);
+                echo.head_start_end.is_none()
             }
             _ => self.hold_back(Some(source), &token, transfer),
         }
@@ -44,41 +43,40 @@ impl Machine<'_> {
         &mut self,
         source: Option<EchoSource>,
         token: &OwnerToken,
-        transfer: Option<(u64, Numbers)>,
+        transfer: Option<Transfer>,
     ) -> bool {
         let pending = self.queue.phase.pending_under(token);
         let Some(pending) = pending.filter(|it| it.may_expect_echo() && !it.granted) else {
             return false;
         };
         pending.granted = true;
-        pending.transfer =
-            transfer.map(|(secret, numbers)| Box::new(EarlyTransfer { source, secret, numbers }));
+        pending.transfer = transfer.map(|transfer| Box::new(EarlyTransfer { source, transfer }));
         true
     }
 
     /// The driver has received a grant, or a transfer, whose echo has not taken effect.
-    pub(crate) fn pushed(&mut self, token: OwnerToken, transfer: Option<(u64, Numbers)>) {
+    pub(crate) fn pushed(&mut self, token: OwnerToken, transfer: Option<Transfer>) {
         if !self.defer(&token, transfer) {
             self.take_turn(token, transfer);
         }
     }
 
-    fn take_turn(&mut self, token: OwnerToken, transfer: Option<(u64, Numbers)>) {
+    fn take_turn(&mut self, token: OwnerToken, transfer: Option<Transfer>) {
         match transfer {
-            Some((secret, numbers)) => self.transferred(token, secret, numbers),
+            Some(Transfer { secret, numbers }) => self.transferred(token, secret, numbers),
             None => self.granted(token),
         }
     }
 
     /// Returns true if the push takes effect later: after the head start, if a waiter expects its echo, or after the
     /// response that it has overtaken.
-    fn defer(&mut self, token: &OwnerToken, transfer: Option<(u64, Numbers)>) -> bool {
+    fn defer(&mut self, token: &OwnerToken, transfer: Option<Transfer>) -> bool {
         if let Phase::Registered(registered) = &mut self.queue.phase
             && registered.token == *token
             && let Some(echo) = &mut registered.echo
         {
             let end = self.env.now + self.env.head_start(registered.expire);
-            registered.due = registered.due.min(*echo.head_start.get_or_insert(end));
+            registered.due = registered.due.min(*echo.head_start_end.get_or_insert(end));
             registered.kind = RequestKind::Claim;
             return true;
         }
@@ -91,7 +89,7 @@ impl Machine<'_> {
         if let Some(pending) = self.queue.phase.pending_under(&token) {
             pending.granted = true;
             if matches!(pending.kind, RequestKind::Claim) {
-                pending.head_start = Some(self.env.now + self.env.head_start(pending.expire));
+                pending.head_start_end = Some(self.env.now + self.env.head_start(pending.expire));
             }
         } else if matches!(&self.queue.phase, Phase::Registered(it) if it.token == token) {
             self.granted(token);
@@ -101,7 +99,7 @@ impl Machine<'_> {
     /// A second waiter depends on the next push, so the driver handles it.
     pub(super) fn expect_no_echo(&mut self) {
         if let Phase::Registered(registered) = &mut self.queue.phase
-            && registered.echo.take().is_some_and(|echo| echo.head_start.is_some())
+            && registered.echo.take().is_some_and(|echo| echo.head_start_end.is_some())
         {
             // The push has come already. Asking also ends the standing, before a forged copy of a transfer arrives.
             let token = registered.token.clone();
@@ -110,13 +108,13 @@ impl Machine<'_> {
     }
 
     /// Has the leader's own future send the claim. A leader without a waker is being polled, and would overlook it.
-    fn claim_directly(&mut self, head_start: Option<Instant>) {
+    fn claim_directly(&mut self, head_start_end: Option<Instant>) {
         if let Phase::Asking(pending @ Pending { kind: RequestKind::Claim, .. }) =
             &mut self.queue.phase
             && let Some(leader) = self.queue.waiters.front()
             && let Some(waker) = leader.take_waker()
         {
-            (pending.asker, pending.head_start) = (Some(Arc::clone(leader)), head_start);
+            (pending.asker, pending.head_start_end) = (Some(Arc::clone(leader)), head_start_end);
             self.effects.asker = Some(Arc::clone(leader));
             self.effects.wake.push(waker);
         }

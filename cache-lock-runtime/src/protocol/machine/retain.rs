@@ -99,7 +99,8 @@ impl Machine<'_> {
 
     /// `retention` applies if the leader retains.
     pub(super) fn new_token_with(&self, retention: Retention) -> OwnerToken {
-        self.env.tokens.next_with(if self.leader_retains() { retention } else { Retention::Never })
+        let retention = if self.leader_retains() { retention } else { Retention::Never };
+        self.env.tokens.next_with(retention, self.queue.waiters.has_one())
     }
 
     /// How many fencing numbers are reserved: one for each waiter that needs one, and more where others may come

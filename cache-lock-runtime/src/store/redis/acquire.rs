@@ -315,7 +315,7 @@ impl PendingAcquire<'_> {
         let mut response = self.read(answer, sent_at);
         if let Ok(AcquireResponse::Busy { listed: true, standing, echo, .. }) = &mut response {
             standing.take_if(|_| !self.accepts_transfer(listener));
-            *echo = source;
+            *echo = source.filter(|_| self.request.token.is_echoed());
             if source.is_none() {
                 self.store.connections().want_echoes(&connection);
             }

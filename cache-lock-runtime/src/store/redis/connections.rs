@@ -469,7 +469,7 @@ impl Connections {
         BackendError::new(BackendErrorKind::Timeout, message)
     }
 
-    /// Takes what the server has sent unasked. It runs where the connection is read, so it must not block.
+    /// Handles a message that the server has sent unasked. It runs where the connection is read, so it must not block.
     fn receive(&self, number: u64, runtime: Id, info: &PushInfo) {
         if info.kind != PushKind::Disconnection {
             return match self.listens(runtime) {

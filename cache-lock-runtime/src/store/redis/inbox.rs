@@ -31,7 +31,7 @@ pub(super) struct Mailbox {
     /// The server's address, for the log.
     server: String,
     /// The manager. What its tokens begin with is the channel.
-    tokens: Arc<TokenSource>,
+    pub(super) tokens: Arc<TokenSource>,
     sender: mpsc::UnboundedSender<Push>,
     /// The number of the connection on which pushes are heard.
     live: AtomicU64,
@@ -97,10 +97,10 @@ impl Mailbox {
         Rights { counts, reads: !self.may_not_read.load(Ordering::Relaxed) }
     }
 
-    /// The channel of grants and transfers, which tell.lua and transfer.lua name as well. Other pushes would wake the
-    /// runtime that receives echoes in vain.
-    pub(super) fn grant_channel(&self) -> String {
-        self.tokens.channel() + ":grants"
+    /// The channel of the grants and transfers that have an echo; tell.lua and transfer.lua name it as well. Other pushes
+    /// would wake the caller's runtime in vain, and pile up on the server while that runtime is idle.
+    pub(super) fn echo_channel(&self) -> String {
+        self.tokens.channel() + ":echoes"
     }
 
     /// A connection is to be opened that listens.
@@ -168,7 +168,7 @@ impl Mailbox {
         let listener = apart.unwrap_or(&mut *connection);
         let listening = async {
             // The scripts count the subscribers of the inbox, so it comes last.
-            listener.subscribe(self.grant_channel()).await?;
+            listener.subscribe(self.echo_channel()).await?;
             listener.subscribe(self.tokens.channel()).await
         };
         let may_not_listen = refused(listening.await)?;

@@ -107,7 +107,7 @@ struct Records {
 struct Subscriber {
     connection: Connection,
     received: Receiver<PushInfo>,
-    channels: [String; 2],
+    channel: String,
     mailbox: Mailbox,
     pushes: Inbox,
     is_open: bool,
@@ -128,9 +128,10 @@ impl ReplayServer {
             let mut connection = connect(&format!("{}?protocol=resp3", redis.url()));
             let (sender, received) = channel();
             connection.set_push_sender(sender);
+            let channel = tokens.channel();
             let (mailbox, pushes) = Mailbox::new(String::new(), Arc::clone(tokens));
-            let (channels, is_open) = ([mailbox.grant_channel(), tokens.channel()], false);
-            inboxes.push(Subscriber { connection, received, channels, mailbox, pushes, is_open });
+            let is_open = false;
+            inboxes.push(Subscriber { connection, received, channel, mailbox, pushes, is_open });
         }
         Self {
             connection: connect(&url),
@@ -168,21 +169,15 @@ impl ReplayServer {
         let inbox = &mut self.inboxes[manager];
         inbox.forget_pushes();
         if !inbox.is_open {
-            for channel in &inbox.channels {
-                inbox.connection.subscribe_resp3(channel).expect("subscribed");
-            }
+            inbox.connection.subscribe_resp3(&inbox.channel).expect("subscribed");
             inbox.is_open = true;
-            // The client does not wait for the response to SUBSCRIBE.
-            inbox.forget_pushes();
         }
     }
 
     pub(crate) fn close_inbox(&mut self, manager: usize) {
         let inbox = &mut self.inboxes[manager];
         if inbox.is_open {
-            for channel in &inbox.channels {
-                inbox.connection.unsubscribe_resp3(channel).expect("unsubscribed");
-            }
+            inbox.connection.unsubscribe_resp3(&inbox.channel).expect("unsubscribed");
             inbox.is_open = false;
             inbox.forget_pushes();
         }

@@ -3,12 +3,13 @@
 use std::task::{Context, Waker};
 
 use super::*;
+use crate::protocol::messages::Transfer;
 
 const SOURCE: EchoSource = EchoSource(3);
 const HEAD_START: Duration = Duration::from_millis(5);
 
-fn transfer() -> Option<(u64, Numbers)> {
-    Some((SECRET, Numbers::new(7, 7)))
+fn transfer() -> Option<Transfer> {
+    Some(Transfer { secret: SECRET, numbers: Numbers::new(7, 7) })
 }
 
 fn busy_with_echo() -> Result<AcquireResponse, AcquireError> {
@@ -50,7 +51,19 @@ fn leader_claims_at_the_echo_until_its_head_start_is_over() {
         assert_eq!(key.due(), START + HEAD_START);
         key.at(START + HEAD_START, |machine| machine.on_timer());
         assert!(key.effects.take_over.is_some());
+        assert!(matches!(key.queue.refusal, Some(Refusal::Busy { .. })));
     }
+}
+
+#[test]
+fn cancelled_claim_on_a_blocked_runtime_is_released_by_the_driver() {
+    let (mut key, token, waiter) = expecting();
+    key.at(START, |machine| machine.echoed(SOURCE, token.clone(), None));
+    key.at(START, |machine| machine.leave(&waiter));
+    let error = BackendError::new(BackendErrorKind::Timeout, "it stands still");
+    let abandoned = AcquireError { error, fate: Fate::Abandoned };
+    key.at(START, |machine| machine.answered(&token, Err(abandoned)));
+    assert_eq!(key.effects.release.map(|release| release.token), Some(token));
 }
 
 #[test]
@@ -120,7 +133,7 @@ fn before_response(events: impl FnOnce(&mut Machine<'_>, OwnerToken)) -> Option<
 
 #[test]
 fn first_transfer_that_overtakes_the_response_begins_the_section() {
-    let forged = Some((SECRET, Numbers::new(9, 9)));
+    let forged = Some(Transfer { secret: SECRET, numbers: Numbers::new(9, 9) });
     let echo_first = before_response(|machine, token| {
         assert!(machine.echoed(SOURCE, token.clone(), transfer()));
         machine.echoed(SOURCE, token.clone(), forged);
@@ -137,7 +150,10 @@ fn first_transfer_that_overtakes_the_response_begins_the_section() {
 fn doubtful_transfer_that_overtakes_the_response_is_claimed() {
     let doubtful: [fn(&mut Machine<'_>, OwnerToken); 4] = [
         |machine, token| assert!(machine.echoed(EchoSource(4), token, transfer())),
-        |machine, token| machine.pushed(token, Some((SECRET + 1, Numbers::new(7, 7)))),
+        |machine, token| {
+            machine
+                .pushed(token, Some(Transfer { secret: SECRET + 1, numbers: Numbers::new(7, 7) }))
+        },
         |machine, token| {
             machine.pushed(token.clone(), None);
             machine.pushed(token, transfer());

@@ -1,10 +1,10 @@
 //! The connection that receives echoes: that of the first runtime whose caller waits for another process.
 //!
-//! The server writes each grant to each subscriber, so a manager has one such connection, however many runtimes it serves.
+//! The server writes each echo to each subscriber, so a manager has one such connection, however many runtimes it serves.
 
 use std::sync::{
     OnceLock, Weak,
-    atomic::{AtomicU64, Ordering},
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use redis::PushInfo;
@@ -17,18 +17,20 @@ use crate::{
     store::redis::inbox::{self, NONE},
 };
 
-/// What the connections of a manager share.
+/// The state that a manager's connections share.
 #[derive(Default)]
 pub(super) struct Echoes {
     /// The number of the connection that subscribes.
     subscriber: AtomicU64,
+    /// The manager has read a record of a single flight.
+    reads_records: AtomicBool,
     reader: OnceLock<EchoReader>,
 }
 
-/// What one connection has of its own.
+/// The state of one connection.
 #[derive(Default)]
 pub(super) struct EchoSubscription {
-    /// The number of the listening connection whose grant channel this one has subscribed to. The next listener may have
+    /// The number of the listening connection whose echo channel this one has subscribed to. The next listener may have
     /// another name.
     listener: AtomicU64,
     wanted: Notify,
@@ -39,7 +41,10 @@ struct Vacate<'a>(&'a Weak<Connections>, u64);
 
 impl Drop for Vacate<'_> {
     fn drop(&mut self) {
-        if let Some(connections) = self.0.upgrade() {
+        if let Some(connections) = self.0.upgrade()
+            && connections.echoes.subscriber.load(Ordering::Relaxed) == self.1
+        {
+            connections.mailbox.tokens.set_echo_runtime(None);
             connections.echoes.replace_subscriber(self.1, NONE);
         }
     }
@@ -48,11 +53,13 @@ impl Drop for Vacate<'_> {
 impl Echoes {
     /// True if `new` is the subscriber now.
     fn replace_subscriber(&self, old: u64, new: u64) -> bool {
-        let order = Ordering::Relaxed;
-        self.subscriber.compare_exchange(old, new, order, order).err().is_none_or(|is| is == new)
+        self.subscriber
+            .compare_exchange(old, new, Ordering::AcqRel, Ordering::Relaxed)
+            .err()
+            .is_none_or(|is| is == new)
     }
 
-    /// Takes what the server has sent over a connection of a caller's runtime.
+    /// Hands a message on a connection of a caller's runtime to the reader.
     pub(super) fn receive(&self, number: u64, info: &PushInfo) {
         if let Some((reader, push)) = self.reader.get().zip(inbox::read_push(info)) {
             reader(EchoSource(number), push);
@@ -76,13 +83,23 @@ impl Connections {
 
     /// A caller of this connection waits for a push. The connection subscribes, unless another one has.
     pub(in crate::store::redis) fn want_echoes(&self, connection: &Connection) {
-        if [NONE, connection.number].contains(&self.echoes.subscriber.load(Ordering::Relaxed)) {
+        let Echoes { subscriber, reads_records, .. } = &self.echoes;
+        if [NONE, connection.number].contains(&subscriber.load(Ordering::Relaxed))
+            && !reads_records.load(Ordering::Relaxed)
+        {
             connection.echoes.wanted.notify_one();
         }
     }
+
+    /// No connection subscribes from now on. The server closes a subscriber whose unsent responses exceed its limit for
+    /// subscribers, 32 MB by default, and a burst of large records does.
+    #[cfg(all(feature = "serde", feature = "single-flight"))]
+    pub(in crate::store::redis) fn note_record_read(&self) {
+        self.echoes.reads_records.store(true, Ordering::Relaxed);
+    }
 }
 
-/// Subscribes a connection of a caller's runtime to the grant channel when its callers wait. Returns if the server refuses:
+/// Subscribes a connection of a caller's runtime to the echo channel when its callers wait. Returns if the server refuses:
 /// then the driver handles all pushes.
 pub(super) async fn subscribe_to_echoes(connections: &Weak<Connections>, connection: &Connection) {
     let _vacate = Vacate(connections, connection.number);
@@ -99,7 +116,9 @@ pub(super) async fn subscribe_to_echoes(connections: &Weak<Connections>, connect
         {
             continue;
         }
-        let channel = connections.mailbox.grant_channel();
+        let channel = connections.mailbox.echo_channel();
+        // Tokens that are made too early merely have no echo.
+        connections.mailbox.tokens.set_echo_runtime(Some(connection.runtime.id()));
         drop(connections);
         if let Err(error) = multiplexed.subscribe(&channel).await {
             return log::debug!(%error, "SUBSCRIBE is refused; the manager's thread claims all grants");

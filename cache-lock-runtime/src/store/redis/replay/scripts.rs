@@ -73,7 +73,7 @@ fn replay(
             let sources = &sources[usize::from(token.manager)];
             let retention =
                 if config.retains > 0 { Retention::UntilTransfer } else { Retention::Never };
-            tokens.entry(token).or_insert_with(|| sources.next_with(retention)).clone()
+            tokens.entry(token).or_insert_with(|| sources.next_with(retention, false)).clone()
         };
         let asked = match served.request {
             Request::Set { token, expire, block } => {
