@@ -142,6 +142,9 @@ step "Packages" scripts/check-packages.sh
 step "Quickstart" quickstart
 step "Documentation's tests" cargo test --workspace --all-features --doc
 step "Fault lab, 30 s on each store" embedded fault-lab --minutes 0.5 --seed 1
+# A manager that reads records of flights has no echoes.
+step "Fault lab without flights, 30 s" embedded fault-lab --minutes 0.5 --seed 1 --stores redis \
+    --callers 4 --sections guard,unfenced,body
 step "Seckill inside one process" embedded seckill --mode all
 step "Seckill with Redis and MongoDB" served seckill --mode all
 step "Seckill with four processes" served seckill --mode all --processes 4
