@@ -57,11 +57,12 @@ async fn idle_manager_has_another_name_after_its_connections_have_ended() {
     let (locks, other) = (connect(&server).await, connect(&server).await);
     let old = wait_for_turn(&server, &locks, &other).await;
     assert!(channels(&server).contains(&old));
-    wait_until_idle(&locks);
-    kill_connections(&server);
-    // The first may be asked for before the end of the connection is noticed.
+    // The manager may make a token before it notices the end of the connection. If that token is still in use when the
+    // next connection opens, the name stays.
     let renamed = async {
         loop {
+            wait_until_idle(&locks);
+            kill_connections(&server);
             let guard = locks.acquire("room", &LONG).await.expect("free");
             let name = holder(&server);
             guard.release().await.expect("the server answers");
