@@ -30,6 +30,11 @@ fn echo_connections(server: &RedisServer) -> usize {
     server.cli(&["CLIENT", "LIST"]).matches(" sub=1 ").count()
 }
 
+/// Whether the server has got a claim under a token: a request for a lease of [`LONG`] whose last argument tells of a grant.
+fn was_claimed(server: &RedisServer, monitor: &Monitor, token: &str) -> bool {
+    monitor.has_seen(server, &format!(r#""{token}" "3600000" "1" "1" "2""#))
+}
+
 /// Puts a caller on the waiting list, without blocking its runtime. Returns its token.
 async fn wait(
     server: &RedisServer,
@@ -63,12 +68,20 @@ async fn until_echoed(server: &RedisServer, holder: &LockManager, locks: &LockMa
         let token = hand_off(server, holder, locks).await;
         let mut calls = monitor.calls(server);
         calls.retain(|call| call.owner == token);
-        let is_claimed = monitor.has_seen(server, &format!(r#""{token}" "3600000" "1" "1" "2""#));
+        let is_claimed = was_claimed(server, &monitor, &token);
         if is_claimed && calls.len() == 3 && calls.iter().all(|call| call.client == calls[0].client)
         {
             return token;
         }
     }
+}
+
+/// A server, a manager to hold the lock, and a manager that receives echoes on the current runtime.
+async fn echoing() -> (RedisServer, LockManager, LockManager) {
+    let server = RedisServer::start();
+    let (holder, locks) = (manager(&server).await, manager(&server).await);
+    guarded(until_echoed(&server, &holder, &locks)).await;
+    (server, holder, locks)
 }
 
 fn on_new_runtime<T>(future: impl Future<Output = T>) -> T {
@@ -90,9 +103,7 @@ fn waiter_claims_over_its_own_connection_on_each_runtime_in_turn() {
 
 #[tokio::test]
 async fn one_runtime_of_a_manager_receives_echoes() {
-    let server = RedisServer::start();
-    let (holder, locks) = (manager(&server).await, manager(&server).await);
-    guarded(until_echoed(&server, &holder, &locks)).await;
+    let (server, holder, locks) = echoing().await;
     let on_second_runtime = async {
         for _ in 0..5 {
             let token = hand_off(&server, &holder, &locks).await;
@@ -139,9 +150,7 @@ async fn without_driver<T>(locks: &LockManager, meanwhile: impl Future<Output = 
 
 #[tokio::test]
 async fn grant_needs_no_driver_and_its_late_push_costs_no_request() {
-    let server = RedisServer::start();
-    let (holder, locks) = (manager(&server).await, manager(&server).await);
-    guarded(until_echoed(&server, &holder, &locks)).await;
+    let (server, holder, locks) = echoing().await;
     let monitor = Monitor::of(&server);
     let token = guarded(without_driver(&locks, hand_off(&server, &holder, &locks))).await;
     // The driver reads its pushes in order, so it has read the late one when it has claimed another grant.
@@ -159,9 +168,7 @@ async fn grant_needs_no_driver_and_its_late_push_costs_no_request() {
 /// The manager's thread claims the grant, and passes the lock on when the waiter is not polled.
 #[tokio::test]
 async fn blocked_runtime_lets_no_grant_run_out() {
-    let server = RedisServer::start();
-    let (holder, locks) = (manager(&server).await, manager(&server).await);
-    guarded(until_echoed(&server, &holder, &locks)).await;
+    let (server, holder, locks) = echoing().await;
     let monitor = Monitor::of(&server);
     let rounds = async {
         loop {
@@ -171,8 +178,7 @@ async fn blocked_runtime_lets_no_grant_run_out() {
             let before = expired(&server);
             thread::scope(|scope| drop(scope.spawn(|| on_new_runtime(release(guard)))));
             wait_until("the lock is free", || server.cli(&["EXISTS", "room"]) == "0");
-            let is_claimed =
-                monitor.has_seen(&server, &format!(r#""{token}" "3600000" "1" "1" "2""#));
+            let is_claimed = was_claimed(&server, &monitor, &token);
             let is_in_time = is_claimed && expired(&server) == before;
             release(waiter.await.expect("no panic").expect("it asks anew")).await;
             if is_in_time {
@@ -219,9 +225,7 @@ async fn refused_subscription_costs_no_turn_and_is_not_repeated() {
 
 #[tokio::test]
 async fn echo_of_a_transfer_needs_no_claim() {
-    let server = RedisServer::start();
-    let (holder, locks) = (manager(&server).await, manager(&server).await);
-    guarded(until_echoed(&server, &holder, &locks)).await;
+    let (server, holder, locks) = echoing().await;
     let monitor = Monitor::of(&server);
     let rounds = async {
         loop {
@@ -242,9 +246,7 @@ async fn echo_of_a_transfer_needs_no_claim() {
 
 #[tokio::test]
 async fn lost_echo_costs_no_turn() {
-    let server = RedisServer::start();
-    let (holder, locks) = (manager(&server).await, manager(&server).await);
-    guarded(until_echoed(&server, &holder, &locks)).await;
+    let (server, holder, locks) = echoing().await;
     let held = holder.acquire("room", &LONG).await.expect("it is free");
     let (waiter, token) = guarded(wait(&server, &locks)).await;
     let clients = server.cli(&["CLIENT", "LIST"]);
@@ -260,9 +262,7 @@ async fn lost_echo_costs_no_turn() {
 /// As at the end of a `block_on` whose `select!` has taken another branch.
 #[tokio::test]
 async fn waiter_that_leaves_after_its_echo_lets_no_grant_run_out() {
-    let server = RedisServer::start();
-    let (holder, locks) = (manager(&server).await, manager(&server).await);
-    guarded(until_echoed(&server, &holder, &locks)).await;
+    let (server, holder, locks) = echoing().await;
     for is_sent in [false, true] {
         let rounds = async {
             loop {
