@@ -7,7 +7,7 @@ use std::{
         Arc, Barrier,
         atomic::{AtomicBool, Ordering},
     },
-    task::{Context, Wake, Waker},
+    task::{Context, Poll, Wake, Waker},
     thread,
     time::Duration,
 };
@@ -33,6 +33,14 @@ fn echo_connections(server: &RedisServer) -> usize {
 /// Whether the server has got a claim under a token: a request for a lease of [`LONG`] whose last argument tells of a grant.
 fn was_claimed(server: &RedisServer, monitor: &Monitor, token: &str) -> bool {
     monitor.has_seen(server, &format!(r#""{token}" "3600000" "1" "1" "2""#))
+}
+
+/// Whether a token's first two requests went over different connections. Only then has its waiter expected an echo, and the
+/// driver stepped in: after a yield, for one, the driver sends both.
+fn driver_stepped_in(server: &RedisServer, monitor: &Monitor, token: &str) -> bool {
+    let mut calls = monitor.calls(server);
+    calls.retain(|call| call.owner == token);
+    matches!(&calls[..], [first, second, ..] if first.client != second.client)
 }
 
 /// Puts a caller on the waiting list, without blocking its runtime. Returns its token.
@@ -179,7 +187,9 @@ async fn blocked_runtime_lets_no_grant_run_out() {
             thread::scope(|scope| drop(scope.spawn(|| on_new_runtime(release(guard)))));
             wait_until("the lock is free", || server.cli(&["EXISTS", "room"]) == "0");
             let is_claimed = was_claimed(&server, &monitor, &token);
-            let is_in_time = is_claimed && expired(&server) == before;
+            let is_in_time = is_claimed
+                && driver_stepped_in(&server, &monitor, &token)
+                && expired(&server) == before;
             release(waiter.await.expect("no panic").expect("it asks anew")).await;
             if is_in_time {
                 return;
@@ -245,24 +255,59 @@ async fn echo_of_a_transfer_needs_no_claim() {
 }
 
 #[tokio::test]
-async fn lost_echo_costs_no_turn() {
+async fn driver_claims_a_grant_whose_echo_is_lost() {
     let (server, holder, locks) = echoing().await;
-    let held = holder.acquire("room", &LONG).await.expect("it is free");
-    let (waiter, token) = guarded(wait(&server, &locks)).await;
-    let clients = server.cli(&["CLIENT", "LIST"]);
-    let line = clients.lines().find(|line| line.contains(" sub=1 ")).expect("it subscribes");
-    server.cli(&["CLIENT", "KILL", "ID", line.split([' ', '=']).nth(1).expect("an id")]);
-    release(held).await;
-    let turn = guarded(waiter).await.expect("no panic").expect("it gets its turn");
-    assert_eq!(server.cli(&["GET", "room"]), token);
-    release(turn).await;
-    guarded(until_echoed(&server, &holder, &locks)).await;
+    let monitor = Monitor::of(&server);
+    let rounds = async {
+        loop {
+            let held = holder.acquire("room", &LONG).await.expect("it is free");
+            let (waiter, token) = wait(&server, &locks).await;
+            let clients = server.cli(&["CLIENT", "LIST"]);
+            let line =
+                clients.lines().find(|line| line.contains(" sub=1 ")).expect("it subscribes");
+            server.cli(&["CLIENT", "KILL", "ID", line.split([' ', '=']).nth(1).expect("an id")]);
+            release(held).await;
+            let turn = waiter.await.expect("no panic").expect("it gets its turn");
+            let is_claimed = was_claimed(&server, &monitor, &token)
+                && driver_stepped_in(&server, &monitor, &token);
+            release(turn).await;
+            until_echoed(&server, &holder, &locks).await;
+            if is_claimed {
+                return;
+            }
+        }
+    };
+    guarded(rounds).await;
+}
+
+/// G6. The driver stands still, so it does not take the claim over.
+#[tokio::test]
+async fn timeout_holds_while_the_waiter_claims() {
+    const TIMEOUT: Duration = Duration::from_millis(300);
+    let (_server, holder, locks) = echoing().await;
+    let guard = holder.acquire("room", &LONG).await.expect("it is free");
+    let late_poll = async {
+        let mut waiter = acquiring(&locks, LONG.timeout(TIMEOUT));
+        // On a busy machine its time may be over already.
+        if let Ok(outcome) = tokio::time::timeout(TIMEOUT / 10, &mut waiter).await {
+            return Poll::Ready(outcome);
+        }
+        release(guard).await;
+        // Behind the echo on its connection.
+        locks.ping().await.expect("the server answers");
+        // Beyond the time of an attempt as well, for which a waiter may wait for its first response.
+        thread::sleep(TIMEOUT + super::SECOND);
+        waiter.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+    };
+    let outcome = guarded(without_driver(&locks, late_poll)).await;
+    assert!(matches!(outcome, Poll::Ready(Err(_))), "{outcome:?}");
 }
 
 /// As at the end of a `block_on` whose `select!` has taken another branch.
 #[tokio::test]
 async fn waiter_that_leaves_after_its_echo_lets_no_grant_run_out() {
     let (server, holder, locks) = echoing().await;
+    let monitor = Monitor::of(&server);
     for is_sent in [false, true] {
         let rounds = async {
             loop {
@@ -270,6 +315,7 @@ async fn waiter_that_leaves_after_its_echo_lets_no_grant_run_out() {
                 let mut waiter = acquiring(&locks, LONG);
                 let polled = tokio::time::timeout(Duration::from_millis(20), &mut waiter).await;
                 assert!(polled.is_err());
+                let token = listed(&server).pop().unwrap_or_default();
                 release(guard).await;
                 // Behind the echo on its connection.
                 locks.ping().await.expect("the server answers");
@@ -281,7 +327,10 @@ async fn waiter_that_leaves_after_its_echo_lets_no_grant_run_out() {
                 }
                 drop(waiter);
                 wait_until("the lock is free", || server.cli(&["EXISTS", "room"]) == "0");
-                if expired(&server) == before {
+                // The driver sends a claim that was never polled, and releases the lock of one that stands still.
+                let is_claimed = was_claimed(&server, &monitor, &token);
+                let stepped_in = driver_stepped_in(&server, &monitor, &token);
+                if expired(&server) == before && stepped_in && is_claimed != is_sent {
                     return;
                 }
             }
