@@ -74,7 +74,7 @@ impl RedisBuilder {
     }
 
     /// No server for data, but a sentinel of a primary. It fails over when `quorum` sentinels of this primary have
-    /// missed it for a second. With [`tls`](Self::tls) it names the TLS port of the primary.
+    /// missed it for 1.5 s. With [`tls`](Self::tls) it names the TLS port of the primary.
     pub fn sentinel_of(mut self, primary: &RedisServer, quorum: usize) -> Self {
         self.is_sentinel = true;
         let mut port = primary.port;
@@ -86,7 +86,9 @@ impl RedisBuilder {
         let monitored = format!("monitor {SERVICE} 127.0.0.1 {port} {quorum}");
         self = self
             .config("sentinel", &monitored)
-            .config("sentinel", &format!("down-after-milliseconds {SERVICE} 1000"))
+            // A sentinel may send its first PING to a new primary a second after the switch. With a limit of
+            // 1000 it then takes that primary for down, and fails over again.
+            .config("sentinel", &format!("down-after-milliseconds {SERVICE} 1500"))
             .config("sentinel", &format!("failover-timeout {SERVICE} 5000"));
         match &primary.password {
             Some(password) => self.config("sentinel", &format!("auth-pass {SERVICE} {password}")),
