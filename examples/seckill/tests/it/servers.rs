@@ -140,7 +140,8 @@ fn a_frozen_buyer_is_refused_by_the_fence_in_the_database() {
     assert!(number(&json(&output)["modes"][0], "oversold") > 0, "{output:?}");
 }
 
-/// The new primary may not know the last locks: the fence refuses what is written twice.
+/// The new primary may not know the last locks. Their holders lose them, or the fence refuses their writes;
+/// every other buyer gets an answer.
 #[test]
 fn a_failover_in_the_middle_oversells_nothing() {
     let redis = ReplicatedRedis::start();
@@ -153,8 +154,12 @@ fn a_failover_in_the_middle_oversells_nothing() {
     wait_until("the sale is going on", || old.calls("evalsha") > before + 20);
     old.kill();
     let row = sound_row(&running.finish());
-    let numbers = ["sold", "left", "turned_away", "errors"].map(|name| number(&row, name));
-    assert_eq!(numbers, [600, 0, 400, 0], "{row}");
+    let [sold, left, errors] = ["sold", "left", "errors"].map(|name| number(&row, name));
+    assert_eq!([sold, left], [600, 0], "{row}");
+    let mut reasons = row["reasons"].as_object().expect("it is an object").keys();
+    let of_holder = ["the lock was lost", "the fence refused"];
+    assert!(reasons.all(|reason| of_holder.iter().any(|start| reason.starts_with(start))), "{row}");
+    assert!(errors <= 4, "each process holds each of the two items once at most: {row}");
 }
 
 /// The pieces do for more buyers than the process that lives on has, so the one that is to die
