@@ -42,19 +42,19 @@ fn written(args: &Args, crate_path: &CratePath) -> TokenStream {
     if let Some(expire) = &args.expire {
         set("expire", checked("check_expire", expire, None, crate_path));
     }
-    for (setter, check, time) in
-        [("max_hold", "check_max_hold", &args.max_hold), ("retain", "check_retain", &args.retain)]
-    {
-        match (time, &args.expire) {
-            (Some(time), Some(expire)) => {
-                set(setter, checked(check, time, Some(expire), crate_path));
-            }
-            (Some(time), None) => set(setter, duration(time, crate_path)),
-            (None, _) => {}
+    match (&args.max_hold, &args.expire) {
+        (Some(max_hold), Some(expire)) => {
+            set("max_hold", checked("check_max_hold", max_hold, Some(expire), crate_path));
         }
+        (Some(max_hold), None) => set("max_hold", duration(max_hold, crate_path)),
+        (None, _) => {}
+    }
+    if let Some(retain) = &args.retain {
+        let check = if args.expire.is_some() { "check_retain_and_expire" } else { "check_retain" };
+        set("retain", checked(check, retain, args.expire.as_ref(), crate_path));
     }
     if let Some(hold_at_least) = &args.hold_at_least {
-        set("hold_at_least", duration(hold_at_least, crate_path));
+        set("hold_at_least", checked("check_hold_at_least", hold_at_least, None, crate_path));
     }
     if let Some(renew) = &args.renew {
         set("renew", renew.to_token_stream());

@@ -34,21 +34,43 @@ pub const fn check_max_hold(max_hold: Duration, expire: Duration) -> Duration {
     max_hold
 }
 
-/// `retain = ..` beside `expire = ..`, one of them a path
+/// `retain = PATH`
 ///
 /// # Panics
-/// If it is out of range, or longer than half of `expire`.
+/// If it is out of range.
 #[track_caller]
-pub const fn check_retain(retain: Duration, expire: Duration) -> Duration {
+pub const fn check_retain(retain: Duration) -> Duration {
     assert!(
         retain.as_nanos() <= MAX_RETAIN.as_nanos(),
         "`retain` must be at most 1s, since other processes may have to wait that long"
     );
+    retain
+}
+
+/// `retain = ..` beside `expire = ..`, one of them a path
+///
+/// # Panics
+/// If `retain` is out of range, or longer than half of `expire`.
+#[track_caller]
+pub const fn check_retain_and_expire(retain: Duration, expire: Duration) -> Duration {
     assert!(
-        retain.as_nanos() <= expire.as_nanos() / 2,
+        check_retain(retain).as_nanos() <= expire.as_nanos() / 2,
         "`retain` must be at most half of `expire`"
     );
     retain
+}
+
+/// `hold_at_least = PATH`
+///
+/// # Panics
+/// If it is out of range.
+#[track_caller]
+pub const fn check_hold_at_least(hold_at_least: Duration) -> Duration {
+    assert!(
+        hold_at_least.as_nanos() <= MAX_EXPIRE.as_nanos(),
+        "`hold_at_least` must be at most 24h, since only `force_release` frees the lock sooner"
+    );
+    hold_at_least
 }
 
 /// `prefix = PATH`
