@@ -4,15 +4,17 @@ local mine
 if (ARGV[3] or '1') == '1' and not ARGV[5] then
   mine = redis.pcall('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2])
   if mine and not mine.err then
-    local number, count = reserve(KEYS[2], 1)
-    local others = count and redis.pcall('ZCARD', KEYS[3])
-    if others == 0 then
-      return number
-    end
-    -- A user who may not read the list is told so, as by `take`.
-    if type(others) == 'table' and not others.err:find('WRONGTYPE', 1, true) then
-      return {1, number, 1, -1}
+    -- The list comes first, so that a request that begins anew has no number yet. On newer servers the time stands
+    -- still during a script, and a second number would lie ahead of it.
+    local others = redis.pcall('ZCARD', KEYS[3])
+    if others == 0 or type(others) == 'table' and not others.err:find('WRONGTYPE', 1, true) then
+      local number, count = reserve(KEYS[2], 1)
+      if count then
+        -- A user who may not read the list is told so, as by `take`.
+        return others == 0 and number or {1, number, 1, -1}
+      end
     end
     redis.pcall('DEL', KEYS[1])
   end
 end
+

@@ -364,3 +364,16 @@ async fn grant_lost_with_its_connection_is_found_again() {
     // Each time, if no waiter asked before its timer.
     assert!(expired(&server) < ROUNDS / 2, "the claims were waited for");
 }
+
+/// On some servers the time stands still during a script, so a second number would lie ahead of it.
+#[tokio::test]
+async fn free_lock_beside_waiting_list_reserves_one_number() {
+    let server = RedisServer::start();
+    let locks = manager(&server).await;
+    server.cli(&["ZADD", "room:{room}:waiting", "1", "cl2:gone:0"]);
+    let before = server.calls("time");
+    let guard = taken(&locks).await;
+    assert_eq!(server.calls("time") - before, 1);
+    assert!(server.cli(&["GET", "room"]).ends_with('+'), "the record tells of the list");
+    release(guard).await;
+}
