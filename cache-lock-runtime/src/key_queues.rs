@@ -17,6 +17,7 @@ use tokio::runtime::Handle;
 
 pub(crate) use self::{acquire::Acquire, key_map::KeyEntry};
 use self::{
+    background_release::SharedRelease,
     contended::ContendedKeys,
     key_map::{EntryState, KeyMap},
     lock_set::SharedRequest,
@@ -25,12 +26,11 @@ use self::{
 use crate::{
     clock::Instant,
     counts::Counts,
-    driver::{Driver, Running},
+    driver::Driver,
     error::LostReason,
     fence::Numbers,
     key::LockKey,
     lease::Lease,
-    log,
     owner::{OwnerToken, TokenSource},
     protocol::{
         cohort::YieldTimes,
@@ -46,6 +46,7 @@ use crate::{
 };
 
 mod acquire;
+mod background_release;
 mod contended;
 mod early_wake;
 mod key_map;
@@ -58,9 +59,6 @@ mod tests;
 /// The most fencing numbers that are reserved at a time.
 const LARGEST_BLOCK: u32 = 1000;
 const _: () = assert!(LARGEST_BLOCK < 10_000, "transfer.lua has four digits for it");
-
-/// A release that the caller's runtime has not finished within this time is the driver's.
-const NEARBY: Duration = Duration::from_millis(100);
 
 /// The timer of a retention may be this early, so that short sections share one. An earlier timer would go off while
 /// the key is in use.
@@ -88,16 +86,9 @@ enum Timer {
     /// A key has something due.
     Key(Arc<KeyEntry>),
     /// The runtime that releases has not done so in time.
-    Release(Box<NearbyRelease>),
+    Release(Arc<SharedRelease>),
     /// The caller that asks for several locks may not be polled.
     Set(Arc<SharedRequest>),
-}
-
-/// A release that no caller waits for.
-struct NearbyRelease {
-    entry: Arc<KeyEntry>,
-    request: ReleaseRequest,
-    _running: Running,
 }
 
 /// A lock that a caller has acquired.
@@ -259,54 +250,6 @@ impl KeyQueues {
         Some(Acquired { lease: Arc::clone(lease), entry })
     }
 
-    /// Releases without waiting, and tries again until the lease has run out.
-    pub(crate) fn release_detached(
-        self: &Arc<Self>,
-        entry: &Arc<KeyEntry>,
-        request: ReleaseRequest,
-    ) {
-        let (queues, entry) = (Arc::clone(self), Arc::clone(entry));
-        self.driver.spawn(async move {
-            queues.store.release_at_last(&entry.key, &request).await;
-            queues.at(&entry, |machine| machine.released(&request.token));
-        });
-    }
-
-    /// The same from the caller's runtime, which saves the hop to another thread. If that runtime
-    /// ends or is blocked, the driver releases after all.
-    pub(crate) fn release_nearby(self: &Arc<Self>, entry: &Arc<KeyEntry>, request: ReleaseRequest) {
-        if self.driver.check_process().is_err() {
-            return; // The lease is the parent's.
-        }
-        let Ok(runtime) = Handle::try_current() else {
-            return self.release_detached(entry, request);
-        };
-        let entry = Arc::clone(entry);
-        let nearby = NearbyRelease {
-            entry: Arc::clone(&entry),
-            request: request.clone(),
-            _running: self.driver.running(),
-        };
-        let now = Instant::now();
-        let timer = self.timers.insert(now + NEARBY, Timer::Release(Box::new(nearby)));
-        let give_up = now + self.attempt;
-        let queues = Arc::clone(self);
-        let release = async move {
-            let key = &entry.key;
-            match queues.store.release(key, &request, give_up).await {
-                Ok(released) => {
-                    log::debug!(%key, ?released, "lock released in the background");
-                    queues.at(&entry, |machine| machine.released(&request.token));
-                    drop(queues.timers.remove(timer));
-                }
-                // The timer tries again.
-                Err(error) => log::debug!(%key, %error, "lock not released yet"),
-            }
-        };
-        // Hooks of the caller's runtime run in here.
-        unharmed(|| drop(runtime.spawn(release)));
-    }
-
     /// Refuses all waiters, from now on.
     pub(crate) fn close(self: &Arc<Self>) {
         self.closed.store(true, Ordering::SeqCst);
@@ -328,10 +271,7 @@ impl KeyQueues {
     fn on_timer(self: &Arc<Self>, timer: Timer) {
         match timer {
             Timer::Key(entry) => self.at(&entry, |machine| machine.on_timer()),
-            Timer::Release(nearby) => {
-                let NearbyRelease { entry, request, _running } = *nearby;
-                self.release_detached(&entry, request);
-            }
+            Timer::Release(release) => self.take_over_release(&release),
             Timer::Set(request) => self.take_over(&request),
         }
     }

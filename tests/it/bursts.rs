@@ -6,7 +6,8 @@ use std::{
     future::Future,
     pin::pin,
     task::{Context, Waker},
-    time::Duration,
+    thread,
+    time::{Duration, Instant},
 };
 
 use cache_lock::{BackendErrorKind, LockError, LockGuard, LockKey, LockManager, LockOptions};
@@ -74,7 +75,11 @@ async fn free_keys_of_burst_cost_one_request_each() {
     // connection as well, and what they had asked for before is released.
     let (twice, few) = (2 * KEYS as u64, KEYS as u64 / 10);
     let [asked_now, released_now, forgotten] = asked_released_forgotten(&server);
-    assert!(asked_now - asked < twice && released_now - released < twice && forgotten < few);
+    let (asked, released) = (asked_now - asked, released_now - released);
+    assert!(
+        asked < twice && released < twice && forgotten < few,
+        "{asked} asked, {released} released, {forgotten} forgotten"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -246,6 +251,67 @@ async fn slow_server_is_asked_once() {
     let (calls, acquired) = over_a_link(Duration::from_millis(250), Duration::from_secs(60)).await;
     assert!(acquired.is_ok(), "{acquired:?}");
     assert!(matches!(&calls[..], [call] if call.is_acquire()), "{calls:?}");
+}
+
+/// The releases that a slow server gets when `end` ends a section, while another manager waits.
+async fn releases_over_slow_link(end: impl AsyncFnOnce(&LockManager, &dyn Fn())) -> usize {
+    let server = RedisServer::start();
+    let proxy = Proxy::start(server.port());
+    let patient = LockManager::builder().attempt_timeout(Duration::from_secs(30));
+    let locks = patient.connect(&server.url_through(proxy.port())).await.expect("it runs");
+    // The server knows the scripts.
+    guarded(locks.run("first", &PATIENT, async |_| ())).await.expect("it is free");
+    server.cli(&["ZADD", "room:{room}:waiting", "1", "cl2:gone:0"]);
+    let monitor = Monitor::of(&server);
+    let runtime = tokio::runtime::Handle::current().metrics();
+    let tasks = runtime.num_alive_tasks();
+    guarded(end(&locks, &|| proxy.set_both(Fault::Delay(Duration::from_millis(250))))).await;
+    let is_idle = || locks.in_hand().keys + locks.in_hand().tasks == 0;
+    let released = async {
+        while !is_idle() || runtime.num_alive_tasks() > tasks {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    guarded(released).await;
+    monitor.calls(&server).iter().filter(|call| call.is_release()).count()
+}
+
+#[tokio::test]
+async fn slow_server_gets_one_release_of_dropped_guard() {
+    let releases = releases_over_slow_link(async |locks, slow_down| {
+        let guard = locks.acquire("room", &PATIENT).await.expect("it is free");
+        slow_down();
+        drop(guard);
+    });
+    assert_eq!(releases.await, 1);
+}
+
+#[tokio::test]
+async fn slow_server_gets_one_background_release() {
+    let releases = releases_over_slow_link(async |locks, slow_down| {
+        let options = PATIENT.background_release(true);
+        locks.run("room", &options, async |_| slow_down()).await.expect("it is free");
+    });
+    assert_eq!(releases.await, 1);
+}
+
+#[tokio::test]
+async fn background_release_that_has_begun_on_blocked_runtime_is_sent_again() {
+    const ATTEMPT: Duration = Duration::from_secs(60);
+    let server = RedisServer::start();
+    let patient = LockManager::builder().attempt_timeout(ATTEMPT);
+    let locks = patient.connect(&server.url()).await.expect("it runs");
+    let options = PATIENT.expire(Duration::from_secs(3600)).background_release(true);
+    guarded(locks.run("room", &options, async |_| ())).await.expect("it is free");
+    // It runs after the task of the release, and before that of the connection.
+    let blocking = async move {
+        let start = Instant::now();
+        while server.cli(&["EXISTS", "room"]) == "1" {
+            assert!(start.elapsed() < ATTEMPT / 2, "the release hangs until its attempt is over");
+            thread::sleep(Duration::from_millis(5));
+        }
+    };
+    tokio::spawn(blocking).await.expect("the lock is released");
 }
 
 /// The shortest lease leaves a request 50 ms, which a busy machine may take for itself, so there are several

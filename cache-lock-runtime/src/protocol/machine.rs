@@ -313,6 +313,15 @@ impl Machine<'_> {
         Cohort::new(asked, others, from)
     }
 
+    /// The driver has taken a release on. No blocked runtime can hold it up, so the timer sends no second one.
+    pub(crate) fn driver_releases(&mut self, token: &OwnerToken) {
+        if let Phase::Releasing(releasing) = &mut self.queue.phase
+            && releasing.token == *token
+        {
+            releasing.again = None;
+        }
+    }
+
     /// A release was answered. False if the lock was passed on meanwhile.
     pub(crate) fn released(&mut self, token: &OwnerToken) -> bool {
         if self.queue.adopted.take_if(|tenure| tenure.token == *token).is_some() {
