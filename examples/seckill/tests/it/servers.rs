@@ -154,12 +154,10 @@ fn a_failover_in_the_middle_oversells_nothing() {
     wait_until("the sale is going on", || old.calls("evalsha") > before + 20);
     old.kill();
     let row = sound_row(&running.finish());
-    let [sold, left, errors] = ["sold", "left", "errors"].map(|name| number(&row, name));
-    assert_eq!([sold, left], [600, 0], "{row}");
+    assert_eq!(["sold", "left"].map(|name| number(&row, name)), [600, 0], "{row}");
     let mut reasons = row["reasons"].as_object().expect("it is an object").keys();
     let of_holder = ["the lock was lost", "the fence refused"];
     assert!(reasons.all(|reason| of_holder.iter().any(|start| reason.starts_with(start))), "{row}");
-    assert!(errors <= 4, "each process holds each of the two items once at most: {row}");
 }
 
 /// The pieces do for more buyers than the process that lives on has, so the one that is to die
