@@ -111,12 +111,12 @@ impl Store {
     }
 
     /// Waits until a runtime's connection stands still while the server answers over another one, for
-    /// `patience` at least.
-    pub(crate) async fn stalled(&self, runtime: &Handle, patience: Duration) {
+    /// `patience` at least. `awaits_grant`: the request asks for a lock, which replicas may have to confirm.
+    pub(crate) async fn stalled(&self, runtime: &Handle, patience: Duration, awaits_grant: bool) {
         match self {
             Self::Memory(_) => std::future::pending().await,
             #[cfg(feature = "redis")]
-            Self::Redis(store) => store.stalled(runtime, patience).await,
+            Self::Redis(store) => store.stalled(runtime, patience, awaits_grant).await,
         }
     }
 

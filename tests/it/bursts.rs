@@ -298,8 +298,11 @@ async fn slow_server_gets_one_background_release() {
 #[tokio::test]
 async fn background_release_that_has_begun_on_blocked_runtime_is_sent_again() {
     const ATTEMPT: Duration = Duration::from_secs(60);
-    let server = RedisServer::start();
-    let patient = LockManager::builder().attempt_timeout(ATTEMPT);
+    let server = RedisServer::builder().config("repl-diskless-sync-delay", "0").start();
+    // A grant may wait half an attempt for its replica; a release may not.
+    let _replica = RedisServer::builder().replica_of(&server).start();
+    wait_until("it replicates", || server.cli(&["INFO", "replication"]).contains("state=online"));
+    let patient = LockManager::builder().attempt_timeout(ATTEMPT).replicas(1);
     let locks = patient.connect(&server.url()).await.expect("it runs");
     let options = PATIENT.expire(Duration::from_secs(3600)).background_release(true);
     guarded(locks.run("room", &options, async |_| ())).await.expect("it is free");
@@ -307,7 +310,7 @@ async fn background_release_that_has_begun_on_blocked_runtime_is_sent_again() {
     let blocking = async move {
         let start = Instant::now();
         while server.cli(&["EXISTS", "room"]) == "1" {
-            assert!(start.elapsed() < ATTEMPT / 2, "the release hangs until its attempt is over");
+            assert!(start.elapsed() < ATTEMPT / 3, "the release hangs");
             thread::sleep(Duration::from_millis(5));
         }
     };

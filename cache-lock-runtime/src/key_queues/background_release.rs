@@ -1,10 +1,10 @@
-//! Releases that no caller waits for.
+//! Sends the releases that no caller waits for, from the driver or from the caller's runtime.
 
 use std::{
     future::poll_fn,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll, Waker, ready},
+    task::{Context, Poll, Waker},
     time::Duration,
 };
 
@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use super::{KeyEntry, KeyQueues, Timer};
 use crate::{
     clock::Instant,
-    driver::Running,
+    driver::{Running, race},
     error::BackendError,
     log,
     mutex::Mutex,
@@ -23,9 +23,10 @@ use crate::{
     unharmed::unharmed,
 };
 
-/// The driver takes over a release that the caller's runtime has not finished within this time. It sends the
-/// release again if that runtime's connection then stands still for as long.
-const NEARBY: Duration = Duration::from_millis(50);
+/// The driver takes over a release that the caller's runtime has not finished within this time.
+const TAKE_OVER_AFTER: Duration = Duration::from_millis(50);
+/// After a take-over, the driver sends the release again if its connection stalls for this long.
+const LONGEST_STALL: Duration = Duration::from_millis(50);
 
 /// A release on the caller's runtime, until it is answered or the driver takes it over.
 pub(super) struct SharedRelease(Mutex<Option<NearbyRelease>>);
@@ -44,7 +45,7 @@ struct NearbyRelease {
 type ReleaseResult = Result<ReleaseOutcome, BackendError>;
 
 impl KeyQueues {
-    /// Releases without waiting, and tries again until the lease has run out.
+    /// Releases from the driver, and tries again until the lease has run out.
     pub(crate) fn release_detached(
         self: &Arc<Self>,
         entry: &Arc<KeyEntry>,
@@ -58,7 +59,7 @@ impl KeyQueues {
         });
     }
 
-    /// The same from the caller's runtime, which saves the hop to another thread. If that runtime
+    /// Releases from the caller's runtime, which saves the hop to another thread. If that runtime
     /// ends or is blocked, the driver releases after all.
     pub(crate) fn release_nearby(self: &Arc<Self>, entry: &Arc<KeyEntry>, request: ReleaseRequest) {
         if self.driver.check_process().is_err() {
@@ -75,8 +76,9 @@ impl KeyQueues {
             task: None,
             _running: self.driver.running(),
         }))));
-        let timer =
-            self.timers.insert(Instant::now() + NEARBY, Timer::Release(Arc::clone(&shared)));
+        let timer = self
+            .timers
+            .insert(Instant::now() + TAKE_OVER_AFTER, Timer::Release(Arc::clone(&shared)));
         let queues = Arc::clone(self);
         let task = poll_fn(move |context| queues.poll_release(&shared, timer, context));
         // Hooks of the caller's runtime run in here.
@@ -92,13 +94,18 @@ impl KeyQueues {
         let mut shared = shared.0.lock();
         let Some(nearby) = &mut *shared else { return Poll::Ready(()) };
         nearby.task.get_or_insert_with(|| context.waker().clone());
-        let response = nearby.response.get_or_insert_with(|| {
+        // Taken out, so that the driver begins anew after a panic.
+        let mut response = nearby.response.take().unwrap_or_else(|| {
             let (store, entry) = (self.store.clone(), Arc::clone(&nearby.entry));
             let (request, give_up) = (nearby.request.clone(), Instant::now() + self.attempt);
             Box::pin(async move { store.release(&entry.key, &request, give_up).await })
         });
-        match ready!(response.as_mut().poll(context)) {
-            Ok(released) => {
+        match response.as_mut().poll(context) {
+            Poll::Pending => {
+                nearby.response = Some(response);
+                return Poll::Pending;
+            }
+            Poll::Ready(Ok(released)) => {
                 let nearby = shared.take();
                 drop(shared);
                 if let Some(nearby) = nearby {
@@ -107,8 +114,7 @@ impl KeyQueues {
                 drop(self.timers.remove(timer));
             }
             // The timer tries again.
-            Err(error) => {
-                nearby.response = None;
+            Poll::Ready(Err(error)) => {
                 let key = nearby.entry.key.clone();
                 drop(shared);
                 log::debug!(%key, %error, "lock not released yet");
@@ -117,7 +123,7 @@ impl KeyQueues {
         Poll::Ready(())
     }
 
-    /// Has the driver finish a release. A request in a backlog, or to a distant server, is not sent twice.
+    /// Moves a release to the driver. A request in a backlog, or to a distant server, is not sent twice.
     pub(super) fn take_over_release(self: &Arc<Self>, shared: &SharedRelease) {
         let Some(mut nearby) = shared.0.lock().take() else { return };
         // The task would otherwise stay on its runtime for ever.
@@ -128,7 +134,8 @@ impl KeyQueues {
         self.at(&nearby.entry, |machine| machine.driver_releases(&nearby.request.token));
         let queues = Arc::clone(self);
         self.driver.spawn(async move {
-            let result = queues.unless_stalled(&mut response, Some(&nearby.runtime), NEARBY).await;
+            let stalled = queues.store.stalled(&nearby.runtime, LONGEST_STALL, false);
+            let result = race(&mut response, Box::pin(stalled)).await;
             drop(response);
             match result {
                 Some(Ok(released)) => queues.end_release(&nearby, released),

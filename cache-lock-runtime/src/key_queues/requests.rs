@@ -84,7 +84,7 @@ impl KeyQueues {
     ) -> Option<F::Output> {
         let Some(runtime) = runtime else { return Some(answer.await) };
         // Boxed, or the task of each claim and each pass would be 5 KB larger.
-        race(answer, Box::pin(self.store.stalled(runtime, patience))).await
+        race(answer, Box::pin(self.store.stalled(runtime, patience, true))).await
     }
 }
 

@@ -4,10 +4,10 @@ local mine
 if (ARGV[3] or '1') == '1' and not ARGV[5] then
   mine = redis.pcall('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2])
   if mine and not mine.err then
-    -- The list comes first, so that a request that begins anew has no number yet. On newer servers the time stands
-    -- still during a script, and a second number would lie ahead of it.
+    -- The list comes first, so that a request that begins anew has no number yet. On Redis 8.8 and Valkey 9.1 the
+    -- time stands still during a script, and a second number would lie ahead of it.
     local others = redis.pcall('ZCARD', KEYS[3])
-    if others == 0 or type(others) == 'table' and not others.err:find('WRONGTYPE', 1, true) then
+    if others == 0 or (type(others) == 'table' and not others.err:find('WRONGTYPE', 1, true)) then
       local number, count = reserve(KEYS[2], 1)
       if count then
         -- A user who may not read the list is told so, as by `take`.

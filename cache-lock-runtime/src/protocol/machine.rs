@@ -299,8 +299,13 @@ impl Machine<'_> {
         let Tenure { token, expire, cohort, .. } = tenure;
         let lasts = self.queue.lasts;
         let again = cohort.others.then(|| self.env.now + self.env.polled_within(expire));
-        self.queue.phase =
-            Phase::Releasing(Releasing { token: token.clone(), expire, yields, again });
+        self.queue.phase = Phase::Releasing(Releasing {
+            token: token.clone(),
+            expire,
+            yields,
+            again,
+            by_driver: false,
+        });
         let request = ReleaseRequest::new(token, expire, lasts);
         let likely_marked = cohort.others || self.env.contended;
         self.effects.release = Some(ReleaseRequest { yields, likely_marked, ..request });
@@ -313,12 +318,12 @@ impl Machine<'_> {
         Cohort::new(asked, others, from)
     }
 
-    /// The driver has taken a release on. No blocked runtime can hold it up, so the timer sends no second one.
+    /// The driver has a release. No blocked runtime can hold it up, so the timer sends no second one.
     pub(crate) fn driver_releases(&mut self, token: &OwnerToken) {
         if let Phase::Releasing(releasing) = &mut self.queue.phase
             && releasing.token == *token
         {
-            releasing.again = None;
+            releasing.by_driver = true;
         }
     }
 
@@ -420,7 +425,7 @@ impl Machine<'_> {
                     (None, None) => asker.end,
                 })
             }
-            Phase::Releasing(releasing) => releasing.again,
+            Phase::Releasing(releasing) => releasing.again.filter(|_| !releasing.by_driver),
             Phase::Idle | Phase::Keeping(_) => None,
         }
     }

@@ -163,6 +163,8 @@ pub(super) struct Releasing {
     /// When the driver releases as well, if another manager waits: the runtime whose connection the release goes
     /// over may be blocked.
     pub(super) again: Option<Instant>,
+    /// The driver has the release, so `again` has no effect.
+    pub(super) by_driver: bool,
 }
 
 /// See [`Phase::Retaining`].

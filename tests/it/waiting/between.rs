@@ -365,7 +365,7 @@ async fn grant_lost_with_its_connection_is_found_again() {
     assert!(expired(&server) < ROUNDS / 2, "the claims were waited for");
 }
 
-/// On some servers the time stands still during a script, so a second number would lie ahead of it.
+/// On Redis 8.8 the time stands still during a script, so a second number would lie ahead of it.
 #[tokio::test]
 async fn free_lock_beside_waiting_list_reserves_one_number() {
     let server = RedisServer::start();

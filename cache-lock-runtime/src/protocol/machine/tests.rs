@@ -479,6 +479,15 @@ fn release_is_sent_again_by_the_driver_if_another_manager_waits() {
     assert!(key.at(due, |machine| machine.released(&token)));
 }
 
+#[test]
+fn demand_repeats_no_release_of_the_driver() {
+    let (mut key, token) = retaining();
+    key.at(START, |machine| machine.demanded(token.clone()));
+    key.at(START, |machine| machine.driver_releases(&token));
+    key.at(START, |machine| machine.demanded(token.clone()));
+    assert_eq!(key.at(START, |machine| machine.due()), None);
+}
+
 /// A key whose tenure has handed a lease to each of three waiters.
 fn with_three_leases() -> (Key, OwnerToken, [Arc<Waiter>; 3]) {
     let (mut key, waiters) = (Key::new(), [EXPIRE; 3].map(waiter));

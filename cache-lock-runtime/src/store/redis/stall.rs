@@ -12,11 +12,12 @@ pub(super) type Probe = tokio::sync::Mutex<Option<(Instant, bool)>>;
 
 impl RedisStore {
     /// Waits until a runtime's connection has brought no answer for `patience` though the server
-    /// answers over the driver's. For the driver.
-    pub(crate) async fn stalled(&self, runtime: &Handle, patience: Duration) {
+    /// answers over the driver's. For the driver. `awaits_grant`: the request asks for a lock.
+    pub(crate) async fn stalled(&self, runtime: &Handle, patience: Duration, awaits_grant: bool) {
         let RedisCore { connections, driver, replicas, attempt, .. } = &*self.inner;
         // A grant that is being confirmed has its answer, and waits for the replicas.
-        let confirmation = replicas.as_ref().map_or(Duration::ZERO, |_| *attempt / 2);
+        let confirmation =
+            if awaits_grant && replicas.is_some() { *attempt / 2 } else { Duration::ZERO };
         let answered = || {
             let connection = connections.current(runtime)?;
             Some((connection.number, connection.window.answered()))
