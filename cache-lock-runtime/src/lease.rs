@@ -125,6 +125,11 @@ impl Lease {
         self.begun.store(true, Ordering::Relaxed);
     }
 
+    /// No section has run under the lease after all, so `hold_at_least` does not apply.
+    pub(crate) fn mark_unused(&self) {
+        self.begun.store(false, Ordering::Relaxed);
+    }
+
     pub(crate) fn deadline(&self) -> Instant {
         Instant::from_nanos(self.deadline.load(Ordering::Acquire))
     }

@@ -146,3 +146,8 @@ pub async fn release(guard: impl Into<UnfencedGuard>) {
         let _ = Box::pin(guard.release()).await;
     }
 }
+
+/// Declares that no work has run under a guard, so that its release ignores `hold_at_least`. For the `cache-lock` command.
+pub fn mark_unused(guard: &UnfencedGuard) {
+    guard.lease().mark_unused();
+}
