@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cache_lock::{BackendErrorKind, LockError, LockManager, LockOptions, ReleaseOutcome};
-use test_support::{RedisServer, ReplicatedRedis, wait_until};
+use test_support::{Link, RedisServer, ReplicatedRedis, wait_until};
 
 use crate::common::{
     fleet::{guarded, release},
@@ -156,6 +156,41 @@ async fn connect_outwaits_failover() {
     redis.primary().kill();
     let builder = LockManager::builder().connect_timeout(Duration::from_secs(60));
     let locks = guarded(builder.connect(&redis.url())).await.expect("there is a primary again");
+    release(locks.acquire("room", &LONG).await.expect("it is free")).await;
+}
+
+/// The nearest sentinel has missed a failover, and the old primary still takes writes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_process_does_not_trust_the_fastest_sentinel() {
+    let (old, new) = (RedisServer::start(), RedisServer::start());
+    let stale = RedisServer::builder().sentinel_of(&old, 2).start();
+    let current = [(); 2].map(|()| {
+        let sentinel = RedisServer::builder().sentinel_of(&new, 2);
+        sentinel.config("sentinel", "config-epoch main 1").start()
+    });
+    let links = current.each_ref().map(|far| Link::start(far.port(), Duration::from_millis(20)));
+    let nodes = links.each_ref().map(|link| format!("&node=127.0.0.1:{}", link.port()));
+    let url = stale.sentinel_url(&old.url_through(old.port())) + &nodes.concat();
+    for process in 0..5 {
+        // On a busy machine the other sentinels must not count as unreachable.
+        let builder = LockManager::builder().attempt_timeout(Duration::from_secs(20));
+        let locks = match process % 2 {
+            0 => builder.connect(&url).await,
+            _ => builder.connect_lazy(&url),
+        };
+        let guard = locks.expect("the URL is valid").acquire("room", &LONG).await;
+        let guard = guard.expect("it is free");
+        assert_eq!([&old, &new].map(|server| server.cli(&["EXISTS", "room"])), ["0", "1"]);
+        release(guard).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_process_connects_while_most_sentinels_are_unreachable() {
+    let redis = ReplicatedRedis::start();
+    redis.sentinels()[0].stop();
+    redis.sentinels()[1].kill();
+    let locks = guarded(connect(&redis)).await;
     release(locks.acquire("room", &LONG).await.expect("it is free")).await;
 }
 

@@ -2,13 +2,14 @@
 //!
 //! Each sentinel has a connection over which it tells of a failover, and is asked from time to time as well. If they
 //! disagree, the one with the latest configuration epoch counts: a sentinel that is cut off from the others
-//! still names the primary before. So what a sentinel has said counts for a while after it is gone.
+//! still names the primary before. So what a sentinel has said counts for a while after it is gone, and a new manager
+//! waits for a majority of the sentinels: the one that responds first may be the one that is cut off.
 
 use std::{
     collections::HashMap,
     convert::Infallible,
     sync::{
-        Arc, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -61,6 +62,9 @@ pub(super) struct Sentinels {
     /// By their numbers.
     heard: watch::Sender<Vec<Heard>>,
     begun: AtomicBool,
+    /// Until when connection attempts wait for a majority. It counts from the first response that names a primary.
+    majority_deadline: OnceLock<Instant>,
+    warned_of_minority: AtomicBool,
 }
 
 /// What is heard of a sentinel.
@@ -105,19 +109,35 @@ impl Sentinels {
             primary,
             settings,
             begun: AtomicBool::new(false),
+            majority_deadline: OnceLock::new(),
+            warned_of_minority: AtomicBool::new(false),
         }
     }
 
-    /// The primary that is named now. Waits until a sentinel names one, or none is left that might.
+    /// The primary that is named now. Waits until a sentinel names one, or none is left that might. Then it waits for a
+    /// majority, for half of an attempt at most: the other half is for the connection to the primary.
     pub(super) async fn primary(
         self: &Arc<Self>,
         connections: &Arc<Connections>,
     ) -> Result<Arc<Clients>, BackendError> {
         self.begin(connections);
         let mut all = self.heard.subscribe();
-        // The sender is a part of `self`, so there is an outcome.
-        let heard = all.wait_for(|heard| outcome(heard).is_some()).await;
-        heard.ok().and_then(|heard| outcome(&heard)).unwrap_or_else(|| Err(silent()))
+        // The sender is a part of `self`, so the wait does not fail.
+        drop(all.wait_for(|heard| outcome(heard).is_some()).await);
+        let current = || outcome(&self.heard.borrow()).unwrap_or_else(|| Err(silent()));
+        current()?;
+        let deadline =
+            *self.majority_deadline.get_or_init(|| Instant::now() + self.settings.attempt / 2);
+        let majority = async { drop(all.wait_for(|heard| has_majority(heard)).await) };
+        if connections.driver.within(deadline, majority).await.is_none()
+            && !self.warned_of_minority.swap(true, Ordering::Relaxed)
+        {
+            log::warn!(
+                server = &*self.address,
+                "no majority of the URL's sentinels responds; using the primary that the others name"
+            );
+        }
+        current()
     }
 
     pub(super) fn are_silent(&self) -> bool {
@@ -300,6 +320,11 @@ fn outcome(all: &[Heard]) -> Option<Result<Arc<Clients>, BackendError>> {
     // A failure that does not pass says most.
     let telling = failures.iter().find(|error| !error.is_transient()).or(failures.first());
     telling.map(|&error| Err(error.clone()))
+}
+
+/// Whether most sentinels have named a primary, at any time.
+fn has_majority(all: &[Heard]) -> bool {
+    2 * all.iter().filter(|heard| heard.named.is_some()).count() > all.len()
 }
 
 /// Of several with one epoch the first counts, or clients would go to and fro.
