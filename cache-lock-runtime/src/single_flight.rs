@@ -162,7 +162,10 @@ where
 {
     let started = Instant::now();
     let plan = options.kind.plan()?;
-    let settings = options.lock.resolve(&manager.defaults, fenced)?;
+    let settings = manager
+        .prefixes
+        .refined(&key, &options.lock_options())
+        .resolve(&manager.defaults, fenced)?;
     if let Err(problem) = key.validate() {
         return Err(LockError::InvalidKey { key, problem }.into());
     }

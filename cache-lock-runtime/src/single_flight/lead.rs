@@ -5,7 +5,6 @@ use std::{
     pin::{Pin, pin},
     sync::Arc,
     task::Poll,
-    time::Duration,
 };
 
 #[cfg(feature = "serde")]
@@ -115,9 +114,7 @@ where
     }
 
     async fn acquire(&self, leader: &Leader<'_>) -> Result<UnfencedGuard, LockError> {
-        let options = self.options.lock.timeout(self.deadline - Instant::now());
-        // No caller comes back for a value that is recorded.
-        let options = options.retain(Duration::ZERO).hold_at_least(Duration::ZERO);
+        let options = self.options.lock_options().timeout(self.deadline - Instant::now());
         let (key, fenced) = (self.id.key.clone(), self.settings.fenced);
         match acquire::acquire(self.manager, key, &options, fenced).await {
             Ok(guard) => {

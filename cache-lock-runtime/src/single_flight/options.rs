@@ -105,10 +105,16 @@ impl Default for SingleFlight {
 impl<K: Copy, P> SingleFlight<K, P> {
     /// How the lock is waited for and held. Its `timeout` bounds all waiting, for a caller of this
     /// process that computes as well as for another process; a computation should fit into it. A
-    /// computation whose lock is lost is dropped, unless `on_lost` lets it finish.
+    /// computation whose lock is lost is dropped, unless `on_lost` lets it finish. Options that are left out come from
+    /// [`options_for`](crate::LockManagerBuilder::options_for). `retain` and `hold_at_least` have no effect.
     pub const fn lock(mut self, lock: LockOptions) -> Self {
         self.lock = lock;
         self
+    }
+
+    /// The lock is free after the computation, whatever its prefix says: a refresh or another process may need it.
+    pub(super) const fn lock_options(&self) -> LockOptions {
+        self.lock.retain(Duration::ZERO).hold_at_least(Duration::ZERO)
     }
 
     /// Gives an error of the computation to all callers of this process that asked before, in place

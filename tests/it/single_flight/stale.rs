@@ -6,12 +6,13 @@ use cache_lock::{LockManager, SingleFlight, single_flight::Recorded};
 use test_support::{Direction, Fault, Proxy, wait_until};
 
 use super::{HOUR, LOCKED, RECORDED, Work, call, calling};
-use crate::common::fleet::{Fleet, on_both_stores};
+use crate::common::fleet::{Fleet, PATIENT, on_both_stores};
 
 on_both_stores!(
     one_refreshes_and_others_do_not_wait,
     refresh_that_fails_leaves_stale_value,
     refresh_that_is_dropped_leaves_stale_value,
+    refresh_ignores_hold_at_least,
     value_that_is_over_is_not_returned,
 );
 
@@ -47,6 +48,19 @@ async fn one_refreshes_and_others_do_not_wait(fleet: Fleet) {
     }
     assert_eq!(work.begun(), 2);
     assert_eq!(here.in_hand().flights, 0);
+}
+
+async fn refresh_ignores_hold_at_least(fleet: Fleet) {
+    let once = PATIENT.hold_at_least(HOUR);
+    let locks = fleet.build(LockManager::builder().options_for("rate", once)).await;
+    for (key, options) in [("rate:usd", STALE), ("other", STALE.lock(once))] {
+        let value = async |options: &SingleFlight<Recorded>, value: u32| {
+            locks.single_flight(key, options, async || Ok::<_, ()>(value)).await.ok()
+        };
+        assert_eq!(value(&RECORDED, 1).await, Some(1));
+        assert_eq!(value(&options, 2).await, Some(2), "the stale value is refreshed");
+        assert!(locks.holder(key).await.expect("no failure").is_none(), "{key} is still taken");
+    }
 }
 
 async fn refresh_that_fails_leaves_stale_value(fleet: Fleet) {

@@ -92,7 +92,7 @@ where
         compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
     ) -> T {
         // A caller of this process that is at it is known without asking the server.
-        let options = self.options.lock.timeout(Duration::ZERO);
+        let options = self.options.lock_options().timeout(Duration::ZERO);
         let (key, fenced) = (self.id.key.clone(), self.settings.fenced);
         let Ok(guard) = acquire::acquire(self.manager, key, &options, fenced).await else {
             return stale;
