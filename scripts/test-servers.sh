@@ -12,7 +12,6 @@ export PATH="$PATH:${CARGO_HOME:-${HOME:-/root}/.cargo}/bin"
 
 cache=$PWD/target/servers
 logs=$cache/logs
-# A package's server has the name of the package.
 packages=(redis-server=6.2 redis-server=8.8 valkey-server=9.1)
 # No suite takes nearly as long, in seconds.
 longest=900
@@ -22,16 +21,11 @@ fail() {
     exit 1
 }
 
-# Fetches a server, and adds it to `servers`. No distribution has these versions side by side.
+# Fetches a server, and adds it to `servers`.
 fetch() { # PACKAGE=VERSION
-    local prefix=$cache/${1/=/-}
-    local server=$prefix/bin/${1%=*}
-    if ! [ -x "$server" ]; then
-        command -v micromamba >/dev/null ||
-            fail "micromamba is missing: install it, or give the paths of servers with SERVERS=given"
-        micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$1" ||
-            fail "$1 cannot be fetched from conda-forge; SERVERS=given does without"
-    fi
+    local server
+    server=$(scripts/fetch-server.sh "$1") ||
+        fail "$1 cannot be fetched from conda-forge; give the paths of servers with SERVERS=given"
     servers+=("$server")
 }
 

@@ -85,9 +85,16 @@ get_cargo_deny() {
 }
 
 # Most of them wait for a lock, a lease or a server: two for each core end in half the time of one.
-tests() {
+tests() { # ARGUMENT...
     RUST_TEST_THREADS=${RUST_TEST_THREADS:-$((2 * $(getconf _NPROCESSORS_ONLN)))} \
-        cargo test --workspace --all-features --lib --bins --tests --examples
+        cargo test --workspace --all-features "$@"
+}
+
+# With the binary of the step before, so nothing is built.
+tests_on_newest_redis() {
+    local server
+    server=$(scripts/fetch-server.sh redis-server=8.8)
+    REDIS_SERVER=$server tests --test it -- store_suite:: sharding::
 }
 
 minimum_rust() {
@@ -135,9 +142,15 @@ else
     leave_out "Oldest Rust, $rust_version" "for want of it: rustup toolchain install $rust_version"
 fi
 
-step "Unit and integration tests" tests
+step "Unit and integration tests" tests --lib --bins --tests --examples
+if command -v micromamba >/dev/null; then
+    step "Store suite on Redis 8.8" tests_on_newest_redis
+else
+    leave_out "Store suite on Redis 8.8" "for want of micromamba"
+fi
 # Their messages are those of the default features.
 step "Compile errors" cargo test -p cache-lock --test ui
+step "TLS without other features" cargo test -p cache-lock --features tls --test tls_versions
 step "Packages" scripts/check-packages.sh
 step "Quickstart" quickstart
 step "Documentation's tests" cargo test --workspace --all-features --doc

@@ -1,6 +1,6 @@
 //! An acquisition from the call to the guard.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{pin::pin, slice, sync::Arc, time::Duration};
 
 use tracing::field::Empty;
 
@@ -29,8 +29,12 @@ pub(crate) async fn acquire(
 ) -> Result<UnfencedGuard, LockError> {
     let started = Instant::now();
     let settings = settings(manager, &key, options, fenced)?;
-    let enclosing = enclosing(manager, &key, settings.timeout)?;
+    let enclosing = enclosing(manager, slice::from_ref(&key), settings.timeout)?;
     let guard = wait(manager, key, settings, enclosing, started).await?;
+    // The task may have yielded since the grant, for so long that a shutdown has released the lock.
+    if manager.is_closed() {
+        return Err(LockError::ShutDown);
+    }
     guard.lease().begin();
     Ok(guard)
 }
@@ -50,26 +54,25 @@ pub(crate) fn settings(
     Ok(settings)
 }
 
-/// The lease whose body asks for a lock, if the key is valid and no enclosing body holds the lock.
+/// The lease whose body asks for locks, if the keys are valid and no enclosing body holds one of them. The keys are sorted.
 pub(crate) fn enclosing(
     manager: &Core,
-    key: &LockKey,
+    keys: &[LockKey],
     timeout: Duration,
 ) -> Result<Option<Arc<Lease>>, LockError> {
-    if let Err(problem) = key.validate() {
-        return Err(LockError::InvalidKey { key: key.clone(), problem });
+    for key in keys {
+        key.validate().map_err(|problem| LockError::InvalidKey { key: key.clone(), problem })?;
     }
     let enclosing = scope::enclosing();
-    if scope::enclosing_on(enclosing.as_ref(), manager.id, key).is_some() {
+    let outer = enclosing.iter().flat_map(|lease| scope::enclosing_of(lease, manager.id));
+    let mut held: Vec<_> = outer.map(|lease| lease.key.clone()).collect();
+    held.reverse();
+    if let Some(key) = held.iter().find(|key| keys.binary_search(key).is_ok()) {
         return Err(LockError::Nested { key: key.clone() });
     }
     // A caller that does not wait blocks no other.
-    if let Some(outer) = enclosing.as_ref().filter(|_| !timeout.is_zero()) {
-        let held: Vec<_> =
-            scope::enclosing_of(outer, manager.id).map(|lease| lease.key.clone()).collect();
-        for (place, outer) in held.iter().enumerate() {
-            manager.order.nests(outer, key, &held[place + 1..]);
-        }
+    if !timeout.is_zero() && held.len() + keys.len() > 1 {
+        manager.order.check(&held, keys);
     }
     Ok(enclosing)
 }

@@ -86,7 +86,7 @@ impl Counts {
 
     /// A holder lets go of its lock `now`. `in_time`: the lease had not ended before.
     pub(crate) fn let_go(&self, prefix: Prefix, lease: &Lease, now: Instant, in_time: bool) {
-        self.metrics.held(prefix, now - lease.acquired);
+        self.metrics.held(prefix, now - lease.acquired());
         if !in_time {
             self.lost.fetch_add(1, Ordering::Relaxed);
             self.metrics.lost(prefix, lease.how_lost());

@@ -109,7 +109,9 @@ impl fmt::Debug for LockGuard {
 ///
 /// The drop does not wait for the server, works outside of a runtime and in a panicking task, and
 /// is tried again in the background if the server cannot be reached; if even that fails, the lock
-/// is free when its lease ends. [`release`](Self::release) waits, and tells the outcome.
+/// is free when its lease ends. [`release`](Self::release) waits, and tells the outcome. With
+/// [`hold_at_least`](crate::LockOptions::hold_at_least), call it or [`shutdown`](crate::LockManager::shutdown) before the
+/// program ends: otherwise the server may never learn that it has to keep the lock.
 #[must_use = "the lock is released when the guard is dropped"]
 pub struct UnfencedGuard {
     manager: Arc<Core>,
@@ -316,7 +318,7 @@ impl UnfencedGuard {
         let _entered = span.enter();
         match released {
             Ok(released) => {
-                let held = started - guard.acquired.lease.acquired;
+                let held = started - guard.acquired.lease.acquired();
                 log::debug!(%key, ?released, ?waited, ?held, "lock released");
                 Ok(released)
             }
@@ -366,6 +368,8 @@ impl UnfencedGuard {
     fn let_go(&mut self, now: Instant) -> (Option<ReleaseOutcome>, bool) {
         let (ending, in_time) = self.manager.end(&self.acquired, now);
         let lease = &self.acquired.lease;
+        // A lease that drained during a shutdown is released in time, but its holder has seen it as lost.
+        let in_time = in_time && !lease.is_known_as_lost();
         self.manager.counts.let_go(self.prefix, lease, now, in_time);
         let released = match ending {
             Ending::Release(_) if lease.lost_reason_by(now) == Some(LostReason::Gone) => {
@@ -381,7 +385,7 @@ impl UnfencedGuard {
             Ending::Over => ReleaseOutcome::AlreadyExpired,
         };
         self.state = GuardState::Done;
-        let held = now - self.acquired.lease.acquired;
+        let held = now - self.acquired.lease.acquired();
         log::debug!(key = %self.acquired.lease.key, ?released, ?held, "lock released");
         (Some(released), in_time)
     }
@@ -395,12 +399,12 @@ impl UnfencedGuard {
         mut body: Pin<&mut F>,
     ) -> Result<F::Output, LockError> {
         let lease = &self.acquired.lease;
-        let cancel = lease.settings.on_lost == OnLost::Cancel;
+        if lease.settings.on_lost == OnLost::Finish {
+            return Ok(self.hold_to_end(body).await);
+        }
         let mut loss = None;
         std::future::poll_fn(|context| {
-            if !cancel {
-                return scope::poll_in(lease, body.as_mut(), context).map(Ok);
-            }
+            let _busy = lease.busy();
             let now = Instant::now();
             lease.check(now)?;
             let polled = scope::poll_in(lease, body.as_mut(), context);
@@ -418,6 +422,7 @@ impl UnfencedGuard {
 
     /// Polls a body to its end, whatever becomes of the lease.
     pub(crate) async fn hold_to_end<F: Future>(&self, mut body: Pin<&mut F>) -> F::Output {
+        let _busy = self.acquired.lease.busy();
         std::future::poll_fn(|context| scope::poll_in(&self.acquired.lease, body.as_mut(), context))
             .await
     }
@@ -428,6 +433,8 @@ impl UnfencedGuard {
         let lease = &self.acquired.lease;
         // A retained lock is not free when the call returns, so there is no answer to wait for.
         let background = lease.settings.background_release || lease.owner.is_retainable();
+        // The program may end when the call returns, and a lock that the server does not keep yet is free after its lease.
+        let background = background && lease.settings.hold_at_least.is_zero();
         if !background && !self.manager.queues.ends_at_once(&self.acquired) {
             return Some(self);
         }

@@ -42,8 +42,8 @@ pub(crate) const MAX_LEN: usize = 1024;
 pub struct LockKey {
     /// Shared by all clones, since a key is held in several places while its lock is.
     text: Arc<str>,
-    /// The length of the prefix, if the key was put together from one. It is for metrics alone: keys with the same text
-    /// are the same lock.
+    /// The length of the prefix, if the key was put together from one. It is for metrics and the check of the
+    /// lock order: keys with the same text are the same lock.
     prefix: Option<u32>,
 }
 
@@ -73,9 +73,17 @@ impl LockKey {
     /// different for each key.
     #[cfg(any(feature = "metrics", test))]
     pub(crate) fn prefix(&self) -> &str {
-        let len = self.prefix.and_then(|len| usize::try_from(len).ok());
-        let declared = len.and_then(|len| self.text.get(..len));
-        declared.or(self.text.split(':').next()).unwrap_or_default()
+        self.declared_prefix().or(self.text.split(':').next()).unwrap_or_default()
+    }
+
+    /// All but the last part.
+    pub(crate) fn group(&self) -> &str {
+        self.text.rsplit_once(':').map_or(&self.text, |(group, _)| group)
+    }
+
+    /// The prefix from which the key was put together; `None` if it came as one text.
+    pub(crate) fn declared_prefix(&self) -> Option<&str> {
+        self.text.get(..usize::try_from(self.prefix?).ok()?)
     }
 
     pub(crate) fn validate(&self) -> Result<(), KeyProblem> {
@@ -93,6 +101,12 @@ impl LockKey {
             Some(_) => Ok(()),
             None => Err(KeyProblem::Braces),
         }
+    }
+
+    /// The part of the key from which Redis Cluster computes its slot.
+    #[cfg(feature = "redis")]
+    pub(crate) fn hashed_part(&self) -> &str {
+        hash_tag(&self.text).unwrap_or(&self.text)
     }
 
     /// The record that keeps the last fencing number: one for each record of a lock, however its
@@ -237,6 +251,8 @@ impl From<String> for LockKey {
 /// Integers, strings, `bool`, `char`, `Uuid` and `ObjectId` (behind the features of their crates),
 /// and references and smart pointers to them are. Floats are not, since equal numbers can read
 /// differently; `Option` is not, since it must be decided what `None` stands for.
+///
+/// A tuple of two to six values is as many parts: `(3, 7)` names the same lock as the template `{row}:{number}`.
 ///
 /// For a type of your own, write what tells its values apart:
 ///
@@ -393,6 +409,28 @@ macro_rules! through_pointer {
 }
 
 through_pointer!(&T, &mut T, Box<T>, Rc<T>, Arc<T>);
+
+macro_rules! tuples {
+    ($(($first:ident $(, $field:tt $rest:ident)+))+) => {$(
+        impl<$first: LockKeyPart $(, $rest: LockKeyPart)+> LockKeyPart for ($first $(, $rest)+) {
+            fn write_part(&self, part: &mut PartWriter<'_>) {
+                self.0.write_part(part);
+                $(
+                    part.key.push(':');
+                    self.$field.write_part(part);
+                )+
+            }
+        }
+    )+};
+}
+
+tuples!(
+    (A, 1 B)
+    (A, 1 B, 2 C)
+    (A, 1 B, 2 C, 3 D)
+    (A, 1 B, 2 C, 3 D, 4 E)
+    (A, 1 B, 2 C, 3 D, 4 E, 5 F)
+);
 
 impl<T: LockKeyPart + ToOwned + ?Sized> LockKeyPart for Cow<'_, T> {
     fn write_part(&self, part: &mut PartWriter<'_>) {

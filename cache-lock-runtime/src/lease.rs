@@ -38,7 +38,6 @@ pub(crate) struct LeaseTerms {
     /// Its number, if its caller needs one.
     pub(crate) fence: Option<FencingToken>,
     pub(crate) settings: Settings,
-    pub(crate) acquired: Instant,
     /// The end of the lease, unless it is extended.
     pub(crate) valid_until: Instant,
     pub(crate) manager: u64,
@@ -51,13 +50,21 @@ pub(crate) struct LeaseTerms {
 #[derive(Debug)]
 pub(crate) struct Lease {
     terms: LeaseTerms,
+    /// From when its holder counts as one, in nanoseconds of [`Instant`].
+    acquired: AtomicU64,
     /// Until when the lease is ours, in nanoseconds of [`Instant`].
     deadline: AtomicU64,
     /// When the record has run out if every extension that was asked for was carried out, in nanoseconds
     /// of [`Instant`].
     lasts: AtomicU64,
-    /// The end of the lease; `None` if the holder has released it. The first end stays.
+    /// The end of the lease as its holder sees it; `None` if the holder has released it. The first end stays.
     ended: OnceLock<Option<LostReason>>,
+    /// A shutdown has seen the lease.
+    shut_down: AtomicBool,
+    /// The holder was notified of a shutdown. The lock is still held and renewed until the holder lets go.
+    draining: AtomicBool,
+    /// A body runs under the lease and cannot be stopped now.
+    busy: AtomicBool,
     /// Another lease of the same set, which encloses the body as well.
     pub(crate) beside: OnceLock<Arc<Lease>>,
     lost: Signal,
@@ -93,22 +100,28 @@ impl Deref for Lease {
     }
 }
 
-impl LeaseTerms {
-    /// The moment that renewal must not pass.
-    pub(crate) fn last_end(&self) -> Instant {
-        self.settings.max_hold.map_or(Instant::FAR, |max_hold| self.acquired + max_hold)
+/// Marks a lease as [busy](Lease::is_busy) until it is dropped.
+pub(crate) struct Busy<'a>(&'a Lease);
+
+impl Drop for Busy<'_> {
+    fn drop(&mut self) {
+        self.0.busy.store(false, Ordering::Release);
     }
 }
 
 impl Lease {
     #[inline]
-    pub(crate) fn new(terms: LeaseTerms) -> Self {
-        let deadline = terms.valid_until.min(terms.last_end());
+    pub(crate) fn new(terms: LeaseTerms, acquired: Instant) -> Self {
+        let deadline = terms.valid_until.min(last_end(&terms.settings, acquired));
         let lasts = terms.valid_until + drift(terms.settings.expire);
         Self {
             terms,
+            acquired: AtomicU64::new(acquired.as_nanos()),
             deadline: AtomicU64::new(deadline.as_nanos()),
             lasts: AtomicU64::new(lasts.as_nanos()),
+            shut_down: AtomicBool::new(false),
+            draining: AtomicBool::new(false),
+            busy: AtomicBool::new(false),
             ended: OnceLock::new(),
             beside: OnceLock::new(),
             lost: Signal::default(),
@@ -119,6 +132,32 @@ impl Lease {
             begun: AtomicBool::new(false),
             ticket: OnceLock::new(),
         }
+    }
+
+    /// The time from which `max_hold` and `hold_at_least` count.
+    pub(crate) fn acquired(&self) -> Instant {
+        Instant::from_nanos(self.acquired.load(Ordering::Relaxed))
+    }
+
+    /// Counts from a later time, at which the lease's set was complete. Returns false if that is no later.
+    pub(crate) fn count_from(&self, acquired: Instant) -> bool {
+        self.acquired.fetch_max(acquired.as_nanos(), Ordering::Relaxed) < acquired.as_nanos()
+    }
+
+    /// The moment that renewal must not pass.
+    pub(crate) fn last_end(&self) -> Instant {
+        last_end(&self.settings, self.acquired())
+    }
+
+    /// Set before the lease is checked: either the body sees the shutdown, or the shutdown sees the body.
+    pub(crate) fn busy(&self) -> Busy<'_> {
+        self.busy.store(true, Ordering::SeqCst);
+        Busy(self)
+    }
+
+    /// Whether a body is being polled, or runs to its end whatever becomes of the lease.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.busy.load(Ordering::SeqCst)
     }
 
     pub(crate) fn begin(&self) {
@@ -144,7 +183,7 @@ impl Lease {
         if let Some(until) = self.ticket.get() {
             return Some(*until);
         }
-        let until = self.acquired + self.settings.hold_at_least;
+        let until = self.acquired() + self.settings.hold_at_least;
         (self.begun.load(Ordering::Relaxed) && now < until).then_some(until)
     }
 
@@ -182,10 +221,16 @@ impl Lease {
     }
 
     pub(crate) fn lost_reason_by(&self, now: Instant) -> Option<LostReason> {
+        self.end_if_expired(now);
+        self.ended.get().copied().flatten()
+    }
+
+    /// Ends the lease if its deadline has passed. Returns whether it has ended, for whatever reason.
+    pub(crate) fn end_if_expired(&self, now: Instant) -> bool {
         if !self.is_over() && now >= self.deadline() {
             self.lose(self.how_it_runs_out());
         }
-        self.ended.get().copied().flatten()
+        self.is_over()
     }
 
     /// Why a lease that its holder gave up too late was lost, whether that was noticed before or not.
@@ -201,30 +246,57 @@ impl Lease {
         LockError::Lost { key: self.key.clone(), reason }
     }
 
-    /// Ends the lease, and logs a warning. For a shutdown the renewer logs one for all leases. Returns false
-    /// if the lease had ended before: the first reason stays.
-    pub(crate) fn lose(&self, reason: LostReason) -> bool {
-        let ended = self.ended.set(Some(reason)).is_ok();
-        if ended {
-            self.lost.give();
-            let (key, fence, held) = (&self.key, self.fence(), self.acquired.elapsed());
-            if reason == LostReason::ShutDown {
-                log::debug!(%key, fence, ?held, "lock lost: {reason}");
-            } else {
-                log::warn!(%key, fence, ?held, "lock lost: {reason}");
-            }
+    /// Ends the lease, and logs a warning. If the holder was notified of an end before, that reason stays.
+    pub(crate) fn lose(&self, reason: LostReason) {
+        let was_draining = self.draining.swap(false, Ordering::SeqCst);
+        if self.notify(reason) || was_draining {
+            let (key, fence, held) = (&self.key, self.fence(), self.acquired().elapsed());
+            log::warn!(%key, fence, ?held, "lock lost: {reason}");
         }
-        ended
     }
 
-    /// The holder has given the lease up. False if it was lost before, or should have been.
+    /// Notifies the holder of a shutdown. To the holder the lease is lost, but it goes on until it is released. Returns
+    /// `None` at each call but the first, and false if the lease had ended before.
+    pub(crate) fn drain(&self) -> Option<bool> {
+        if self.shut_down.swap(true, Ordering::SeqCst) {
+            return None;
+        }
+        // Set first, so that the lease never looks as if it had ended.
+        self.draining.store(!self.is_over(), Ordering::SeqCst);
+        let reason = LostReason::ShutDown;
+        let is_notified = self.notify(reason);
+        if is_notified {
+            let (key, fence, held) = (&self.key, self.fence(), self.acquired().elapsed());
+            log::debug!(%key, fence, ?held, "lock lost: {reason}");
+        } else {
+            self.draining.store(false, Ordering::SeqCst);
+        }
+        Some(is_notified)
+    }
+
+    /// Returns false if the holder knows of an end already.
+    fn notify(&self, reason: LostReason) -> bool {
+        let is_first = self.ended.set(Some(reason)).is_ok();
+        if is_first {
+            self.lost.give();
+        }
+        is_first
+    }
+
+    /// The holder has given the lease up. False if it had ended before, or should have.
     pub(crate) fn release(&self, now: Instant) -> bool {
         let in_time = now < self.deadline();
-        self.ended.set(None).is_ok() && in_time
+        (self.ended.set(None).is_ok() || self.draining.swap(false, Ordering::SeqCst)) && in_time
     }
 
+    /// The lease has ended. One that [drains](Self::drain) has not.
     pub(crate) fn is_over(&self) -> bool {
-        self.ended.get().is_some()
+        self.ended.get().is_some() && !self.draining.load(Ordering::SeqCst)
+    }
+
+    /// Whether the holder was notified of a loss.
+    pub(crate) fn is_known_as_lost(&self) -> bool {
+        matches!(self.ended.get(), Some(Some(_)))
     }
 
     /// Ready when the lease is lost, for callers that ask before they read
@@ -254,7 +326,7 @@ impl Lease {
     /// last end, though the request may have been sent later than it was reckoned; and a lease
     /// that is over stays over.
     pub(crate) fn extended(&self, now: Instant, sent_at: Instant, expire: Duration) {
-        if self.lost_reason_by(now).is_none() {
+        if !self.end_if_expired(now) {
             let deadline = valid_until(sent_at, expire).min(self.last_end());
             self.deadline.fetch_max(deadline.as_nanos(), Ordering::AcqRel);
             self.extends(sent_at, expire);
@@ -283,6 +355,10 @@ impl Lease {
     pub(crate) fn schedule(&self) -> MutexGuard<'_, Schedule> {
         self.schedule.lock()
     }
+}
+
+fn last_end(settings: &Settings, acquired: Instant) -> Instant {
+    settings.max_hold.map_or(Instant::FAR, |max_hold| acquired + max_hold)
 }
 
 /// The longest time that one request for a lease may take: an answer that took longer than half of

@@ -1,158 +1,203 @@
-//! Finds callers that acquire two locks inside of each other in opposite orders: each may hold the lock that the other one
-//! waits for.
+//! Finds callers that acquire two locks in opposite orders: each may hold the lock that the other one waits for.
+//!
+//! Keys that differ in their last part alone are a group. Two nestings conflict if they take the same two groups in
+//! opposite orders; inside a group, integers are compared by value, as programs sort them. A set takes its locks in text
+//! order, in which `account:10` comes before `account:9`. So once two prefixes were locked as a set, their nestings are
+//! compared in text order, too.
 
 use std::{
     cmp::Ordering,
-    collections::{HashMap, hash_map::Entry},
+    collections::HashMap,
+    sync::atomic::{self, AtomicBool},
 };
 
 use crate::{key::LockKey, log, mutex::Mutex};
 
 /// Pairs beyond this number are not remembered, as keys with many parts make many groups.
 const MAX_PAIRS: usize = 1024;
+/// The most keys that stand for a set in the check: the first and the last of each prefix.
+const MAX_SAMPLES: usize = 16;
+/// Of the locks around a nesting, only so many outermost and innermost ones are compared.
+const MAX_AROUND: usize = 8;
 
-/// The orders that a manager has seen. Locks whose keys differ in their last part alone are a group, and have an order among
-/// themselves by their keys.
+const ADVICE: &str = "two callers may wait for each other until their timeouts; acquire both locks at once, by `keys` or \
+                      `acquire_all`, or nest them in one order everywhere. Sets lock in text order (`a:10` before `a:9`), \
+                      so use that order for keys that are also locked as a set";
+
+/// The orders that a manager has seen.
 #[derive(Debug)]
 pub(crate) struct LockOrder {
     /// Panics instead of warning.
     strict: bool,
-    seen: Mutex<HashMap<Pair, Nesting>>,
+    tables: Mutex<Tables>,
+    warned_of_full_table: AtomicBool,
 }
 
-/// Two groups, the lesser one first.
+#[derive(Debug, Default)]
+struct Tables {
+    /// By groups, in numeric order.
+    groups: Table,
+    /// By prefixes, in text order. The first ascending sighting of a pair is that of a set.
+    prefixes: Table,
+}
+
+#[derive(Debug, Default)]
+struct Table(HashMap<Pair, Sightings>);
+
+/// Two groups or prefixes, the lesser one first.
 type Pair = (Box<str>, Box<str>);
 
-/// The first sight of a pair.
+#[derive(Debug, Default)]
+struct Sightings {
+    ascending: Option<Sighting>,
+    descending: Option<Sighting>,
+    is_reported: bool,
+}
+
+/// A caller that holds `outer` and waits for `inner`.
+#[derive(Clone, Copy)]
+struct Nesting<'a> {
+    outer: &'a LockKey,
+    inner: &'a LockKey,
+    /// The locks that enclose both, the outermost first.
+    around: &'a [LockKey],
+}
+
+/// A nesting as the tables remember it.
 #[derive(Debug)]
-struct Nesting {
+struct Sighting {
     outer: LockKey,
     inner: LockKey,
-    /// The locks that enclosed both.
     around: Box<[LockKey]>,
-    /// The other order was seen as well, and told.
-    told: bool,
 }
+
+/// A nesting, and the outer and inner lock of an earlier one in the opposite order.
+type Conflict<'a> = (Nesting<'a>, LockKey, LockKey);
 
 impl LockOrder {
     pub(crate) fn new(strict: bool) -> Self {
-        Self { strict, seen: Mutex::default() }
+        Self { strict, tables: Mutex::default(), warned_of_full_table: AtomicBool::new(false) }
     }
 
-    /// A body that holds `outer` waits for `inner`. `around`: the locks that enclose `outer`.
+    /// A caller that holds `held`, the outermost first, waits for the sorted `keys`. Takes time in proportion to the number
+    /// of locks.
     ///
     /// # Panics
-    /// If it is strict, and another body holds the locks in the opposite order.
-    pub(crate) fn nests(&self, outer: &LockKey, inner: &LockKey, around: &[LockKey]) {
-        let Some(before) = self.find_opposite(outer, inner, around) else { return };
-        let (first, then) = &before;
-        let advice = "two callers may wait for each other until their timeouts; acquire both locks at once, by \
-                      `keys` or `acquire_all`, or always in the same order";
-        assert!(
-            !self.strict,
-            "lock `{inner}` is acquired inside of `{outer}`, and `{then}` inside of `{first}`: {advice}"
-        );
-        log::warn!(%outer, %inner, %first, %then, "locks are acquired in two orders: {advice}");
+    /// If it is strict, and another caller takes two of the locks in the opposite order.
+    pub(crate) fn check(&self, held: &[LockKey], keys: &[LockKey]) {
+        let (conflicts, is_full) = self.record(held, keys);
+        if is_full && !self.warned_of_full_table.swap(true, atomic::Ordering::Relaxed) {
+            log::warn!(
+                pairs = MAX_PAIRS,
+                "the table of lock orders is full, so a deadlock between further keys is not reported"
+            );
+        }
+        for (Nesting { outer, inner, .. }, first, then) in conflicts {
+            assert!(
+                !self.strict,
+                "lock `{inner}` is acquired inside of `{outer}`, and `{then}` inside of `{first}`: {ADVICE}"
+            );
+            log::warn!(%outer, %inner, %first, %then, "locks are acquired in two orders: {ADVICE}");
+        }
     }
 
-    /// The locks that were acquired in the opposite order, at the first sight of that.
-    fn find_opposite(
-        &self,
-        outer: &LockKey,
-        inner: &LockKey,
-        around: &[LockKey],
-    ) -> Option<(LockKey, LockKey)> {
-        let order = compare(outer, inner);
-        let (lesser, greater) = if order.is_lt() { (outer, inner) } else { (inner, outer) };
-        let mut seen = self.seen.lock();
-        let is_full = seen.len() >= MAX_PAIRS;
-        match seen.entry((group(lesser).into(), group(greater).into())) {
-            Entry::Vacant(_) if is_full => None,
-            Entry::Vacant(entry) => {
-                let (outer, inner) = (outer.clone(), inner.clone());
-                entry.insert(Nesting { outer, inner, around: around.into(), told: false });
-                None
+    /// Returns the conflicts that are to be reported, and whether a table is full.
+    fn record<'a>(&self, held: &'a [LockKey], keys: &'a [LockKey]) -> (Vec<Conflict<'a>>, bool) {
+        let (samples, mut conflicts) = (samples(keys), Vec::new());
+        let Tables { groups, prefixes } = &mut *self.tables.lock();
+        let mut add = |table: &mut Table, pair, is_ascending, nesting| {
+            let earlier = table.add(pair, is_ascending, nesting, self.strict);
+            conflicts.extend(earlier.map(|(outer, inner)| (nesting, outer, inner)));
+        };
+        for (place, &inner) in samples.iter().enumerate() {
+            for &outer in &samples[..place] {
+                let nesting = Nesting { outer, inner, around: held };
+                add(prefixes, nesting.pair(prefix), true, nesting);
             }
-            Entry::Occupied(mut entry) => {
-                let Nesting { outer, inner, around: before, told } = entry.get_mut();
-                // A lock around both lets one body in at a time.
-                let is_safe = compare(outer, inner) == order
-                    || before.iter().any(|lock| around.contains(lock));
-                if is_safe || (*told && !self.strict) {
-                    return None;
+            for (depth, outer) in held.iter().enumerate() {
+                let nesting = Nesting { outer, inner, around: &held[..depth] };
+                let pair = nesting.pair(prefix);
+                let has_set = prefixes.0.get(&pair).is_some_and(|seen| seen.ascending.is_some());
+                // A set that comes later conflicts with a descending nesting.
+                if has_set || outer > inner {
+                    add(prefixes, pair, outer < inner, nesting);
                 }
-                *told = true;
-                Some((outer.clone(), inner.clone()))
+                if !has_set {
+                    let is_ascending = compare_numerically(outer, inner).is_lt();
+                    add(groups, nesting.pair(LockKey::group), is_ascending, nesting);
+                }
             }
         }
+        (conflicts, groups.is_full() || prefixes.is_full())
     }
 }
 
-/// In a group integers are in the order of their values, as programs sort them.
-fn compare(one: &LockKey, other: &LockKey) -> Ordering {
+impl Table {
+    fn is_full(&self) -> bool {
+        self.0.len() >= MAX_PAIRS
+    }
+
+    /// Remembers a nesting. Returns the locks of an earlier one that it conflicts with, for each pair once unless `repeats`.
+    fn add(
+        &mut self,
+        pair: Pair,
+        is_ascending: bool,
+        nesting: Nesting<'_>,
+        repeats: bool,
+    ) -> Option<(LockKey, LockKey)> {
+        let seen =
+            if self.is_full() { self.0.get_mut(&pair)? } else { self.0.entry(pair).or_default() };
+        let (same, opposite) = match is_ascending {
+            true => (&mut seen.ascending, &seen.descending),
+            false => (&mut seen.descending, &seen.ascending),
+        };
+        // The fewer locks enclose a nesting, the more others it conflicts with.
+        if same.as_ref().is_none_or(|same| nesting.around.len() < same.around.len()) {
+            let (outer, inner) = (nesting.outer.clone(), nesting.inner.clone());
+            *same = Some(Sighting { outer, inner, around: nesting.gates().cloned().collect() });
+        }
+        let opposite = opposite.as_ref().filter(|_| repeats || !seen.is_reported)?;
+        // A lock around both lets one caller in at a time.
+        if nesting.gates().any(|gate| opposite.around.contains(gate)) {
+            return None;
+        }
+        seen.is_reported = true;
+        Some((opposite.outer.clone(), opposite.inner.clone()))
+    }
+}
+
+impl<'a> Nesting<'a> {
+    fn pair(&self, name: fn(&LockKey) -> &str) -> Pair {
+        let (outer, inner) = (name(self.outer), name(self.inner));
+        (outer.min(inner).into(), outer.max(inner).into())
+    }
+
+    /// The enclosing locks that are compared.
+    fn gates(&self) -> impl Iterator<Item = &'a LockKey> {
+        let (outermost, rest) = self.around.split_at(self.around.len().min(MAX_AROUND));
+        outermost.iter().chain(rest.iter().rev().take(MAX_AROUND))
+    }
+}
+
+fn samples(keys: &[LockKey]) -> Vec<&LockKey> {
+    let runs = keys.chunk_by(|one, next| prefix(one) == prefix(next));
+    let ends = runs.flat_map(|run| run.iter().take(1).chain(run.iter().skip(1).next_back()));
+    ends.take(MAX_SAMPLES).collect()
+}
+
+fn prefix(key: &LockKey) -> &str {
+    key.declared_prefix().unwrap_or_else(|| key.group())
+}
+
+fn compare_numerically(one: &LockKey, other: &LockKey) -> Ordering {
     let number = |key: &LockKey| {
-        key.as_str()[group(key).len()..].trim_start_matches(':').parse::<u128>().ok()
+        key.as_str()[key.group().len()..].trim_start_matches(':').parse::<u128>().ok()
     };
-    group(one).cmp(group(other)).then_with(|| match (number(one), number(other)) {
+    one.group().cmp(other.group()).then_with(|| match (number(one), number(other)) {
         (Some(one), Some(other)) => one.cmp(&other),
         _ => one.cmp(other),
     })
 }
 
-/// All but the last part of a key.
-fn group(key: &LockKey) -> &str {
-    key.as_str().rsplit_once(':').map_or(key.as_str(), |(group, _)| group)
-}
-
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn opposite(order: &LockOrder, outer: &str, inner: &str) -> Option<String> {
-        let found = order.find_opposite(&LockKey::from(outer), &LockKey::from(inner), &[]);
-        found.map(|(outer, inner)| format!("{inner} in {outer}"))
-    }
-
-    #[test]
-    fn opposite_orders_are_told_once() {
-        let order = LockOrder::new(false);
-        assert_eq!(opposite(&order, "user:1", "cart:2"), None);
-        assert_eq!(opposite(&order, "user:3", "cart:1"), None);
-        assert_eq!(opposite(&order, "cart:9", "user:9").as_deref(), Some("cart:2 in user:1"));
-        assert_eq!(opposite(&order, "cart:9", "user:9"), None);
-        assert_eq!(opposite(&order, "user:1", "item:2"), None);
-    }
-
-    #[test]
-    fn locks_of_a_group_are_ordered_by_their_keys() {
-        let order = LockOrder::new(false);
-        assert_eq!(opposite(&order, "account:1", "account:2"), None);
-        assert_eq!(opposite(&order, "account:9", "account:10"), None);
-        let found = opposite(&order, "account:2", "account:1");
-        assert_eq!(found.as_deref(), Some("account:2 in account:1"));
-    }
-
-    #[test]
-    #[should_panic(expected = "lock `a:1` is acquired inside of `b:1`, and `b:2` inside of `a:2`")]
-    fn strict_order_panics() {
-        let order = LockOrder::new(true);
-        order.nests(&LockKey::from("a:2"), &LockKey::from("b:2"), &[]);
-        order.nests(&LockKey::from("b:1"), &LockKey::from("a:1"), &[]);
-    }
-
-    #[test]
-    fn lock_around_both_makes_their_order_safe() {
-        let (order, around) = (LockOrder::new(true), [LockKey::from("shop")]);
-        order.nests(&LockKey::from("a:1"), &LockKey::from("b:1"), &around);
-        order.nests(&LockKey::from("b:1"), &LockKey::from("a:1"), &around);
-    }
-
-    #[test]
-    fn memory_is_bounded() {
-        let order = LockOrder::new(false);
-        for user in 0..2 * MAX_PAIRS {
-            assert_eq!(opposite(&order, &format!("user:{user}:day"), "job"), None);
-        }
-        assert_eq!(order.seen.lock().len(), MAX_PAIRS);
-    }
-}
+mod tests;

@@ -2,23 +2,19 @@
 
 use std::{fmt, ops::Deref, pin::Pin, sync::Arc, task::Poll};
 
+pub(crate) use self::acquire::acquire_all;
 use crate::{
-    acquire,
     clock::Instant,
     error::LockError,
     guard::{LockGuard, UnfencedGuard},
     key::LockKey,
-    manager_core::Core,
-    options::{LockOptions, OnLost, Settings},
-    protocol::{
-        messages::ReleaseOutcome,
-        waiter::{Refusal, Waiter},
-    },
+    lease::Busy,
+    options::OnLost,
+    protocol::messages::ReleaseOutcome,
     scope,
 };
 
-/// The most locks of a set: a script that asks for more would hold up the server's other clients.
-const MAX_LOCKS: usize = 1000;
+mod acquire;
 
 /// Locks that are held together, in the order of their keys. Dropping it releases them.
 ///
@@ -64,10 +60,11 @@ impl LockSet {
     ) -> Result<F::Output, LockError> {
         let last = self.enclose();
         if last.lease().settings.on_lost == OnLost::Finish {
-            return Ok(last.hold_to_end(body).await);
+            return Ok(self.hold_to_end(body).await);
         }
         let mut losses = Vec::new();
         std::future::poll_fn(|context| {
+            let _busy = self.busy();
             let now = Instant::now();
             check(&self.guards, now)?;
             let polled = scope::poll_in(last.lease(), body.as_mut(), context);
@@ -84,7 +81,12 @@ impl LockSet {
 
     /// Polls a body to its end, whatever becomes of the leases.
     pub(crate) async fn hold_to_end<F: Future>(&self, body: Pin<&mut F>) -> F::Output {
+        let _busy = self.busy();
         self.enclose().hold_to_end(body).await
+    }
+
+    fn busy(&self) -> Vec<Busy<'_>> {
+        self.guards.iter().map(|guard| guard.lease().busy()).collect()
     }
 
     /// Has a body inside of the last lease be inside of all. Returns the guard of that one.
@@ -117,98 +119,9 @@ impl fmt::Debug for LockSet {
     }
 }
 
-/// Acquires locks in the order of their keys, so that two callers never wait for each other. All that are free are asked
-/// for in one request, up to the first that is taken; that one is waited for as a single lock is, and so on.
-pub(crate) async fn acquire_all(
-    manager: &Arc<Core>,
-    mut keys: Vec<LockKey>,
-    options: &LockOptions,
-) -> Result<LockSet, LockError> {
-    let started = Instant::now();
-    keys.sort_unstable();
-    keys.dedup();
-    let Some(first) = keys.first().filter(|_| keys.len() <= MAX_LOCKS) else {
-        return Err(LockError::InvalidSet { locks: keys.len() });
-    };
-    // One lease is as long as the other, so the options of the first key are those of all.
-    let settings = acquire::settings(manager, first, options, true)?;
-    for key in &keys {
-        acquire::enclosing(manager, key, settings.timeout)?;
-    }
-    let end = started + settings.timeout.max(manager.attempt(settings.expire));
-    let mut guards = Vec::with_capacity(keys.len());
-    loop {
-        let rest = &keys[guards.len()..];
-        if rest.len() > 1 && manager.store.supports_sets() {
-            acquire_free(manager, rest, settings, started, end, &mut guards).await?;
-        }
-        if let Some(taken) = keys.get(guards.len()) {
-            let enclosing = scope::enclosing();
-            let guard = acquire::wait(manager, taken.clone(), settings, enclosing, started).await?;
-            guards.push(LockGuard::new(guard)?);
-        }
-        if guards.len() < keys.len() {
-            continue;
-        }
-        let now = Instant::now();
-        match check(&guards, now) {
-            Ok(()) => break,
-            Err(lost) if now >= end => return Err(lost),
-            // One was lost while another one was waited for.
-            Err(_) => guards.clear(),
-        }
-    }
-    guards.iter().for_each(|guard| guard.lease().begin());
-    // Otherwise a loop of calls that need not wait keeps its thread from all other tasks.
-    tokio::task::coop::consume_budget().await;
-    Ok(LockSet { guards })
-}
-
 /// Fails if one of the locks is lost by `now`.
 fn check(guards: &[LockGuard], now: Instant) -> Result<(), LockError> {
     guards.iter().try_for_each(|guard| guard.lease().check(now))
-}
-
-/// Acquires the locks before the first that is taken, for a call that has `started` before.
-async fn acquire_free(
-    manager: &Arc<Core>,
-    keys: &[LockKey],
-    settings: Settings,
-    started: Instant,
-    end: Instant,
-    guards: &mut Vec<LockGuard>,
-) -> Result<(), LockError> {
-    let _running = manager.driver.running();
-    let patience = Instant::now();
-    let waiter = || Waiter::new(settings, scope::enclosing(), patience, end);
-    let (mut waits, request) = manager.queues.acquire_all(keys, patience, waiter);
-    if let Some(request) = request {
-        request.await;
-    }
-    let mut now = Instant::now();
-    for (wait, key) in waits.iter_mut().zip(keys) {
-        let mut outcome = wait.at_once().map(Ok);
-        if outcome.is_none() {
-            outcome = wait.await;
-            now = Instant::now();
-        }
-        let acquired = match outcome {
-            Some(Ok(acquired)) => acquired,
-            // Another request would take the time of another attempt.
-            Some(Err(Refusal::Backend(error))) if now >= end => {
-                manager.counts.failed(key);
-                return Err(LockError::backend(key, started.elapsed(), error));
-            }
-            _ => break,
-        };
-        if !acquired.lease.is_valid(now) {
-            manager.give_back(&acquired);
-            break;
-        }
-        let guard = UnfencedGuard::new(Arc::clone(manager), acquired, now - started);
-        guards.push(LockGuard::new(guard)?);
-    }
-    Ok(())
 }
 
 /// Releases locks. One request serves all that are neither kept nor yielded.
@@ -220,11 +133,12 @@ async fn release_all(guards: Vec<UnfencedGuard>) -> Result<ReleaseOutcome, LockE
     // A shutdown waits for what the drop of a guard begins.
     let _running = manager.driver.running();
     let started = Instant::now();
+    let is_one_request = manager.store.supports_set(guards.iter().map(UnfencedGuard::key));
     let (mut together, mut alone) = (Vec::with_capacity(guards.len()), Vec::new());
     let mut requests = Vec::with_capacity(guards.len());
     for mut guard in guards {
         match guard.begin_release(started) {
-            Ok((request, in_time)) if manager.store.supports_sets() && request.is_plain() => {
+            Ok((request, in_time)) if is_one_request && request.is_plain() => {
                 requests.push((guard.key().clone(), request));
                 together.push((guard, in_time));
             }

@@ -11,6 +11,7 @@ use crate::{
     guard::{LockGuard, UnfencedGuard},
     key::LockKey,
     lock_set::{self, LockSet},
+    log,
     manager_core::Core,
     options::LockOptions,
     scope,
@@ -201,7 +202,10 @@ impl LockManager {
     /// taken one, in the order of their keys, are held meanwhile, so keep the sets and the timeout small.
     ///
     /// All locks have one set of options: those of the prefix of the least key, in text order. `timeout` bounds the wait for
-    /// all locks together; the last requests may add two attempts (1 s each).
+    /// all locks together; the last requests may add two attempts (1 s each). `expire`, `max_hold` and `hold_at_least` count
+    /// from the moment at which the set is complete: after a wait, one more round trip extends the earlier leases.
+    ///
+    /// Behind a sharding proxy, and on a cluster unless the keys share a hash tag, each lock takes a round trip.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -334,10 +338,14 @@ impl LockManager {
         store.extend(&[], give_up, |_| (), give_up).await.map(drop).map_err(error)
     }
 
-    /// Ends the manager. Later acquisitions fail ([`LockError::ShutDown`]); held leases are lost
-    /// ([`LostReason::ShutDown`](crate::LostReason::ShutDown)) and released; `local` flights end. The call waits for
-    /// acquisitions and releases that are under way. Holders have one attempt (1 s) to let go before their locks are
-    /// taken from them. It returns after three attempts (3 s) at most, also when the server is silent.
+    /// Ends the manager. Later acquisitions fail ([`LockError::ShutDown`]), `local` flights end, and each holder sees its
+    /// lease as lost ([`LostReason::ShutDown`](crate::LostReason::ShutDown)). Holders have one attempt (1 s) to let go;
+    /// then the locks of remaining guards are released. The call waits for acquisitions and releases that are under way.
+    /// It returns after three attempts (3 s) at most, also when the server is silent.
+    ///
+    /// A body that cannot be stopped keeps its lock, with renewal, until it ends, also after this call has returned: one
+    /// with [`OnLost::Finish`](crate::OnLost::Finish), a plain `fn`, or one that blocks its thread. Wait for such bodies
+    /// before the program ends. [`hold_at_least`](LockOptions::hold_at_least) applies as after any other section.
     ///
     /// Call it before the program ends: otherwise the last locks outlive it, for a lease.
     ///
@@ -354,8 +362,17 @@ impl LockManager {
         #[cfg(feature = "single-flight")]
         self.core.flights.close();
         driver.within(Instant::now() + *attempt_timeout, renewer.all_left()).await;
-        for lease in renewer.take_ended() {
+        let (busy, stopped): (Vec<_>, Vec<_>) =
+            renewer.still_held().into_iter().partition(|lease| lease.is_busy());
+        for lease in stopped {
             self.core.take_away(&lease);
+        }
+        if !busy.is_empty() {
+            let locks = busy.len();
+            log::warn!(
+                locks,
+                "sections still run after the shutdown, and keep their locks until they end"
+            );
         }
         driver.within(Instant::now() + *attempt_timeout * 2, driver.idle()).await;
     }

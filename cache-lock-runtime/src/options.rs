@@ -100,7 +100,7 @@ impl LockOptions {
     /// waiting for the answer to the release, as
     /// [`LockManagerBuilder::background_release`](crate::LockManagerBuilder::background_release)
     /// sets it for all locks of a manager. A failure is logged then, and tried again. If you hold a guard, drop
-    /// it or release it.
+    /// it or release it. Without effect beside [`hold_at_least`](Self::hold_at_least).
     pub const fn background_release(mut self, background_release: bool) -> Self {
         self.background_release = Some(background_release);
         self
@@ -137,6 +137,10 @@ impl LockOptions {
     /// Default: 0. Range: up to 24 h. Callers of the same process find the lock taken, too, and no shutdown frees it. If
     /// the holder crashes or loses its lease, the lock is free when the lease ends, so the job may run a second time.
     /// Excludes `retain`. Without effect in single flights.
+    ///
+    /// The release makes the server keep the lock, so the attribute and [`LockManager::run`](crate::LockManager::run) wait
+    /// for it despite `background_release`. A dropped guard or a cancelled call releases in the background: call
+    /// [`shutdown`](crate::LockManager::shutdown) before the program ends.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {

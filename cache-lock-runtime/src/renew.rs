@@ -29,9 +29,6 @@ use crate::{
 /// A lock that is held for so many of its leases is worth a line in the log.
 const LONG_HOLD: u32 = 10;
 
-/// So many leases are extended by one request: a server serves no other client meanwhile.
-const BATCH: usize = 256;
-
 /// All leases of a manager, each with the time at which something has to be done about it.
 #[derive(Debug)]
 pub(crate) struct Renewer {
@@ -43,8 +40,8 @@ pub(crate) struct Renewer {
     /// The longest time that one request may take.
     attempt: Duration,
     closed: AtomicBool,
-    /// Leases that were still held when the renewer closed.
-    ended: Mutex<Vec<Arc<Lease>>>,
+    /// Leases whose holders were notified of the shutdown, and have not let go.
+    draining: Mutex<Vec<Arc<Lease>>>,
     left: Signal,
 }
 
@@ -64,7 +61,7 @@ impl Renewer {
             counts,
             attempt,
             closed: AtomicBool::new(false),
-            ended: Mutex::default(),
+            draining: Mutex::default(),
             left: Signal::default(),
         }
     }
@@ -90,7 +87,7 @@ impl Renewer {
         drop(schedule);
         // Read after the timer is set: `close` reads the timers after it has set this.
         if self.closed.load(Ordering::SeqCst) {
-            self.end_all();
+            self.drain(lease);
         }
     }
 
@@ -125,7 +122,7 @@ impl Renewer {
                 lease.set_doubtful(true);
                 // They stay on the timers, for their ends.
                 self.enter_for(lease, lease.deadline());
-                !lease.is_over() && lease.lost_reason().is_none()
+                !lease.end_if_expired(Instant::now())
             });
             self.send(&leases);
             // The next try of an extension may be far: until then no other request opens a connection.
@@ -138,12 +135,11 @@ impl Renewer {
 
     /// Looks at a lease whose time on the timers has come. True if it is to be extended.
     fn look_after(&self, lease: &Arc<Lease>) -> bool {
-        if lease.lost_reason().is_some() {
-            // The waiters of this process do not wait for the end of the body.
-            unharmed(|| self.queues.lost(lease));
-            return false;
-        }
-        if lease.is_over() {
+        if lease.end_if_expired(Instant::now()) {
+            if lease.is_known_as_lost() {
+                // The waiters of this process do not wait for the end of the body.
+                unharmed(|| self.queues.lost(lease));
+            }
             return false;
         }
         if Instant::now() < next_look(lease) && !lease.is_doubtful() {
@@ -157,7 +153,7 @@ impl Renewer {
     }
 
     fn send(self: &Arc<Self>, leases: &[Arc<Lease>]) {
-        for batch in leases.chunks(BATCH) {
+        for batch in leases.chunks(self.store.leases_per_request()) {
             let (renewer, batch) = (Arc::clone(self), batch.to_vec());
             self.driver.spawn(async move { renewer.extend(&batch).await });
         }
@@ -185,6 +181,26 @@ impl Renewer {
             }
             Err(error) => self.try_again(leases, &error),
         }
+    }
+
+    /// Extends leases to their full length by one request, also those without renewal. It is the caller's future that
+    /// waits for the response.
+    pub(crate) async fn refresh(
+        &self,
+        leases: &[&Arc<Lease>],
+        give_up: Instant,
+    ) -> Result<(), BackendError> {
+        let now = Instant::now();
+        let extensions: Vec<_> = leases.iter().map(|lease| full_extension(lease, now)).collect();
+        for (lease, extension) in leases.iter().zip(&extensions) {
+            // It may be sent as late as that.
+            lease.extends(give_up, extension.expire);
+        }
+        let (sent_at, kept) = self.store.extend(&extensions, give_up, |_| (), give_up).await?;
+        for ((lease, extension), kept) in leases.iter().zip(&extensions).zip(kept) {
+            self.extended(lease, extension, sent_at, kept);
+        }
+        Ok(())
     }
 
     fn extended(
@@ -219,7 +235,7 @@ impl Renewer {
     fn try_again(&self, leases: &[Arc<Lease>], error: &BackendError) {
         let now = Instant::now();
         for lease in leases {
-            if lease.is_over() || lease.lost_reason().is_some() {
+            if lease.end_if_expired(now) {
                 continue;
             }
             let expire = lease.settings.expire;
@@ -238,36 +254,39 @@ impl Renewer {
         }
     }
 
-    /// Ends all leases, those that are still to be entered as well.
+    /// Notifies all holders of the shutdown, also those whose leases are entered later. Renewal goes on.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
-        self.end_all();
-    }
-
-    fn end_all(&self) {
         let leases = self.timers.take_all();
-        let lost = leases.iter().filter(|lease| lease.lose(LostReason::ShutDown)).count();
-        self.ended.lock().extend(leases);
+        let lost = leases.iter().filter(|lease| self.drain(lease)).count();
+        leases.iter().for_each(|lease| self.enter(lease));
         if lost > 0 {
             log::warn!(lost, "locks lost: {}", LostReason::ShutDown);
         }
     }
 
-    /// Waits until every lease that [`close`](Self::close) ended was let go of by its holder.
+    /// Returns whether the holder learns of a loss by this call.
+    fn drain(&self, lease: &Arc<Lease>) -> bool {
+        let Some(is_notified) = lease.drain() else { return false };
+        self.draining.lock().push(Arc::clone(lease));
+        is_notified
+    }
+
+    /// Waits until every holder that [`close`](Self::close) has notified has let go.
     pub(crate) async fn all_left(&self) {
         loop {
             let left = self.left.given();
-            self.ended.lock().retain(|lease| !matches!(*lease.schedule(), Schedule::Over));
-            if self.ended.lock().is_empty() {
+            self.draining.lock().retain(|lease| !matches!(*lease.schedule(), Schedule::Over));
+            if self.draining.lock().is_empty() {
                 return;
             }
             left.await;
         }
     }
 
-    /// Takes out the leases whose holders have not let go.
-    pub(crate) fn take_ended(&self) -> Vec<Arc<Lease>> {
-        mem::take(&mut *self.ended.lock())
+    /// The leases whose holders were notified and have not let go.
+    pub(crate) fn still_held(&self) -> Vec<Arc<Lease>> {
+        self.draining.lock().clone()
     }
 }
 
@@ -281,15 +300,22 @@ fn next_look(lease: &Lease) -> Instant {
     deadline - (expire / 3 * 2).saturating_sub(drift(expire))
 }
 
-fn extension(lease: &Lease, now: Instant) -> Extension {
+fn full_extension(lease: &Lease, now: Instant) -> Extension {
     let expire = lease.settings.expire.min(lease.last_end() - now);
-    // After a reconnect a lease without renewal is looked at, too. It lasts no longer for that.
-    let expire = if lease.settings.renew { expire } else { expire.min(lease.deadline() - now) };
     Extension { key: lease.key.clone(), token: lease.owner.clone(), expire }
 }
 
+fn extension(lease: &Lease, now: Instant) -> Extension {
+    let mut extension = full_extension(lease, now);
+    // After a reconnect a lease without renewal is looked at, too. It lasts no longer for that.
+    if !lease.settings.renew {
+        extension.expire = extension.expire.min(lease.deadline() - now);
+    }
+    extension
+}
+
 fn warn_of_long_hold(lease: &Lease, now: Instant) {
-    let (held, span) = (now - lease.acquired, lease.settings.expire.saturating_mul(LONG_HOLD));
+    let (held, span) = (now - lease.acquired(), lease.settings.expire.saturating_mul(LONG_HOLD));
     let spans = u32::try_from(held.as_nanos() / span.as_nanos().max(1)).unwrap_or(u32::MAX);
     if lease.settings.max_hold.is_none() && lease.is_news(spans) {
         log::warn!(

@@ -87,12 +87,21 @@ impl Store {
         }
     }
 
-    /// Whether it can be asked for several locks in one request.
-    pub(crate) fn supports_sets(&self) -> bool {
+    /// Whether one request may acquire or release all of these locks.
+    pub(crate) fn supports_set<'a>(&self, keys: impl Iterator<Item = &'a LockKey>) -> bool {
         match self {
             Self::Memory(_) => true,
             #[cfg(feature = "redis")]
-            Self::Redis(store) => store.supports_sets(),
+            Self::Redis(store) => store.supports_set(keys),
+        }
+    }
+
+    /// The most leases that one call of [`extend`](Self::extend) may name.
+    pub(crate) fn leases_per_request(&self) -> usize {
+        match self {
+            Self::Memory(_) => usize::MAX,
+            #[cfg(feature = "redis")]
+            Self::Redis(store) => store.leases_per_script(),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Locks that go from one process to another: a ticket names the lock, and the process that gets it adopts the lock.
 
-use std::{fmt, str::FromStr, sync::Arc, time::Duration};
+use std::{fmt, slice, str::FromStr, sync::Arc, time::Duration};
 
 use crate::{
     acquire,
@@ -108,7 +108,9 @@ impl LockGuard {
     pub async fn into_ticket(self) -> Result<LockTicket, LockError> {
         let lease = Arc::clone(self.lease());
         let until = Instant::now() + lease.settings.expire;
-        lease.write_ticket(until);
+        if !self.is_lost() {
+            lease.write_ticket(until);
+        }
         match UnfencedGuard::from(self).release_in_time().await? {
             // After a broken connection the adoption finds out.
             (ReleaseOutcome::Released | ReleaseOutcome::Unknown, true) => Ok(LockTicket {
@@ -141,7 +143,7 @@ impl LockManager {
         let (core, LockTicket { key, record }) = (self.core(), ticket);
         let mut settings = acquire::settings(core, key, options, true)?;
         (settings.retain, settings.hold_at_least) = (Duration::ZERO, Duration::ZERO);
-        let enclosing = acquire::enclosing(core, key, Duration::ZERO)?;
+        let enclosing = acquire::enclosing(core, slice::from_ref(key), Duration::ZERO)?;
         // A shutdown waits for it, and so for what it takes back.
         let _running = core.driver.running();
         let (started, expire) = (Instant::now(), settings.expire);

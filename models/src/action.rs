@@ -27,6 +27,8 @@ pub enum Action {
     Lose(u8),
     /// A registered manager's pause is over, or a retention.
     Timer(u8),
+    /// A registered manager sends a request before its pause has ended.
+    TryEarly(u8),
     /// The server carries out the next request of the connection.
     Serve(u8),
     /// The server carries out a pass before the release that went out before it, over another
@@ -74,7 +76,7 @@ pub enum Action {
 
 impl Action {
     /// The names of all actions, for tests that long walks have taken each of them.
-    pub const NAMES: [&str; 30] = [
+    pub const NAMES: [&str; 31] = [
         "Arrive",
         "Cancel",
         "Crash",
@@ -104,6 +106,7 @@ impl Action {
         "Stall",
         "Tick",
         "Timer",
+        "TryEarly",
         "Yield",
     ];
 
@@ -120,6 +123,7 @@ impl Action {
             | Self::Renew(id)
             | Self::Lose(id)
             | Self::Timer(id)
+            | Self::TryEarly(id)
             | Self::Serve(id)
             | Self::Overtake(id)
             | Self::ServeLate(id)
@@ -175,6 +179,9 @@ fn by_itself(config: &Config, world: &World, id: u8, manager: &Manager, actions:
         Phase::Registered { timer: Some(0), .. }
         | Phase::Yielded { timer: 0 }
         | Phase::Retaining { timer: 0, .. } => actions.push(Action::Timer(id)),
+        Phase::Registered { .. } if world.budget.early_tries > 0 => {
+            actions.push(Action::TryEarly(id));
+        }
         Phase::Holding(lease) if lease.validity == 0 => actions.push(Action::Lose(id)),
         Phase::Holding(lease) => {
             actions.push(Action::End(id));

@@ -161,6 +161,8 @@ pub struct Config {
     pub keeps: bool,
     /// How many waiters give up at most.
     pub cancels: u8,
+    /// How often at most a registered manager sends a request before its pause has ended, as it does before a timeout.
+    pub early_tries: u8,
     /// How many renewals there are at most.
     pub renewals: u8,
     /// How often at most a manager leaves the lock free for a moment.
@@ -195,6 +197,7 @@ impl Default for Config {
             sets: false,
             keeps: false,
             cancels: 0,
+            early_tries: 0,
             renewals: 0,
             yields: 0,
             retains: 0,

@@ -46,6 +46,9 @@ struct Arguments {
     /// How often at most a manager leaves the lock free for a moment.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=8))]
     yields: u8,
+    /// How often at most a registered manager sends a request before its pause has ended.
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=8))]
+    early_tries: u8,
     /// How often at most a manager retains a lease after a section.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=8))]
     retains: u8,
@@ -119,6 +122,7 @@ impl Arguments {
             renewals: self.renewals,
             yields: self.yields,
             retains: self.retains,
+            early_tries: self.early_tries,
             echoes: self.echoes,
             block: self.block,
             push: !self.no_push,

@@ -65,6 +65,7 @@ impl LockModel {
             renewals: config.renewals,
             yields: config.yields,
             retains: config.retains,
+            early_tries: config.early_tries,
             echoes: config.echoes,
             lags: u8::from(config.kinds.lag),
         };

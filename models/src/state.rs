@@ -260,6 +260,7 @@ pub(crate) struct Budget {
     pub(crate) renewals: u8,
     pub(crate) yields: u8,
     pub(crate) retains: u8,
+    pub(crate) early_tries: u8,
     pub(crate) echoes: u8,
     /// A clock falls behind once: the drift taken off a lease is good for no more.
     pub(crate) lags: u8,

@@ -61,6 +61,10 @@ pub(crate) fn apply(config: &Config, world: &mut World, action: Action) -> Effec
         }
         Action::Lose(id) => desk(config, world, id).lose(),
         Action::Timer(id) => desk(config, world, id).timer(),
+        Action::TryEarly(id) => {
+            world.budget.early_tries -= 1;
+            desk(config, world, id).timer();
+        }
         Action::Serve(id) => {
             let flights = &world.managers[usize::from(id)].flights;
             let next = flights.iter().position(|flight| flight.reply.is_none());

@@ -323,6 +323,12 @@ fn a_lease_is_not_lowered() {
     assert_needed(Broken::LoweredLease, properties::EXCLUSION, config);
 }
 
+#[test]
+fn requests_before_the_end_of_a_pause() {
+    assert_holds(Config { early_tries: 1, keeps: true, yields: 1, ..cancels(1) });
+    assert_holds(Config { early_tries: 1, waiters: 1, retains: 1, ..Config::default() });
+}
+
 fn retains() -> Config {
     Config { retains: 1, ..faults(0, Kinds::NONE) }
 }

@@ -14,6 +14,7 @@ fn large() -> Config {
         renewals: 8,
         yields: 4,
         retains: 4,
+        early_tries: 2,
         echoes: 4,
         mixed: true,
         block: 4,

@@ -1,4 +1,5 @@
 mod builder;
+mod cluster;
 mod patterns;
 mod replicated;
 mod tls;

@@ -372,3 +372,13 @@ async fn lock_without_time_on_hosted_server_is_denied() {
         without_time(&server, &server.url_through(front.port())).await;
     }
 }
+
+#[tokio::test]
+async fn each_keepalive_in_range_connects() {
+    let server = RedisServer::start();
+    for milliseconds in [1000, 1999, 3_600_000] {
+        let builder = LockManager::builder().keepalive(Duration::from_millis(milliseconds));
+        let locks = builder.connect(&server.url()).await.expect("the server runs");
+        locks.ping().await.expect("it answers");
+    }
+}

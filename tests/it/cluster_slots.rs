@@ -3,20 +3,12 @@
 use std::time::Duration;
 
 use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager, LockOptions};
-use test_support::{RedisServer, wait_until};
+use test_support::RedisServer;
 
 const ONCE: LockOptions = LockOptions::new().timeout(Duration::ZERO);
 
-/// A cluster of one, which has all slots.
 fn cluster() -> RedisServer {
-    let server = RedisServer::builder().config("cluster-enabled", "yes").start();
-    // One by one: Redis 6.2 knows no ranges.
-    let slots: Vec<_> = (0..16384).map(|slot| slot.to_string()).collect();
-    let slots = slots.iter().map(String::as_str);
-    server.cli(&["CLUSTER", "ADDSLOTS"].into_iter().chain(slots).collect::<Vec<_>>());
-    wait_until("the cluster is up", || {
-        server.cli(&["CLUSTER", "INFO"]).contains("cluster_state:ok")
-    });
+    let [server] = RedisServer::cluster();
     server
 }
 

@@ -15,7 +15,11 @@ use cache_lock::{
 };
 use test_support::{Data, Direction, Fault, Front, Proxy, RedisServer, Verdict, wait_until};
 
-use crate::common::{fleet::guarded, log::Log, waiters::wait_until_listed};
+use crate::common::{
+    fleet::guarded,
+    log::Log,
+    waiters::{wait_until_idle, wait_until_listed},
+};
 
 /// Longer than a test takes: no lease runs out.
 const LONG: LockOptions =
@@ -225,6 +229,27 @@ async fn server_that_is_busy_is_listened_to_later() {
         guarded(waiter).await.expect("no panic").expect("it is told");
         assert_eq!(log.count(front.port(), "no push notifications"), 0, "{command}: {error}");
     }
+}
+
+/// A full Redis 8.8 refuses SUBSCRIBE in these words. The retries leave nothing in hand for a caller that has gone.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn manager_is_idle_while_full_server_refuses_to_subscribe() {
+    let server = RedisServer::start();
+    let is_full = Arc::new(AtomicBool::new(true));
+    let front = Front::start(server.port(), {
+        let is_full = Arc::clone(&is_full);
+        move |parts, _| match parts.first() {
+            Some(name) if name == "SUBSCRIBE" && is_full.load(Ordering::SeqCst) => {
+                Verdict::Refuse("OOM command not allowed when used memory > 'maxmemory'.")
+            }
+            _ => Verdict::Pass,
+        }
+    });
+    let locks = connect(front.port()).await;
+    assert!(!locks.receives_pushes().await.expect("the server answers"));
+    wait_until_idle(&locks);
+    is_full.store(false, Ordering::SeqCst);
+    wait_until("it subscribes", || server.cli(&["PUBSUB", "CHANNELS"]).contains("cl2:"));
 }
 
 /// Some servers take no other commands on a connection that is subscribed, as in RESP2.

@@ -31,6 +31,7 @@ mod processes;
 mod runtimes;
 mod secrets;
 mod sentinel;
+mod sharding;
 #[cfg(feature = "serde")]
 mod single_flight;
 mod store_suite;
@@ -38,6 +39,7 @@ mod store_suite;
 mod tls;
 mod tracing;
 mod unfenced;
+mod urls;
 mod waiting;
 mod wakers;
 mod without_pushes;

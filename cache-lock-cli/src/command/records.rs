@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 use cache_lock::{
-    LockKey, LockManager,
+    BackendErrorKind, LockKey, LockManager,
     private::records::{Owner, RecordNames},
 };
 use serde::Serialize;
@@ -113,7 +113,7 @@ impl Lease {
 pub(super) async fn read(locks: &LockManager, key: &LockKey) -> Result<LockRecords, Error> {
     let names = RecordNames::of(key)?;
     let free = LockRecords::free(names.lock.clone());
-    let lock = read_all(locks, vec![names]).await?.pop().unwrap_or(free);
+    let lock = read_together(locks, &[names]).await?.pop().unwrap_or(free);
     if lock.lease.is_none() {
         // The error if there is a record that is no string, or that the user may not read.
         let _: Option<Vec<u8>> = ask(locks, command(&["GET", key.as_str()])).await?;
@@ -121,17 +121,33 @@ pub(super) async fn read(locks: &LockManager, key: &LockKey) -> Result<LockRecor
     Ok(lock)
 }
 
-async fn read_all(locks: &LockManager, names: Vec<RecordNames>) -> Result<Vec<LockRecords>, Error> {
+/// Reads locks with one script, or one by one where the server refuses that, as a cluster does.
+async fn read_all(locks: &LockManager, names: &[RecordNames]) -> Result<Vec<LockRecords>, Error> {
+    match read_together(locks, names).await {
+        Err(Error::Server(error)) if error.kind() == BackendErrorKind::Unavailable => {}
+        read => return read,
+    }
+    let mut read = Vec::with_capacity(names.len());
+    for one in names.chunks(1) {
+        read.extend(read_together(locks, one).await?);
+    }
+    Ok(read)
+}
+
+async fn read_together(
+    locks: &LockManager,
+    names: &[RecordNames],
+) -> Result<Vec<LockRecords>, Error> {
     if names.is_empty() {
         return Ok(Vec::new());
     }
     let mut read = command(&["EVAL", READ]);
     read.arg(names.len() * 3);
-    for RecordNames { lock, fence, waiting } in &names {
+    for RecordNames { lock, fence, waiting } in names {
         read.arg(lock).arg(fence).arg(waiting);
     }
     let answers: Vec<Answer> = ask(locks, read).await?;
-    let keys = names.into_iter().map(|names| names.lock);
+    let keys = names.iter().map(|names| names.lock.clone());
     Ok(keys.zip(answers).map(|(key, answer)| LockRecords::new(key, answer)).collect())
 }
 
@@ -173,7 +189,8 @@ impl Search<'_> {
             let mut step = command(&["EVAL", SEARCH, "0", &cursor, self.pattern]);
             step.arg(BATCH).arg(u8::from(self.foreign));
             let (next, strings, names, denied, why): Step = ask(locks, step).await?;
-            for lock in read_all(locks, names.into_iter().filter_map(key_names).collect()).await? {
+            let names: Vec<_> = names.into_iter().filter_map(key_names).collect();
+            for lock in read_all(locks, &names).await? {
                 if is_lock(&lock) {
                     by_key.insert(lock.key.clone(), lock);
                 }

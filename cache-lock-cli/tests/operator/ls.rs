@@ -40,6 +40,15 @@ async fn held_locks_have_holders_and_waiters() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn locks_of_different_slots_are_listed() {
+    let [server] = RedisServer::cluster();
+    let url = server.url_through(server.port());
+    let locks = manager(&url).await;
+    let _guards = [hold(&locks, "room:1").await, hold(&locks, "room:2").await];
+    assert_eq!(keys(&url, &["ls"]), ["room:1", "room:2"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn locks_are_found_among_many_keys() {
     let server = RedisServer::start();
     let fill = "for i = 1, 100000 do redis.call('SET', 'session:' .. i, 'value', 'EX', 1000) end";

@@ -91,7 +91,11 @@ fn poll_patience<'a>(
 ) -> Poll<Refusal> {
     loop {
         let now = Instant::now();
-        let due = if now < waiter.patience { waiter.patience } else { waiter.end };
+        let times = [waiter.last_try(), waiter.patience];
+        let due = times.into_iter().find(|time| now < *time).unwrap_or(waiter.end);
+        if (waiter.last_try()..waiter.end).contains(&now) {
+            queues.at(entry, |machine| machine.try_once_more(waiter));
+        }
         if now >= waiter.patience
             && let Some(refusal) = queues.at(entry, |machine| machine.give_up(waiter))
         {

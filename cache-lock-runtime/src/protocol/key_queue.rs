@@ -15,6 +15,8 @@ pub(crate) struct KeyQueue {
     pub(super) waiters: WaiterQueue,
     /// The last known reason why the lock is not to be had.
     pub(super) refusal: Option<Refusal>,
+    /// When the manager learned that reason.
+    pub(super) refused_at: Instant,
     pub(super) backoff: Backoff,
     /// When the last record runs out of a token that the queue holds, has held or asks under. Tokens
     /// whose requests were not answered belong to the store, which has their times.
@@ -27,7 +29,15 @@ impl KeyQueue {
     pub(crate) fn new(random: u64) -> Self {
         let (waiters, backoff) = (WaiterQueue::default(), Backoff::new(random));
         let lasts = Instant::from_nanos(0);
-        Self { phase: Phase::Idle, waiters, refusal: None, backoff, lasts, adopted: None }
+        Self {
+            phase: Phase::Idle,
+            waiters,
+            refusal: None,
+            refused_at: lasts,
+            backoff,
+            lasts,
+            adopted: None,
+        }
     }
 
     /// Resets an idle queue for another key.
@@ -66,6 +76,6 @@ impl KeyQueue {
 
     /// The store is to be told of the end of a lease, or is being told.
     pub(crate) fn is_releasing(&self) -> bool {
-        matches!(self.phase, Phase::Releasing(_) | Phase::Keeping(_))
+        matches!(self.phase, Phase::Releasing(_) | Phase::Keeping(..))
     }
 }

@@ -30,6 +30,7 @@ mod pushes;
 mod retain;
 #[cfg(test)]
 mod tests;
+mod timeout;
 
 /// One key during one event.
 #[derive(Debug)]
@@ -72,7 +73,7 @@ impl Machine<'_> {
                 self.effects.take_over = pending.take_over(self.env);
             }
             Phase::Registered(_) => self.expect_no_echo(),
-            Phase::Keeping(_) => {}
+            Phase::Keeping(..) => {}
         }
         if waiter.patience <= now && self.queue.phase.pending().is_none() {
             self.refuse_late(None);
@@ -113,32 +114,6 @@ impl Machine<'_> {
             }
             None => self.remove(waiter),
         }
-    }
-
-    /// The reason for a waiter whose time is over; `None` if it has to wait for the first answer.
-    pub(crate) fn give_up(&mut self, waiter: &Arc<Waiter>) -> Option<Refusal> {
-        let now = self.env.now;
-        let (overdue, delayed) = match self.queue.phase.pending() {
-            Some(Pending { sent: Some(sent), expire, .. }) => {
-                (*sent + self.env.attempt(*expire), false)
-            }
-            Some(_) => (Instant::FAR, true),
-            None => (Instant::FAR, false),
-        };
-        let refusal = match &self.queue.refusal {
-            Some(refusal) if now < overdue => refusal.clone(),
-            // The first answer said that the lock is taken.
-            _ if self.queue.phase.has_demanded() && now < waiter.end => return None,
-            _ if self.queue.phase.has_demanded() => Refusal::BUSY,
-            _ if delayed && now >= waiter.end => Refusal::Backend(BackendError::overloaded()),
-            _ if now >= overdue || now >= waiter.end => {
-                let message = "the server did not answer";
-                Refusal::Backend(BackendError::new(BackendErrorKind::Timeout, message))
-            }
-            _ => return None,
-        };
-        self.remove(waiter);
-        Some(refusal)
     }
 
     fn remove(&mut self, waiter: &Arc<Waiter>) {
@@ -330,6 +305,8 @@ impl Machine<'_> {
     /// A release was answered. False if the lock was passed on meanwhile.
     pub(crate) fn released(&mut self, token: &OwnerToken) -> bool {
         if self.queue.adopted.take_if(|tenure| tenure.token == *token).is_some() {
+            // No push tells the waiters of this manager that the lock is free.
+            self.end_pause();
             return true;
         }
         match &self.queue.phase {
@@ -341,8 +318,8 @@ impl Machine<'_> {
                 };
                 true
             }
-            Phase::Keeping(kept) if kept == token => {
-                self.kept();
+            Phase::Keeping(kept, until) if kept == token => {
+                self.kept(*until);
                 true
             }
             _ => false,
@@ -426,7 +403,7 @@ impl Machine<'_> {
                 })
             }
             Phase::Releasing(releasing) => releasing.again.filter(|_| !releasing.by_driver),
-            Phase::Idle | Phase::Keeping(_) => None,
+            Phase::Idle | Phase::Keeping(..) => None,
         }
     }
 
@@ -465,7 +442,7 @@ impl Machine<'_> {
                 let (token, expire) = (releasing.token.clone(), releasing.expire);
                 self.effects.release = Some(ReleaseRequest::new(token, expire, self.queue.lasts));
             }
-            Phase::Idle | Phase::Keeping(_) => {}
+            Phase::Idle | Phase::Keeping(..) => {}
         }
     }
 
@@ -477,7 +454,7 @@ impl Machine<'_> {
             Phase::Registered(_) => self.stop_waiting(),
             Phase::Yielded(_) => self.queue.phase = Phase::Idle,
             Phase::Retaining(_) => self.stop_retaining(),
-            Phase::Idle | Phase::Holding(_) | Phase::Releasing(_) | Phase::Keeping(_) => {}
+            Phase::Idle | Phase::Holding(_) | Phase::Releasing(_) | Phase::Keeping(..) => {}
         }
     }
 
@@ -489,6 +466,9 @@ impl Machine<'_> {
 
     /// Refuses the waiters whose time is over. `news`: the reason, if it is a new one.
     fn refuse_late(&mut self, news: Option<Refusal>) {
+        if news.is_some() {
+            self.queue.refused_at = self.env.now;
+        }
         self.queue.refusal = news.or(self.queue.refusal.take());
         let Some(refusal) = &self.queue.refusal else { return };
         while let Some(late) = self.queue.waiters.pop_late(self.env.now) {
@@ -563,6 +543,7 @@ impl Machine<'_> {
             asker: None,
             head_start_end: None,
             repeated: false,
+            is_last_try: false,
             granted: false,
             transfer: None,
             others: false,

@@ -25,8 +25,8 @@ pub(super) enum Phase {
     Retaining(Retained),
     /// A release is out, and no caller waits.
     Releasing(Releasing),
-    /// The request is out that keeps the lock after a section, from callers of this manager too.
-    Keeping(OwnerToken),
+    /// The request is out that keeps the lock until then, from callers of this manager too.
+    Keeping(OwnerToken, Instant),
     /// The lock was left free, and no caller waits. A caller that comes before this time leaves it to
     /// other managers.
     Yielded(Instant),
@@ -78,6 +78,8 @@ pub(super) struct Pending {
     pub(super) head_start_end: Option<Instant>,
     /// The request before it failed with its connection.
     pub(super) repeated: bool,
+    /// Waiters whose timeouts end get its response instead of an older one.
+    pub(super) is_last_try: bool,
     /// A grant to the token was pushed, of which the answer may not know.
     pub(super) granted: bool,
     /// That push, if it was a transfer. Boxed, as it is rare and each key has a phase.

@@ -142,6 +142,7 @@ impl Replay<'_> {
             Action::Yield(_) => manager.end(Succession::Yield, None)?,
             Action::Lose(_) => manager.lose()?,
             Action::Timer(_) => manager.on_timer(),
+            Action::TryEarly(_) => manager.try_early(),
             Action::Reply(_) => {
                 let read = |flight: &OpenRequest| Some(flight.request) == step.answered;
                 let flight = manager.flights.iter().position(read).ok_or("no such request")?;
@@ -481,6 +482,7 @@ fn large() -> Config {
         renewals: 8,
         yields: 4,
         retains: 6,
+        early_tries: 2,
         echoes: 6,
         ..Config::default()
     }

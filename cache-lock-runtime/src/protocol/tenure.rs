@@ -58,16 +58,16 @@ impl Tenure {
         acquired: Instant,
         env: &Env<'_>,
     ) -> Arc<Lease> {
-        let lease = Arc::new(Lease::new(LeaseTerms {
+        let terms = LeaseTerms {
             key: env.key.clone(),
             owner: self.token.clone(),
             fence: if waiter.settings.fenced { self.numbers.take() } else { None },
             settings: waiter.settings,
-            acquired,
             valid_until: self.valid_until,
             manager: env.manager,
             enclosing: waiter.enclosing.clone(),
-        }));
+        };
+        let lease = Arc::new(Lease::new(terms, acquired));
         let by = env.now + env.polled_within(waiter.settings.expire);
         let lent = Lent { lease: Arc::clone(&lease), handed: Some((Arc::clone(waiter), by)) };
         match self.first {

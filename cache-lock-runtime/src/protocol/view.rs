@@ -74,7 +74,7 @@ impl KeyQueue {
                 Seen::Retaining { token, valid_until: tenure.valid_until, until: *until, left }
             }
             Phase::Releasing(releasing) => Seen::Releasing(releasing.token.clone()),
-            Phase::Keeping(token) => Seen::Keeping(token.clone()),
+            Phase::Keeping(token, _) => Seen::Keeping(token.clone()),
             Phase::Yielded(until) => Seen::Yielded(*until),
         }
     }

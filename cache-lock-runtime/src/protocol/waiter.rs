@@ -8,6 +8,7 @@ use std::{
         atomic::{AtomicU64, Ordering},
     },
     task::{Context, Poll, Waker},
+    time::Duration,
 };
 
 use tokio::runtime::Handle;
@@ -83,6 +84,17 @@ impl Waiter {
         let state = Mutex::new(WaiterState::Waiting(None));
         let (serial, request) = (AtomicU64::new(0), Mutex::default());
         Self { settings, enclosing, patience, end, serial, state, request }
+    }
+
+    /// The age up to which a response is recent enough to report contention: a tenth of the timeout, from 10 to 100 ms.
+    pub(super) fn slack(&self) -> Duration {
+        (self.settings.timeout / 10).clamp(Duration::from_millis(10), Duration::from_millis(100))
+    }
+
+    /// When it [tries once more](super::machine::Machine::try_once_more): at its timeout, or earlier if the response
+    /// could not arrive before all waiting ends.
+    pub(crate) fn last_try(&self) -> Instant {
+        self.patience.min(self.end - self.slack())
     }
 
     pub(super) fn serial(&self) -> u64 {

@@ -4,6 +4,7 @@ mod acquire;
 mod adopt;
 mod backoff;
 mod call;
+mod check;
 mod config;
 mod connections;
 mod credentials;
@@ -11,6 +12,7 @@ mod failure;
 mod greeting;
 mod inbox;
 mod operator;
+mod query;
 #[cfg(all(feature = "serde", feature = "single-flight"))]
 mod record;
 #[cfg(test)]
@@ -19,6 +21,7 @@ mod replicas;
 mod script;
 mod sentinel;
 mod servers;
+mod sharding;
 mod stall;
 #[cfg(test)]
 mod tests;
@@ -49,7 +52,6 @@ use self::{
     inbox::Mailbox,
     replicas::Replicas,
     script::Scripts,
-    servers::Servers,
     window::{Lane, Room},
 };
 pub(crate) use self::{config::RedisSettings, credentials::CredentialsProvider};
@@ -108,11 +110,11 @@ impl RedisStore {
         driver: Arc<Driver>,
         tokens: Arc<TokenSource>,
     ) -> Result<(Self, Inbox), BackendError> {
-        let servers = config::parse(url, &settings)?;
+        let endpoint = config::parse(url, &settings)?;
         let (attempt, replicas) = (settings.attempt, Replicas::new(settings.replicas));
-        let (mailbox, inbox) = Mailbox::new(servers.address().to_owned(), tokens);
+        let (mailbox, inbox) = Mailbox::new(endpoint.servers.address().to_owned(), tokens);
         let connections =
-            Arc::new(Connections::new(servers, Arc::clone(&driver), mailbox, settings));
+            Arc::new(Connections::new(endpoint, Arc::clone(&driver), mailbox, settings));
         let inner = RedisCore {
             connections,
             scripts: Scripts::new(),
@@ -132,44 +134,6 @@ impl RedisStore {
 
     pub(super) fn connections(&self) -> &Arc<Connections> {
         &self.inner.connections
-    }
-
-    /// Sees that the server can be reached and lets the user in. A proxy that answers in its place has
-    /// to run scripts over several keys.
-    pub(crate) async fn check(&self, give_up: Instant) -> Result<(), BackendError> {
-        let may_move = matches!(*self.connections().servers, Servers::Sentinels(_));
-        let connection = loop {
-            match self.connection(give_up).await {
-                // A failover may be going on. Openings have pauses of their own between them.
-                Err(error) if may_move && error.is_transient() && Instant::now() < give_up => {
-                    self.inner.driver.sleep_until(Instant::now() + RECONNECT_PAUSE).await;
-                }
-                connection => break connection?,
-            }
-        };
-        if !self.connections().fell_back.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        let mut script = redis::cmd("EVAL");
-        script.arg("return 1").arg(2).arg("{cache-lock}:1").arg("{cache-lock}:2");
-        let error = match self.inner.driver.within(give_up, connection.send(&script)).await {
-            Some(Err(error)) => Failure::from(error),
-            Some(Ok(_)) => return Ok(()),
-            None => return Err(self.overdue(&connection).into_error()),
-        };
-        let said = match &error {
-            // Of other keys than these nothing is said.
-            Failure::Refused(error) if error.kind() != BackendErrorKind::Server => return Ok(()),
-            Failure::Aborted(_) => return Ok(()),
-            Failure::Refused(error) | Failure::Unknown(error) => error.to_string(),
-            Failure::Closed(_) | Failure::Overdue(_) => "the connection was closed".to_owned(),
-        };
-        self.connections().settle(&connection, Some(&error));
-        let message = format!(
-            "what answers there runs no scripts over several keys, as locks need ({said}); connect \
-             to the server itself instead of the proxy before it"
-        );
-        Err(BackendError::new(BackendErrorKind::Configuration, message))
     }
 
     /// Has the driver's connection opened. Openings have pauses of their own between them.
@@ -230,6 +194,7 @@ impl RedisStore {
                 _ => break answer,
             }
         };
+        let answer = answer.inspect_err(|error| self.connections().sharding.note_error(error));
         let result = answer.map_err(Failure::from);
         self.connections().settle(connection, result.as_ref().err());
         result
@@ -369,6 +334,10 @@ impl RedisStore {
                 (connection, _) => return connection,
             }
         }
+    }
+
+    pub(crate) fn leases_per_script(&self) -> usize {
+        self.connections().sharding.leases_per_script()
     }
 
     pub(crate) async fn extend(

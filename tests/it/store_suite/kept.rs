@@ -1,9 +1,14 @@
 //! A lock that is held for a time at least, however short its section is.
 
-use std::time::{Duration, Instant};
+use std::{
+    pin::pin,
+    time::{Duration, Instant},
+};
 
-use cache_lock::ReleaseOutcome;
-use test_support::wait_until;
+use cache_lock::{
+    LockError, LockGuard, LockManager, LockOptions, OnLost, ReleaseOutcome, cache_lock,
+};
+use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
 
 use crate::common::{
     fleet::{Fleet, PATIENT, SHORT_LEASE, on_both_stores, release},
@@ -15,7 +20,10 @@ const HOUR: Duration = Duration::from_secs(3600);
 on_both_stores!(
     lock_is_taken_after_its_section,
     lock_is_taken_after_guard_was_dropped,
+    lock_is_taken_after_shutdown_inside_its_section,
     waiters_get_lock_when_its_time_is_over,
+    local_waiters_follow_each_other_at_the_known_end,
+    waiter_tries_once_more_before_it_reports_contention,
     lock_whose_time_is_over_is_free_after_its_section,
     time_that_is_over_leaves_nothing,
     lost_lease_keeps_nothing,
@@ -40,6 +48,36 @@ async fn lock_is_taken_after_guard_was_dropped(fleet: Fleet) {
     assert!(there.try_acquire("job", &PATIENT).await.expect("no failure").is_none());
 }
 
+/// The job has begun in each case, so no other process may run it again.
+async fn lock_is_taken_after_shutdown_inside_its_section(fleet: Fleet) {
+    let (once, there) = (PATIENT.hold_at_least(HOUR), fleet.manager().await);
+    for (key, on_lost) in [("finished", OnLost::Finish), ("cancelled", OnLost::Cancel)] {
+        let (here, started) = (fleet.manager().await, tokio::sync::Notify::new());
+        let body = async |lock: &LockGuard| {
+            started.notify_one();
+            lock.lost().await
+        };
+        let options = once.on_lost(on_lost);
+        let (outcome, ()) = tokio::join!(here.run(key, &options, body), async {
+            started.notified().await;
+            here.shutdown().await;
+        });
+        assert_eq!(outcome.is_ok(), on_lost == OnLost::Finish, "{outcome:?}");
+        assert_kept(&there, key).await;
+    }
+    let here = fleet.manager().await;
+    let _guard = here.acquire("guard", &once).await.expect("free");
+    here.shutdown().await;
+    assert_kept(&there, "guard").await;
+}
+
+/// The lock is taken for longer than a lease lasts.
+async fn assert_kept(locks: &LockManager, key: &str) {
+    let holder = locks.holder(key).await.expect("no failure");
+    let remaining = holder.and_then(|holder| holder.remaining);
+    assert!(remaining.is_some_and(|left| HOUR / 2 < left && left <= HOUR), "{key}: {remaining:?}");
+}
+
 /// They wait while the section runs, one in its process and one in another, which demands the lock.
 async fn waiters_get_lock_when_its_time_is_over(fleet: Fleet) {
     const TIME: Duration = Duration::from_millis(700);
@@ -49,7 +87,9 @@ async fn waiters_get_lock_when_its_time_is_over(fleet: Fleet) {
     let waiters = [&here, &there].map(|locks| {
         let locks = locks.clone();
         tokio::spawn(async move {
-            let guard = locks.acquire("job", &PATIENT).await.expect("it is free at last");
+            // The lease is far longer, so this fails unless the lock is kept for its own time.
+            let soon = PATIENT.timeout(TIME * 15);
+            let guard = locks.acquire("job", &soon).await.expect("it is free at last");
             let waited = started.elapsed();
             release(guard).await;
             waited
@@ -62,6 +102,62 @@ async fn waiters_get_lock_when_its_time_is_over(fleet: Fleet) {
         let waited = waiter.await.expect("no panic");
         assert!(waited >= TIME, "free after {waited:?}");
     }
+}
+
+/// Their timeout suffices ten times over, but not if each sleeps for a second.
+async fn local_waiters_follow_each_other_at_the_known_end(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let briefly = PATIENT.hold_at_least(Duration::from_millis(20)).timeout(Duration::from_secs(10));
+    let mut callers = tokio::task::JoinSet::new();
+    for _ in 0..40 {
+        let locks = locks.clone();
+        callers.spawn(async move { locks.run("job", &briefly, async |_| ()).await });
+    }
+    let failed = callers.join_all().await.into_iter().filter(Result::is_err).count();
+    assert_eq!(failed, 0);
+}
+
+/// The waiter finds a ticket's record, and its timeout ends before it would ask again.
+async fn waiter_tries_once_more_before_it_reports_contention(fleet: Fleet) {
+    let here = fleet.manager().await;
+    // On a busy machine the last response may take its time.
+    let there = fleet.build(LockManager::builder().attempt_timeout(HOUR / 60)).await;
+    let ticket = here.acquire("job", &PATIENT).await.expect("free").into_ticket().await;
+    let soon = PATIENT.timeout(Duration::from_millis(900));
+    let mut waiter = pin!(there.acquire("job", &soon));
+    let waited = tokio::time::timeout(Duration::from_millis(100), waiter.as_mut()).await;
+    assert!(waited.is_err(), "the ticket keeps the lock");
+    release(here.adopt(&ticket.expect("held"), &PATIENT).await.expect("it is valid")).await;
+    release(waiter.await.expect("the lock is free")).await;
+}
+
+#[cache_lock(prefix = "job", keys = keys, options = options, release = "background", with = locks)]
+async fn jobs(
+    locks: &LockManager,
+    keys: &[u32],
+    options: LockOptions,
+    body: impl FnOnce(),
+) -> Result<(), LockError> {
+    body();
+    Ok(())
+}
+
+/// The program may end when the call returns, and the lock would be free after its lease.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn call_waits_until_its_lock_is_kept_despite_background_release() {
+    let server = RedisServer::start();
+    let proxy = Proxy::start(server.port());
+    let builder = LockManager::builder().background_release(true).attempt_timeout(HOUR / 60);
+    let locks = builder.connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let once = PATIENT.hold_at_least(HOUR);
+    let delay = || proxy.set(Direction::Requests, Fault::Delay(Duration::from_millis(200)));
+    let is_kept = |key| server.cli(&["TTL", key]).parse::<u64>().is_ok_and(|left| left > 1800);
+
+    locks.run("job:1", &once, async |_| delay()).await.expect("free");
+    assert!(is_kept("job:1"));
+    proxy.pass();
+    jobs(&locks, &[2, 3], once, delay).await.expect("free");
+    assert!(is_kept("job:2") && is_kept("job:3"));
 }
 
 async fn lock_whose_time_is_over_is_free_after_its_section(fleet: Fleet) {

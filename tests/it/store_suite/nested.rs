@@ -5,11 +5,15 @@ use std::{panic::AssertUnwindSafe, time::Duration};
 use cache_lock::{LockError, LockGuard, LockManager};
 use tokio::task::JoinSet;
 
-use crate::common::fleet::{Fleet, PATIENT, on_both_stores};
+use crate::common::{
+    fleet::{Fleet, PATIENT, on_both_stores},
+    log::Log,
+};
 
 on_both_stores!(
     same_lock_inside_of_its_body_is_error,
     opposite_orders_panic_in_strict_manager,
+    nesting_against_the_order_of_sets_panics_in_strict_manager,
     lock_of_another_kind_inside_of_body_is_none,
     siblings_are_not_nested,
     spawned_task_is_not_nested,
@@ -62,6 +66,31 @@ async fn opposite_orders_panic_in_strict_manager(fleet: Fleet) {
     let panic = panic.expect_err("the orders are opposite");
     let told = panic.downcast_ref::<String>().expect("it has a message");
     assert!(told.contains("`cart:1` is acquired inside of `user:1`"), "{told}");
+}
+
+/// A set of 9 and 10 locks `account:10` first, so it deadlocks with a body that holds `account:9`.
+async fn nesting_against_the_order_of_sets_panics_in_strict_manager(fleet: Fleet) {
+    let nest = async |locks: &LockManager, outer: &str, inner: &str| {
+        let body = async |_: &LockGuard| locks.run(inner, &PATIENT, async |_| ()).await;
+        locks.run(outer, &PATIENT, body).await.expect("free").expect("free");
+    };
+    let set = async |locks: &LockManager| {
+        let set = locks.acquire_all(["account:9", "account:10"], &PATIENT).await;
+        set.expect("free").release().await.expect("no failure");
+    };
+
+    let locks = fleet.build(LockManager::builder().strict()).await;
+    set(&locks).await;
+    nest(&locks, "account:1", "account:2").await;
+    nest(&locks, "account:10", "account:9").await;
+    let panic = catch_unwind(AssertUnwindSafe(nest(&locks, "account:9", "account:10"))).await;
+    let panic = panic.expect_err("a set has the opposite order");
+    let told = panic.downcast_ref::<String>().expect("it has a message");
+    assert!(told.contains("text order"), "{told}");
+
+    let locks = fleet.build(LockManager::builder().strict()).await;
+    nest(&locks, "account:9", "account:10").await;
+    catch_unwind(AssertUnwindSafe(set(&locks))).await.expect_err("the set may come second");
 }
 
 async fn lock_of_another_kind_inside_of_body_is_none(fleet: Fleet) {
@@ -140,4 +169,17 @@ async fn catch_unwind<F: Future>(future: AssertUnwindSafe<F>) -> std::thread::Re
         }
     })
     .await
+}
+
+#[tokio::test]
+async fn full_table_of_lock_orders_is_logged_once() {
+    let (log, locks) = (Log::record(), LockManager::in_memory());
+    for user in 0..1100 {
+        let body = async |_: &LockGuard| locks.run("job", &PATIENT, async |_| ()).await;
+        locks.run(format!("user:{user}:day"), &PATIENT, body).await.expect("free").expect("free");
+    }
+    let here = std::thread::current().id();
+    let warned =
+        log.matching(|record| record.thread == here && record.message().contains("is full"));
+    assert_eq!(warned.len(), 1);
 }

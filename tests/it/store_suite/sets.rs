@@ -266,6 +266,27 @@ async fn lose_one(store: MemoryStore) -> Result<(), LockError> {
     std::future::pending().await
 }
 
+#[cache_lock(prefix = "seat", keys = seats, bind = set)]
+async fn book_all(seats: &[(&str, u32)]) -> Result<Vec<String>, LockError> {
+    for &(row, number) in seats {
+        let second = book(row, number).await;
+        assert!(matches!(second, Err(LockError::Nested { .. })), "{second:?} beside the set");
+    }
+    Ok(set.iter().map(|lock| lock.key().to_string()).collect())
+}
+
+#[cache_lock(prefix = "seat", key = "{row}:{number}")]
+async fn book(row: &str, number: u32) -> Result<(), LockError> {
+    Ok(())
+}
+
+#[tokio::test]
+async fn tuples_name_the_same_locks_as_a_template() {
+    let fleet = Fleet::redis();
+    let keys = fleet.manager().await.scope(book_all(&[("3", 7), ("a:b", 1)])).await;
+    assert_eq!(keys.expect("free"), ["seat:3:7", "seat:a%3Ab:1"]);
+}
+
 /// The clock is read before each poll, as for a single lock.
 #[tokio::test]
 async fn body_of_set_is_not_polled_after_end() {

@@ -1,6 +1,8 @@
 //! The end of a manager.
 
 use std::{
+    ops::ControlFlow,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -8,10 +10,16 @@ use std::{
     time::Duration,
 };
 
-use cache_lock::{LockError, LockGuard, LockKey, LockManager, LostReason, OnLost};
+use cache_lock::{
+    LockError, LockGuard, LockKey, LockManager, LockOptions, LostReason, OnLost, cache_lock,
+};
 use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
 
-use crate::common::fleet::{Fleet, PATIENT, guarded, loss, on_both_stores, records};
+use crate::common::{
+    fleet::{Fleet, PATIENT, guarded, loss, on_both_stores, records, release},
+    poll::poll_once,
+    waiters::wait_until_idle,
+};
 
 /// Longer than a test takes: where it is the bound of something, that something did not happen.
 const LONG: Duration = Duration::from_secs(30);
@@ -19,6 +27,11 @@ const LONG: Duration = Duration::from_secs(30);
 on_both_stores!(
     body_that_runs_is_cancelled,
     body_that_is_to_finish_does,
+    term_that_drains_keeps_its_lock,
+    plain_fn_keeps_its_lock,
+    body_that_blocks_keeps_its_lock,
+    body_of_set_that_drains_keeps_its_locks,
+    body_that_is_not_polled_loses_its_lock,
     guard_in_use_is_lost,
     waiters_are_sent_away,
     nothing_is_acquired_any_more,
@@ -60,6 +73,122 @@ async fn body_that_is_to_finish_does(fleet: Fleet) {
     let reason = locks.run("job", &PATIENT.on_lost(OnLost::Finish), body).await;
     assert_eq!(reason.expect("it finishes"), LostReason::ShutDown);
     assert_eq!(fleet.records(), 0);
+}
+
+/// Short, so that a section outlasts it only if it is renewed.
+const LEASE: Duration = Duration::from_secs(2);
+const DRAINING: LockOptions = PATIENT.expire(LEASE).on_lost(OnLost::Finish);
+
+/// A section that a shutdown cannot stop: it runs until the test ends it.
+#[derive(Clone, Default)]
+struct Section {
+    started: Arc<AtomicBool>,
+    signalled: Arc<AtomicBool>,
+    may_end: Arc<AtomicBool>,
+}
+
+impl Section {
+    /// One step of the section. Returns true at its end.
+    fn step(&self, is_lost: bool) -> bool {
+        self.started.store(true, Ordering::SeqCst);
+        self.signalled.store(is_lost, Ordering::SeqCst);
+        self.may_end.load(Ordering::SeqCst)
+    }
+
+    async fn drain(&self, is_lost: impl Fn() -> bool) {
+        while !self.step(is_lost()) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    fn block(&self, lock: &LockGuard) {
+        wait_until("the section may end", || self.step(lock.is_lost()));
+    }
+
+    /// Shuts down the manager under which the section holds `job:1`, and ends the section afterwards.
+    async fn assert_outlasts_shutdown(&self, here: &LockManager, fleet: &Fleet) {
+        let there = fleet.manager().await;
+        wait_until("the section runs", || self.started.load(Ordering::SeqCst));
+        here.shutdown().await;
+        wait_until("the section is signalled", || self.signalled.load(Ordering::SeqCst));
+        let second = there.acquire("job:1", &PATIENT.timeout(LEASE + LEASE / 4)).await;
+        self.may_end.store(true, Ordering::SeqCst);
+        assert!(second.expect_err("the section still runs").is_contended());
+        wait_until_idle(here);
+        wait_until("the lock is released", || fleet.records() == 0);
+    }
+}
+
+async fn term_that_drains_keeps_its_lock(fleet: Fleet) {
+    let (locks, section) = (fleet.manager().await, Section::default());
+    let leader = tokio::spawn({
+        let (locks, section) = (locks.clone(), section.clone());
+        let term = async move |lock: &LockGuard| {
+            section.drain(|| lock.is_lost()).await;
+            ControlFlow::Break(lock.lost().await)
+        };
+        async move { locks.lead("job:1", &DRAINING, term).await }
+    });
+    section.assert_outlasts_shutdown(&locks, &fleet).await;
+    assert_eq!(leader.await.expect("no panic").expect("it finishes"), LostReason::ShutDown);
+}
+
+#[cache_lock(prefix = "job", key = "1", options = DRAINING, on_lost = "finish", with = locks, bind = lock)]
+fn plain_job(locks: &LockManager, section: &Section) -> Result<(), LockError> {
+    section.block(lock);
+    Ok(())
+}
+
+async fn plain_fn_keeps_its_lock(fleet: Fleet) {
+    let (locks, section) = (fleet.manager().await, Section::default());
+    let thread = std::thread::spawn({
+        let (locks, section) = (locks.clone(), section.clone());
+        move || plain_job(&locks, &section)
+    });
+    section.assert_outlasts_shutdown(&locks, &fleet).await;
+    thread.join().expect("no panic").expect("it finishes");
+}
+
+/// It is to be cancelled, but that happens only at its next await.
+async fn body_that_blocks_keeps_its_lock(fleet: Fleet) {
+    let (locks, section) = (fleet.manager().await, Section::default());
+    let thread = std::thread::spawn({
+        let (locks, section) = (locks.clone(), section.clone());
+        move || {
+            let body = async |lock: &LockGuard| section.block(lock);
+            pollster::block_on(locks.run("job:1", &PATIENT.expire(LEASE), body))
+        }
+    });
+    section.assert_outlasts_shutdown(&locks, &fleet).await;
+    thread.join().expect("no panic").expect("it was ready in a poll that began in time");
+}
+
+#[cache_lock(prefix = "job", keys = [1, 2], options = DRAINING, with = locks, bind = set)]
+async fn both_jobs(locks: LockManager, section: Section) -> Result<(), LockError> {
+    section.drain(|| set.is_lost()).await;
+    Ok(())
+}
+
+async fn body_of_set_that_drains_keeps_its_locks(fleet: Fleet) {
+    let (locks, section) = (fleet.manager().await, Section::default());
+    let task = tokio::spawn(both_jobs(locks.clone(), section.clone()));
+    section.assert_outlasts_shutdown(&locks, &fleet).await;
+    task.await.expect("no panic").expect("it finishes");
+}
+
+/// Such a body is never polled again, so it has stopped.
+async fn body_that_is_not_polled_loses_its_lock(fleet: Fleet) {
+    let (locks, section) = (fleet.manager().await, Section::default());
+    let body = async |lock: &LockGuard| section.drain(|| lock.is_lost()).await;
+    let mut run = pin!(locks.run("job", &PATIENT, body));
+    while !section.started.load(Ordering::SeqCst) {
+        assert!(poll_once(run.as_mut()).await.is_none());
+        tokio::task::yield_now().await;
+    }
+    locks.shutdown().await;
+    let there = fleet.manager().await;
+    release(there.acquire("job", &PATIENT.timeout(LONG)).await.expect("it was released")).await;
+    assert_eq!(loss(&run.await.expect_err("cancelled")), Some(LostReason::ShutDown));
 }
 
 async fn guard_in_use_is_lost(fleet: Fleet) {

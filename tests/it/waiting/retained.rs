@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cache_lock::{LockManager, LockOptions};
-use test_support::RedisServer;
+use test_support::{RedisServer, wait_until};
 
 use super::{LONG, SECOND, kill_inboxes, wait_until_clean, wait_until_idle};
 use crate::common::{
@@ -100,14 +100,18 @@ async fn retained_lease_that_is_taken_away_is_not_reused() {
     let taken_away = async {
         loop {
             retain(&here).await;
-            let demanded = here.stats().demanded;
+            let before = here.stats();
             there.force_release("room").await.expect("the server answers");
+            // Without the demand the lease would be retained for a second more.
+            wait_until("the retention ends", || {
+                here.stats().demanded > before.demanded || here.in_hand().keys == 0
+            });
             let guard = there.acquire("room", &LONG).await.expect("it is free");
-            wait_until_idle(&here);
             assert!(here.try_acquire("room", &LONG).await.expect("it answers").is_none());
+            assert_eq!(here.stats().reused, before.reused);
             release(guard).await;
             // On a busy machine the time of the retention may be over before.
-            if here.stats().demanded > demanded {
+            if here.stats().demanded > before.demanded {
                 return;
             }
         }

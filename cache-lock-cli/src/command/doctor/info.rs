@@ -47,7 +47,7 @@ fn server(info: &InfoDict, report: &mut Report) {
     if info.get::<u8>("cluster_enabled") == Some(1) {
         report.find(
             Problem::Cluster,
-            "the server is a node of a Redis Cluster, which is not supported yet",
+            "the server is a Redis Cluster, which is supported with one shard only",
         );
     }
     copy(

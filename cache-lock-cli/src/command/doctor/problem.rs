@@ -95,7 +95,7 @@ impl Problem {
         use Severity::{Error, Hint, Warning};
         match self {
             Self::Version => (Error, "Update the server: the scripts need Redis 6.2 or Valkey."),
-            Self::Cluster => (Error, "Connect to a server that is no part of a Redis Cluster."),
+            Self::Cluster => (Warning, "Add no shard, or move the locks to a standalone server."),
             Self::ReadOnly => {
                 (Error, "Connect to the primary, or name the sentinels: `redis-sentinel://..`.")
             }

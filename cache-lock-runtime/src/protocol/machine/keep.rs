@@ -17,16 +17,16 @@ impl Machine<'_> {
         let lasts = self.queue.lasts.max(until);
         let request = ReleaseRequest::new(tenure.token.clone(), tenure.expire, lasts);
         self.effects.release = Some(ReleaseRequest { keeps: Some(until), ..request });
-        self.queue.phase = Phase::Keeping(tenure.token);
+        self.queue.phase = Phase::Keeping(tenure.token, until);
         self.refuse_late(Some(Refusal::BUSY));
     }
 
-    /// The server keeps the lock. The waiters ask later, under a new token.
-    pub(super) fn kept(&mut self) {
+    /// The server keeps the lock. The waiters request it when that time ends, under a new token.
+    pub(super) fn kept(&mut self, until: Instant) {
         self.queue.phase = Phase::Idle;
         if let Some(front) = self.queue.waiters.front() {
             let expire = front.settings.expire;
-            let due = self.queue.backoff.listed(self.env.now, None);
+            let due = self.queue.backoff.listed(self.env.now, Some(until - self.env.now));
             let (token, kind) = (self.new_token(), RequestKind::New);
             self.queue.phase = Phase::Registered(Registered::new(token, kind, expire, due));
         }

@@ -25,7 +25,7 @@ impl Machine<'_> {
             }
             Phase::Holding(tenure) if tenure.token == token => {}
             Phase::Retaining(retained) if retained.tenure.token == token => {}
-            Phase::Keeping(kept) if *kept == token => {}
+            Phase::Keeping(kept, _) if *kept == token => {}
             // The release that is out hands it on.
             Phase::Releasing(releasing) if releasing.token == token => {}
             _ => self.forget(token),
@@ -90,7 +90,7 @@ impl Machine<'_> {
             Phase::Registered(registered) if registered.token == token => {
                 registered.standing = None
             }
-            Phase::Keeping(kept) if *kept == token => {}
+            Phase::Keeping(kept, _) if *kept == token => {}
             _ => self.forget(token),
         }
     }

@@ -306,7 +306,7 @@ fn transferred_lease_counts_from_the_standing_request() {
     key.at(START + EXPIRE / 200, |machine| machine.transferred(token, SECRET, Numbers::new(7, 7)));
     let lease = waiter.take_handed().expect("it needs no claim");
     assert_eq!((lease.deadline(), lease.fence()), (valid_until(START, EXPIRE), Some(7)));
-    assert_eq!(lease.acquired, START + EXPIRE / 200);
+    assert_eq!(lease.acquired(), START + EXPIRE / 200);
     assert!(key.effects.acquire.is_none());
 }
 

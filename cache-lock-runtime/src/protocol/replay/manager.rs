@@ -235,6 +235,10 @@ impl ReplayedManager {
         }
     }
 
+    pub(super) fn try_early(&mut self) {
+        self.at(self.now, |machine| machine.end_pause());
+    }
+
     pub(super) fn pushed(&mut self, push: &Push) -> Result<(), String> {
         let (Push::Grant { token, .. }
         | Push::Demand { token, .. }

@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 
 use super::{
     ATTEMPTS_IN_FLIGHT, RELEASE_PAUSE, RedisStore,
-    call::{Call, read_acquired, read_released},
+    call::{Call, count_granted, read_acquired, read_released},
     connections::Connection,
     failure::Failure,
     is_answer, unexpected,
@@ -64,10 +64,10 @@ impl RedisStore {
         }
     }
 
-    /// Grants that replicas have to confirm are asked for one by one, and so are those of a user who may not
-    /// read the records.
-    pub(crate) fn supports_sets(&self) -> bool {
-        self.inner.replicas.is_none() && self.connections().mailbox.rights().reads
+    /// Whether one request may name all of these locks. A user who may not read the records requests them one by one.
+    pub(crate) fn supports_set<'a>(&self, keys: impl Iterator<Item = &'a LockKey>) -> bool {
+        let connections = self.connections();
+        connections.mailbox.rights().reads && connections.sharding.allows(keys)
     }
 
     /// Asks for several locks in one request.
@@ -86,6 +86,10 @@ impl RedisStore {
             Ok(room) => room,
             Err(error) => return refused(error),
         };
+        // The first connection may have shown a cluster or a proxy. The caller then requests each lock by itself.
+        if !self.supports_set(requests.iter().map(|request| &request.key)) {
+            return requests.iter().map(|_| Ok(AcquireResponse::Taken)).collect();
+        }
         let sent_at = Instant::now();
         let sent = SentAcquire {
             connection: Arc::clone(&connection),
@@ -101,6 +105,7 @@ impl RedisStore {
         {
             permit.answered();
         }
+        let answer = self.confirm_grants(requests, answer, &connection, sent_at, give_up).await;
         if let Ok(number @ Value::BulkString(_)) = &answer
             && let Some(got) = read_acquired(number, sent_at)
         {
@@ -127,6 +132,65 @@ impl RedisStore {
             }
         };
         pending.iter_mut().map(read).collect()
+    }
+
+    /// Passes a response on once enough replicas have the locks that it grants. Otherwise the locks are released.
+    async fn confirm_grants(
+        &self,
+        requests: &[AcquireRequest],
+        response: Result<Value, Failure>,
+        connection: &Connection,
+        sent_at: Instant,
+        give_up: Instant,
+    ) -> Result<Value, Failure> {
+        let value = response?;
+        if self.inner.replicas.is_none() {
+            return Ok(value);
+        }
+        let granted = &requests[..count_granted(&value, requests.len(), sent_at)];
+        if granted.is_empty() {
+            return Ok(value);
+        }
+        // Boxed, or each request would have room for it.
+        let confirmed = Box::pin(self.confirm_or_release(granted, sent_at, give_up)).await;
+        // The server may have been replaced meanwhile, and its replicas not know yet.
+        let is_primary = connection.check_primary().map_err(Failure::from);
+        confirmed.map_err(Failure::Aborted).and(is_primary).map(|()| value)
+    }
+
+    async fn confirm_or_release(
+        &self,
+        granted: &[AcquireRequest],
+        sent_at: Instant,
+        give_up: Instant,
+    ) -> Result<(), BackendError> {
+        let lease = |AcquireRequest { key, token, expire, .. }: &AcquireRequest| Extension {
+            key: key.clone(),
+            token: token.clone(),
+            expire: *expire,
+        };
+        let leases: Vec<_> = granted.iter().map(lease).collect();
+        let kept = vec![Extended::Kept; leases.len()];
+        let error = match self.confirmed(&leases, kept, sent_at, give_up).await {
+            Ok(confirmed) if confirmed.iter().all(|lease| *lease == Extended::Kept) => {
+                return Ok(());
+            }
+            Ok(_) => {
+                let message = "the server that has granted the lock is the primary no more";
+                BackendError::new(BackendErrorKind::Unavailable, message)
+            }
+            Err(error) => error,
+        };
+        // Before the caller gets the error: the process may end right after. The take-back repeats a release that fails.
+        let release = |Extension { key, token, expire }| {
+            (key, ReleaseRequest::new(token, expire, sent_at + expire))
+        };
+        let releases: Vec<_> = leases.into_iter().map(release).collect();
+        match &releases[..] {
+            [(key, release)] => drop(self.release(key, release, give_up).await),
+            releases => drop(self.release_all(releases, give_up).await),
+        }
+        Err(error)
     }
 
     /// A runtime's connection, with room for a request.
@@ -296,22 +360,9 @@ impl PendingAcquire<'_> {
         {
             permit.answered();
         }
-        let answer = match answer {
-            // A grant that too few replicas have is taken back.
-            Ok(value) if self.is_grant(&value, sent_at) => {
-                let confirmed = self.confirmed(sent_at, give_up).await;
-                if confirmed.is_err() {
-                    // Before the caller is told: the process may end right after. What fails is made up for later.
-                    let AcquireRequest { key, token, expire, .. } = self.request;
-                    let over = ReleaseRequest::new(token.clone(), *expire, sent_at + *expire);
-                    let _ = self.store.release(key, &over, give_up).await;
-                }
-                // The server may have been replaced meanwhile, and its replicas not know yet.
-                let is_primary = connection.check_primary().map_err(Failure::from);
-                confirmed.map_err(Failure::Aborted).and(is_primary).map(|()| value)
-            }
-            answer => answer,
-        };
+        let requests = std::slice::from_ref(self.request);
+        let answer =
+            self.store.confirm_grants(requests, answer, &connection, sent_at, give_up).await;
         let mut response = self.read(answer, sent_at);
         if let Ok(AcquireResponse::Busy { listed: true, standing, echo, .. }) = &mut response {
             standing.take_if(|_| !self.accepts_transfer(listener));
@@ -328,23 +379,6 @@ impl PendingAcquire<'_> {
     fn accepts_transfer(&self, listener: u64) -> bool {
         self.store.inner.replicas.is_none()
             && self.store.connections().mailbox.listener() == listener
-    }
-
-    async fn confirmed(&self, sent_at: Instant, give_up: Instant) -> Result<(), BackendError> {
-        let AcquireRequest { key, token, expire, .. } = self.request;
-        let lease = Extension { key: key.clone(), token: token.clone(), expire: *expire };
-        match self.store.confirmed(&[lease], vec![Extended::Kept], sent_at, give_up).await?[..] {
-            [Extended::Kept] => Ok(()),
-            _ => {
-                let message = "the server that has granted the lock is the primary no more";
-                Err(BackendError::new(BackendErrorKind::Unavailable, message))
-            }
-        }
-    }
-
-    fn is_grant(&self, value: &Value, sent_at: Instant) -> bool {
-        self.store.inner.replicas.is_some()
-            && matches!(read_acquired(value, sent_at), Some(AcquireResponse::Got { .. }))
     }
 
     fn read(

@@ -295,6 +295,18 @@ pub(super) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
     }
 }
 
+/// How many locks, from the first on, the response to [`Call::acquire`] or [`Call::acquire_all`] grants.
+pub(super) fn count_granted(value: &Value, locks: usize, sent_at: Instant) -> usize {
+    let is_grant =
+        |value: &Value| matches!(read_acquired(value, sent_at), Some(AcquireResponse::Got { .. }));
+    match value {
+        value if is_grant(value) => locks,
+        // The response for one lock begins with an integer, which is no grant.
+        Value::Array(each) => each.iter().take(locks).take_while(|one| is_grant(one)).count(),
+        _ => 0,
+    }
+}
+
 /// The numbers that a script has reserved: the highest as text, and their count.
 pub(super) fn read_numbers(high: &[u8], count: i64) -> Option<Numbers> {
     let high: i64 = str::from_utf8(high).ok()?.parse().ok()?;

@@ -9,9 +9,16 @@ use redis::{
 };
 
 use super::{
-    ATTEMPTS_IN_FLIGHT, credentials::CredentialsProvider, sentinel::Sentinels, servers::Servers,
+    ATTEMPTS_IN_FLIGHT,
+    credentials::CredentialsProvider,
+    query::{self, Query},
+    sentinel::Sentinels,
+    servers::Servers,
 };
-use crate::error::{BackendError, BackendErrorKind};
+use crate::{
+    error::{BackendError, BackendErrorKind},
+    log,
+};
 
 /// What the builder says of connections, beside the URL.
 #[derive(Clone, Debug)]
@@ -95,18 +102,32 @@ impl Clients {
     }
 }
 
+/// What a URL says.
+pub(super) struct Endpoint {
+    pub(super) servers: Servers,
+    /// Whether a proxy there routes keys to several servers, if the URL says so.
+    pub(super) sharded: Option<bool>,
+}
+
 /// Reads `redis://`, `rediss://`, `unix://` and `redis-sentinel://` URLs.
-pub(super) fn parse(url: &str, settings: &RedisSettings) -> Result<Servers, BackendError> {
+pub(super) fn parse(url: &str, settings: &RedisSettings) -> Result<Endpoint, BackendError> {
     if let Some(why) = unescaped(url) {
         return Err(unreadable(url, why));
     }
     if let Some((scheme, rest)) = url.split_once(SENTINEL) {
         // In a form, a `+` in the query would be a space.
         let server = format!("{scheme}://{}", rest.replace('+', "%2B"));
-        return behind_sentinels(url, &server, settings);
+        let servers = behind_sentinels(url, &server, settings)?;
+        return Ok(Endpoint { servers, sharded: Some(false) });
     }
-    let info = connection_info(url, url, settings)?;
-    Ok(Servers::Single(Clients::new(&info, settings.tls.as_ref())?.into()))
+    let (info, query) = (connection_info(url, url, settings)?, Query::of(url));
+    let sharded = query.sharded().map_err(refused_url)?;
+    let clients = Clients::new(&info, settings.tls.as_ref())?;
+    if let Some(parameters) = query.ignored(&info) {
+        let (server, parameters) = (&*clients.server, &*parameters);
+        log::warn!(server, parameters, "unknown parameters of the URL are ignored");
+    }
+    Ok(Endpoint { servers: Servers::Single(clients.into()), sharded })
 }
 
 /// The settings of a connection to the server of a URL, which is a part of what the user has written.
@@ -120,15 +141,21 @@ fn connection_info(
         let why = error.to_string();
         unreadable(written, why.split("- ").next().unwrap_or_default())
     })?;
+    let tls_scheme = if written.contains(SENTINEL) { "rediss-sentinel" } else { "rediss" };
+    query::check(url, &info, tls_scheme, settings.database.is_some()).map_err(refused_url)?;
     let mut redis = with_library_name(info.redis_settings().clone());
     // Unless the URL asks for one of them itself.
-    if !url.contains("protocol=") {
+    if Query::of(url).get("protocol").is_none() {
         redis = redis.set_protocol(ProtocolVersion::RESP3);
     }
     if let Some(database) = settings.database {
         redis = redis.set_db(database.into());
     }
     Ok(info.set_tcp_settings(tcp_settings(settings)).set_redis_settings(redis))
+}
+
+fn refused_url(why: String) -> BackendError {
+    BackendError::new(BackendErrorKind::Configuration, format!("the URL is refused: {why}"))
 }
 
 fn with_library_name(settings: RedisConnectionInfo) -> RedisConnectionInfo {
@@ -220,7 +247,9 @@ pub(super) fn at(info: &ConnectionInfo, host: String, port: u16) -> ConnectionIn
 /// while no request is out.
 fn tcp_settings(settings: &RedisSettings) -> TcpSettings {
     let RedisSettings { attempt, keepalive, .. } = settings;
-    let keepalive = TcpKeepalive::new().with_time(*keepalive).with_interval(*keepalive / 2);
+    // The kernel takes whole seconds, and refuses 0.
+    let interval = (*keepalive / 2).max(Duration::from_secs(1));
+    let keepalive = TcpKeepalive::new().with_time(*keepalive).with_interval(interval);
     let settings = TcpSettings::default().set_nodelay(true).set_keepalive(keepalive);
     #[cfg(any(target_os = "android", target_os = "fuchsia", target_os = "linux"))]
     let settings = settings.set_user_timeout(attempt.saturating_mul(ATTEMPTS_IN_FLIGHT));
@@ -323,7 +352,7 @@ mod tests {
     use super::*;
 
     fn parse(url: &str) -> Result<Servers, BackendError> {
-        super::parse(url, &RedisSettings::default())
+        super::parse(url, &RedisSettings::default()).map(|endpoint| endpoint.servers)
     }
 
     #[test]

@@ -27,13 +27,14 @@ use self::{authentication::authenticate, connection::Destination};
 pub(super) use self::{confirming::ConfirmingConnection, connection::Connection};
 use super::{
     backoff::ReconnectBackoff,
-    config::{Clients, RedisSettings},
+    config::{Clients, Endpoint, RedisSettings},
     credentials::{self, Credentials},
     failure::{Failure, describe},
     greeting,
     inbox::{Mailbox, refused},
     sentinel,
     servers::Servers,
+    sharding::Sharding,
     window::Window,
 };
 use crate::{
@@ -65,8 +66,7 @@ pub(in crate::store) struct Connections {
     pub(super) servers: Arc<Servers>,
     pub(super) settings: RedisSettings,
     resp2: AtomicBool,
-    /// The last connection was opened without the protocol that the server was asked for.
-    pub(super) fell_back: AtomicBool,
+    pub(super) sharding: Sharding,
     /// A connection was opened before, so there is a server.
     known: AtomicBool,
     pub(super) driver: Arc<Driver>,
@@ -98,7 +98,7 @@ struct Opened {
 
 impl Connections {
     pub(super) fn new(
-        servers: Servers,
+        Endpoint { servers, sharded }: Endpoint,
         driver: Arc<Driver>,
         mailbox: Mailbox,
         settings: RedisSettings,
@@ -107,7 +107,7 @@ impl Connections {
             resp2: AtomicBool::new(servers.speak_resp2()),
             servers: Arc::new(servers),
             settings,
-            fell_back: AtomicBool::new(false),
+            sharding: Sharding::new(sharded),
             known: AtomicBool::new(false),
             driver,
             backoff: ReconnectBackoff::new(TokenSource::number()),
@@ -292,7 +292,7 @@ impl Connections {
             let listens_apart = listens && self.apart.load(Ordering::Relaxed);
             let Opened { mut connection, plain, renewal } =
                 self.connection(server, number, runtime).await?;
-            if plain && refused(self.mailbox.look(&mut connection).await).is_err() {
+            if plain && refused(self.mailbox.look(&mut connection, &self.sharding).await).is_err() {
                 // A proxy that closes at HELLO, and at PUBLISH as well.
                 let Opened { connection, renewal, .. } =
                     self.connection(server, number, runtime).await?;
@@ -306,14 +306,16 @@ impl Connections {
                 if listens_apart && !self.resp2.load(Ordering::Relaxed) {
                     apart = Some(self.connection(server, number, runtime).await?.connection);
                 }
-                let opening = self.mailbox.open(number, &mut connection, apart.as_mut());
+                let opening =
+                    self.mailbox.open(number, &mut connection, apart.as_mut(), &self.sharding);
                 let must_be_apart = opening.await.map_err(describe)?;
                 if must_be_apart && !listens_apart {
                     self.apart.store(true, Ordering::Relaxed);
                     continue;
                 }
             } else {
-                refused(self.mailbox.look(&mut connection).await).map_err(describe)?;
+                refused(self.mailbox.look(&mut connection, &self.sharding).await)
+                    .map_err(describe)?;
             }
             return Ok(self.opened(server, number, renewal, connection, apart));
         }
@@ -373,7 +375,7 @@ impl Connections {
                     if !plain {
                         self.resp2.store(resp2, Ordering::Relaxed);
                     }
-                    self.fell_back.store(resp2 || plain, Ordering::Relaxed);
+                    self.sharding.note_protocol(resp2 || plain);
                     self.known.store(true, Ordering::Relaxed);
                     let renewal = credentials.as_ref().and_then(Credentials::renewal);
                     return Ok(Opened { connection, plain, renewal });
@@ -534,7 +536,8 @@ impl Connections {
 }
 
 /// Has the server listened to that did not refuse it, and could not be listened to when the
-/// connection was opened.
+/// connection was opened. A full Redis 8.8 refuses SUBSCRIBE until it has memory again. The pauses belong to the
+/// connection and to no caller, so they use the timers of the driver's runtime, on which this runs.
 async fn listen_later(connections: &Weak<Connections>, connection: &Connection, driver: &Driver) {
     let Connection { number, multiplexed, apart, .. } = connection;
     let is_to_be_opened = |connections: Arc<Connections>| {
@@ -543,12 +546,17 @@ async fn listen_later(connections: &Weak<Connections>, connection: &Connection, 
     let (mut pause, longest) = LISTENING_PAUSE;
     let mut tries = 0;
     while connections.upgrade().is_some_and(is_to_be_opened) {
-        driver.sleep_until(Instant::now() + pause).await;
+        tokio::time::sleep(pause).await;
         pause = pause.saturating_mul(2).min(longest);
         tries += 1;
         let Some(connections) = connections.upgrade() else { return };
         let (mut multiplexed, mut apart) = (multiplexed.clone(), apart.clone());
-        let opening = connections.mailbox.open(*number, &mut multiplexed, apart.as_mut());
+        let opening = connections.mailbox.open(
+            *number,
+            &mut multiplexed,
+            apart.as_mut(),
+            &connections.sharding,
+        );
         let end = Instant::now() + connections.settings.opening;
         if let Some(Err(_)) = driver.within(end, opening).await {
             // The next request over it finds out.

@@ -2,6 +2,7 @@
 
 use redis::{ErrorKind, RedisError};
 
+use super::sharding::SEVERAL_SHARDS;
 use crate::error::{BackendError, BackendErrorKind};
 
 /// Whether a request that failed may have been, or may yet be, carried out.
@@ -187,6 +188,9 @@ fn explain(error: &RedisError) -> BackendError {
         _ if detail.starts_with("max number of clients reached") => {
             (Unavailable, "the server takes no more connections for now".to_owned())
         }
+        (_, "MOVED") => (Configuration, SEVERAL_SHARDS.to_owned()),
+        // The next request names one lock.
+        (_, "CROSSSLOT") => (Unavailable, said("the server refuses a script over several slots")),
         (_, "OOM") => (OutOfMemory, said("the server is out of memory")),
         (_, "WRONGTYPE") => (
             ForeignRecord,

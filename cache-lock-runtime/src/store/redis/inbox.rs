@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use super::{
     call::read_numbers,
     failure::{NO_TIME, is_over},
+    sharding::Sharding,
 };
 use crate::{
     fence::Numbers,
@@ -108,10 +109,12 @@ impl Mailbox {
         self.tokens.begin_to_listen();
     }
 
-    /// Sees over a new connection whether the user may tell others, and what scripts may do. In one trip.
+    /// Checks over a new connection whether the user may publish, what scripts may do, and whether the server is a
+    /// cluster. In one trip.
     pub(super) async fn look(
         &self,
         connection: &mut MultiplexedConnection,
+        sharding: &Sharding,
     ) -> Result<(), RedisError> {
         let channel = self.tokens.channel();
         let mut commands = redis::pipe();
@@ -120,6 +123,9 @@ impl Mailbox {
         let looks = !self.broke.load(Ordering::Relaxed);
         if looks {
             commands.cmd("EVAL").arg(LOOK).arg(0).arg(&channel);
+            if !sharding.speaks_resp2() {
+                commands.cmd("HELLO");
+            }
         }
         let answers = connection.req_packed_commands(&commands, 0, commands.len()).await;
         let broke = looks && answers.as_ref().is_err_and(is_over);
@@ -128,6 +134,9 @@ impl Mailbox {
         let may_tell = answers.next().unwrap_or(Ok(Value::Nil)).map(drop);
         if let Some(seen) = answers.next() {
             self.note_scripts(seen);
+        }
+        if let Some(Ok(hello)) = answers.next() {
+            sharding.note_hello(&hello);
         }
         match &may_tell {
             Ok(()) => self.tokens.set_mute(Mute::Publish, false),
@@ -162,6 +171,7 @@ impl Mailbox {
         number: u64,
         connection: &mut MultiplexedConnection,
         apart: Option<&mut MultiplexedConnection>,
+        sharding: &Sharding,
     ) -> Result<bool, RedisError> {
         let server = &*self.server;
         let is_beside = apart.is_none();
@@ -173,7 +183,7 @@ impl Mailbox {
         };
         let may_not_listen = refused(listening.await)?;
         // A user that may listen but not publish could not hand a lock on.
-        let may_not_tell = refused(self.look(connection).await)?;
+        let may_not_tell = refused(self.look(connection, sharding).await)?;
         if is_beside
             && may_not_listen.is_none()
             && may_not_tell.as_ref().is_some_and(is_refused_beside)

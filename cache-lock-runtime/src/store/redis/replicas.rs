@@ -24,6 +24,7 @@ use super::{
     connections::{ConfirmingConnection, Connections},
     failure::{describe, is_unknown_command},
     script::Scripts,
+    sharding::Sharding,
     unexpected,
 };
 use crate::{
@@ -33,9 +34,6 @@ use crate::{
     protocol::messages::{Extended, Extension},
     signal::shielded,
 };
-
-/// So many leases are extended by one script: the server serves no other client meanwhile.
-const BATCH: usize = 256;
 
 pub(super) struct Replicas {
     /// The number of replicas that must have a lease.
@@ -144,7 +142,14 @@ async fn confirm(
     let attempt = connections.settings.attempt;
     let usable = open.take().filter(ConfirmingConnection::is_of_use);
     let mut ask = async |mut connection: ConfirmingConnection| {
-        let asking = ask(&mut connection.multiplexed, scripts, &leases, number, attempt);
+        let asking = ask(
+            &mut connection.multiplexed,
+            scripts,
+            &connections.sharding,
+            &leases,
+            number,
+            attempt,
+        );
         let answer = timeout(attempt, asking).await.unwrap_or_else(|_| Err(silent()));
         // One that is mute, or leads to a server without replicas, is replaced.
         if answer.as_ref().map_or_else(|error| !error.is_transient(), |_| true) {
@@ -164,12 +169,14 @@ async fn confirm(
 async fn ask(
     connection: &mut MultiplexedConnection,
     scripts: &Scripts,
+    sharding: &Sharding,
     leases: &[Extension],
     number: u32,
     attempt: Duration,
 ) -> Confirmed {
+    let batches = leases.chunks(sharding.leases_per_script());
     let mut commands = redis::pipe();
-    for batch in leases.chunks(BATCH) {
+    for batch in batches.clone() {
         if let Some(command) = Call::extend(scripts, batch).in_full() {
             commands.add_command(command);
         }
@@ -180,8 +187,8 @@ async fn ask(
     let mut answers = answers.map_err(describe)?.into_iter();
     let mut next = || answers.next().unwrap_or(Value::Nil).extract_error();
     let mut kept = Vec::new();
-    for batch in leases.chunks(BATCH) {
-        let value = next().map_err(describe)?;
+    for batch in batches {
+        let value = next().inspect_err(|error| sharding.note_error(error)).map_err(describe)?;
         kept.extend(read_extended(&value, batch.len()).ok_or_else(|| unexpected(&value))?);
     }
     match next().map_err(of_wait)? {

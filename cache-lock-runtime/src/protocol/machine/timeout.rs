@@ -1,0 +1,64 @@
+//! A waiter whose timeout ends.
+
+use std::sync::Arc;
+
+use super::Machine;
+use crate::{
+    clock::Instant,
+    error::{BackendError, BackendErrorKind},
+    protocol::{
+        phase::{Pending, Phase},
+        waiter::{Refusal, Waiter},
+    },
+};
+
+impl Machine<'_> {
+    /// Requests the lock once more if the response that found it taken is old. A lock may become free without a push: one
+    /// that was kept, and one whose ticket was adopted.
+    pub(crate) fn try_once_more(&mut self, waiter: &Waiter) {
+        let is_old = self.queue.refused_at + waiter.slack() < self.env.now;
+        if !is_old || !matches!(self.queue.refusal, Some(Refusal::Busy { .. })) {
+            return;
+        }
+        self.end_pause();
+        if let Some(pending) = self.queue.phase.pending_mut() {
+            pending.is_last_try = true;
+        }
+    }
+
+    /// A registered manager sends its next request now.
+    pub(crate) fn end_pause(&mut self) {
+        if let Phase::Registered(registered) = &mut self.queue.phase {
+            registered.due = self.env.now;
+            self.on_timer();
+        }
+    }
+
+    /// The reason for a waiter whose time is over; `None` if it has to wait for a response.
+    pub(crate) fn give_up(&mut self, waiter: &Arc<Waiter>) -> Option<Refusal> {
+        let now = self.env.now;
+        let (overdue, delayed) = match self.queue.phase.pending() {
+            Some(Pending { sent: Some(sent), expire, .. }) => {
+                (*sent + self.env.attempt(*expire), false)
+            }
+            Some(_) => (Instant::FAR, true),
+            None => (Instant::FAR, false),
+        };
+        let is_last_try = self.queue.phase.pending().is_some_and(|pending| pending.is_last_try);
+        let refusal = match &self.queue.refusal {
+            _ if is_last_try && now < overdue.min(waiter.end) => return None,
+            Some(refusal) if now < overdue => refusal.clone(),
+            // The first answer said that the lock is taken.
+            _ if self.queue.phase.has_demanded() && now < waiter.end => return None,
+            _ if self.queue.phase.has_demanded() => Refusal::BUSY,
+            _ if delayed && now >= waiter.end => Refusal::Backend(BackendError::overloaded()),
+            _ if now >= overdue || now >= waiter.end => {
+                let message = "the server did not answer";
+                Refusal::Backend(BackendError::new(BackendErrorKind::Timeout, message))
+            }
+            _ => return None,
+        };
+        self.remove(waiter);
+        Some(refusal)
+    }
+}

@@ -1,0 +1,100 @@
+//! The parameters in the query of a URL.
+//!
+//! Other clients read parameters that this one does not. To ignore a request for TLS would send the password in clear
+//! text, and to ignore a database would put the locks where those clients do not look. So both are refused. They are not
+//! honoured either: an earlier release with the same URL would stay in database 0.
+
+use redis::{ConnectionAddr, ConnectionInfo};
+
+/// The names by which other clients select a database, as [`normalized`] writes them.
+const DATABASE: [&str; 5] = ["db", "database", "dbindex", "defaultdatabase", "select"];
+/// The values that turn an option off.
+const OFF: [&str; 6] = ["false", "0", "no", "off", "disable", "disabled"];
+/// Parts of names whose values are secrets.
+const SECRET: [&str; 5] = ["pass", "pwd", "auth", "token", "secret"];
+
+pub(super) struct Query(Vec<(String, String)>);
+
+impl Query {
+    pub(super) fn of(url: &str) -> Self {
+        let pairs = redis::parse_redis_url(url).map(|url| url.query_pairs().into_owned().collect());
+        Self(pairs.unwrap_or_default())
+    }
+
+    pub(super) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (&**name, &**value))
+    }
+
+    pub(super) fn get(&self, wanted: &str) -> Option<&str> {
+        self.pairs().filter(|(name, _)| *name == wanted).last().map(|(_, value)| value)
+    }
+
+    /// The value of `sharded`, or why it is invalid.
+    pub(super) fn sharded(&self) -> Result<Option<bool>, String> {
+        let read = |value: &str| value.to_ascii_lowercase().parse();
+        let invalid = |_| "write `sharded=true` or `sharded=false`".to_owned();
+        self.get("sharded").map(read).transpose().map_err(invalid)
+    }
+
+    /// The names of the parameters that have no effect, for the log; `None` if there are none. An unescaped `&` splits a
+    /// secret into parameters, so the names after a secret are left out.
+    pub(super) fn ignored(&self, info: &ConnectionInfo) -> Option<String> {
+        let is_unix = matches!(info.addr(), ConnectionAddr::Unix(_));
+        let (mut names, mut follows_secret) = (Vec::new(), false);
+        for (name, _) in self.pairs() {
+            let is_read = matches!(name, "protocol" | "sharded")
+                || is_unix && matches!(name, "db" | "user" | "pass");
+            if !is_read {
+                names.push(if follows_secret { ".." } else { name });
+            }
+            follows_secret |= SECRET.iter().any(|part| normalized(name).contains(part));
+        }
+        names.dedup();
+        (!names.is_empty()).then(|| names.join(", "))
+    }
+}
+
+/// Says what to write instead, if a parameter asks for TLS or a database that the connection would not have.
+/// `builder_selects_database`: the URL's database does not count.
+pub(super) fn check(
+    url: &str,
+    info: &ConnectionInfo,
+    tls_scheme: &str,
+    builder_selects_database: bool,
+) -> Result<(), String> {
+    let has_tls = matches!(info.addr(), ConnectionAddr::TcpTls { .. });
+    // Some clients separate parameters by semicolons.
+    for (name, value) in Query::of(&url.replace(';', "&")).pairs() {
+        let name = normalized(name);
+        if !has_tls && is_about_tls(&name) && !OFF.contains(&&*value.to_ascii_lowercase()) {
+            return Err(format!(
+                "a parameter asks for TLS, which only the scheme turns on; write `{tls_scheme}://` and remove the parameter"
+            ));
+        }
+        let asked = value.trim().parse::<i64>().ok();
+        let is_other = !value.is_empty() && asked != Some(info.redis_settings().db());
+        if DATABASE.contains(&&*name) && is_other && !builder_selects_database {
+            // Anything but a number may be a part of a password.
+            let number = asked.map_or_else(|| "N".to_owned(), |number| number.to_string());
+            let form = match info.addr() {
+                ConnectionAddr::Unix(_) => format!("`db={number}`"),
+                _ => format!("`/{number}` after the port"),
+            };
+            return Err(format!(
+                "a parameter asks for a database, and has no effect; write {form} instead"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// In lower case, without separators.
+fn normalized(name: &str) -> String {
+    name.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
+}
+
+/// Only at the ends of a name: `ttlseconds` is not about TLS.
+fn is_about_tls(name: &str) -> bool {
+    name == "secure"
+        || ["ssl", "tls"].iter().any(|word| name.starts_with(word) || name.ends_with(word))
+}

@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# Fetches a server from conda-forge into target/servers, unless it is there, and prints its path:
+#   scripts/fetch-server.sh redis-server=8.8
+# No distribution has these versions side by side. A package's server has the name of the package.
+set -euo pipefail
+package=${1:?usage: fetch-server.sh PACKAGE=VERSION}
+prefix=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)/target/servers/${package/=/-}
+server=$prefix/bin/${package%=*}
+
+if ! [ -x "$server" ]; then
+    if ! command -v micromamba >/dev/null; then
+        echo "fetch-server: micromamba is missing" >&2
+        exit 1
+    fi
+    micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$package" >&2
+fi
+echo "$server"

@@ -1,0 +1,151 @@
+//! Clusters and sharding proxies, where one script must not name unrelated locks.
+
+use std::time::Duration;
+
+use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager, ReleaseOutcome};
+use test_support::{Front, RedisServer, Verdict, wait_until};
+
+use crate::common::{
+    fleet::{PATIENT, guarded, records},
+    monitor::Monitor,
+};
+
+fn rooms() -> impl Iterator<Item = LockKey> {
+    (0..8).map(|room| LockKey::new("room").part(room))
+}
+
+/// Routes each script by the last digit of its first key. The shards are the databases of one server.
+fn sharding_proxy(server: &RedisServer, accepts_hello: bool) -> Front {
+    Front::start(server.port(), move |command, _| match command {
+        [name, ..] if name == "HELLO" && !accepts_hello => Verdict::Refuse("ERR unknown command"),
+        [name, ..] if name == "EVALSHA" => Verdict::Refuse("NOSCRIPT No matching script"),
+        [name, script, keys, first, ..] if name == "EVAL" && keys != "0" => {
+            let shard = first.chars().last().filter(char::is_ascii_digit).unwrap_or('0');
+            let mut routed = command.to_vec();
+            routed[1] = format!("redis.call('SELECT', {shard})\n{script}");
+            Verdict::Instead(routed)
+        }
+        _ => Verdict::Pass,
+    })
+}
+
+/// Locks that are acquired together are due for renewal together.
+async fn assert_renewed(locks: &LockManager, server: &RedisServer) {
+    let options = PATIENT.expire(Duration::from_secs(3));
+    let (mut acquiring, before) = (tokio::task::JoinSet::new(), server.calls("pexpire"));
+    for key in rooms() {
+        let locks = locks.clone();
+        acquiring.spawn(async move { locks.acquire(key, &options).await.expect("it is free") });
+    }
+    let guards = acquiring.join_all().await;
+    let is_any_lost = || guards.iter().any(|guard| guard.is_lost());
+    wait_until("each lease is renewed three times", || {
+        is_any_lost() || server.calls("pexpire") - before >= 3 * guards.len() as u64
+    });
+    assert!(!is_any_lost(), "{guards:?}");
+    for guard in guards {
+        assert_eq!(guard.release().await.expect("no failure"), ReleaseOutcome::Released);
+    }
+}
+
+/// The manager has no connection yet, so it learns about the server during the call.
+async fn assert_set_excludes_others(url: &str) {
+    let here = LockManager::builder().connect_lazy(url).expect("the URL is valid");
+    let there = LockManager::connect(url).await.expect("the server runs");
+    for _ in 0..2 {
+        let set = here.acquire_all(rooms(), &PATIENT).await.expect("all are free");
+        for key in rooms() {
+            let second = there.try_acquire(key, &PATIENT).await.expect("no failure");
+            assert!(second.is_none(), "{second:?} beside the set");
+        }
+        assert_eq!(set.release().await.expect("no failure"), ReleaseOutcome::Released);
+    }
+}
+
+async fn assert_locks_work(url: &str, server: &RedisServer) {
+    guarded(assert_set_excludes_others(url)).await;
+    let locks = LockManager::connect(url).await.expect("the server runs");
+    guarded(assert_renewed(&locks, server)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn locks_work_on_cluster_of_one_shard() {
+    let [server] = RedisServer::cluster();
+    assert_locks_work(&server.url_through(server.port()), &server).await;
+    assert_eq!(records(&server), 0);
+    let errors = server.cli(&["INFO", "errorstats"]);
+    assert!(!errors.contains("CROSSSLOT"), "HELLO has reported the mode: {errors}");
+}
+
+/// Some managed servers check slots, and do not report that in their reply to HELLO.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn locks_work_on_server_that_only_says_crossslot() {
+    let [server] = RedisServer::cluster();
+    let front = Front::start(server.port(), |command, _| match command {
+        [name] if name == "HELLO" => Verdict::Instead(vec!["PING".to_owned()]),
+        _ => Verdict::Pass,
+    });
+    assert_locks_work(&server.url_through(front.port()), &server).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn locks_work_behind_sharding_proxy_that_refuses_hello() {
+    let server = RedisServer::start();
+    let proxy = sharding_proxy(&server, false);
+    assert_locks_work(&server.url_through(proxy.port()), &server).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn locks_work_behind_sharding_proxy_that_the_url_declares() {
+    let server = RedisServer::start();
+    let proxy = sharding_proxy(&server, true);
+    assert_locks_work(&(server.url_through(proxy.port()) + "?sharded=true"), &server).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replicas_confirm_locks_of_different_slots() {
+    let [server] = RedisServer::cluster();
+    let replica = RedisServer::builder().config("cluster-enabled", "yes").start();
+    server.cli(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
+    replica.cli(&["CLUSTER", "MEET", "127.0.0.1", &server.port().to_string()]);
+    let primary = server.cli(&["CLUSTER", "MYID"]);
+    wait_until("the nodes have met", || {
+        replica.command(&["CLUSTER", "REPLICATE", &primary]).is_ok()
+    });
+    wait_until("it replicates", || server.cli(&["INFO", "replication"]).contains("state=online"));
+    let url = server.url_through(server.port());
+    let locks = LockManager::builder().replicas(1).connect(&url).await.expect("the server runs");
+    guarded(assert_renewed(&locks, &server)).await;
+    assert!(!server.cli(&["INFO", "errorstats"]).contains("CROSSSLOT"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn set_with_one_hash_tag_takes_one_request_on_cluster() {
+    let [server] = RedisServer::cluster();
+    let url = server.url_through(server.port());
+    let locks = LockManager::connect(&url).await.expect("the server runs");
+    let all = async || {
+        let keys = (0..8).map(|room| LockKey::new("{eu}:room").part(room));
+        locks.acquire_all(keys, &PATIENT).await.expect("all are free")
+    };
+    // The server knows the scripts from then on.
+    all().await.release().await.expect("no failure");
+    let monitor = Monitor::of(&server);
+    all().await.release().await.expect("no failure");
+    assert_eq!(monitor.calls(&server).len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_of_several_shards_is_refused() {
+    let [first, _second] = RedisServer::cluster();
+    let url = first.url_through(first.port());
+    let error = LockManager::connect(&url).await.expect_err("it has two shards");
+    let LockError::Connect { source, .. } = &error else { panic!("{error:?}") };
+    assert_eq!(source.kind(), BackendErrorKind::Configuration, "{error}");
+    assert!(error.to_string().contains("several shards"), "{error}");
+
+    // The slot of this key is on the second node.
+    let lazy = LockManager::builder().connect_lazy(&url).expect("the URL is valid");
+    let error = lazy.acquire("a", &PATIENT).await.expect_err("another node has it");
+    assert!(error.to_string().contains("several shards") && !error.is_retryable(), "{error}");
+}

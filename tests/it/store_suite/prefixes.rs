@@ -1,0 +1,48 @@
+//! Options that a manager has for all locks of a prefix.
+
+use std::time::Duration;
+
+use cache_lock::{LockError, LockManager, LockOptions, SingleFlight, SingleFlightError};
+
+use crate::common::fleet::{Fleet, PATIENT, on_both_stores};
+
+on_both_stores!(longest_prefix_sets_the_lease, timeout_of_prefix_bounds_each_kind_of_wait);
+
+const NONE: LockOptions = LockOptions::new();
+
+const fn hours(hours: u64) -> Duration {
+    Duration::from_secs(hours * 3600)
+}
+
+async fn longest_prefix_sets_the_lease(fleet: Fleet) {
+    let builder = LockManager::builder()
+        .expire(hours(1))
+        .options_for("room", NONE.expire(hours(2)))
+        .options_for("room:eu", NONE.expire(hours(3)));
+    let locks = fleet.build(builder).await;
+    for (key, options, expected) in [
+        ("rooms:1", NONE, 1),
+        ("room", NONE, 2),
+        ("room:us:1", NONE, 2),
+        ("room:eu:1", NONE, 3),
+        ("room:eu:2", NONE.expire(hours(4)), 4),
+    ] {
+        let _guard = locks.acquire(key, &options).await.expect("free");
+        let holder = locks.holder(key).await.expect("no failure").expect("held");
+        let remaining = holder.remaining.expect("it expires");
+        assert_eq!((remaining + hours(1) / 2).as_secs() / 3600, expected, "{key}");
+    }
+}
+
+/// With the manager's own timeout each call would hang.
+async fn timeout_of_prefix_bounds_each_kind_of_wait(fleet: Fleet) {
+    let soon = NONE.timeout(Duration::from_millis(50));
+    let here = fleet.build(LockManager::builder().timeout(hours(1)).options_for("room", soon));
+    let (here, there) = (here.await, fleet.manager().await);
+    let _taken = there.acquire("room:1", &PATIENT).await.expect("free");
+    assert!(here.acquire("room:1", &NONE).await.expect_err("taken").is_contended());
+    assert!(here.acquire_all(["room:1", "room:2"], &NONE).await.expect_err("taken").is_contended());
+    let flight = SingleFlight::new();
+    let computed = here.single_flight("room:1", &flight, async || Ok::<_, ()>(1)).await;
+    assert!(matches!(computed, Err(SingleFlightError::Lock(LockError::Contended { .. }))));
+}

@@ -1,0 +1,105 @@
+//! Parameters in the query of a URL.
+
+use cache_lock::{BackendErrorKind, LockError, LockManager};
+use test_support::{Proxy, RedisServer};
+
+use crate::common::{
+    fleet::{PATIENT, release},
+    log::Log,
+};
+
+/// Returns the message with which a URL is refused.
+async fn refusal(url: &str) -> String {
+    assert!(LockManager::builder().connect_lazy(url).is_err(), "{url} is accepted");
+    let error = LockManager::connect(url).await.expect_err(url);
+    let LockError::Connect { source, .. } = &error else { panic!("{error:?}") };
+    assert_eq!(source.kind(), BackendErrorKind::Configuration, "{error}");
+    assert!(!format!("{error} {error:?}").contains("hunter2"), "{error}");
+    error.to_string()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn parameter_that_asks_for_tls_is_refused_before_connecting() {
+    let server = RedisServer::builder().password("hunter2").start();
+    let proxy = Proxy::start(server.port());
+    let url = server.url_through(proxy.port());
+    for query in [
+        "ssl=true",
+        "SSL=True",
+        "tls=1",
+        "tls",
+        "%73sl=yes",
+        "useSsl=true",
+        "enable-tls=on",
+        "secure=true",
+        "sslmode=require",
+        "ssl_cert_reqs=required",
+        "ssl_ca_certs=/etc/ca.pem",
+        "timeout=5&ssl=true",
+        "timeout=5;ssl=true",
+    ] {
+        let said = refusal(&format!("{url}?{query}")).await;
+        assert!(said.contains("write `rediss://`"), "{query}: {said}");
+    }
+    let behind_sentinels = url.replace("redis://", "redis-sentinel://");
+    let said = refusal(&format!("{behind_sentinels}?sentinelServiceName=main&ssl=true")).await;
+    assert!(said.contains("write `rediss-sentinel://`"), "{said}");
+    assert_eq!(proxy.accepted(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn parameter_that_asks_for_another_database_is_refused_before_connecting() {
+    let server = RedisServer::builder().password("hunter2").start();
+    let proxy = Proxy::start(server.port());
+    let url = server.url_through(proxy.port());
+    for rest in ["?db=3", "?DB=3", "?database=3", "?defaultDatabase=3", "1?db=3", "?db=0&db=3"] {
+        let said = refusal(&format!("{url}{rest}")).await;
+        assert!(said.contains("`/3`"), "{rest}: {said}");
+    }
+    assert!(refusal(&format!("{url}?db=hunter2")).await.contains("database"));
+    assert_eq!(proxy.accepted(), 0);
+    let said = refusal(&format!("{}&database=3", server.unix_url())).await;
+    assert!(said.contains("`db=3`"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn harmless_parameters_keep_working() {
+    let server = RedisServer::start();
+    let url = server.url_through(server.port());
+    let unix = format!("{}?db=3", server.unix_url());
+    for (url, database) in [
+        (format!("{url}?ssl=false&tls=0&sslmode=disable"), "db0"),
+        (format!("{url}?db=0"), "db0"),
+        (format!("{url}?db="), "db0"),
+        (format!("{url}3?db=3"), "db3"),
+        (unix, "db3"),
+    ] {
+        server.cli(&["FLUSHALL"]);
+        let locks = LockManager::connect(&url).await.expect(&url);
+        release(locks.acquire("room", &PATIENT).await.expect("it is free")).await;
+        assert!(server.cli(&["INFO", "keyspace"]).contains(database), "{url}");
+    }
+    let builder = LockManager::builder().database(3);
+    builder.connect(&format!("{url}?db=3")).await.expect("the builder selects the database");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unknown_parameters_are_logged_once_without_values() {
+    let (log, server) = (Log::record(), RedisServer::start());
+    let url = server.url_through(server.port());
+    LockManager::connect(&format!("{url}?protocol=resp3")).await.expect("the server runs");
+    assert_eq!(log.count(server.port(), "ignored"), 0);
+
+    let url = format!("{url}?socket_timeout=5&password=hunter2&hunter3");
+    let locks = LockManager::connect(&url).await.expect("the server runs");
+    server.cli(&["CLIENT", "KILL", "TYPE", "normal"]);
+    release(locks.acquire("room", &PATIENT).await.expect("it is free")).await;
+    assert_eq!(log.count(server.port(), "ignored"), 1);
+    let logged = log.matching(|record| record.field("parameters").contains("socket_timeout"));
+    assert!(logged.len() == 1 && !format!("{logged:?}").contains("hunter"), "{logged:?}");
+}
+
+#[tokio::test]
+async fn sharded_takes_true_or_false() {
+    assert!(refusal("redis://127.0.0.1:1/?sharded=perhaps").await.contains("`sharded=true`"));
+}
