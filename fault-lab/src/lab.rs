@@ -176,8 +176,21 @@ impl Lab<'_> {
         found
     }
 
+    /// A fault with the number of the process that it hits. A store in memory has one process, whatever was drawn.
+    fn planned(&self, index: usize) -> Planned {
+        let mut planned = self.schedule.faults[index];
+        if let Fault::Kill { process }
+        | Fault::Stop { process }
+        | Fault::Block { process }
+        | Fault::ProcessClock { process, .. } = &mut planned.fault
+        {
+            *process %= self.crew.len() as u16;
+        }
+        planned
+    }
+
     fn begin(&mut self, index: usize) {
-        let planned = self.schedule.faults[index];
+        let planned = self.planned(index);
         let from = clock::now();
         self.begun.insert(index, from);
         match planned.fault {
@@ -205,7 +218,7 @@ impl Lab<'_> {
     }
 
     fn end_fault(&mut self, index: usize) {
-        let Planned { fault, .. } = self.schedule.faults[index];
+        let Planned { fault, .. } = self.planned(index);
         match fault {
             Fault::Stop { process } => self.member(process).signal("CONT"),
             Fault::Spin => drop(self.spinners.remove(&index)),
@@ -233,8 +246,7 @@ impl Lab<'_> {
     }
 
     fn member(&self, process: u16) -> &Member {
-        // A store in memory has one process, whatever was drawn.
-        &self.crew[usize::from(process) % self.crew.len()]
+        &self.crew[usize::from(process)]
     }
 
     fn clock(&mut self, process: u16) -> Option<&mut JumpingClock> {
@@ -244,11 +256,11 @@ impl Lab<'_> {
 
     fn kill(&mut self, process: u16) {
         let from = clock::now();
-        let index = usize::from(process) % self.crew.len();
+        let index = usize::from(process);
         self.killed.insert(self.crew[index].id());
         self.crew[index].replace();
         let incarnation = self.crew[index].incarnation();
-        self.judge.wait_for(index as u16, incarnation, START);
+        self.judge.wait_for(process, incarnation, START);
         if self.store.in_process {
             // The store has gone with it.
             self.lose(Some(Loss { from, until: clock::now() }));

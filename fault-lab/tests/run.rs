@@ -1,7 +1,8 @@
-//! A short run of the whole program.
+//! Short runs of the whole program.
 
 use std::{fs, process::Command};
 
+use serde_json::json;
 use test_support::TempDir;
 
 #[test]
@@ -21,10 +22,41 @@ fn run_in_memory_is_clean_and_leaves_its_reports() {
     assert!(timeline.starts_with("<svg") && timeline.contains("<rect"));
     let text = fs::read(&json).expect("it was written");
     let report: serde_json::Value = serde_json::from_slice(&text).expect("it is JSON");
-    assert_eq!(report[0]["violations"], serde_json::json!([]));
+    assert_eq!(report[0]["violations"], json!([]));
     assert!(report[0]["sections"].as_u64() > Some(0), "{said}");
     // The schedule that it has written is the one of the report: it can be run again.
     let text = fs::read(dir.join("memory.schedule.json")).expect("it was written");
     let schedule: serde_json::Value = serde_json::from_slice(&text).expect("it is JSON");
     assert_eq!(report[0]["schedule"], schedule);
+}
+
+/// The blocked runtime cannot report its lag before it is killed, so only the lab's record of the stop excuses the
+/// blocking callers.
+#[test]
+fn stop_excuses_the_only_process_whatever_number_was_drawn() {
+    let dir = TempDir::new("fault-lab-test");
+    let schedule = json!({
+        "seed": 1, "store": "memory", "length": 5_000,
+        "work": {
+            "processes": 4, "callers": 64, "foreigners": 0, "sections": ["Blocking"],
+            "hot": 1, "slow": 2, "many": 1, "long": 1, "flights": 1,
+        },
+        "faults": [
+            { "at": 1_000, "lasts": 6_000, "fault": { "Block": { "process": 0 } } },
+            { "at": 1_010, "lasts": 3_500, "fault": { "Stop": { "process": 3 } } },
+            { "at": 5_000, "lasts": 0, "fault": { "Kill": { "process": 2 } } },
+        ],
+    });
+    fs::write(dir.join("schedule.json"), schedule.to_string()).expect("the directory is writable");
+    let ran = Command::new(env!("CARGO_BIN_EXE_fault-lab"))
+        .args(["--schedule", "schedule.json", "--output", ".", "--json", "report.json"])
+        .current_dir(dir.path())
+        .output()
+        .expect("it was built");
+    let said = String::from_utf8_lossy(&ran.stdout);
+    let text = fs::read(dir.join("report.json")).expect("it was written");
+    let report: serde_json::Value = serde_json::from_slice(&text).expect("it is JSON");
+    let violations = report[0]["violations"].as_array().expect("it is a list");
+    assert!(violations.iter().all(|violation| violation["rule"] != "CallerLate"), "{said}");
+    assert_eq!(report[0]["faults"][0]["fault"], json!({ "Stop": { "process": 0 } }));
 }
