@@ -93,6 +93,12 @@ pub(crate) enum Warning {
     Lost { key: String, reason: LostReason },
     #[error("{0}; the lock is free when its lease ends")]
     NotReleased(LockError),
+    #[error(
+        "the command has exited, but processes that it started still run; lock `{key}` is held until they end"
+    )]
+    Lingering { key: String },
+    #[error("the watchdog process was killed, so the command was killed too")]
+    WatchdogKilled,
 }
 
 impl Warning {

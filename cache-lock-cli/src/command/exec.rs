@@ -2,23 +2,24 @@
 
 use std::{ffi::OsString, process::ExitCode, time::Duration};
 
-use cache_lock::{LockManager, LockOptions};
+use cache_lock::{LockManager, LockOptions, private::mark_unused};
 
-use self::{
-    job::{Ended, Job},
-    signals::Signals,
-    watchdog::Watchdog,
-};
+use self::{channel::Setup, deadline::Timing, ended::Ended, job::Job, signals::Signals};
 use crate::{
     cli::Server,
     duration::duration,
     error::{Error, Warning},
 };
 
+mod channel;
+mod deadline;
+mod descendants;
+mod ended;
 mod job;
 mod signals;
 mod terminal;
 pub(crate) mod watchdog;
+mod watchdog_handle;
 
 /// Runs a command while it holds a lock: flock(1) for a fleet
 ///
@@ -26,8 +27,12 @@ pub(crate) mod watchdog;
 /// CACHE_LOCK_KEY, and in CACHE_LOCK_TOKEN a number that rises with each holder: with it, a database can refuse the
 /// writes of a stale one.
 ///
-/// Signals and job control reach the command as if it ran alone. While a job is stopped (Ctrl-Z), its lease is not
-/// renewed: once it is over, the lock is free for others, and --on-lost applies.
+/// Signals and job control reach the command. TERM, INT, HUP and QUIT reach its descendants too, and the lock is then
+/// held until all of them have exited. While a job is stopped (Ctrl-Z), its lease is not renewed, and --on-lost applies.
+///
+/// If the lease cannot be renewed, or this program is killed or frozen, the command and its descendants are dead before
+/// the lease ends. After a forced release, or if the server loses its data, they may run beside the next holder until
+/// the next renewal finds out and --grace has passed.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXIT_CODES)]
 pub(crate) struct Options {
@@ -42,8 +47,8 @@ pub(crate) struct Options {
     /// Exit code if the lock is taken
     #[arg(short = 'E', long, value_name = "CODE", default_value_t = crate::error::CONTENDED)]
     conflict_exit_code: u8,
-    /// Lease length: a machine that crashes blocks the lock for this long, and an outage of the server may last two thirds
-    /// of it
+    /// Lease length: a machine that crashes blocks the lock for this long, and an outage of the server may last a little
+    /// less than half of it (12s of 30s)
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
     expire: Duration,
     /// Keeps the lock taken for this long, also if the command ends sooner: for cron jobs of machines whose clocks differ
@@ -52,7 +57,8 @@ pub(crate) struct Options {
     /// What becomes of the command if the lock is lost
     #[arg(long, value_name = "ACTION", default_value = "kill")]
     on_lost: OnLost,
-    /// The time between TERM and KILL if the command is ended
+    /// The longest time between TERM and KILL if the command is ended. KILL never comes after the end of the lease; if
+    /// renewals fail, TERM precedes it by a sixth of --expire at most
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
     grace: Duration,
     /// The command and its arguments
@@ -73,7 +79,7 @@ Exit codes:
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum OnLost {
-    /// Ends its process group: TERM, and KILL after --grace
+    /// Ends it and its descendants: TERM, and KILL after --grace
     Kill,
     /// Writes a warning to standard error
     Warn,
@@ -113,20 +119,24 @@ async fn hold(locks: &LockManager, json: bool, options: &Options) -> Result<Ende
         .hold_at_least(options.hold_at_least);
     let guard = tokio::select! {
         guard = locks.acquire(options.key.as_str(), &lock) => guard?,
-        signal = signals.next() => return Ok(Ended::Signal(signal)),
+        signal = signals.next() => return Ok(Ended::by(signal)),
     };
-    signals.listen(&signals::JOB_CONTROL)?;
-    let watchdog = match options.on_lost {
-        OnLost::Kill => Some(Watchdog::start(options.grace)?),
-        OnLost::Warn => None,
+    let setup = Setup {
+        program: options.command[0].clone(),
+        arguments: options.command[1..].to_vec(),
+        timing: Timing { lease: options.expire, grace: options.grace },
+        needs_lock: options.on_lost == OnLost::Kill,
     };
-    let ended = match Job::start(&options.command, &guard, watchdog) {
-        Ok(job) => job.run(&guard, &mut signals, json).await,
-        Err(error) => Err(error),
+    let ended = match Job::prepare(setup, &guard, signals, json) {
+        Ok(job) => job.run().await,
+        Err(error) => {
+            mark_unused(&guard);
+            Err(error.into())
+        }
     };
-    if !guard.is_lost()
-        && let Err(error) = guard.release().await
-    {
+    // A lock that counts as lost is released by its drop, without a second message about the same server.
+    let is_lost = guard.is_lost() || matches!(ended, Err(Error::Lost { .. }));
+    if !is_lost && let Err(error) = guard.release().await {
         Warning::NotReleased(error).report(json);
     }
     ended

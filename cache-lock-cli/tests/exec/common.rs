@@ -1,8 +1,8 @@
 //! What the tests share: commands under a lock, and the processes that they start.
 
-use std::fs;
+use std::{fs, mem};
 
-use test_support::{Running, wait_until};
+use test_support::{RedisServer, Running, wait_until};
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_cache-lock");
 
@@ -24,6 +24,30 @@ pub(crate) fn hold(url: &str, options: &[&str]) -> Running {
 /// Tries the lock `job`, and returns the exit code.
 pub(crate) fn try_lock(url: &str) -> Option<i32> {
     exec(url, &["job", "-n"], "exit 0").finish().code
+}
+
+#[track_caller]
+pub(crate) fn assert_lost(command: Running) {
+    let output = command.finish();
+    assert_eq!(output.code, Some(76), "{}", output.stderr);
+    // A shell may say that its commands were terminated.
+    let error = output.stderr.lines().find(|line| line.starts_with("cache-lock: "));
+    let error = error.expect("an error");
+    assert!(error.starts_with("cache-lock: lock `job` was lost: "), "{error}");
+    assert!(error.ends_with("; the command was ended"), "{error}");
+}
+
+/// Waits until the server has extended the lease of `job` so many times.
+pub(crate) fn wait_for_renewals(redis: &RedisServer, count: usize) {
+    let left = || redis.cli(&["PTTL", "job"]).parse::<i64>().expect("a number");
+    let mut last = left();
+    for _ in 0..count {
+        wait_until("the lease is renewed", || {
+            let before = mem::replace(&mut last, left());
+            assert!(last >= 0, "the lock is free");
+            last > before
+        });
+    }
 }
 
 pub(crate) fn wait_until_ended(process: &str) {

@@ -2,18 +2,10 @@
 
 use test_support::{Data, Direction, Fault, Proxy, RedisServer, Running};
 
-use crate::common::{PROGRAM, exec, has_ended, hold, wait_until_ended};
-
-#[track_caller]
-fn assert_lost(command: Running) {
-    let output = command.finish();
-    assert_eq!(output.code, Some(76), "{}", output.stderr);
-    // A shell may say that its commands were terminated.
-    let error = output.stderr.lines().find(|line| line.starts_with("cache-lock: "));
-    let error = error.expect("an error");
-    assert!(error.starts_with("cache-lock: lock `job` was lost: "), "{error}");
-    assert!(error.ends_with("; the command was ended"), "{error}");
-}
+use crate::{
+    common::{PROGRAM, assert_lost, exec, has_ended, hold, wait_for_renewals, wait_until_ended},
+    family::Family,
+};
 
 #[test]
 fn command_ends_when_its_record_is_gone() {
@@ -56,7 +48,7 @@ fn command_has_time_to_end_well() {
     let redis = RedisServer::start();
     let script = "trap 'sleep 0.3; echo \"clean up\"; exit 0' TERM; echo 'ready to go'; \
                   while :; do sleep 0.05; done";
-    let command = exec(&redis.url(), &["job", "--expire", "1s", "--grace", "1m"], script);
+    let command = exec(&redis.url(), &["job", "--expire", "6s", "--grace", "1m"], script);
     let _ = command.told("ready");
     redis.cli(&["DEL", "job"]);
     let _ = command.told("clean");
@@ -91,14 +83,39 @@ fn warning_leaves_the_command_alone() {
 }
 
 #[test]
-fn lock_outlasts_an_outage_that_is_shorter_than_its_lease() {
+fn command_outlasts_an_outage_in_which_a_renewal_is_lost() {
     let redis = RedisServer::start();
     let proxy = Proxy::start(redis.port());
-    let script = "echo 'ready to go'; sleep 3; exit 4";
-    let command = exec(&redis.url_through(proxy.port()), &["job", "--expire", "2s"], script);
-    let _ = command.told("ready");
+    let command = hold(&redis.url_through(proxy.port()), &["--expire", "9s", "--grace", "24h"]);
+    // The first renewal opens the connection that the outage breaks.
+    wait_for_renewals(&redis, 1);
     proxy.set(Direction::Replies, Fault::Swallow);
-    std::thread::sleep(std::time::Duration::from_secs(1));
+    wait_for_renewals(&redis, 1);
     proxy.pass();
-    assert_eq!(command.finish().code, Some(4));
+    // The last of them is due after the lease that the outage has threatened.
+    wait_for_renewals(&redis, 3);
+    command.process.signal("HUP");
+    assert_eq!(command.finish().code, Some(129));
+}
+
+#[test]
+fn command_whose_renewals_work_gets_no_term() {
+    for grace in ["0s", "24h"] {
+        let redis = RedisServer::start();
+        let command = hold(&redis.url(), &["--expire", "1s", "--grace", grace]);
+        wait_for_renewals(&redis, 6);
+        command.process.signal("HUP");
+        assert_eq!(command.finish().code, Some(129), "{grace}");
+    }
+}
+
+#[test]
+fn renewal_after_term_does_not_hide_that_the_command_was_ended() {
+    let (redis, family) = (RedisServer::start(), Family::new());
+    let command = family.start(&redis.url(), &["--expire", "3s"], "exec $WORKER");
+    redis.stop();
+    let _ = command.told("worker got TERM");
+    redis.cont();
+    family.let_worker_exit();
+    assert_lost(command);
 }

@@ -9,7 +9,10 @@ use std::{
 
 use test_support::{RedisServer, wait_until};
 
-use crate::common::{PROGRAM, exec, try_lock};
+use crate::{
+    common::{PROGRAM, exec, try_lock},
+    family::Family,
+};
 
 const CTRL_C: &str = "\u{3}";
 const CTRL_Z: &str = "\u{1a}";
@@ -111,6 +114,35 @@ fn ctrl_c_ends_the_script_that_runs_the_command() {
     shell.wait_for("turn 1");
     shell.type_in(CTRL_C);
     shell.wait_for_code(130);
+}
+
+#[test]
+fn ctrl_c_reaches_a_command_that_has_left_the_process_group() {
+    let redis = RedisServer::start();
+    let shell = Terminal::with_shell(&redis);
+    shell.type_in("$LOCK job -- timeout 100 sh -c 'echo inside; exec sleep 600'\n");
+    shell.wait_for("inside");
+    shell.type_in(CTRL_C);
+    shell.wait_for_code(130);
+}
+
+#[test]
+fn lock_is_held_after_ctrl_c_until_the_worker_has_exited() {
+    let (redis, family) = (RedisServer::start(), Family::new());
+    let shell = Terminal::with_shell(&redis);
+    let command = family.command("trap 'exit 3' INT; $WORKER & wait");
+    shell.type_in(&format!("$LOCK job --grace 0s -- {command}\n"));
+    shell.wait_for("ready");
+    shell.type_in(CTRL_C);
+    shell.wait_for("is held until they end");
+    shell.type_in(CTRL_Z);
+    shell.wait_for("Stopped");
+    shell.wait_for(PROMPT);
+    assert_eq!(try_lock(&redis.url()), Some(75));
+    family.let_worker_exit();
+    shell.type_in("fg\n");
+    shell.wait_for_code(3);
+    assert!(family.is_dead());
 }
 
 #[test]

@@ -1,175 +1,156 @@
-//! The command, and what happens to it while it runs.
+//! What `exec` does while its command runs: it reports the lease to the watchdog, forwards signals, and does job control.
 
-use std::{
-    ffi::OsString,
-    os::unix::process::CommandExt,
-    process::{Command, ExitCode},
-    time::Duration,
-};
+use std::{io, time::Duration};
 
-use cache_lock::LockGuard;
+use cache_lock::{LockGuard, LostReason, private::mark_unused};
 use nix::{
-    sys::{
-        signal::{Signal, killpg},
-        wait::{WaitPidFlag, WaitStatus, waitpid},
-    },
-    unistd::{Pid, getpgrp},
+    sys::signal::{Signal, killpg},
+    unistd::getpgrp,
 };
 use tokio::time::sleep;
 
 use super::{
-    signals::Signals,
+    channel::{Order, Report, Setup},
+    deadline::now,
+    ended::Ended,
+    signals::{JOB_CONTROL, Signals, TERMINATING},
     terminal::{self, Terminal},
-    watchdog::Watchdog,
+    watchdog_handle::WatchdogHandle,
 };
 use crate::error::{Error, Warning};
 
-/// How the command has ended.
+/// A command that runs under a watchdog, in the watchdog's process group.
 #[derive(Debug)]
-pub(super) enum Ended {
-    Code(u8),
-    Signal(Signal),
-}
-
-impl Ended {
-    pub(super) fn exit_code(self) -> ExitCode {
-        match self {
-            Self::Code(code) => ExitCode::from(code),
-            Self::Signal(signal) => {
-                if signal == Signal::SIGINT {
-                    end_as_interrupted();
-                }
-                ExitCode::from(128 + signal as u8)
-            }
-        }
-    }
-}
-
-/// A shell ends a script at Ctrl-C only if the command that it waits for ends by the signal.
-fn end_as_interrupted() {
-    let is_foreground = Terminal::open().is_some_and(|terminal| terminal.is_with(getpgrp()));
-    // The first process of a container cannot end by it.
-    if is_foreground && std::process::id() != 1 {
-        let _ = signal_hook::low_level::emulate_default_handler(Signal::SIGINT as i32);
-    }
-}
-
-/// A command that runs in a process group of its own.
-#[derive(Debug)]
-pub(super) struct Job {
-    process: Pid,
-    group: Pid,
-    /// Without one, the command runs on when its lock is lost.
-    watchdog: Option<Watchdog>,
+pub(super) struct Job<'a> {
+    setup: Setup,
+    guard: &'a LockGuard,
+    signals: Signals,
+    watchdog: WatchdogHandle,
     terminal: Option<Terminal>,
+    json: bool,
+    lost: Option<LostReason>,
+    /// The watchdog has begun to end the command.
+    is_ending: bool,
 }
 
-impl Job {
-    pub(super) fn start(
-        command: &[OsString],
-        guard: &LockGuard,
-        mut watchdog: Option<Watchdog>,
-    ) -> Result<Self, Error> {
+impl<'a> Job<'a> {
+    /// Sets up everything but the command, which [`run`](Self::run) starts.
+    pub(super) fn prepare(
+        setup: Setup,
+        guard: &'a LockGuard,
+        mut signals: Signals,
+        json: bool,
+    ) -> io::Result<Self> {
+        signals.listen(&JOB_CONTROL)?;
+        let watchdog = WatchdogHandle::start(&setup, guard)?;
         let terminal = Terminal::open();
-        if let Some(watchdog) = &mut watchdog {
-            watchdog.feed(guard.remaining());
-        }
-        let group = watchdog.as_ref().map_or(Pid::from_raw(0), Watchdog::group);
-        let program = &command[0];
-        let child = Command::new(program)
-            .args(&command[1..])
-            .env("CACHE_LOCK_KEY", guard.key().as_str())
-            .env("CACHE_LOCK_TOKEN", guard.token().to_string())
-            .process_group(group.as_raw())
-            .spawn();
-        let child = match child {
-            Ok(child) => child,
-            Err(error) => {
-                if let Some(watchdog) = watchdog {
-                    watchdog.call_off();
-                }
-                return Err(Error::Command { program: program.clone(), error });
-            }
-        };
-        let process = Pid::from_raw(child.id().cast_signed());
-        let group = watchdog.as_ref().map_or(process, Watchdog::group);
-        let job = Self { process, group, watchdog, terminal };
-        job.lend_terminal();
-        Ok(job)
+        Ok(Self { setup, guard, signals, watchdog, terminal, json, lost: None, is_ending: false })
     }
 
-    /// Waits for the end of the command; if its lock is lost, for that of its process group.
-    pub(super) async fn run(
-        mut self,
-        guard: &LockGuard,
-        signals: &mut Signals,
-        json: bool,
-    ) -> Result<Ended, Error> {
-        let key = || guard.key().to_string();
-        let mut lost = None;
-        let mut ended = None;
-        let ended = loop {
-            let remaining = guard.remaining();
-            if let Some(watchdog) = &mut self.watchdog {
-                watchdog.feed(remaining);
-            }
-            let signal = tokio::select! {
-                signal = signals.next() => Some(signal),
-                _ = guard.lost(), if lost.is_none() => None,
-                // The less is left, the sooner the watchdog has to know of a renewal.
-                () = sleep((remaining / 4).max(Duration::from_millis(10))), if lost.is_none() => None,
-            };
-            // Before the signal: a command that was stopped must not go on without its lock.
-            if lost.is_none() && guard.is_lost() {
-                let reason = guard.lost().await;
-                match &mut self.watchdog {
-                    Some(watchdog) => watchdog.end_group(),
-                    None => Warning::Lost { key: key(), reason }.report(json),
+    /// Runs the command, and returns when the lock may be released.
+    pub(super) async fn run(mut self) -> Result<Ended, Error> {
+        self.lend_terminal();
+        let result = self.supervise().await;
+        self.watchdog.dismiss();
+        self.take_terminal_back(result.as_ref().ok().copied());
+        if self.is_ending { Err(self.lost_error()) } else { result }
+    }
+
+    async fn supervise(&mut self) -> Result<Ended, Error> {
+        loop {
+            let pause = self.report_lease();
+            tokio::select! {
+                // Reports come first: after Ctrl-Z and `fg`, the command may be dead already.
+                biased;
+                report = self.watchdog.next() => {
+                    if let Some(ended) = self.handle_report(report).await? {
+                        return Ok(ended);
+                    }
                 }
-                lost = Some(reason);
+                reason = self.guard.lost(), if self.lost.is_none() => self.handle_loss(reason),
+                signal = self.signals.next() => self.handle_signal(signal),
+                () = sleep(pause), if self.lost.is_none() => {}
             }
-            match signal {
-                None => {}
-                Some(Signal::SIGCHLD) => ended = ended.or_else(|| self.changed()),
-                // The watchdog continues a command that it ends.
-                Some(Signal::SIGCONT) if lost.is_some() && self.watchdog.is_some() => {}
-                Some(Signal::SIGCONT) => self.resume(),
-                Some(signal) => self.signal(signal),
-            }
-            let watchdog = self.watchdog.as_mut().filter(|_| lost.is_some());
-            if watchdog.is_none_or(Watchdog::has_ended)
-                && let Some(ended) = ended.take()
-            {
-                break ended;
-            }
-        };
-        self.take_terminal_back(&ended);
-        let Some(watchdog) = self.watchdog else { return Ok(ended) };
-        watchdog.call_off();
-        match lost {
-            Some(reason) => Err(Error::Lost { key: key(), reason }),
-            None => Ok(ended),
         }
+    }
+
+    /// Sends the end of the lease to the watchdog, and returns the time until the next such message.
+    fn report_lease(&self) -> Duration {
+        // The clock is read first, so that a stall in between can only shorten the lease.
+        let now = now();
+        let lease_end = now + self.guard.remaining();
+        self.watchdog.send(&Order::Lease(lease_end));
+        // The nearer TERM is, the sooner the watchdog has to know of a renewal.
+        let until_term = self.setup.timing.term_at(lease_end).saturating_sub(now);
+        let is_urgent = self.setup.needs_lock && !self.is_ending;
+        let left = if is_urgent { until_term } else { self.setup.timing.lease };
+        (left / 16).max(Duration::from_millis(1))
+    }
+
+    /// Returns how the command has ended, if this is the last report.
+    async fn handle_report(&mut self, report: Option<Report>) -> Result<Option<Ended>, Error> {
+        match report {
+            Some(Report::Ready) => {}
+            Some(Report::CannotRun(errno)) => {
+                mark_unused(self.guard);
+                let program = self.setup.program.clone();
+                return Err(Error::Command { program, error: io::Error::from_raw_os_error(errno) });
+            }
+            Some(Report::TooLate) => {
+                mark_unused(self.guard);
+                return Err(self.lost_error());
+            }
+            Some(Report::Stopped(signal)) => {
+                self.stopped(Signal::try_from(signal).unwrap_or(Signal::SIGSTOP));
+            }
+            Some(Report::Lingering) => Warning::Lingering { key: self.key() }.report(self.json),
+            Some(Report::Ending) => self.is_ending = true,
+            Some(Report::Ended(ended)) => return Ok(Some(ended)),
+            None => {
+                self.watchdog.kill_orphans().await;
+                if !self.is_ending {
+                    Warning::WatchdogKilled.report(self.json);
+                }
+                return Ok(Some(Ended::by(Signal::SIGKILL)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn handle_loss(&mut self, reason: LostReason) {
+        self.lost = Some(reason);
+        if self.setup.needs_lock {
+            self.watchdog.send(&Order::End);
+        } else {
+            Warning::Lost { key: self.key(), reason }.report(self.json);
+        }
+    }
+
+    fn handle_signal(&self, signal: Signal) {
+        match signal {
+            Signal::SIGCHLD => self.watchdog.keep_running(),
+            // A stopped command must not go on without its lock. The watchdog continues it if it has time to clean up.
+            Signal::SIGCONT if self.setup.needs_lock && self.guard.is_lost() => {}
+            Signal::SIGCONT => self.resume(),
+            _ if TERMINATING.contains(&signal) => {
+                self.watchdog.send(&Order::Forward(signal as i32));
+            }
+            _ => self.signal(signal),
+        }
+    }
+
+    fn key(&self) -> String {
+        self.guard.key().to_string()
+    }
+
+    fn lost_error(&self) -> Error {
+        // The watchdog acts before the lease has run out.
+        Error::Lost { key: self.key(), reason: self.lost.unwrap_or(LostReason::Expired) }
     }
 
     fn signal(&self, signal: Signal) {
         // It fails if the group has just ended.
-        let _ = killpg(self.group, signal);
-    }
-
-    /// A child has ended, or was stopped.
-    fn changed(&self) -> Option<Ended> {
-        match waitpid(self.process, Some(WaitPidFlag::WNOHANG | WaitPidFlag::WUNTRACED)) {
-            Ok(WaitStatus::Exited(_, code)) => Some(Ended::Code(code as u8)),
-            Ok(WaitStatus::Signaled(_, signal, _)) => Some(Ended::Signal(signal)),
-            Ok(WaitStatus::Stopped(_, signal)) => {
-                self.stopped(signal);
-                None
-            }
-            Ok(_) => None,
-            // It has ended by a real-time signal, whose number nix does not tell.
-            Err(_) => Some(Ended::Code(u8::MAX)),
-        }
+        let _ = killpg(self.watchdog.group(), signal);
     }
 
     /// If the user has stopped the command, the job stops as a whole, so that the shell goes on.
@@ -177,11 +158,11 @@ impl Job {
         // Without a terminal there is no such shell, and the lease is renewed meanwhile.
         let Some(terminal) = &self.terminal else { return };
         let wants_terminal = matches!(signal, Signal::SIGTTIN | Signal::SIGTTOU);
-        if wants_terminal && terminal.lend(self.group) {
+        if wants_terminal && terminal.lend(self.watchdog.group()) {
             return self.signal(Signal::SIGCONT);
         }
         // SIGSTOP is otherwise another process's, which will continue the command.
-        let is_by_user = terminal.take_back(self.group) || signal == Signal::SIGTSTP;
+        let is_by_user = terminal.take_back(self.watchdog.group()) || signal == Signal::SIGTSTP;
         if terminal::has_job_control() {
             if is_by_user || wants_terminal {
                 // SIGCONT follows when the shell continues the job.
@@ -201,14 +182,16 @@ impl Job {
         if let Some(terminal) = &self.terminal
             && terminal::is_for_command()
         {
-            terminal.lend(self.group);
+            terminal.lend(self.watchdog.group());
         }
     }
 
-    fn take_terminal_back(&self, ended: &Ended) {
-        let had_terminal =
-            self.terminal.as_ref().is_some_and(|terminal| terminal.take_back(self.group));
-        if had_terminal && matches!(ended, Ended::Signal(Signal::SIGINT)) {
+    fn take_terminal_back(&self, ended: Option<Ended>) {
+        let had_terminal = self
+            .terminal
+            .as_ref()
+            .is_some_and(|terminal| terminal.take_back(self.watchdog.group()));
+        if had_terminal && ended == Some(Ended::by(Signal::SIGINT)) {
             // Ctrl-C has reached the command alone, and is for the script that runs it, too.
             let _ = killpg(getpgrp(), Signal::SIGINT);
         }

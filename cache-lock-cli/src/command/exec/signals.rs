@@ -20,21 +20,27 @@ pub(super) const FORWARDED: [Signal; 6] = [
     Signal::SIGUSR2,
 ];
 
+/// The forwarded signals that ask a command to end.
+pub(super) const TERMINATING: [Signal; 4] =
+    [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT];
+
 /// What stops and continues a job, and tells of it.
 pub(super) const JOB_CONTROL: [Signal; 3] = [Signal::SIGTSTP, Signal::SIGCONT, Signal::SIGCHLD];
+
+/// The last real-time signal of Linux.
+pub(super) const LAST_SIGNAL: i32 = 64;
 
 /// Signals that are received instead of having their default effect.
 #[derive(Debug, Default)]
 pub(super) struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {
-    /// Receives these, too. Those that our parent has us ignore stay ignored, by the command as well: so nohup(1) works.
+    /// Receives these, too, unless they are ignored.
     pub(super) fn listen(&mut self, signals: &[Signal]) -> io::Result<()> {
-        let ignored = ignored();
+        let ignored = Ignored::read();
         for &signal in signals {
-            let is_ignored = ignored & (1 << (signal as i32 - 1)) != 0;
-            // The end of a command must be seen.
-            if !is_ignored || signal == Signal::SIGCHLD {
+            // The end of a child must be seen.
+            if !ignored.contains(signal as i32) || signal == Signal::SIGCHLD {
                 self.0.push((signal, unix::signal(SignalKind::from_raw(signal as i32))?));
             }
         }
@@ -55,9 +61,19 @@ impl Signals {
     }
 }
 
-/// A bit for each signal that is ignored; none where the system does not tell.
-fn ignored() -> u64 {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let bits = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    bits.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok()).unwrap_or(0)
+/// The signals that our parent has us ignore. They stay ignored, by the command as well: so nohup(1) works.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ignored(u64);
+
+impl Ignored {
+    /// None where the system does not tell.
+    pub(super) fn read() -> Self {
+        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let bits = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+        Self(bits.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok()).unwrap_or(0))
+    }
+
+    pub(super) fn contains(self, signal: i32) -> bool {
+        self.0 & (1 << (signal - 1)) != 0
+    }
 }

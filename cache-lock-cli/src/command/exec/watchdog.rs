@@ -1,121 +1,276 @@
-//! The watchdog: ends the command when `cache-lock exec` no longer can, as it was killed or frozen.
+//! The watchdog: the process between `cache-lock exec` and its command, which ends the command even if `exec` cannot.
 //!
-//! It is a process that leads the process group of the command. `exec` feeds it with the time that is left of the lease.
-//! When that is over, or `exec` ends without calling it off, it ends the group.
+//! It starts the command, adopts the command's orphans, and so knows when the last descendant is gone. `exec` sends it
+//! the end of the lease after each renewal. When that end comes near, the lock is lost, or `exec` dies, it sends TERM to
+//! all descendants, and KILL before the lease ends.
+//!
+//! It leads the command's process group, and so sees the signals of the terminal. If the command led the group,
+//! setsid(1) would fork and return at once.
 //!
 //! `PR_SET_PDEATHSIG` would reach the command alone, and none of the processes that it has started. It follows the
 //! thread that has started the command, not the process, and a program with other rights clears it.
 
 use std::{
-    env,
-    io::{self, Read, Write},
-    os::unix::process::CommandExt,
-    process::{Child, Command, ExitCode, Stdio},
-    sync::mpsc,
-    thread,
-    time::{Duration, Instant},
+    io,
+    os::{fd::AsFd, unix::net::UnixStream},
+    process::ExitCode,
+    task::Poll,
+    time::Duration,
 };
 
 use nix::{
-    sys::signal::{SigSet, Signal, killpg},
-    unistd::{Pid, getpgid, getpgrp, getppid, setpgid},
+    errno::Errno,
+    poll::{PollFd, PollFlags, poll},
+    sys::signal::{SigSet, Signal},
 };
+use signal_hook::{
+    consts::FORBIDDEN,
+    iterator::{backend::SignalDelivery, exfiltrator::SignalOnly},
+};
+
+use self::{family::Family, spawn::spawn};
+use super::{
+    channel::{Channel, Order, Report, Setup},
+    deadline::now,
+    descendants,
+    ended::Ended,
+    signals::{FORWARDED, Ignored, LAST_SIGNAL, TERMINATING},
+};
+
+mod family;
+mod spawn;
 
 /// The name under which this program is the watchdog. `ps` shows it.
 pub(crate) const NAME: &str = "cache-lock-watchdog";
 
-/// Where this program is. On Linux it also finds one that was replaced or removed since it was started.
-const PROGRAM: Option<&str> = if cfg!(target_os = "linux") { Some("/proc/self/exe") } else { None };
+/// A timeout does not count the time of a suspend, so the clock is read at least this often.
+const LONGEST_SLEEP: Duration = Duration::from_millis(100);
 
-/// The watchdog itself.
+type Signals = SignalDelivery<UnixStream, SignalOnly>;
+
+/// The main function of the watchdog process.
 pub(crate) fn run() -> ExitCode {
-    let grace = env::args().nth(1).and_then(|milliseconds| milliseconds.parse().ok());
-    let Some(grace) = grace.map(Duration::from_millis) else { return ExitCode::FAILURE };
-    // What is sent to the group reaches the watchdog, too.
-    if SigSet::all().thread_block().is_err() {
-        return ExitCode::FAILURE;
-    }
-    println!();
-    let (sender, fed) = mpsc::channel();
-    thread::spawn(move || {
-        let lines = io::stdin().lines().map_while(Result::ok);
-        lines.map_while(|line| line.parse().ok()).try_for_each(|left| sender.send(left))
-    });
-    let mut left = Duration::MAX;
-    while let Ok(milliseconds) = fed.recv_timeout(left) {
-        left = Duration::from_millis(milliseconds);
-    }
-    end_group(getpgrp(), grace);
-    ExitCode::SUCCESS
+    if serve().is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn end_group(group: Pid, grace: Duration) {
-    let _ = killpg(group, Signal::SIGTERM);
-    // A stopped command has to run to see it.
-    let _ = killpg(group, Signal::SIGCONT);
-    // Once the watchdog is in the group of `exec`, it sees when its own is empty. If `exec` is dead, that may fail.
-    let parents = getpgid(Some(getppid()));
-    let has_left = parents.is_ok_and(|parents| setpgid(Pid::from_raw(0), parents).is_ok());
-    let end = Instant::now() + grace;
-    while Instant::now() < end && !(has_left && killpg(group, None).is_err()) {
-        thread::sleep(Duration::from_millis(10));
+fn serve() -> io::Result<()> {
+    let mut channel = Channel::new(io::stdin().as_fd().try_clone_to_owned()?.into());
+    let stdin = channel.receive_stdin()?;
+    let setup: Setup = channel.wait_for()?;
+    descendants::adopt_orphans()?;
+    let signals = catch_all_signals()?;
+    channel.send(&Report::Ready);
+
+    let Order::Lease(lease_end) = channel.wait_for()? else { return Ok(()) };
+    if setup.needs_lock && now() >= setup.timing.term_at(lease_end) {
+        channel.send(&Report::TooLate);
+        return Ok(());
     }
-    let _ = killpg(group, Signal::SIGKILL);
+    channel.socket().set_nonblocking(true)?;
+    let family = match spawn(&setup.program, &setup.arguments, stdin) {
+        Ok(command) => Family::new(command),
+        Err(error) => {
+            channel.send(&Report::CannotRun(error.raw_os_error().unwrap_or(Errno::EINVAL as i32)));
+            return Ok(());
+        }
+    };
+    let watchdog = Watchdog {
+        channel,
+        signals,
+        setup,
+        family,
+        lease_end,
+        state: State::Running,
+        is_exec_alive: true,
+        has_sent_term: false,
+        echoes: SigSet::empty(),
+    };
+    watchdog.watch();
+    Ok(())
 }
 
-/// The watchdog, as `cache-lock exec` has it. If it is dropped, it ends the group.
-#[derive(Debug)]
-pub(super) struct Watchdog(Child);
+/// No signal to the group may end or stop the watchdog. It cannot block or ignore them, as the command would inherit
+/// that.
+fn catch_all_signals() -> io::Result<Signals> {
+    let (read, write) = UnixStream::pair()?;
+    let signals = Signals::with_pipe(read, write, SignalOnly, [Signal::SIGCHLD as i32])?;
+    let ignored = Ignored::read();
+    for signal in 1..=LAST_SIGNAL {
+        if !ignored.contains(signal) && !FORBIDDEN.contains(&signal) {
+            // It fails for a number that the system lacks or reserves.
+            let _ = signals.handle().add_signal(signal);
+        }
+    }
+    Ok(signals)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    /// If the command exits now, its background processes go on without the lock.
+    Running,
+    /// The command has received a terminating signal, so the lock is held until all descendants are gone.
+    Interrupted,
+    /// The interrupted command has exited. Descendants that remain get TERM at this time: a shell's background jobs
+    /// ignore INT and QUIT, and would hold the lock for ever.
+    Draining { term_at: Duration },
+    /// Descendants have outlasted the grace period. They get no KILL while the lock is held.
+    Lingering,
+    /// The command is being ended for want of the lock. A renewal that succeeds now does not undo that.
+    Ending { since: Duration },
+}
+
+struct Watchdog {
+    channel: Channel,
+    signals: Signals,
+    setup: Setup,
+    family: Family,
+    lease_end: Duration,
+    state: State,
+    is_exec_alive: bool,
+    has_sent_term: bool,
+    /// Signals that the watchdog has just sent to its group, and so to itself.
+    echoes: SigSet,
+}
 
 impl Watchdog {
-    pub(super) fn start(grace: Duration) -> io::Result<Self> {
-        let mut command = match PROGRAM {
-            Some(program) => Command::new(program),
-            None => Command::new(env::current_exe()?),
+    fn watch(mut self) {
+        while self.is_exec_alive || self.setup.needs_lock {
+            // Before the orders, so that a stall of the watchdog cannot make a renewed lease look expired.
+            let now = now();
+            self.follow_orders(now);
+            self.enforce_deadlines(now);
+            if let Some(signal) = self.family.reap() {
+                self.channel.send(&Report::Stopped(signal));
+            }
+            // After the reaping, so that a Ctrl-C that has ended the command is seen.
+            let was_signalled = self.handle_signals();
+            if let Some(ended) = self.outcome(now) {
+                // This report must not be dropped, and nothing is left to guard.
+                let _ = self.channel.socket().set_nonblocking(false);
+                return self.channel.send(&Report::Ended(ended));
+            }
+            // A child may have exited since the reaping, and its signal is consumed.
+            if !was_signalled {
+                self.sleep();
+            }
+        }
+    }
+
+    fn follow_orders(&mut self, now: Duration) {
+        while self.is_exec_alive
+            && let Poll::Ready(order) = self.channel.receive()
+        {
+            match order {
+                Some(Order::Lease(end)) => self.lease_end = self.lease_end.max(end),
+                Some(Order::End) => self.begin_ending(now),
+                Some(Order::Forward(signal)) => {
+                    self.interrupt();
+                    self.signal_all(Signal::try_from(signal).unwrap_or(Signal::SIGTERM));
+                }
+                None => {
+                    self.is_exec_alive = false;
+                    self.begin_ending(now);
+                }
+            }
+        }
+    }
+
+    fn enforce_deadlines(&mut self, now: Duration) {
+        if now >= self.setup.timing.term_at(self.lease_end) {
+            self.begin_ending(now);
+        }
+        match self.state {
+            State::Ending { since } if now >= self.setup.timing.kill_at(self.lease_end, since) => {
+                self.family.kill_all();
+            }
+            State::Draining { term_at } if now >= term_at => {
+                self.state = State::Lingering;
+                self.channel.send(&Report::Lingering);
+                // Many programs take a second TERM for an order to skip their cleanup.
+                if !self.has_sent_term {
+                    self.signal_all(Signal::SIGTERM);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn begin_ending(&mut self, now: Duration) {
+        if !self.setup.needs_lock || matches!(self.state, State::Ending { .. }) {
+            return;
+        }
+        self.state = State::Ending { since: now };
+        self.channel.send(&Report::Ending);
+        // If KILL is due, a stopped process must not be continued first.
+        if now < self.setup.timing.kill_at(self.lease_end, now) {
+            self.signal_all(Signal::SIGTERM);
+        }
+    }
+
+    fn interrupt(&mut self) {
+        if self.state == State::Running {
+            self.state = State::Interrupted;
+        }
+    }
+
+    fn signal_all(&mut self, signal: Signal) {
+        self.echoes.add(signal);
+        self.has_sent_term |= signal == Signal::SIGTERM;
+        self.family.signal_all(signal);
+    }
+
+    /// Handles the signals that were sent to the process group. Returns whether there was any signal.
+    fn handle_signals(&mut self) -> bool {
+        let pending = self.signals.pending().filter_map(|signal| Signal::try_from(signal).ok());
+        let pending: Vec<_> = pending.collect();
+        for &signal in &pending {
+            if self.echoes.contains(signal) {
+                continue;
+            }
+            if FORWARDED.contains(&signal) {
+                self.family.relay(signal);
+            }
+            match signal {
+                // These come from the terminal. TERM may be the `kill 0` of a script that exits normally.
+                Signal::SIGINT | Signal::SIGQUIT | Signal::SIGHUP => self.interrupt(),
+                // Ctrl-Z has to return to the shell even if only descendants are left.
+                Signal::SIGTSTP if self.family.ended().is_some() => {
+                    self.channel.send(&Report::Stopped(signal as i32));
+                }
+                _ => {}
+            }
+        }
+        self.echoes.clear();
+        !pending.is_empty()
+    }
+
+    /// How the command has ended, once the lock may be released.
+    fn outcome(&mut self, now: Duration) -> Option<Ended> {
+        let ended = self.family.ended()?;
+        // A supervisor that signals all processes may reach the command before it reaches `exec`.
+        if TERMINATING.map(Ended::by).contains(&ended) {
+            self.interrupt();
+        }
+        if self.state == State::Interrupted {
+            self.state = State::Draining { term_at: now + self.setup.timing.grace };
+        }
+        (self.state == State::Running || self.family.is_gone()).then_some(ended)
+    }
+
+    /// Sleeps until an order, a signal or the next deadline.
+    fn sleep(&self) {
+        let timing = self.setup.timing;
+        let deadline = match self.state {
+            State::Ending { since } => timing.kill_at(self.lease_end, since),
+            _ if self.setup.needs_lock => timing.term_at(self.lease_end),
+            _ => Duration::MAX,
         };
-        let mut process = command
-            .arg0(NAME)
-            .arg(grace.as_millis().to_string())
-            .process_group(0)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()?;
-        // Before it blocks signals, one to the group would end it.
-        let ready = process.stdout.take().map(|mut ready| ready.read_exact(&mut [0]));
-        ready.unwrap_or(Err(io::ErrorKind::BrokenPipe.into()))?;
-        Ok(Self(process))
-    }
-
-    /// The process group that it leads.
-    pub(super) fn group(&self) -> Pid {
-        Pid::from_raw(self.0.id().cast_signed())
-    }
-
-    /// It ends the group after this time, unless it is fed again.
-    pub(super) fn feed(&mut self, left: Duration) {
-        if let Some(food) = &mut self.0.stdin {
-            // Rounded up, so that `exec` knows first that the lease is over. A watchdog that was killed is found when it
-            // is needed.
-            let _ = writeln!(food, "{}", left.as_millis() + 1);
+        // An overdue KILL is repeated, soon at first, but a process that cannot be killed must not cause a busy loop.
+        let timeout = deadline.abs_diff(now()).min(LONGEST_SLEEP);
+        let mut sources = vec![PollFd::new(self.signals.get_read().as_fd(), PollFlags::POLLIN)];
+        if self.is_exec_alive {
+            sources.push(PollFd::new(self.channel.socket().as_fd(), PollFlags::POLLIN));
         }
-    }
-
-    /// Has it end the group. Then it ends itself.
-    pub(super) fn end_group(&mut self) {
-        if self.has_ended() {
-            let _ = killpg(self.group(), Signal::SIGKILL);
-        }
-        drop(self.0.stdin.take());
-    }
-
-    pub(super) fn has_ended(&mut self) -> bool {
-        !matches!(self.0.try_wait(), Ok(None))
-    }
-
-    /// The command has ended. What it has left in the background goes on.
-    pub(super) fn call_off(mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        let _ = poll(&mut sources, timeout.as_micros().div_ceil(1_000) as u16);
     }
 }

@@ -1,0 +1,115 @@
+//! Finds the descendants of this process, whichever process group or session they have moved to.
+//!
+//! On Linux a subreaper adopts the orphans among its descendants, so no process can leave its tree, and `/proc` lists
+//! that tree. On other systems nothing is found, and callers are left with the command's process group.
+
+use std::{fs, io, path::Path, process};
+
+use nix::{
+    sys::signal::{Signal, kill, killpg},
+    unistd::{Pid, getpid},
+};
+
+/// Makes this process the parent of every descendant whose own parent exits.
+pub(super) fn adopt_orphans() -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    nix::sys::prctl::set_child_subreaper(true)?;
+    Ok(())
+}
+
+/// Whether descendants can be found. The `/proc` of another PID namespace would name the wrong processes.
+pub(super) fn are_visible() -> bool {
+    let own_entry = process::id().to_string();
+    cfg!(target_os = "linux")
+        && fs::read_link("/proc/self").is_ok_and(|entry| entry == Path::new(&own_entry))
+}
+
+/// The children of this process, including those that have exited and are not reaped yet.
+pub(super) fn children() -> Vec<Pid> {
+    if are_visible() { children_of(getpid()) } else { Vec::new() }
+}
+
+/// These processes and all their descendants. Parents come first, so that a shell gets a signal before it can react to
+/// the death of its child.
+pub(super) fn trees_of(mut processes: Vec<Pid>) -> Vec<Pid> {
+    let mut next = 0;
+    while let Some(&process) = processes.get(next) {
+        processes.extend(children_of(process));
+        next += 1;
+    }
+    processes
+}
+
+/// Sends KILL to these processes and all their descendants. A process that forks meanwhile may leave a child behind,
+/// so the caller repeats this until it has no children.
+pub(super) fn kill_trees(mut processes: Vec<Pid>) {
+    while let Some(process) = processes.pop() {
+        // No fork escapes a signal to a whole group. This fails if the process leads none.
+        let _ = killpg(process, Signal::SIGKILL);
+        // Before its children are read, so that it cannot add to them.
+        let _ = kill(process, Signal::SIGKILL);
+        processes.extend(children_of(process));
+    }
+}
+
+fn children_of(parent: Pid) -> Vec<Pid> {
+    // The file depends on a build option of the kernel.
+    if Path::new("/proc/thread-self/children").exists() {
+        read_children(parent)
+    } else {
+        search_children(parent)
+    }
+}
+
+fn read_children(parent: Pid) -> Vec<Pid> {
+    let mut children = Vec::new();
+    for thread in entries(&format!("/proc/{parent}/task")) {
+        let list = fs::read_to_string(format!("/proc/{parent}/task/{thread}/children"));
+        children.extend(list.unwrap_or_default().split_whitespace().filter_map(parse_pid));
+    }
+    children
+}
+
+/// Slow, as it reads the status of every process of the machine.
+fn search_children(parent: Pid) -> Vec<Pid> {
+    entries("/proc").filter(|&process| parent_of(process) == Some(parent)).collect()
+}
+
+fn parent_of(process: Pid) -> Option<Pid> {
+    let stat = fs::read(format!("/proc/{process}/stat")).ok()?;
+    // The format is `PID (NAME) STATE PARENT ...`, and the name may contain any bytes.
+    let stat = String::from_utf8_lossy(&stat);
+    parse_pid(stat.rsplit_once(')')?.1.split_whitespace().nth(1)?)
+}
+
+/// The processes or threads in a directory of `/proc`.
+fn entries(directory: &str) -> impl Iterator<Item = Pid> + use<> {
+    let entries = fs::read_dir(directory).into_iter().flatten().map_while(Result::ok);
+    entries.filter_map(|entry| parse_pid(entry.file_name().to_str()?))
+}
+
+fn parse_pid(text: &str) -> Option<Pid> {
+    text.parse().ok().map(Pid::from_raw)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::process::{Command, Stdio};
+
+    use nix::unistd::{Pid, getpid};
+    use test_support::TempDir;
+
+    use super::{children, search_children};
+
+    #[test]
+    fn child_is_found_with_and_without_the_list_of_the_kernel() {
+        let dir = TempDir::new("children");
+        let program = dir.join("odd) S 1 (name");
+        std::os::unix::fs::symlink("/bin/sh", &program).expect("the directory is writable");
+        let mut shell = Command::new(program).stdin(Stdio::piped()).spawn().expect("it runs");
+        let child = Pid::from_raw(shell.id().cast_signed());
+        assert!(children().contains(&child));
+        assert!(search_children(getpid()).contains(&child));
+        shell.wait().expect("it ends with its input");
+    }
+}

@@ -1,0 +1,43 @@
+//! Starts the command as execvp(3) does: a script without `#!` is run by the shell.
+
+use std::{
+    env,
+    ffi::{OsStr, OsString},
+    fs::File,
+    io::{self, Read},
+    os::{fd::OwnedFd, unix::ffi::OsStrExt},
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use nix::{
+    errno::Errno,
+    unistd::{AccessFlags, Pid, access},
+};
+
+pub(super) fn spawn(program: &OsStr, arguments: &[OsString], stdin: OwnedFd) -> io::Result<Pid> {
+    let child = match Command::new(program).args(arguments).stdin(stdin.try_clone()?).spawn() {
+        Err(error) if error.raw_os_error() == Some(Errno::ENOEXEC as i32) => {
+            let script = find(program).filter(|file| is_text(file)).ok_or(error)?;
+            Command::new("/bin/sh").arg("--").arg(script).args(arguments).stdin(stdin).spawn()
+        }
+        child => child,
+    };
+    Ok(Pid::from_raw(child?.id().cast_signed()))
+}
+
+fn find(program: &OsStr) -> Option<PathBuf> {
+    if program.as_bytes().contains(&b'/') {
+        return Some(program.into());
+    }
+    env::split_paths(&env::var_os("PATH")?)
+        .map(|directory| directory.join(program))
+        .find(|file| file.is_file() && access(file, AccessFlags::X_OK).is_ok())
+}
+
+/// The test that shells use. A binary for another machine fails with the same error as a script, and must not run as one.
+fn is_text(file: &Path) -> bool {
+    let mut start = Vec::new();
+    let read = File::open(file).and_then(|file| file.take(128).read_to_end(&mut start));
+    read.is_ok() && !start.iter().take_while(|&&byte| byte != b'\n').any(|&byte| byte == 0)
+}

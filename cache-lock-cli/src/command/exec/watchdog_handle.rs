@@ -1,0 +1,117 @@
+//! The watchdog as `cache-lock exec` sees it.
+
+use std::{
+    env, io,
+    os::{
+        fd::OwnedFd,
+        unix::{net::UnixStream, process::CommandExt},
+    },
+    process::{Child, Command},
+    task::Poll,
+    time::Duration,
+};
+
+use cache_lock::LockGuard;
+use nix::{
+    sys::{
+        signal::{Signal, kill, killpg},
+        wait::{WaitPidFlag, waitpid},
+    },
+    unistd::Pid,
+};
+use tokio::{io::Interest, time::sleep};
+
+use super::{
+    channel::{Channel, Order, Report, Setup},
+    descendants,
+    watchdog::NAME,
+};
+
+/// Where this program is. On Linux it also finds one that was replaced or removed since it was started.
+const PROGRAM: Option<&str> = if cfg!(target_os = "linux") { Some("/proc/self/exe") } else { None };
+
+/// If the handle is dropped, the watchdog acts as if `exec` had died.
+#[derive(Debug)]
+pub(super) struct WatchdogHandle {
+    process: Child,
+    channel: Channel,
+    /// The same socket, registered with tokio.
+    readiness: tokio::net::UnixStream,
+    /// Children from before the command, such as the `tee` of a shell that has replaced itself with `exec`.
+    unrelated: Vec<Pid>,
+}
+
+impl WatchdogHandle {
+    /// Starts a watchdog. It starts the command at the first [`Order::Lease`].
+    pub(super) fn start(setup: &Setup, guard: &LockGuard) -> io::Result<Self> {
+        // In case the watchdog is killed.
+        descendants::adopt_orphans()?;
+        let unrelated = descendants::children();
+        let (ours, theirs) = UnixStream::pair()?;
+        let process = Command::new(PROGRAM.map_or_else(env::current_exe, |path| Ok(path.into()))?)
+            .arg0(NAME)
+            .env("CACHE_LOCK_KEY", guard.key().as_str())
+            .env("CACHE_LOCK_TOKEN", guard.token().to_string())
+            .process_group(0)
+            .stdin(OwnedFd::from(theirs))
+            .spawn()?;
+        let mut channel = Channel::new(ours);
+        channel.send_stdin()?;
+        channel.send(setup);
+        let _ready: Report = channel.wait_for()?;
+        channel.socket().set_nonblocking(true)?;
+        let readiness = tokio::net::UnixStream::from_std(channel.socket().try_clone()?)?;
+        Ok(Self { process, channel, readiness, unrelated })
+    }
+
+    /// The process group of the watchdog and the command.
+    pub(super) fn group(&self) -> Pid {
+        Pid::from_raw(self.process.id().cast_signed())
+    }
+
+    pub(super) fn send(&self, order: &Order) {
+        self.channel.send(order);
+    }
+
+    /// The next report, or `None` if the watchdog is dead. No report is lost if the future is dropped.
+    pub(super) async fn next(&mut self) -> Option<Report> {
+        let receive = || match self.channel.receive() {
+            Poll::Ready(report) => Ok(report),
+            Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
+        };
+        self.readiness.async_io(Interest::READABLE, receive).await.ok().flatten()
+    }
+
+    /// Continues the watchdog alone. It cannot block a STOP that is sent to the command's group.
+    pub(super) fn keep_running(&self) {
+        let _ = kill(self.group(), Signal::SIGCONT);
+    }
+
+    /// Reaps a watchdog that has sent its last report.
+    pub(super) fn dismiss(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+
+    /// Kills what a dead watchdog has left, and waits until all of it is gone. There is no grace period, because nothing
+    /// would end the command if `exec` died next.
+    pub(super) async fn kill_orphans(&mut self) {
+        let _ = killpg(self.group(), Signal::SIGKILL);
+        // Its children are ours only once it can be reaped.
+        self.dismiss();
+        let mut pause = Duration::from_millis(1);
+        loop {
+            let mut orphans = descendants::children();
+            orphans.retain(|child| !self.unrelated.contains(child));
+            if orphans.is_empty() {
+                return;
+            }
+            descendants::kill_trees(orphans.clone());
+            for orphan in orphans {
+                let _ = waitpid(orphan, Some(WaitPidFlag::WNOHANG));
+            }
+            sleep(pause).await;
+            pause = (pause * 2).min(Duration::from_millis(100));
+        }
+    }
+}

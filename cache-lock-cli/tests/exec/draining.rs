@@ -1,0 +1,97 @@
+//! After a terminating signal, the lock is held until the command's descendants are gone.
+
+use test_support::{RedisServer, Running, signal};
+
+use crate::{
+    common::{assert_lost, try_lock, wait_for_renewals, wait_until_ended},
+    family::Family,
+};
+
+/// A shell that dies of the signal at once, and a worker in a session of its own.
+const SHELL_AND_WORKER: &str = "echo \"shell $$\"; setsid $WORKER & exec sleep 600";
+
+/// Checks that the lock outlasts the shell, and is released after the worker. Returns the exit code.
+#[track_caller]
+fn drain(redis: &RedisServer, family: &Family, command: Running) -> Option<i32> {
+    wait_until_ended(&command.told("shell "));
+    assert_eq!(try_lock(&redis.url()), Some(75));
+    let next = family.next_holder(&redis.url());
+    family.let_worker_exit();
+    assert_eq!(next.finish().code, Some(0));
+    command.finish().code
+}
+
+#[test]
+fn lock_is_held_until_the_worker_has_exited() {
+    for on_lost in ["kill", "warn"] {
+        for (name, code) in [("TERM", 143), ("INT", 130), ("HUP", 129), ("QUIT", 131)] {
+            let (redis, family) = (RedisServer::start(), Family::new());
+            let command = family.start(&redis.url(), &["--on-lost", on_lost], SHELL_AND_WORKER);
+            command.process.signal(name);
+            assert_eq!(command.told("worker got "), name);
+            assert_eq!(drain(&redis, &family, command), Some(code), "{name}, {on_lost}");
+        }
+    }
+}
+
+#[test]
+fn lock_is_held_if_the_shell_handles_the_signal() {
+    let (redis, family) = (RedisServer::start(), Family::new());
+    let script = "trap 'exit 0' TERM; echo \"shell $$\"; $WORKER & wait";
+    let command = family.start(&redis.url(), &[], script);
+    command.process.signal("TERM");
+    assert_eq!(drain(&redis, &family, command), Some(0));
+}
+
+#[test]
+fn lock_is_held_if_the_signal_reaches_the_shell_directly() {
+    let (redis, family) = (RedisServer::start(), Family::new());
+    let command = family.start(&redis.url(), &["--grace", "0s"], SHELL_AND_WORKER);
+    signal(command.told("shell ").parse().expect("a number"), "TERM");
+    assert_eq!(drain(&redis, &family, command), Some(143));
+}
+
+#[test]
+fn slow_worker_gets_one_term_and_no_kill_while_the_lock_is_held() {
+    let (redis, family) = (RedisServer::start(), Family::new());
+    let command =
+        family.start(&redis.url(), &["--expire", "2s", "--grace", "0s"], SHELL_AND_WORKER);
+    command.process.signal("TERM");
+    wait_until_ended(&command.told("shell "));
+    wait_for_renewals(&redis, 4);
+    assert!(!family.is_dead());
+    family.let_worker_exit();
+    let output = command.finish();
+    assert_eq!(output.stdout.matches("worker got TERM").count(), 1, "{}", output.stdout);
+    assert!(output.stderr.contains("lock `job` is held until they end"), "{}", output.stderr);
+}
+
+#[test]
+fn stopped_worker_is_continued_to_see_the_signal() {
+    let (redis, family) = (RedisServer::start(), Family::new());
+    let command = family.start(&redis.url(), &[], SHELL_AND_WORKER);
+    signal(command.told("ready ").parse().expect("a number"), "STOP");
+    command.process.signal("TERM");
+    assert_eq!(drain(&redis, &family, command), Some(143));
+}
+
+#[test]
+fn background_job_that_ignores_int_gets_term_after_the_grace_period() {
+    let (redis, family) = (RedisServer::start(), Family::new());
+    let script = "sh -c 'echo \"ready to go\"; while [ -d $DIR ]; do sleep 0.1; done' & wait";
+    let command = family.start(&redis.url(), &["--grace", "100ms"], script);
+    command.process.signal("INT");
+    assert_eq!(command.finish().code, Some(130));
+    assert!(family.is_dead());
+}
+
+#[test]
+fn worker_is_killed_if_the_lock_is_lost_while_it_drains() {
+    let (redis, family) = (RedisServer::start(), Family::new());
+    let command = family.start(&redis.url(), &["--expire", "2s"], SHELL_AND_WORKER);
+    command.process.signal("TERM");
+    wait_until_ended(&command.told("shell "));
+    redis.cli(&["DEL", "job"]);
+    assert_lost(command);
+    assert!(family.is_dead());
+}
