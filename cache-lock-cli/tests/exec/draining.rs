@@ -3,7 +3,7 @@
 use test_support::{RedisServer, Running, signal};
 
 use crate::{
-    common::{assert_lost, try_lock, wait_for_renewals, wait_until_ended},
+    common::{PROGRAM, assert_lost, try_lock, wait_for_renewals, wait_until_ended},
     family::Family,
 };
 
@@ -94,4 +94,24 @@ fn worker_is_killed_if_the_lock_is_lost_while_it_drains() {
     redis.cli(&["DEL", "job"]);
     assert_lost(command);
     assert!(family.is_dead());
+}
+
+#[test]
+fn full_standard_error_does_not_hide_renewals_from_the_watchdog() {
+    let (redis, family) = (RedisServer::start(), Family::new());
+    let fill = "perl -e '$SIG{ALRM} = sub { exit }; alarm 1; syswrite STDERR, 1 x 4096 while 1'";
+    let job = family.command(&format!("{fill}; {SHELL_AND_WORKER}"));
+    let reader = Family::new();
+    let read_late =
+        reader.command("while [ -d $DIR -a ! -e $DIR/may-exit ]; do sleep 0.1; done; cat >&2");
+    let exec = "\"$0\" exec --redis \"$1\" job --expire 2s --grace 0s";
+    let script = format!("exec 3>&1; {exec} -- {job} 2>&1 >&3 | {read_late}");
+    let command = Running::start("sh", &["-c", &script, PROGRAM, &redis.url()]);
+    let _ = command.told("ready ");
+    signal(command.told("shell ").parse().expect("a number"), "TERM");
+    wait_for_renewals(&redis, 4);
+    assert!(!family.is_dead());
+    family.let_worker_exit();
+    reader.let_worker_exit();
+    assert!(command.finish().stderr.contains("is held until they end"));
 }

@@ -7,7 +7,7 @@ use nix::{
     sys::signal::{Signal, killpg},
     unistd::getpgrp,
 };
-use tokio::time::sleep;
+use tokio::{task::spawn_blocking, time::sleep};
 
 use super::{
     channel::{Order, Report, Setup},
@@ -103,7 +103,7 @@ impl<'a> Job<'a> {
             Some(Report::Stopped(signal)) => {
                 self.stopped(Signal::try_from(signal).unwrap_or(Signal::SIGSTOP));
             }
-            Some(Report::Lingering) => Warning::Lingering { key: self.key() }.report(self.json),
+            Some(Report::Lingering) => self.warn(Warning::Lingering { key: self.key() }),
             Some(Report::Ending) => self.is_ending = true,
             Some(Report::Ended(ended)) => return Ok(Some(ended)),
             None => {
@@ -122,7 +122,7 @@ impl<'a> Job<'a> {
         if self.setup.needs_lock {
             self.watchdog.send(&Order::End);
         } else {
-            Warning::Lost { key: self.key(), reason }.report(self.json);
+            self.warn(Warning::Lost { key: self.key(), reason });
         }
     }
 
@@ -137,6 +137,12 @@ impl<'a> Job<'a> {
             }
             _ => self.signal(signal),
         }
+    }
+
+    /// Writes on another thread, as standard error may block while the watchdog waits for the next renewal.
+    fn warn(&self, warning: Warning) {
+        let json = self.json;
+        spawn_blocking(move || warning.report(json));
     }
 
     fn key(&self) -> String {
