@@ -157,7 +157,11 @@ impl Replay<'_> {
                     Action::Echo(..) => manager.pushes[push].clone(),
                     _ => manager.pushes.remove(push),
                 };
-                if !matches!(step.action, Action::LosePush(..)) {
+                // Where the model forgets a token and asks, the queue may pass. A late demand for that token makes the
+                // queue claim a transfer, which the model takes at once.
+                let is_moot =
+                    matches!(then.phase, PhaseView::Asking { .. }) && manager.demands_old(&push);
+                if !matches!(step.action, Action::LosePush(..)) && !is_moot {
                     manager.pushed(&push)?;
                 }
             }

@@ -239,6 +239,12 @@ impl ReplayedManager {
         self.at(self.now, |machine| machine.end_pause());
     }
 
+    /// Whether the push is a demand for the old token of the pass that is out.
+    pub(super) fn demands_old(&self, push: &Push) -> bool {
+        let Seen::Asking { old: Some(old), .. } = self.queue.seen() else { return false };
+        matches!(push, Push::Demand { token, .. } if token == old.as_str())
+    }
+
     pub(super) fn pushed(&mut self, push: &Push) -> Result<(), String> {
         let (Push::Grant { token, .. }
         | Push::Demand { token, .. }
