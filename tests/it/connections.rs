@@ -15,11 +15,7 @@ use cache_lock::{
 };
 use test_support::{Data, Direction, Fault, Front, Proxy, RedisServer, Verdict, wait_until};
 
-use crate::common::{
-    fleet::guarded,
-    log::Log,
-    waiters::{wait_until_idle, wait_until_listed},
-};
+use crate::common::{fleet::guarded, log::Log, waiters::wait_until_listed};
 
 /// Longer than a test takes: no lease runs out.
 const LONG: LockOptions =
@@ -247,7 +243,12 @@ async fn manager_is_idle_while_full_server_refuses_to_subscribe() {
     });
     let locks = connect(front.port()).await;
     assert!(!locks.receives_pushes().await.expect("the server answers"));
-    wait_until_idle(&locks);
+    // Several times in a row, as no timer is set during a retry.
+    let mut idle = 0;
+    wait_until("it stays idle", || {
+        idle = if locks.in_hand().timers == 0 { idle + 1 } else { 0 };
+        idle == 50
+    });
     is_full.store(false, Ordering::SeqCst);
     wait_until("it subscribes", || server.cli(&["PUBSUB", "CHANNELS"]).contains("cl2:"));
 }

@@ -194,6 +194,8 @@ impl RedisStore {
                 _ => break answer,
             }
         };
+        let answer =
+            if call.may_fail_in_part { answer } else { answer.and_then(Value::extract_error) };
         let answer = answer.inspect_err(|error| self.connections().sharding.note_error(error));
         let result = answer.map_err(Failure::from);
         self.connections().settle(connection, result.as_ref().err());

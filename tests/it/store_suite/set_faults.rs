@@ -98,6 +98,18 @@ async fn set_that_server_refuses_leaves_no_lock() {
     locks.acquire_all(all(), &PATIENT).await.expect("free").release().await.expect("no failure");
 }
 
+/// The script has taken the first lock when it fails at the second. Without pushes, no demand frees that lock later.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn set_that_fails_in_its_middle_releases_the_locks_before() {
+    let server = RedisServer::builder().user("silent", "silent", "resetchannels ~* +@all").start();
+    let locks = LockManager::connect(&server.url_of_user("silent")).await.expect("it may lock");
+    server.cli(&["SET", "account:{account:2}:fence", "no number"]);
+    let options = PATIENT.timeout(Duration::from_secs(5)).expire(Duration::from_secs(3600));
+    let error = locks.acquire_all([1, 2, 3].map(account), &options).await.expect_err("no fence");
+    assert!(!error.is_contended() && error.key() == Some(&account(2)), "{error}");
+    wait_until_clean(&server);
+}
+
 /// Those before it are waited with, and those behind it are free meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_set_waits_for_lock_in_its_middle() {

@@ -36,6 +36,8 @@ pub(super) struct Call<'a> {
     script: Option<&'a LuaScript>,
     /// Names the script by its hash: a server that does not know it refuses the call.
     pub(super) command: Cmd,
+    /// An error inside the response is that of one lock, and the script has taken the locks before it.
+    pub(super) may_fail_in_part: bool,
 }
 
 impl<'a> Call<'a> {
@@ -44,7 +46,7 @@ impl<'a> Call<'a> {
     pub(super) fn new(script: &'a LuaScript, keys: usize, arguments: usize, text: usize) -> Self {
         let mut command = Cmd::with_capacity(3 + keys + arguments, OVERHEAD + text);
         command.arg("EVALSHA").arg(&script.hash).arg(keys);
-        Self { script: Some(script), command }
+        Self { script: Some(script), command, may_fail_in_part: false }
     }
 
     #[cfg(all(feature = "serde", feature = "single-flight"))]
@@ -55,7 +57,7 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn plain(command: Cmd) -> Self {
-        Self { script: None, command }
+        Self { script: None, command, may_fail_in_part: false }
     }
 
     pub(super) fn arg(&mut self, argument: impl ToRedisArgs) -> &mut Self {
@@ -122,6 +124,7 @@ impl<'a> Call<'a> {
         let keys = requests.iter().map(|request| &request.key);
         let text = keys.clone().map(|key| room(key, 1)).sum::<usize>() + TOKEN;
         let mut call = Self::new(&scripts.acquire_all, 2 * requests.len(), 3, text);
+        call.may_fail_in_part = true;
         call.locks(keys.clone()).record_names(keys.map(LockKey::fence_key));
         if let Some(first) = requests.first() {
             debug_assert!(requests.iter().all(|request| request.token == first.token));
@@ -143,7 +146,7 @@ impl<'a> Call<'a> {
     /// Takes the lock if it is free.
     fn set(key: &LockKey, token: &OwnerToken, expire: Duration) -> Self {
         let command = Cmd::with_capacity(6, OVERHEAD + key.as_str().len() + TOKEN);
-        let mut call = Self { script: None, command };
+        let mut call = Self::plain(command);
         call.arg("SET").arg(key.as_str()).arg(token.as_str());
         call.arg("NX").arg("PX").arg(milliseconds(expire));
         call

@@ -87,7 +87,7 @@ impl Connection {
         })
     }
 
-    /// Sends a command and waits for its answer, however long that takes.
+    /// Sends a command and waits for its answer, however long that takes. An error inside an array stays there.
     ///
     /// # Cancel safety
     /// The command may be carried out, or not.
@@ -98,7 +98,10 @@ impl Connection {
         let sending = pin!(multiplexed.send_packed_command(command));
         let answer = shielded(sending).await;
         self.check_primary()?;
-        answer.and_then(Value::extract_error)
+        match answer? {
+            Value::ServerError(error) => Err(error.into()),
+            value => Ok(value),
+        }
     }
 
     /// An error if another server is the primary now: this one may have been stopped, and go on as if it were the
