@@ -412,6 +412,8 @@ through_pointer!(&T, &mut T, Box<T>, Rc<T>, Arc<T>);
 
 macro_rules! tuples {
     ($(($first:ident $(, $field:tt $rest:ident)+))+) => {$(
+        // rustc's list of types that are parts would show nothing but tuples.
+        #[diagnostic::do_not_recommend]
         impl<$first: LockKeyPart $(, $rest: LockKeyPart)+> LockKeyPart for ($first $(, $rest)+) {
             fn write_part(&self, part: &mut PartWriter<'_>) {
                 self.0.write_part(part);

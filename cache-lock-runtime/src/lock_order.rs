@@ -185,8 +185,16 @@ fn samples(keys: &[LockKey]) -> Vec<&LockKey> {
     ends.take(MAX_SAMPLES).collect()
 }
 
+/// A key that came as one text declares no prefix. Its prefix ends before the first later part with a digit, which is likely an
+/// id, or else before the last part.
 fn prefix(key: &LockKey) -> &str {
-    key.declared_prefix().unwrap_or_else(|| key.group())
+    key.declared_prefix().unwrap_or_else(|| {
+        let group = key.group();
+        let digit = group
+            .find(':')
+            .and_then(|start| Some(start + group[start..].find(|c: char| c.is_ascii_digit())?));
+        digit.and_then(|digit| group[..digit].rsplit_once(':')).map_or(group, |(prefix, _)| prefix)
+    })
 }
 
 fn compare_numerically(one: &LockKey, other: &LockKey) -> Ordering {

@@ -11,7 +11,6 @@ use crate::{
     guard::{LockGuard, UnfencedGuard},
     key::LockKey,
     lock_set::{self, LockSet},
-    log,
     manager_core::Core,
     options::LockOptions,
     scope,
@@ -361,20 +360,10 @@ impl LockManager {
         renewer.close();
         #[cfg(feature = "single-flight")]
         self.core.flights.close();
-        driver.within(Instant::now() + *attempt_timeout, renewer.all_left()).await;
-        let (busy, stopped): (Vec<_>, Vec<_>) =
-            renewer.still_held().into_iter().partition(|lease| lease.is_busy());
-        for lease in stopped {
-            self.core.take_away(&lease);
-        }
-        if !busy.is_empty() {
-            let locks = busy.len();
-            log::warn!(
-                locks,
-                "sections still run after the shutdown, and keep their locks until they end"
-            );
-        }
-        driver.within(Instant::now() + *attempt_timeout * 2, driver.idle()).await;
+        // On the driver, as this future may be dropped: a guard would be renewed for ever.
+        let core = Arc::clone(&self.core);
+        driver.spawn(async move { core.release_stopped().await });
+        driver.within(Instant::now() + *attempt_timeout * 3, driver.idle()).await;
     }
 
     /// What the manager has done since it was made, for a program's metrics.

@@ -18,6 +18,7 @@ use crate::{
     key_queues::{Acquired, Ending, KeyQueues},
     lease::{Lease, attempt},
     lock_order::LockOrder,
+    log,
     mutex::Mutex,
     options::{Defaults, PrefixOptions},
     protocol::messages::Inbox,
@@ -76,13 +77,23 @@ impl Core {
         }
     }
 
-    /// The same for a lease whose holder has not let go of it.
-    pub(crate) fn take_away(&self, lease: &Arc<Lease>) {
-        match self.queues.acquired(lease) {
-            Some(acquired) => self.give_back(&acquired),
-            None => {
-                self.end_lease(lease, Instant::now());
+    /// Gives the holders one attempt to let go after a shutdown. Then it releases the locks under which no body runs.
+    pub(crate) async fn release_stopped(&self) {
+        self.driver.within(Instant::now() + self.attempt_timeout, self.renewer.all_left()).await;
+        let (busy, stopped): (Vec<_>, Vec<_>) =
+            self.renewer.still_held().into_iter().partition(|lease| lease.is_busy());
+        for lease in stopped {
+            match self.queues.acquired(&lease) {
+                Some(acquired) => self.give_back(&acquired),
+                None => drop(self.end_lease(&lease, Instant::now())),
             }
+        }
+        if !busy.is_empty() {
+            let locks = busy.len();
+            log::warn!(
+                locks,
+                "sections still run after the shutdown, and keep their locks until they end"
+            );
         }
     }
 

@@ -160,11 +160,15 @@ impl LockManager {
         let numbers = Numbers::new(number.as_i64(), number.as_i64());
         let acquired = core.queues.adopt(adopter, adoption, numbers, sent_at);
         // The process may have been stopped since the answer, so the clock counts.
-        let is_valid = acquired.lease.is_valid(Instant::now());
-        if core.is_closed() || !is_valid {
+        if !acquired.lease.is_valid(Instant::now()) {
             core.give_back(&acquired);
-            return Err(if is_valid { LockError::ShutDown } else { lost(LostReason::Expired) });
+            return Err(lost(LostReason::Expired));
         }
-        LockGuard::new(UnfencedGuard::new(Arc::clone(core), acquired, started.elapsed()))
+        let guard = UnfencedGuard::new(Arc::clone(core), acquired, started.elapsed());
+        // After the renewer has the lease: a shutdown that begins later finds it there.
+        if core.is_closed() {
+            return Err(LockError::ShutDown);
+        }
+        LockGuard::new(guard)
     }
 }

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use cache_lock::{BackendErrorKind, LockError, LockManager, LockOptions, ReleaseOutcome};
-use test_support::{Link, RedisServer, ReplicatedRedis, wait_until};
+use cache_lock::{
+    BackendErrorKind, LockError, LockManager, LockManagerBuilder, LockOptions, ReleaseOutcome,
+};
+use test_support::{Fault, Link, Proxy, RedisServer, ReplicatedRedis, wait_until};
 
 use crate::common::{
     fleet::{guarded, release},
@@ -159,30 +161,83 @@ async fn connect_outwaits_failover() {
     release(locks.acquire("room", &LONG).await.expect("it is free")).await;
 }
 
-/// The nearest sentinel has missed a failover, and the old primary still takes writes.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_process_does_not_trust_the_fastest_sentinel() {
-    let (old, new) = (RedisServer::start(), RedisServer::start());
-    let stale = RedisServer::builder().sentinel_of(&old, 2).start();
-    let current = [(); 2].map(|()| {
-        let sentinel = RedisServer::builder().sentinel_of(&new, 2);
-        sentinel.config("sentinel", "config-epoch main 1").start()
-    });
-    let links = current.each_ref().map(|far| Link::start(far.port(), Duration::from_millis(20)));
-    let nodes = links.each_ref().map(|link| format!("&node=127.0.0.1:{}", link.port()));
-    let url = stale.sentinel_url(&old.url_through(old.port())) + &nodes.concat();
-    for process in 0..5 {
-        // On a busy machine the other sentinels must not count as unreachable.
-        let builder = LockManager::builder().attempt_timeout(Duration::from_secs(20));
-        let locks = match process % 2 {
-            0 => builder.connect(&url).await,
-            _ => builder.connect_lazy(&url),
-        };
-        let guard = locks.expect("the URL is valid").acquire("room", &LONG).await;
-        let guard = guard.expect("it is free");
-        assert_eq!([&old, &new].map(|server| server.cli(&["EXISTS", "room"])), ["0", "1"]);
+/// A sentinel that has missed a failover, two that have not, and an old primary that still takes writes.
+struct SplitService {
+    old: RedisServer,
+    new: RedisServer,
+    sentinels: [RedisServer; 3],
+}
+
+impl SplitService {
+    fn start() -> Self {
+        let (old, new) = (RedisServer::start(), RedisServer::start());
+        let sentinels = [(&old, 0), (&new, 1), (&new, 1)].map(|(primary, epoch)| {
+            let sentinel = RedisServer::builder().sentinel_of(primary, 2);
+            sentinel.config("sentinel", &format!("config-epoch main {epoch}")).start()
+        });
+        Self { old, new, sentinels }
+    }
+
+    fn url([first, second, third]: [u16; 3]) -> String {
+        format!(
+            "redis-sentinel://127.0.0.1:{first}?sentinelServiceName=main&node=127.0.0.1:{second}&node=127.0.0.1:{third}"
+        )
+    }
+
+    /// On a busy machine the other sentinels must not count as unreachable.
+    fn builder() -> LockManagerBuilder {
+        LockManager::builder().connect_timeout(Duration::from_secs(60))
+    }
+
+    async fn assert_locks_on_new_primary(&self, locks: &LockManager) {
+        let guard = locks.acquire("room", &LONG).await.expect("it is free");
+        let has_it = [&self.old, &self.new].map(|server| server.cli(&["EXISTS", "room"]));
+        assert_eq!(has_it, ["0", "1"]);
         release(guard).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_process_does_not_trust_the_fastest_sentinel() {
+    let service = SplitService::start();
+    let [near, far @ ..] = &service.sentinels;
+    let far = far.each_ref().map(|far| Link::start(far.port(), Duration::from_millis(20)));
+    let url = SplitService::url([near.port(), far[0].port(), far[1].port()]);
+    for process in 0..5 {
+        let locks = match process % 2 {
+            0 => SplitService::builder().connect(&url).await,
+            _ => SplitService::builder().connect_lazy(&url),
+        };
+        service.assert_locks_on_new_primary(&locks.expect("the URL is valid")).await;
+    }
+}
+
+/// The process starts during an outage, and the stale sentinel is the first that it reaches.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_process_does_not_trust_the_first_sentinel_that_is_back() {
+    let service = SplitService::start();
+    let proxies = service.sentinels.each_ref().map(|sentinel| Proxy::start(sentinel.port()));
+    proxies.iter().for_each(Proxy::refuse);
+    let url = SplitService::url(proxies.each_ref().map(Proxy::port));
+    let locks = SplitService::builder().connect_lazy(&url).expect("the URL is valid");
+    locks.ping().await.expect_err("no sentinel is there");
+    for far in &proxies[1..] {
+        far.pass();
+        far.set_both(Fault::Delay(Duration::from_millis(300)));
+    }
+    proxies[0].pass();
+    guarded(service.assert_locks_on_new_primary(&locks)).await;
+}
+
+/// The wait for a majority would take 12 s here.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_process_does_not_wait_for_sentinels_that_refuse_connections() {
+    let service = SplitService::start();
+    service.sentinels[..2].iter().for_each(RedisServer::kill);
+    let url = SplitService::url(service.sentinels.each_ref().map(RedisServer::port));
+    let locks = SplitService::builder().connect_lazy(&url).expect("the URL is valid");
+    let options = LONG.timeout(Duration::from_secs(10));
+    release(locks.acquire("room", &options).await.expect("one sentinel is there")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -93,6 +93,21 @@ async fn locks_work_behind_sharding_proxy_that_refuses_hello() {
     let server = RedisServer::start();
     let proxy = sharding_proxy(&server, false);
     assert_locks_work(&server.url_through(proxy.port()), &server).await;
+    guarded(assert_set_excludes_others(&(server.url_through(proxy.port()) + "?protocol=resp2")))
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn set_takes_one_request_on_one_server_that_speaks_resp2() {
+    let server = RedisServer::start();
+    let front = Front::start(server.port(), |command, _| match command.first() {
+        Some(name) if name == "HELLO" => Verdict::Refuse("ERR unknown command"),
+        _ => Verdict::Pass,
+    });
+    let asked_for = server.url_through(server.port()) + "?protocol=resp2";
+    for url in [asked_for, server.url_through(front.port()) + "?sharded=false"] {
+        assert_set_takes_one_request(&url, &server, "room").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -119,20 +134,24 @@ async fn replicas_confirm_locks_of_different_slots() {
     assert!(!server.cli(&["INFO", "errorstats"]).contains("CROSSSLOT"));
 }
 
+async fn assert_set_takes_one_request(url: &str, server: &RedisServer, prefix: &str) {
+    let locks = LockManager::connect(url).await.expect("the server runs");
+    let cycle = async || {
+        let keys = (0..8).map(|room| LockKey::new(prefix).part(room));
+        let set = locks.acquire_all(keys, &PATIENT).await.expect("all are free");
+        set.release().await.expect("no failure");
+    };
+    // The server knows the scripts from then on.
+    cycle().await;
+    let monitor = Monitor::of(server);
+    cycle().await;
+    assert_eq!(monitor.calls(server).len(), 2, "one to acquire, and one to release");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_with_one_hash_tag_takes_one_request_on_cluster() {
     let [server] = RedisServer::cluster();
-    let url = server.url_through(server.port());
-    let locks = LockManager::connect(&url).await.expect("the server runs");
-    let all = async || {
-        let keys = (0..8).map(|room| LockKey::new("{eu}:room").part(room));
-        locks.acquire_all(keys, &PATIENT).await.expect("all are free")
-    };
-    // The server knows the scripts from then on.
-    all().await.release().await.expect("no failure");
-    let monitor = Monitor::of(&server);
-    all().await.release().await.expect("no failure");
-    assert_eq!(monitor.calls(&server).len(), 2);
+    assert_set_takes_one_request(&server.url_through(server.port()), &server, "{eu}:room").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

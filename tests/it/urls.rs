@@ -32,6 +32,8 @@ async fn parameter_that_asks_for_tls_is_refused_before_connecting() {
         "useSsl=true",
         "enable-tls=on",
         "secure=true",
+        "scheme=tls",
+        "encrypt=true",
         "sslmode=require",
         "ssl_cert_reqs=required",
         "ssl_ca_certs=/etc/ca.pem",
@@ -52,7 +54,15 @@ async fn parameter_that_asks_for_another_database_is_refused_before_connecting()
     let server = RedisServer::builder().password("hunter2").start();
     let proxy = Proxy::start(server.port());
     let url = server.url_through(proxy.port());
-    for rest in ["?db=3", "?DB=3", "?database=3", "?defaultDatabase=3", "1?db=3", "?db=0&db=3"] {
+    for rest in [
+        "?db=3",
+        "?DB=3",
+        "?database=3",
+        "?dbNumber=3",
+        "?defaultDatabase=3",
+        "1?db=3",
+        "?db=0&db=3",
+    ] {
         let said = refusal(&format!("{url}{rest}")).await;
         assert!(said.contains("`/3`"), "{rest}: {said}");
     }
@@ -68,7 +78,7 @@ async fn harmless_parameters_keep_working() {
     let url = server.url_through(server.port());
     let unix = format!("{}?db=3", server.unix_url());
     for (url, database) in [
-        (format!("{url}?ssl=false&tls=0&sslmode=disable"), "db0"),
+        (format!("{url}?ssl=false&tls=0&sslmode=disable&ssl_cert_reqs=none"), "db0"),
         (format!("{url}?db=0"), "db0"),
         (format!("{url}?db="), "db0"),
         (format!("{url}3?db=3"), "db3"),
@@ -90,7 +100,7 @@ async fn unknown_parameters_are_logged_once_without_values() {
     LockManager::connect(&format!("{url}?protocol=resp3")).await.expect("the server runs");
     assert_eq!(log.count(server.port(), "ignored"), 0);
 
-    let url = format!("{url}?socket_timeout=5&password=hunter2&hunter3");
+    let url = format!("{url}?socket_timeout=5&hunter1&key:hunter2=x&pw=hunter3&hunter4=x");
     let locks = LockManager::connect(&url).await.expect("the server runs");
     server.cli(&["CLIENT", "KILL", "TYPE", "normal"]);
     release(locks.acquire("room", &PATIENT).await.expect("it is free")).await;

@@ -46,7 +46,7 @@ fn set_orders_its_prefixes_as_text() {
 #[test]
 fn set_orders_keys_of_several_parts_as_text() {
     let (order, seat) = (LockOrder::new(false), |row: u32| LockKey::new("seat").part((row, 1)));
-    assert!(order.record(&[], &[seat(1), seat(2)]).0.is_empty());
+    assert_eq!(conflict(&order, &[], &["seat:1:1", "seat:2:1"]), None);
     assert!(order.record(&[seat(10)], &[seat(9)]).0.is_empty());
     assert_eq!(order.record(&[seat(9)], &[seat(10)]).0.len(), 1);
 }
@@ -91,5 +91,5 @@ fn memory_is_bounded() {
         assert_eq!(opposite(&order, &format!("user:{user}:day"), "job"), None);
     }
     let tables = order.tables.lock();
-    assert_eq!((tables.groups.0.len(), tables.prefixes.0.len()), (MAX_PAIRS, MAX_PAIRS));
+    assert_eq!((tables.groups.0.len(), tables.prefixes.0.len()), (MAX_PAIRS, 1));
 }

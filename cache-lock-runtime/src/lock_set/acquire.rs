@@ -19,8 +19,8 @@ use crate::{
 /// The most locks of a set: a script that asks for more would hold up the server's other clients.
 const MAX_LOCKS: usize = 1000;
 
-/// Acquires locks in the order of their keys, so that two callers never wait for each other. All that are free are asked
-/// for in one request, up to the first that is taken; that one is waited for as a single lock is, and so on.
+/// Acquires locks in the order of their keys, so that two callers never wait for each other. All that are free are
+/// requested at once, up to the first that is taken; that one is waited for as a single lock is, and so on.
 pub(crate) async fn acquire_all(
     manager: &Arc<Core>,
     mut keys: Vec<LockKey>,
@@ -81,7 +81,8 @@ pub(crate) async fn acquire_all(
 
 fn out_of_time(acquired: usize, locks: usize) -> BackendError {
     let message = format!(
-        "only {acquired} of {locks} locks were acquired within the timeout; raise `timeout`, or lock fewer keys at once"
+        "only {acquired} of {locks} locks were acquired within the timeout; raise `timeout`, or lock fewer keys at once (behind a \
+         proxy each lock takes a round trip, unless the URL has `sharded=false`)"
     );
     BackendError::new(BackendErrorKind::Timeout, message)
 }
@@ -118,9 +119,10 @@ async fn acquire_free(
     guards: &mut Vec<LockGuard>,
 ) -> Result<(), LockError> {
     let _running = manager.driver.running();
-    let patience = Instant::now();
-    let waiter = || Waiter::new(settings, scope::enclosing(), patience, end);
-    let (mut waits, request) = manager.queues.acquire_all(keys, patience, waiter);
+    // These waiters time out at once: each gets its lock or a refusal with the response.
+    let asked = Instant::now();
+    let waiter = || Waiter::new(settings, scope::enclosing(), asked, end);
+    let (mut waits, request) = manager.queues.acquire_all(keys, asked, waiter);
     if let Some(request) = request {
         request.await;
     }

@@ -133,7 +133,7 @@ impl LockManagerBuilder {
     }
 
     /// Panics if two bodies acquire locks of the same two groups inside of each other in opposite orders, and so may block each
-    /// other. A group are the keys that differ in their last part alone. Under prefixes that are also locked as a set,
+    /// other. Keys that differ in their last part alone form a group. Under prefixes that are also locked as a set,
     /// bodies must nest in the order of sets, which is text order: `account:10` before `account:9`. For tests. Default: a
     /// warning in the log, once for each pair of groups.
     pub fn strict(mut self) -> Self {

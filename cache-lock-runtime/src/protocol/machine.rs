@@ -305,7 +305,7 @@ impl Machine<'_> {
     /// A release was answered. False if the lock was passed on meanwhile.
     pub(crate) fn released(&mut self, token: &OwnerToken) -> bool {
         if self.queue.adopted.take_if(|tenure| tenure.token == *token).is_some() {
-            // No push tells the waiters of this manager that the lock is free.
+            // The waiters of this manager get no push for that release.
             self.end_pause();
             return true;
         }

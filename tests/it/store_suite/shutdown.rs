@@ -33,6 +33,7 @@ on_both_stores!(
     body_of_set_that_drains_keeps_its_locks,
     body_that_is_not_polled_loses_its_lock,
     guard_in_use_is_lost,
+    cancelled_shutdown_still_releases_guards,
     waiters_are_sent_away,
     nothing_is_acquired_any_more,
 );
@@ -202,6 +203,13 @@ async fn guard_in_use_is_lost(fleet: Fleet) {
     assert_eq!(loss(&extended), Some(LostReason::ShutDown));
     drop(guard);
     assert_eq!(locks.in_hand().leases, 0);
+}
+
+async fn cancelled_shutdown_still_releases_guards(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let _guard = locks.acquire("job", &PATIENT).await.expect("free");
+    assert!(poll_once(pin!(locks.shutdown())).await.is_none());
+    wait_until("the lock is released", || fleet.records() == 0);
 }
 
 async fn waiters_are_sent_away(fleet: Fleet) {

@@ -34,7 +34,7 @@ impl Machine<'_> {
         }
     }
 
-    /// The reason for a waiter whose time is over; `None` if it has to wait for a response.
+    /// The reason for a waiter whose timeout has ended; `None` if it has to wait for a response.
     pub(crate) fn give_up(&mut self, waiter: &Arc<Waiter>) -> Option<Refusal> {
         let now = self.env.now;
         let (overdue, delayed) = match self.queue.phase.pending() {
@@ -48,7 +48,7 @@ impl Machine<'_> {
         let refusal = match &self.queue.refusal {
             _ if is_last_try && now < overdue.min(waiter.end) => return None,
             Some(refusal) if now < overdue => refusal.clone(),
-            // The first answer said that the lock is taken.
+            // The first response said that the lock is taken.
             _ if self.queue.phase.has_demanded() && now < waiter.end => return None,
             _ if self.queue.phase.has_demanded() => Refusal::BUSY,
             _ if delayed && now >= waiter.end => Refusal::Backend(BackendError::overloaded()),

@@ -68,7 +68,7 @@ impl RedisStore {
             None => return Err(self.overdue(connection).into_error()),
         };
         let said = match &error {
-            // Of other keys than these nothing is said.
+            // A refusal of these two keys says nothing about others.
             Failure::Refused(error) if error.kind() != BackendErrorKind::Server => return Ok(()),
             Failure::Aborted(_) => return Ok(()),
             Failure::Refused(error) | Failure::Unknown(error) => error.to_string(),

@@ -105,9 +105,9 @@ impl Connections {
     ) -> Self {
         Self {
             resp2: AtomicBool::new(servers.speak_resp2()),
+            sharding: Sharding::new(sharded, servers.speak_resp2()),
             servers: Arc::new(servers),
             settings,
-            sharding: Sharding::new(sharded),
             known: AtomicBool::new(false),
             driver,
             backoff: ReconnectBackoff::new(TokenSource::number()),

@@ -123,7 +123,7 @@ impl Mailbox {
         let looks = !self.broke.load(Ordering::Relaxed);
         if looks {
             commands.cmd("EVAL").arg(LOOK).arg(0).arg(&channel);
-            if !sharding.speaks_resp2() {
+            if !sharding.has_refused_hello() {
                 commands.cmd("HELLO");
             }
         }

@@ -7,11 +7,21 @@
 use redis::{ConnectionAddr, ConnectionInfo};
 
 /// The names by which other clients select a database, as [`normalized`] writes them.
-const DATABASE: [&str; 5] = ["db", "database", "dbindex", "defaultdatabase", "select"];
+const DATABASE: [&str; 9] = [
+    "db",
+    "dbid",
+    "dbindex",
+    "dbnum",
+    "dbnumber",
+    "database",
+    "databaseid",
+    "defaultdatabase",
+    "select",
+];
 /// The values that turn an option off.
-const OFF: [&str; 6] = ["false", "0", "no", "off", "disable", "disabled"];
+const OFF: [&str; 7] = ["false", "0", "no", "none", "off", "disable", "disabled"];
 /// Parts of names whose values are secrets.
-const SECRET: [&str; 5] = ["pass", "pwd", "auth", "token", "secret"];
+const SECRET: [&str; 5] = ["pass", "pw", "auth", "token", "secret"];
 
 pub(super) struct Query(Vec<(String, String)>);
 
@@ -36,16 +46,19 @@ impl Query {
         self.get("sharded").map(read).transpose().map_err(invalid)
     }
 
-    /// The names of the parameters that have no effect, for the log; `None` if there are none. An unescaped `&` splits a
-    /// secret into parameters, so the names after a secret are left out.
+    /// The names of the parameters that have no effect, for the log; `None` if there are none. A typo or an unescaped `&` turns a
+    /// secret into a name, so a name is left out if it follows a secret, has no value, or is no identifier.
     pub(super) fn ignored(&self, info: &ConnectionInfo) -> Option<String> {
         let is_unix = matches!(info.addr(), ConnectionAddr::Unix(_));
         let (mut names, mut follows_secret) = (Vec::new(), false);
-        for (name, _) in self.pairs() {
+        for (name, value) in self.pairs() {
             let is_read = matches!(name, "protocol" | "sharded")
                 || is_unix && matches!(name, "db" | "user" | "pass");
             if !is_read {
-                names.push(if follows_secret { ".." } else { name });
+                let is_identifier =
+                    name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c));
+                let is_safe = is_identifier && !value.is_empty() && !follows_secret;
+                names.push(if is_safe { name } else { ".." });
             }
             follows_secret |= SECRET.iter().any(|part| normalized(name).contains(part));
         }
@@ -66,7 +79,7 @@ pub(super) fn check(
     // Some clients separate parameters by semicolons.
     for (name, value) in Query::of(&url.replace(';', "&")).pairs() {
         let name = normalized(name);
-        if !has_tls && is_about_tls(&name) && !OFF.contains(&&*value.to_ascii_lowercase()) {
+        if !has_tls && asks_for_tls(&name, &value.to_ascii_lowercase()) {
             return Err(format!(
                 "a parameter asks for TLS, which only the scheme turns on; write `{tls_scheme}://` and remove the parameter"
             ));
@@ -93,8 +106,11 @@ fn normalized(name: &str) -> String {
     name.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
 }
 
-/// Only at the ends of a name: `ttlseconds` is not about TLS.
-fn is_about_tls(name: &str) -> bool {
-    name == "secure"
-        || ["ssl", "tls"].iter().any(|word| name.starts_with(word) || name.ends_with(word))
+fn asks_for_tls(name: &str, value: &str) -> bool {
+    if name == "scheme" {
+        return matches!(value, "tls" | "ssl" | "rediss");
+    }
+    // Only at the ends of a name: `ttlseconds` is not about TLS.
+    let has = |word: &&str| name.starts_with(word) || name.ends_with(word);
+    (name == "secure" || ["ssl", "tls", "encrypt"].iter().any(has)) && !OFF.contains(&value)
 }

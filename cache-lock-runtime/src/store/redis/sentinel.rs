@@ -115,7 +115,7 @@ impl Sentinels {
     }
 
     /// The primary that is named now. Waits until a sentinel names one, or none is left that might. Then it waits for a
-    /// majority, for half of an attempt at most: the other half is for the connection to the primary.
+    /// majority while other sentinels may still respond, for a fifth of the connect timeout at most.
     pub(super) async fn primary(
         self: &Arc<Self>,
         connections: &Arc<Connections>,
@@ -127,9 +127,13 @@ impl Sentinels {
         let current = || outcome(&self.heard.borrow()).unwrap_or_else(|| Err(silent()));
         current()?;
         let deadline =
-            *self.majority_deadline.get_or_init(|| Instant::now() + self.settings.attempt / 2);
-        let majority = async { drop(all.wait_for(|heard| has_majority(heard)).await) };
-        if connections.driver.within(deadline, majority).await.is_none()
+            *self.majority_deadline.get_or_init(|| Instant::now() + self.settings.opening / 5);
+        let is_settled = |all: &Vec<Heard>| {
+            has_majority(all)
+                || all.iter().all(|heard| heard.named.is_some() || heard.failure.is_some())
+        };
+        connections.driver.within(deadline, async { drop(all.wait_for(is_settled).await) }).await;
+        if !has_majority(&self.heard.borrow())
             && !self.warned_of_minority.swap(true, Ordering::Relaxed)
         {
             log::warn!(
@@ -263,6 +267,11 @@ impl Follower {
         let primary = || outcome(&self.sentinels.heard.borrow())?.ok();
         let before = primary();
         self.sentinels.heard.send_modify(|all| {
+            // The first success after an outage: the other sentinels may be back as well, and are waited for.
+            let is_first = said.is_ok() && all.iter().all(|heard| heard.named.is_none());
+            if is_first && all[self.number].failure.is_some() {
+                all.fill(Heard::default());
+            }
             let heard = &mut all[self.number];
             match said {
                 Ok(named) => *heard = Heard { named: Some((named, Instant::now())), failure: None },

@@ -23,8 +23,12 @@ pub(super) const SEVERAL_SHARDS: &str = "a Redis Cluster of several shards is no
 pub(super) struct Sharding {
     /// What the URL says. It overrides the guess from the protocol.
     declared: Option<bool>,
+    /// The URL asks for RESP2, so the handshake does not show whether HELLO is refused.
+    url_asks_for_resp2: bool,
     /// The last connection speaks RESP2, as those to sharding proxies do.
     speaks_resp2: AtomicBool,
+    /// A plain HELLO has reported the server's mode.
+    knows_mode: AtomicBool,
     /// HELLO has reported cluster mode.
     is_cluster: AtomicBool,
     /// A script was refused with CROSSSLOT.
@@ -32,8 +36,8 @@ pub(super) struct Sharding {
 }
 
 impl Sharding {
-    pub(super) fn new(declared: Option<bool>) -> Self {
-        Self { declared, ..Self::default() }
+    pub(super) fn new(declared: Option<bool>, url_asks_for_resp2: bool) -> Self {
+        Self { declared, url_asks_for_resp2, ..Self::default() }
     }
 
     pub(super) fn note_protocol(&self, is_resp2: bool) {
@@ -44,6 +48,7 @@ impl Sharding {
         let is = |value: &Value, text: &str| matches!(value, Value::BulkString(bytes) if bytes == text.as_bytes());
         let mut fields = reply.as_map_iter().into_iter().flatten();
         if let Some((_, mode)) = fields.find(|(name, _)| is(name, "mode")) {
+            self.knows_mode.store(true, Ordering::Relaxed);
             self.is_cluster.store(is(mode, "cluster"), Ordering::Relaxed);
         }
     }
@@ -58,12 +63,18 @@ impl Sharding {
         self.speaks_resp2.load(Ordering::Relaxed)
     }
 
+    /// A proxy that has refused HELLO may close the connection at the next one.
+    pub(super) fn has_refused_hello(&self) -> bool {
+        self.speaks_resp2() && !self.url_asks_for_resp2
+    }
+
     pub(super) fn is_cluster(&self) -> bool {
         self.is_cluster.load(Ordering::Relaxed)
     }
 
     fn may_be_proxy(&self) -> bool {
-        self.declared.unwrap_or_else(|| self.speaks_resp2())
+        let is_unknown = self.speaks_resp2() && !self.knows_mode.load(Ordering::Relaxed);
+        self.declared.unwrap_or(self.has_refused_hello() || is_unknown)
     }
 
     fn has_slots(&self) -> bool {
