@@ -8,6 +8,7 @@ export PATH="$PATH:${CARGO_HOME:-${HOME:-/root}/.cargo}/bin"
 
 # Where cargo puts what it builds.
 target=${CARGO_TARGET_DIR:-target}
+last_release=07581bf
 
 title=
 passed=0
@@ -133,6 +134,7 @@ step "Deliberate errors apply" breaks
 step "Clippy" clippy
 step "Benchmark, not run" benchmark
 step "Documentation" documentation
+step "Public API of earlier releases" scripts/check-api.sh
 step "Examples, each alone" examples_alone
 
 rust_version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -158,6 +160,12 @@ step "Fault lab, 30 s on each store" embedded fault-lab --minutes 0.5 --seed 1
 # A manager that reads records of flights has no echoes.
 step "Fault lab without flights, 30 s" embedded fault-lab --minutes 0.5 --seed 1 --stores redis \
     --callers 4 --sections guard,unfenced,body
+if git cat-file -e "$last_release^{commit}" 2>/dev/null; then
+    step "Fault lab beside $last_release, 30 s" embedded fault-lab --minutes 0.5 --seed 1 --stores redis \
+        --beside $last_release
+else
+    leave_out "Fault lab beside $last_release" "for want of the git history: git fetch --unshallow"
+fi
 step "Seckill inside one process" embedded seckill --mode all
 step "Seckill with Redis and MongoDB" served seckill --mode all
 step "Seckill with four processes" served seckill --mode all --processes 4

@@ -42,8 +42,7 @@
 //! | `bson-2`, `bson-3` | `ObjectId` as a part of a key: bson 2 is what `mongodb` 3 uses by default |
 //! | `mongodb` | `LockGuard::fenced`: writes to MongoDB that a stale holder cannot make |
 //! | `metrics` | numbers for the program's recorder, through the facade [`metrics`](https://docs.rs/metrics) |
-//! | `single-flight` (default) | computations that callers share |
-//! | `serde` | [`FencingToken`] as a number, [`LockOptions`] from a configuration, [`LockTicket`] as a text; with `single-flight`, values recorded for the fleet |
+//! | `serde` | [`FencingToken`] as a number, [`LockOptions`] from a configuration, [`LockTicket`] as a text, and values of single flights recorded for the fleet |
 //!
 //! The repository's `docs/` say how a lock can fail (`fencing.md`), which servers and rights it needs
 //! (`redis.md`), and how it fits into a program (`in-a-program.md`).

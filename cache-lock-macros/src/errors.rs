@@ -3,14 +3,18 @@
 use std::fmt::Display;
 
 use proc_macro2::{Span, TokenStream, TokenTree};
-use quote::ToTokens;
+use quote::{ToTokens, quote_spanned};
 
 #[derive(Default)]
-pub(crate) struct Errors(Vec<syn::Error>);
+pub(crate) struct Errors {
+    errors: Vec<syn::Error>,
+    /// Likely mistakes that an earlier release compiled, so they must not become errors.
+    warnings: Vec<(Span, String)>,
+}
 
 impl Errors {
     pub(crate) fn push(&mut self, error: syn::Error) {
-        self.0.push(error);
+        self.errors.push(error);
     }
 
     pub(crate) fn at(&mut self, span: Span, message: impl Display) {
@@ -22,13 +26,31 @@ impl Errors {
         self.push(syn::Error::new_spanned(tokens, message));
     }
 
+    pub(crate) fn warn(&mut self, span: Span, message: impl Display) {
+        self.warnings.push((span, message.to_string()));
+    }
+
+    /// Items that make rustc show the warnings. On stable Rust a macro can warn only through the use of a deprecated item.
+    pub(crate) fn into_warnings(self) -> TokenStream {
+        let warning = |(span, message)| {
+            quote_spanned! {span=>
+                const _: () = {
+                    #[deprecated(note = #message)]
+                    const CACHE_LOCK_WARNING: () = ();
+                    CACHE_LOCK_WARNING
+                };
+            }
+        };
+        self.warnings.into_iter().flat_map(warning).collect()
+    }
+
     /// Gives the value of a result, and collects its error.
     pub(crate) fn ok<T>(&mut self, result: syn::Result<T>) -> Option<T> {
         result.map_err(|error| self.push(error)).ok()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.errors.is_empty()
     }
 
     /// Calls of `compile_error!` without the path `::core::` that syn gives them: the user may have a package of
@@ -39,13 +61,13 @@ impl Errors {
             TokenTree::Ident(name) => name == "core",
             _ => false,
         };
-        let errors = self.0.into_iter().flat_map(syn::Error::into_compile_error);
+        let errors = self.errors.into_iter().flat_map(syn::Error::into_compile_error);
         errors.filter(|token| !is_of_path(token)).collect()
     }
 
     #[cfg(test)]
     pub(crate) fn messages(self) -> Vec<String> {
-        self.0.into_iter().flatten().map(|error| error.to_string()).collect()
+        self.errors.into_iter().flatten().map(|error| error.to_string()).collect()
     }
 }
 

@@ -19,16 +19,17 @@ use crate::{
     scope::{self, Part},
 };
 
-/// The function with its body under the lock.
+/// The function with its body under the lock. The warnings stand inside of it, so that its `#[allow(deprecated)]` applies.
 pub(crate) fn expand(
     args: &Args,
     function: Function,
     key: &[Part],
     crate_path: &CratePath,
+    mut warnings: TokenStream,
 ) -> TokenStream {
     let expansion = Expansion { args, function: &function, key, crate_path };
-    let statements = expansion.statements();
-    function.with_body(statements)
+    warnings.extend(expansion.statements());
+    function.with_body(warnings)
 }
 
 /// A statement that declares the guard's name, for the function that is emitted beside errors. Without

@@ -57,7 +57,7 @@ fn cache_lock_at(args: TokenStream, item: TokenStream, default_path: TokenStream
         scope::check_bind(&args, &function, &mut errors);
         consumes_guard = mistakes::check(&args, &function, &mut errors);
         if errors.is_empty() {
-            return expand::expand(&args, function, &key, &crate_path);
+            return expand::expand(&args, function, &key, &crate_path, errors.into_warnings());
         }
     }
     let item = without_lock(written, &args, consumes_guard, &crate_path);

@@ -2,7 +2,7 @@
 
 use proc_macro2::Ident;
 use quote::ToTokens as _;
-use syn::{Expr, ExprLit, Lit, Path, Type, ext::IdentExt as _};
+use syn::{Expr, ExprLit, Lit, Path, Type, ext::IdentExt as _, spanned::Spanned as _};
 
 use crate::{
     args::{Args, Prefix, Template, Time},
@@ -43,8 +43,8 @@ pub(crate) fn check(args: &Args, function: &Function, errors: &mut Errors) -> bo
         && makes_a_manager(with)
         && !function.runs_once()
     {
-        errors.on(
-            with,
+        errors.warn(
+            with.span(),
             "each call would create a `LockManager` with connections or memory of its own; create the manager when the program starts, and name it here, as in `with = self.locks`",
         );
     }
@@ -69,8 +69,8 @@ fn check_forgotten_key(args: &Args, function: &Function, errors: &mut Errors) {
         ty.and_then(id_rank).filter(|_| !name.to_string().starts_with('_'))
     };
     if let Some(name) = function.parameters().filter(|name| rank(name).is_some()).min_by_key(rank) {
-        errors.on(
-            name,
+        errors.warn(
+            name.span(),
             format!(
                 "the lock is the same for every `{name}`; add `key = \"{{{}}}\"`, or `key = \"\"` if that is intended",
                 name.unraw()
@@ -150,7 +150,7 @@ fn check_text(template: &Template, function: &Function, errors: &mut Errors) {
         root => function.parameter(root).is_some(),
     };
     if is_parameter {
-        errors.at(
+        errors.warn(
             template.span,
             format!(
                 "the key {text:?} is the same in every call; write `key = \"{{{path}}}\"` for the value of `{path}`"

@@ -16,9 +16,8 @@ use crate::key::{KeyProblem, LockKey};
 /// the lock: try later, or answer "busy"), *backend* (the server could not be asked: nothing is
 /// known), and *loss* (the lock was held, and ended before the body did).
 ///
-/// The sentence that an error shows says all that is known, the cause included. So
-/// [`source`](std::error::Error::source) returns only what the sentence does not say, and a report of
-/// the whole chain repeats nothing.
+/// The sentence that an error shows says all that is known, the cause included. For a failure of the server,
+/// [`source`](std::error::Error::source) returns that cause as well, as an `Arc<BackendError>`.
 ///
 /// An error is small (at most 64 bytes) and cheap to clone, so that it can be stored, sent and
 /// turned into an error type of your own:

@@ -4,6 +4,7 @@ use std::{
     borrow::Borrow,
     fmt, mem,
     ops::Deref,
+    panic::{RefUnwindSafe, UnwindSafe},
     pin::{Pin, pin},
     sync::Arc,
     time::Duration,
@@ -11,7 +12,7 @@ use std::{
 
 use tracing::field::Empty;
 
-#[cfg(all(feature = "serde", feature = "single-flight"))]
+#[cfg(feature = "serde")]
 use crate::owner::OwnerToken;
 use crate::{
     clock::Instant,
@@ -59,6 +60,50 @@ impl LockGuard {
     #[must_use]
     pub fn token(&self) -> FencingToken {
         self.token
+    }
+
+    /// What is locked.
+    #[must_use]
+    pub fn key(&self) -> &LockKey {
+        self.guard.key()
+    }
+
+    /// How long the caller has waited for the lock, from its call to the grant.
+    #[must_use]
+    pub fn waited(&self) -> Duration {
+        self.guard.waited()
+    }
+
+    /// How long the lease lasts if it is not extended. Zero if it is lost.
+    #[must_use]
+    pub fn remaining(&self) -> Duration {
+        self.guard.remaining()
+    }
+
+    /// Whether the lock is lost, or may be.
+    #[must_use]
+    pub fn is_lost(&self) -> bool {
+        self.guard.is_lost()
+    }
+
+    /// Waits until the lease is lost, and returns the reason. Never returns while the lock is held. See
+    /// [`UnfencedGuard::lost`] for an example.
+    ///
+    /// # Cancel safety
+    /// It can be dropped and called again; a loss in between is not missed.
+    pub async fn lost(&self) -> LostReason {
+        self.guard.lost().await
+    }
+
+    /// Extends the lease so that it ends `duration` from now, if it would end sooner. From 100 ms to 24 h.
+    ///
+    /// # Errors
+    /// Those of [`UnfencedGuard::extend`].
+    ///
+    /// # Cancel safety
+    /// The lease is as it was, or longer.
+    pub async fn extend(&self, duration: Duration) -> Result<(), LockError> {
+        self.guard.extend(duration).await
     }
 
     /// Releases the lock as [`UnfencedGuard::release`] does.
@@ -123,6 +168,10 @@ pub struct UnfencedGuard {
     state: GuardState,
 }
 
+// As for `LockManager`.
+impl UnwindSafe for UnfencedGuard {}
+impl RefUnwindSafe for UnfencedGuard {}
+
 #[derive(Debug)]
 enum GuardState {
     Held,
@@ -143,7 +192,6 @@ impl UnfencedGuard {
     }
 
     /// The number of this grant, if its caller needs one.
-    #[cfg(feature = "single-flight")]
     pub(crate) fn fencing_token(&self) -> Option<FencingToken> {
         self.acquired.lease.fence
     }
@@ -154,7 +202,7 @@ impl UnfencedGuard {
     }
 
     /// Under which token the store knows the lock, and how long it does.
-    #[cfg(all(feature = "serde", feature = "single-flight"))]
+    #[cfg(feature = "serde")]
     pub(crate) fn owner(&self) -> (&OwnerToken, Duration) {
         (&self.acquired.lease.owner, self.acquired.lease.settings.expire)
     }

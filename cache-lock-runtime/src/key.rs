@@ -123,7 +123,7 @@ impl LockKey {
     }
 
     /// The record of a single flight's value.
-    #[cfg(any(all(feature = "redis", feature = "serde", feature = "single-flight"), test))]
+    #[cfg(any(all(feature = "redis", feature = "serde"), test))]
     pub(crate) fn result_key(&self) -> RecordName<'_> {
         RecordName { lock: &self.text, suffix: RESULT_SUFFIX }
     }

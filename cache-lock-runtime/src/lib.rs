@@ -9,11 +9,11 @@ mod acquire;
 mod blocking;
 mod clock;
 mod counts;
+mod deprecated;
 mod driver;
 mod error;
 mod fence;
 mod fenced;
-#[cfg(feature = "single-flight")]
 mod flights;
 mod guard;
 mod key;
@@ -35,16 +35,16 @@ mod protocol;
 mod renew;
 mod scope;
 mod signal;
-#[cfg(feature = "single-flight")]
 pub mod single_flight;
 mod store;
 mod ticket;
 mod timer_queue;
 mod unharmed;
 
+#[doc(hidden)]
+pub use crate::deprecated::Released;
 #[cfg(feature = "mongodb")]
 pub use crate::fenced::FencedCollection;
-#[cfg(feature = "single-flight")]
 pub use crate::single_flight::{SingleFlight, SingleFlightError};
 #[cfg(feature = "redis")]
 pub use crate::store::redis::Credentials;

@@ -1,6 +1,12 @@
 //! The lock manager: what a program has one of.
 
-use std::{fmt, pin::pin, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    panic::{RefUnwindSafe, UnwindSafe},
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
 
 use crate::{
     acquire,
@@ -48,6 +54,10 @@ mod stats;
 pub struct LockManager {
     core: Arc<Core>,
 }
+
+// A panic of the user's code never leaves a manager half changed: that code runs outside of its locks, or its panic is caught.
+impl UnwindSafe for LockManager {}
+impl RefUnwindSafe for LockManager {}
 
 impl LockManager {
     /// Settings other than the defaults.
@@ -358,7 +368,6 @@ impl LockManager {
         }
         queues.close();
         renewer.close();
-        #[cfg(feature = "single-flight")]
         self.core.flights.close();
         // On the driver, as this future may be dropped: a guard would be renewed for ever.
         let core = Arc::clone(&self.core);
@@ -391,7 +400,6 @@ impl LockManager {
         InHand {
             keys: queues.len(),
             leases: renewer.len(),
-            #[cfg(feature = "single-flight")]
             flights: self.core.flights.len(),
             tasks: driver.tasks(),
             timers: driver.timers(),

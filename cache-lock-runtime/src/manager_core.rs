@@ -8,7 +8,6 @@ use std::{
     time::Duration,
 };
 
-#[cfg(feature = "single-flight")]
 use crate::flights::Flights;
 use crate::{
     clock::Instant,
@@ -33,7 +32,6 @@ pub(crate) struct Core {
     pub(crate) driver: Arc<Driver>,
     pub(crate) queues: Arc<KeyQueues>,
     pub(crate) renewer: Arc<Renewer>,
-    #[cfg(feature = "single-flight")]
     pub(crate) flights: Arc<Flights>,
     pub(crate) defaults: Defaults,
     pub(crate) prefixes: PrefixOptions,

@@ -19,7 +19,7 @@ use crate::{
 pub(crate) mod memory;
 #[cfg(feature = "redis")]
 pub(crate) mod redis;
-#[cfg(all(feature = "serde", feature = "single-flight"))]
+#[cfg(feature = "serde")]
 pub(crate) mod values;
 
 /// The stores, in one type: dispatch without boxing a future per call.

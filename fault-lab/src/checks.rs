@@ -8,7 +8,7 @@ use crate::{
     clock::millis,
     history::{History, Loss, Section},
     key::{Group, Key},
-    schedule::{FURTHEST_JUMP, LEAD_IN, LONG_LEASE},
+    schedule::{FURTHEST_JUMP, LEAD_IN, LONG_LEASE, Schedule},
 };
 
 /// How much later than its bound a call may return on a busy machine, beside the time for which its process was
@@ -23,6 +23,8 @@ const HAND_OVER: u64 = millis(150);
 const HAND_OVERS: usize = 40;
 /// The throughput after the faults is at least this part of the one before.
 const RECOVERED: u64 = 10;
+/// In a mixed fleet, each commit has at least this part of the other's sections on the hot keys.
+const SHARE: usize = 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Violation {
@@ -47,10 +49,11 @@ pub(crate) enum Rule {
     Left,
     Stuck,
     NoRecovery,
+    Starved,
 }
 
 impl Rule {
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::Overlap,
         Self::KeptLockTaken,
         Self::TokenTwice,
@@ -64,6 +67,7 @@ impl Rule {
         Self::Left,
         Self::Stuck,
         Self::NoRecovery,
+        Self::Starved,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -81,6 +85,7 @@ impl Rule {
             Self::Left => "nothing is left",
             Self::Stuck => "every process ends",
             Self::NoRecovery => "throughput comes back",
+            Self::Starved => "both commits make progress",
         }
     }
 }
@@ -440,6 +445,28 @@ pub(crate) fn check_recovery(history: &History, lockers: u16) -> Vec<Violation> 
         }
     }
     found
+}
+
+/// The sections on the hot keys of today's workers, and of those of the other commit.
+pub(crate) fn shares(history: &History, schedule: &Schedule) -> [usize; 2] {
+    let mut shares = [0; 2];
+    for section in &history.sections {
+        if section.key.group == Group::Hot && section.process < schedule.work.processes {
+            shares[usize::from(schedule.runs_other_commit(section.process))] += 1;
+        }
+    }
+    shares
+}
+
+/// Whether the workers of both commits get the locks that all of them want.
+pub(crate) fn check_shares(history: &History, schedule: &Schedule) -> Option<Violation> {
+    let commit = schedule.beside.as_ref()?;
+    let [today, other] = shares(history, schedule);
+    let text = format!(
+        "on the hot keys, today's workers had {today} sections, and those of {commit} had {other}"
+    );
+    let is_starved = today.min(other) * SHARE <= today.max(other);
+    is_starved.then_some(Violation { rule: Rule::Starved, at: history.ended, text, key: None })
 }
 
 pub(crate) fn describe(history: &History, section: &Section) -> String {

@@ -22,6 +22,9 @@ pub(crate) struct Options {
     /// Processes that lock by the library.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=64))]
     pub(crate) processes: u16,
+    /// Every second process is a worker of this commit, built from the git history.
+    #[arg(long, value_name = "COMMIT")]
+    pub(crate) beside: Option<String>,
     /// Callers of each process.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     pub(crate) callers: u16,
@@ -44,7 +47,7 @@ pub(crate) struct Options {
     #[arg(long)]
     pub(crate) shrink: bool,
     /// Runs a schedule that was written by an earlier run.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "stores", "minutes"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "stores", "minutes", "beside"])]
     pub(crate) schedule: Option<PathBuf>,
     /// Where the timelines and schedules are written.
     #[arg(long, value_name = "DIRECTORY", default_value = "target/fault-lab")]

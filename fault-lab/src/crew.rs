@@ -1,6 +1,11 @@
 //! The processes that work.
 
-use std::{collections::HashSet, env, process::Command};
+use std::{
+    collections::HashSet,
+    env,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use test_support::{Process, TempDir};
 
@@ -18,14 +23,20 @@ pub(crate) struct Member {
     dir: TempDir,
     assignment: Assignment,
     role: &'static str,
+    /// The program of another commit; `None` for this one.
+    program: Option<PathBuf>,
 }
 
 impl Member {
-    pub(crate) fn start(role: &'static str, assignment: Assignment) -> Self {
+    pub(crate) fn start(
+        program: Option<&Path>,
+        role: &'static str,
+        assignment: Assignment,
+    ) -> Self {
         let dir = TempDir::new("fault-lab");
         let argument = serde_json::to_string(&assignment).expect("it is plain");
-        let process = spawn(role, &[&argument], &assignment.variables, &dir);
-        Self { process, dir, assignment, role }
+        let process = spawn(program, role, &[&argument], &assignment.variables, &dir);
+        Self { process, dir, assignment, role, program: program.map(Path::to_owned) }
     }
 
     pub(crate) fn id(&self) -> u32 {
@@ -41,7 +52,7 @@ impl Member {
         let killed = self.process.id();
         let mut assignment = self.assignment.clone();
         assignment.incarnation += 1;
-        *self = Self::start(self.role, assignment);
+        *self = Self::start(self.program.as_deref(), self.role, assignment);
         killed
     }
 
@@ -66,14 +77,21 @@ impl Spinners {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let start = |_| {
             let dir = TempDir::new("fault-lab");
-            (spawn(SPINNER, &[], &[], &dir), dir)
+            (spawn(None, SPINNER, &[], &[], &dir), dir)
         };
         Self { _processes: (0..cores).map(start).collect() }
     }
 }
 
-fn spawn(role: &str, arguments: &[&str], variables: &[(String, String)], dir: &TempDir) -> Process {
-    let mut command = Command::new(env::current_exe().expect("a program has a file"));
+fn spawn(
+    program: Option<&Path>,
+    role: &str,
+    arguments: &[&str],
+    variables: &[(String, String)],
+    dir: &TempDir,
+) -> Process {
+    let this = || env::current_exe().expect("a program has a file");
+    let mut command = Command::new(program.map_or_else(this, Path::to_owned));
     command.arg(role).args(arguments).envs(variables.iter().cloned());
     Process::spawn(command, dir.path())
 }

@@ -3,6 +3,7 @@
 use std::{
     collections::{HashMap, HashSet},
     iter,
+    path::Path,
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -61,7 +62,12 @@ enum Event {
     End(usize),
 }
 
-pub(crate) fn run(schedule: &Schedule, store: &'static StoreEntry) -> Outcome {
+/// `other`: the program of the commit that the schedule names.
+pub(crate) fn run(
+    schedule: &Schedule,
+    store: &'static StoreEntry,
+    other: Option<&Path>,
+) -> Outcome {
     let dir = TempDir::new("fault-lab");
     let socket = dir.join("judge");
     let work = &schedule.work;
@@ -86,7 +92,8 @@ pub(crate) fn run(schedule: &Schedule, store: &'static StoreEntry) -> Outcome {
             variables: clocks.get(usize::from(process)).map_or(Vec::new(), JumpingClock::variables),
             work: work.clone(),
         };
-        Member::start(if foreign { FOREIGN } else { WORKER }, assignment)
+        let program = other.filter(|_| schedule.runs_other_commit(process));
+        Member::start(program, if foreign { FOREIGN } else { WORKER }, assignment)
     });
     let crew: Vec<_> = crew.collect();
     let connected = judge.wait_for_links(crew.len(), START);
@@ -108,6 +115,7 @@ pub(crate) fn run(schedule: &Schedule, store: &'static StoreEntry) -> Outcome {
     let mut violations = checks::check(&history);
     if !early {
         violations.extend(checks::check_recovery(&history, processes));
+        violations.extend(checks::check_shares(&history, schedule));
     }
     Outcome { history, violations }
 }
@@ -300,7 +308,12 @@ impl Lab<'_> {
 }
 
 /// Whether a schedule fails by one of these rules.
-pub(crate) fn fails(schedule: &Schedule, store: &'static StoreEntry, rules: &[Rule]) -> bool {
-    let outcome = run(schedule, store);
+pub(crate) fn fails(
+    schedule: &Schedule,
+    store: &'static StoreEntry,
+    other: Option<&Path>,
+    rules: &[Rule],
+) -> bool {
+    let outcome = run(schedule, store, other);
     outcome.violations.iter().any(|violation| rules.contains(&violation.rule))
 }

@@ -1,5 +1,6 @@
 //! Runs locks under faults, and judges what came of them: see `docs/testing.md`.
 
+mod beside;
 mod checks;
 mod cli;
 mod clock;
@@ -56,6 +57,9 @@ fn judge(options: &Options) -> Result<ExitCode, Failure> {
     fs::create_dir_all(&options.output)?;
     let mut runs = Vec::new();
     for (schedule, store) in schedules(options)? {
+        let commit = schedule.beside.as_deref();
+        let other = commit.map(|commit| beside::build(commit, &options.output)).transpose()?;
+        let other = other.as_deref();
         println!(
             "{}: seed {}, {} faults in {} s",
             schedule.store,
@@ -66,10 +70,10 @@ fn judge(options: &Options) -> Result<ExitCode, Failure> {
         let path = options.output.join(format!("{}.schedule.json", schedule.store));
         fs::write(&path, serde_json::to_vec_pretty(&schedule)?)?;
         println!("schedule: {}", path.display());
-        let outcome = lab::run(&schedule, store);
+        let outcome = lab::run(&schedule, store, other);
         say(&options.output, &schedule, &outcome)?;
         if options.shrink && !outcome.violations.is_empty() {
-            shrink(&options.output, &schedule, store, &outcome)?;
+            shrink(&options.output, &schedule, store, other, &outcome)?;
         }
         runs.push((schedule, outcome));
     }
@@ -93,7 +97,13 @@ fn schedules(options: &Options) -> Result<Vec<(Schedule, &'static StoreEntry)>, 
     let wanted = STORES.iter().filter(|store| {
         options.stores.is_empty() || options.stores.iter().any(|name| name == store.name)
     });
-    let schedules = wanted.map(|store| {
+    // A store in memory has one process.
+    let wanted: Vec<_> =
+        wanted.filter(|store| options.beside.is_none() || !store.in_process).collect();
+    if options.beside.is_some() && (wanted.is_empty() || options.processes < 2) {
+        return Err("--beside needs a store on a server, and two processes or more".into());
+    }
+    let schedules = wanted.into_iter().map(|store| {
         let chosen = |kind: &Kind| options.faults.is_empty() || options.faults.contains(kind);
         let kinds: Vec<_> = store.kinds.iter().copied().filter(chosen).collect();
         let frame = Frame {
@@ -107,7 +117,7 @@ fn schedules(options: &Options) -> Result<Vec<(Schedule, &'static StoreEntry)>, 
             sections: &options.sections,
             kinds: &kinds,
         };
-        (Schedule::draw(seed, &frame), store)
+        (Schedule { beside: options.beside.clone(), ..Schedule::draw(seed, &frame) }, store)
     });
     Ok(schedules.collect())
 }
@@ -124,6 +134,7 @@ fn shrink(
     output: &Path,
     schedule: &Schedule,
     store: &'static StoreEntry,
+    other: Option<&Path>,
     outcome: &Outcome,
 ) -> Result<(), Failure> {
     let rules: Vec<_> = outcome.violations.iter().map(|violation| violation.rule).collect();
@@ -131,7 +142,7 @@ fn shrink(
     let mut written = Ok(());
     let shortest = shrink::shrink(
         schedule,
-        |candidate| lab::fails(candidate, store, &rules),
+        |candidate| lab::fails(candidate, store, other, &rules),
         |shorter| {
             println!("{} faults still fail", shorter.faults.len());
             written = serde_json::to_vec_pretty(shorter)

@@ -23,6 +23,9 @@ pub(crate) struct Schedule {
     /// The length of the run in milliseconds.
     pub(crate) length: u64,
     pub(crate) work: Work,
+    /// The commit whose workers run beside today's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) beside: Option<String>,
     pub(crate) faults: Vec<Planned>,
 }
 
@@ -197,6 +200,11 @@ pub(crate) struct Frame<'a> {
 }
 
 impl Schedule {
+    /// Whether a process is a worker of the commit [`beside`](Self::beside).
+    pub(crate) fn runs_other_commit(&self, process: u16) -> bool {
+        self.beside.is_some() && process % 2 == 1 && process < self.work.processes
+    }
+
     pub(crate) fn draw(seed: u64, frame: &Frame<'_>) -> Self {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         // Evenly over the orders of magnitude.
@@ -241,7 +249,7 @@ impl Schedule {
             faults.push(Planned { at, lasts: lasts.min(quiet - at), fault });
         }
         let store = frame.store.to_owned();
-        Self { seed, store, length: frame.length, work, faults }
+        Self { seed, store, length: frame.length, work, beside: None, faults }
     }
 
     /// When the last fault ends, in milliseconds since the begin.

@@ -46,6 +46,7 @@ mod tests {
     fn schedule(faults: u64) -> Schedule {
         let planned = |at| Planned { at: LEAD_IN + at, lasts: 1, fault: Fault::Spin };
         Schedule {
+            beside: None,
             seed: 0,
             store: "redis".to_owned(),
             length: 60_000,

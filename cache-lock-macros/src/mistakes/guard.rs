@@ -25,6 +25,7 @@ pub(super) fn check(bind: &Ident, is_option: bool, body: &[Stmt], errors: &mut E
         is_bound_anew: false,
         is_released: false,
         found: Vec::new(),
+        drops: Vec::new(),
     };
     for statement in body {
         search.visit_stmt(statement);
@@ -34,6 +35,9 @@ pub(super) fn check(bind: &Ident, is_option: bool, body: &[Stmt], errors: &mut E
     }
     for (span, message) in search.found {
         errors.at(span, message);
+    }
+    for span in search.drops {
+        errors.warn(span, only_borrows(bind));
     }
     search.is_released
 }
@@ -48,6 +52,8 @@ struct Search<'a> {
     is_bound_anew: bool,
     is_released: bool,
     found: Vec<(Span, String)>,
+    /// The calls of `drop` on the guard. They compile, and have no effect.
+    drops: Vec<Span>,
 }
 
 impl Search<'_> {
@@ -74,22 +80,10 @@ impl Search<'_> {
         ));
     }
 
-    fn is_guard(&self, expr: &Expr) -> bool {
-        matches!(expr, Expr::Path(path) if path.path.is_ident(self.bind))
-    }
-
-    fn releases(&mut self, span: Span) {
-        if self.is_later || self.is_option {
-            return;
-        }
-        self.is_released = true;
-        self.found.push((
-            span,
-            format!(
-                "the body only borrows the guard `{}`, and the lock is released when the body ends; remove the call, or return earlier",
-                self.bind
-            ),
-        ));
+    /// Whether an expression is the guard, at a place where the body could try to release it.
+    fn may_release(&self, expr: &Expr) -> bool {
+        let is_guard = matches!(expr, Expr::Path(path) if path.path.is_ident(self.bind));
+        is_guard && !self.is_later && !self.is_option
     }
 
     /// Whether a parameter of the closure has the guard's name.
@@ -125,8 +119,8 @@ impl<'ast> Visit<'ast> for Search<'_> {
     fn visit_expr_call(&mut self, call: &'ast ExprCall) {
         let Expr::Path(path) = &*call.func else { return visit::visit_expr_call(self, call) };
         let is_drop = path.path.segments.last().is_some_and(|name| name.ident == "drop");
-        if is_drop && call.args.len() == 1 && self.is_guard(&call.args[0]) {
-            self.releases(path.path.segments[0].ident.span());
+        if is_drop && call.args.len() == 1 && self.may_release(&call.args[0]) {
+            self.drops.push(path.path.segments[0].ident.span());
         }
         if !asks_for_static(&path.path) {
             return visit::visit_expr_call(self, call);
@@ -154,8 +148,9 @@ impl<'ast> Visit<'ast> for Search<'_> {
     }
 
     fn visit_expr_method_call(&mut self, call: &'ast ExprMethodCall) {
-        if self.is_guard(&call.receiver) && call.method == "release" {
-            self.releases(call.method.span());
+        if self.may_release(&call.receiver) && call.method == "release" {
+            self.is_released = true;
+            self.found.push((call.method.span(), only_borrows(self.bind)));
         }
         visit::visit_expr_method_call(self, call);
     }
@@ -180,4 +175,10 @@ fn asks_for_static(path: &Path) -> bool {
     let mut names = path.segments.iter().rev().map(|segment| segment.ident.to_string());
     names.next().is_some_and(|name| STARTERS.contains(&&*name))
         && names.next().is_some_and(|name| MODULES.contains(&&*name))
+}
+
+fn only_borrows(bind: &Ident) -> String {
+    format!(
+        "the body only borrows the guard `{bind}`, and the lock is released when the body ends; remove the call, or return earlier"
+    )
 }

@@ -3,6 +3,7 @@
 #[cfg(feature = "redis")]
 use std::error::Error;
 use std::{
+    panic::{RefUnwindSafe, UnwindSafe},
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
@@ -54,6 +55,10 @@ pub struct LockManagerBuilder {
     #[cfg(feature = "redis")]
     redis: RedisSettings,
 }
+
+// It only stores the provider of credentials, and never calls it.
+impl UnwindSafe for LockManagerBuilder {}
+impl RefUnwindSafe for LockManagerBuilder {}
 
 impl Default for LockManagerBuilder {
     fn default() -> Self {
@@ -336,7 +341,6 @@ impl LockManagerBuilder {
             driver,
             queues,
             renewer: Arc::new(renewer),
-            #[cfg(feature = "single-flight")]
             flights: Arc::default(),
             inbox: Mutex::new(inbox),
             defaults: self.defaults(),

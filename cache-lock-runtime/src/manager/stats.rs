@@ -9,7 +9,6 @@ pub struct InHand {
     /// Leases that are held.
     pub leases: usize,
     /// Single flights, with those whose values are kept.
-    #[cfg(feature = "single-flight")]
     pub flights: usize,
     /// Tasks of the manager's thread, and acquisitions and releases that are under way.
     pub tasks: usize,

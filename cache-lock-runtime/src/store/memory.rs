@@ -24,7 +24,7 @@ use crate::{
 };
 
 mod faults;
-#[cfg(all(feature = "serde", feature = "single-flight"))]
+#[cfg(feature = "serde")]
 mod values;
 
 /// Keeps locks in memory. Clones share them, so several managers can stand for several processes
@@ -56,7 +56,7 @@ struct Records {
     kept: BTreeSet<(Instant, LockKey)>,
     /// The last fencing number, of all keys together: so nothing is kept of idle ones.
     last_fence: i64,
-    #[cfg(all(feature = "serde", feature = "single-flight"))]
+    #[cfg(feature = "serde")]
     values: values::Values,
     faults: faults::Faults,
 }

@@ -13,7 +13,7 @@ mod greeting;
 mod inbox;
 mod operator;
 mod query;
-#[cfg(all(feature = "serde", feature = "single-flight"))]
+#[cfg(feature = "serde")]
 mod record;
 #[cfg(test)]
 pub(crate) mod replay;

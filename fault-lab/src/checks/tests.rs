@@ -270,3 +270,19 @@ fn throughput_that_stays_away_is_found() {
     // Process 1 has begun nothing.
     assert_eq!(check_recovery(&with(90), 2).len(), 1);
 }
+
+#[test]
+fn commit_that_hardly_gets_a_hot_lock_is_starved() {
+    let work = r#"{ "processes": 2, "callers": 1, "foreigners": 1, "hot": 1, "slow": 1, "many": 1, "long": 1, "flights": 1 }"#;
+    let work = serde_json::from_str(work).expect("it is valid");
+    let beside = Some("07581bf".to_owned());
+    let schedule =
+        Schedule { seed: 0, store: String::new(), length: 0, work, beside, faults: Vec::new() };
+    let is_starved = |sections: [usize; 3]| {
+        let of = |(process, count)| vec![section(process, 1, 1, 2); count];
+        check_shares(&history((0..).zip(sections).flat_map(of).collect()), &schedule).is_some()
+    };
+    assert!(!is_starved([100, 10, 0]));
+    assert!(is_starved([100, 1, 0]) && is_starved([0, 0, 0]));
+    assert!(is_starved([1, 100, 100]), "the third process is a foreign locker");
+}

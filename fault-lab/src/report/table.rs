@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt::Write};
 
 use crate::{
-    checks::{Rule, Violation, describe, hand_overs},
+    checks::{Rule, Violation, describe, hand_overs, shares},
     clock::millis,
     lab::Outcome,
     schedule::Schedule,
@@ -37,6 +37,11 @@ pub(crate) fn table(schedule: &Schedule, outcome: &Outcome) -> String {
     }
     for (kind, count) in kinds {
         row(&format!("  {kind:?}"), count.to_string());
+    }
+    if let Some(commit) = &schedule.beside {
+        let [today, other] = shares(history, schedule);
+        row("sections on hot keys, today", today.to_string());
+        row(&format!("  and of {commit}"), other.to_string());
     }
     row("sections that lost their lease", lost.to_string());
     row("calls without a lock", history.refused.len().to_string());

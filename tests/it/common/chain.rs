@@ -1,11 +1,14 @@
 //! An error and its causes.
 
-use std::{error::Error, iter::successors};
+use std::{error::Error, iter::successors, sync::Arc};
 
-/// A report of the whole chain repeats no text.
+use cache_lock::BackendError;
+
+/// A report of the whole chain repeats no text, except the `BackendError` that the sentence of a `LockError` quotes.
 #[track_caller]
-pub(crate) fn says_nothing_twice(error: &dyn Error) {
+pub(crate) fn says_nothing_twice(error: &(dyn Error + 'static)) {
     let chain = successors(Some(error), |&error| error.source());
+    let chain = chain.filter(|link| !link.is::<Arc<BackendError>>());
     let texts: Vec<_> = chain.map(ToString::to_string).collect();
     for (link, text) in texts.iter().enumerate() {
         let mut later = texts[link + 1..].iter();

@@ -339,7 +339,7 @@ async fn waiter_that_leaves_after_its_echo_lets_no_grant_run_out() {
     }
 }
 
-#[cfg(all(feature = "serde", feature = "single-flight"))]
+#[cfg(feature = "serde")]
 #[tokio::test]
 async fn manager_that_reads_records_subscribes_no_runtime() {
     let server = RedisServer::start();

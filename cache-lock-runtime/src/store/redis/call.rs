@@ -49,7 +49,7 @@ impl<'a> Call<'a> {
         Self { script: Some(script), command, may_fail_in_part: false }
     }
 
-    #[cfg(all(feature = "serde", feature = "single-flight"))]
+    #[cfg(feature = "serde")]
     pub(super) fn get(name: &str) -> Self {
         let mut command = redis::cmd("GET");
         command.arg(name);

@@ -21,9 +21,9 @@ pub(super) struct Scripts {
     pub(super) find: LuaScript,
     pub(super) force: LuaScript,
     pub(super) adopt: LuaScript,
-    #[cfg(all(feature = "serde", feature = "single-flight"))]
+    #[cfg(feature = "serde")]
     pub(super) record: LuaScript,
-    #[cfg(all(feature = "serde", feature = "single-flight"))]
+    #[cfg(feature = "serde")]
     pub(super) recorded: LuaScript,
 }
 
@@ -50,9 +50,9 @@ impl Scripts {
             find: script!("find"),
             force: script!("drop", "tell", "grant", "fence", "force"),
             adopt: script!("fence", "adopt"),
-            #[cfg(all(feature = "serde", feature = "single-flight"))]
+            #[cfg(feature = "serde")]
             record: script!("record"),
-            #[cfg(all(feature = "serde", feature = "single-flight"))]
+            #[cfg(feature = "serde")]
             recorded: script!("recorded"),
         }
     }

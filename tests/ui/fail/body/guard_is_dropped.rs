@@ -1,3 +1,5 @@
+#![deny(deprecated)]
+
 use cache_lock::{LockError, cache_lock};
 
 #[cache_lock(prefix = "orders", bind = lock)]

@@ -93,7 +93,7 @@ impl Connections {
 
     /// No connection subscribes from now on. The server closes a subscriber whose unsent responses exceed its limit for
     /// subscribers, 32 MB by default, and a burst of large records does.
-    #[cfg(all(feature = "serde", feature = "single-flight"))]
+    #[cfg(feature = "serde")]
     pub(in crate::store::redis) fn note_record_read(&self) {
         self.echoes.reads_records.store(true, Ordering::Relaxed);
     }
