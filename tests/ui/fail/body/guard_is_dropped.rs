@@ -1,5 +1,5 @@
 #![deny(deprecated)]
-
+#![allow(dropping_references)]
 use cache_lock::{LockError, cache_lock};
 
 #[cache_lock(prefix = "orders", bind = lock)]

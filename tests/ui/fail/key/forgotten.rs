@@ -1,5 +1,5 @@
 #![deny(deprecated)]
-
+#![allow(unused_variables)]
 use cache_lock::{LockError, cache_lock};
 
 #[cache_lock(prefix = "room", timeout = "2s")]
