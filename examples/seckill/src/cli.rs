@@ -17,7 +17,11 @@ Exit codes:
   2    an argument is wrong, or a server cannot be used
   130  interrupted (143: terminated)";
 
-const MONGODB: &str = "MongoDB server for items and orders; needs the cargo feature `mongodb`";
+const MONGODB: &str = if cfg!(feature = "mongodb") {
+    "MongoDB server for items and orders"
+} else {
+    "MongoDB server for items and orders; needs the cargo feature `mongodb`"
+};
 
 /// A flash sale: many buyers at once, few pieces, and nothing may be sold twice.
 ///
