@@ -96,3 +96,9 @@ fn a_hostel_without_beds_is_full() {
     assert_eq!(number(&report["calls"], "room full"), 27, "{report}");
     assert_eq!(number(&report["audit"], "refunded"), 0, "nobody pays for a full room: {report}");
 }
+
+#[test]
+fn runs_go_on_for_as_long_as_was_asked() {
+    let running = start(&["--students", "1", "--runs", &u32::MAX.to_string()]);
+    assert!(running.told("\n   2  ").ends_with("  ok"));
+}

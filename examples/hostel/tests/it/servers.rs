@@ -215,3 +215,13 @@ async fn no_database_is_left_behind() {
         assert!(!names.contains(&name), "{signal}: {name} is still there");
     }
 }
+
+#[test]
+fn the_greatest_seed_reaches_the_workers_and_the_next_run_wraps_around() {
+    let redis = RedisServer::start();
+    let seed = u64::MAX.to_string();
+    let race = ["--students", "6", "--processes", "2", "--runs", "2", "--seed", &seed, "--json"];
+    let reports = sound_reports(&hostel(&on(&redis.url(), &race)));
+    let seeds: Vec<_> = reports.iter().map(|report| report["seed"].as_u64()).collect();
+    assert_eq!(seeds, [Some(u64::MAX), Some(0)]);
+}

@@ -48,6 +48,13 @@ fn the_greatest_sale_is_counted_too() {
 }
 
 #[test]
+fn the_stock_may_be_any_u32() {
+    let stock = u32::MAX.to_string();
+    let output = seckill(&["--mode", "fenced", "--buyers", "4", "--stock", &stock, "--json"]);
+    assert_eq!(number(&sound_row(&output), "sold"), 4);
+}
+
+#[test]
 fn the_json_object_has_exactly_these_keys() {
     let output = seckill(&["--buyers", "20", "--stock", "4", "--json"]);
     let report = json(&output);
