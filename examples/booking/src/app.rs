@@ -27,8 +27,8 @@ pub struct Settings {
     pub per_day: u64,
     /// Time between reading a slot and booking it.
     pub think: Duration,
-    /// How many days ahead a slot may start.
-    pub horizon_days: u16,
+    /// How many days ahead a slot may start; `None` is no limit.
+    pub horizon_days: Option<u16>,
     /// What tells the time of day.
     pub clock: Clock,
     /// How long a token lasts.
@@ -48,7 +48,7 @@ impl Default for Settings {
         Self {
             per_day: 3,
             think: Duration::ZERO,
-            horizon_days: 366,
+            horizon_days: None,
             clock: Clock::system(),
             token_lifetime: Duration::from_secs(30 * 60),
             rates: Rates::default(),
@@ -63,7 +63,8 @@ impl Settings {
     /// When a slot that is created now may start.
     #[must_use]
     pub fn window(&self) -> Window {
-        Window::ahead_of(self.clock.now(), time::Duration::days(self.horizon_days.into()))
+        let horizon = self.horizon_days.map(|days| time::Duration::days(days.into()));
+        Window::ahead_of(self.clock.now(), horizon.unwrap_or(time::Duration::MAX))
     }
 }
 

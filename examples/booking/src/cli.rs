@@ -43,9 +43,9 @@ pub struct Options {
     #[arg(long, default_value_t = 3)]
     pub per_day: u64,
 
-    /// So many days ahead a slot may start.
-    #[arg(long, default_value_t = 366, value_parser = clap::value_parser!(u16).range(1..=3660))]
-    pub horizon_days: u16,
+    /// So many days ahead a slot may start. Without it there is no limit.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=3660))]
+    pub horizon_days: Option<u16>,
 
     /// How long a login lasts, in minutes.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=24 * 60))]

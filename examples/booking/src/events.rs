@@ -5,7 +5,7 @@
 //! - of the first pages of the next two weeks once a second, which no number of readers changes, as there are
 //!   14 of them;
 //! - of each other page once a second too, or less often if many such pages are looked at;
-//! - of a day that is over, or beyond the horizon, never: nothing of it can be booked.
+//! - of a day that is over, or beyond `--horizon-days`, never.
 
 mod streams;
 
@@ -89,7 +89,7 @@ impl Days {
             tasks: TaskTracker::new(),
             ended,
             clock: settings.clock,
-            horizon_days: settings.horizon_days.into(),
+            horizon_days: settings.horizon_days.map_or(i64::MAX, i64::from),
         }))
     }
 
@@ -241,7 +241,8 @@ mod tests {
     const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
     fn days(repository: Arc<dyn Repository>, ended: CancellationToken) -> Days {
-        let settings = Settings { clock: Clock::set_to(NOW), ..Settings::default() };
+        let settings =
+            Settings { clock: Clock::set_to(NOW), horizon_days: Some(366), ..Settings::default() };
         Days::new(repository, ended, &settings)
     }
 

@@ -17,13 +17,13 @@ use super::visitor::{Visitor, between, day_of, html, item};
 use crate::service::{Service, token, tokens};
 
 /// A stream of events.
-pub(super) struct Events {
+pub(crate) struct Events {
     body: Incoming,
     text: String,
 }
 
 impl Events {
-    pub(super) async fn open(service: &Service, path: &str, session: Option<&str>) -> Self {
+    pub(crate) async fn open(service: &Service, path: &str, session: Option<&str>) -> Self {
         let answer = ask(service, path, session).await;
         assert_eq!(answer.status(), 200, "{answer:?}");
         assert_eq!(answer.headers()["content-type"], "text/event-stream");
@@ -37,7 +37,7 @@ impl Events {
     }
 
     /// The next list.
-    pub(super) async fn next_list(&mut self) -> String {
+    pub(crate) async fn next_list(&mut self) -> String {
         let list = async {
             loop {
                 let event = self.next().await.expect("the stream goes on");
@@ -105,6 +105,18 @@ async fn a_change_that_another_client_makes_comes_through_the_stream() {
     service.cancel(&slot, &bob).await;
     let third = events.next_list().await;
     assert!(item(&third, &slot).contains("data-state=\"Free\""), "{third}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_day_that_is_years_ahead_is_live_too() {
+    let service = Service::embedded(&[]).await;
+    let slot = service.slot(24 * 5000).await;
+    let path = format!("{}/events", day_of(&service, &slot).await);
+    let mut events = Events::open(&service, &path, None).await;
+    events.next_list().await;
+    assert_eq!(service.book(&slot, &token(Role::Guest)).await.status, 201);
+    let list = events.next_list().await;
+    assert!(item(&list, &slot).contains("data-state=\"Taken\""), "{list}");
 }
 
 /// The hours at which a day has few slots left, or none, and the days that a year has once or less.
