@@ -9,6 +9,11 @@ const LONGEST: usize = 254;
 pub struct Email(String);
 
 impl Email {
+    /// An address from the database, unchecked: it met the rules of the release that wrote it.
+    pub(crate) fn stored(text: String) -> Self {
+        Self(text)
+    }
+
     /// Reads an address. Only its shape is checked; only a mail would show whether it exists.
     ///
     /// # Errors

@@ -44,18 +44,21 @@ impl LockKeyPart for SlotId {
     }
 }
 
-/// What a slot is called: 1 to 100 characters, none of them a control character, in Unicode's normal form C.
+/// What a slot is called: 1 to 100 characters, none of them a control character.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
 pub struct Title(String);
 
 impl Title {
-    /// Reads a title.
+    /// Reads the title of a new slot, and converts it to Unicode's normal form C (NFC). A title that only NFC would
+    /// make too long stays as it was typed.
     ///
     /// # Errors
     /// A [`FieldError`] of the field `title`.
     pub fn parse(text: &str) -> Result<Self, FieldError> {
-        let text: String = text.trim().nfc().collect();
+        let typed = text.trim();
+        let fits = typed.nfc().count() <= LONGEST_TITLE;
+        let text: String = if fits { typed.nfc().collect() } else { typed.to_owned() };
         let length = text.chars().count();
         if length == 0 || length > LONGEST_TITLE {
             return Err(FieldError::new("title", "must have 1 to 100 characters"));
@@ -66,14 +69,20 @@ impl Title {
         Ok(Self(text))
     }
 
-    /// Reads the title of a new slot. It has no characters that are not seen, look like a space, or turn the text
-    /// around: two titles could look the same, or one like another. Joiners are left, as scripts and emoji need them.
+    /// A title from the database, unchanged and unchecked: it met the rules of the release that wrote it.
+    pub(crate) fn stored(text: String) -> Self {
+        Self(text)
+    }
+
+    /// Reads the title of a series. It has no characters that are not seen, look like a space, or turn the text
+    /// around: two titles could look the same, or one like another. Joiners and soft hyphens are allowed, as scripts,
+    /// emoji and long words need them.
     ///
-    /// Titles that were kept before this was refused can still be read.
+    /// `POST /slots` does not check this, because release af5cf83 accepted such titles there.
     pub(super) fn choose(text: &str) -> Result<Self, FieldError> {
         let title = Self::parse(text)?;
         let hidden = |c: char| {
-            matches!(c, '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{180e}' | '\u{200b}' | '\u{200e}' | '\u{200f}')
+            matches!(c, '\u{34f}' | '\u{61c}' | '\u{180e}' | '\u{200b}' | '\u{200e}' | '\u{200f}')
                 // Fillers of Hangul and Khmer, and the Braille pattern without a dot.
                 || matches!(c, '\u{115f}' | '\u{1160}' | '\u{3164}' | '\u{ffa0}')
                 || matches!(c, '\u{17b4}' | '\u{17b5}' | '\u{2800}' | '\u{feff}')
@@ -82,11 +91,11 @@ impl Title {
                 || ('\u{fff9}'..='\u{fffc}').contains(&c)
                 || ('\u{1d173}'..='\u{1d17a}').contains(&c)
         };
-        // Joiners, marks and tags are seen on another character alone.
+        // Soft hyphens, joiners, marks and tags are seen on another character alone.
         let seen = |c: char| {
             !c.is_whitespace()
                 && !is_combining_mark(c)
-                && !matches!(c, '\u{200c}' | '\u{200d}' | '\u{e0000}'..='\u{e007f}')
+                && !matches!(c, '\u{ad}' | '\u{200c}' | '\u{200d}' | '\u{e0000}'..='\u{e007f}')
         };
         if title.0.chars().any(hidden) || !title.0.chars().any(seen) {
             return Err(FieldError::new("title", "must not have invisible characters"));
@@ -166,7 +175,7 @@ impl NewSlot {
         window: Window,
     ) -> Result<Self, Vec<FieldError>> {
         let mut errors = FieldErrors::default();
-        let title = errors.take(Title::choose(title));
+        let title = errors.take(Title::parse(title));
         let starts = errors.take(moment("starts", starts));
         let ends = errors.take(moment("ends", ends));
         if let (Some(starts), Some(ends)) = (starts, ends) {
@@ -294,15 +303,12 @@ mod tests {
     }
 
     #[test]
-    fn a_title_is_what_it_looks_like() {
-        let new = |title: &str| {
-            NewSlot::parse(title, "2028-01-01T09:00:00Z", "2028-01-01T10:00:00Z", ahead())
-        };
+    fn a_title_of_a_series_is_what_it_looks_like() {
         for hidden in [
             "Yo\u{200b}ga",
             "\u{202e}agoY",
             "Yoga\u{2066}",
-            "Yo\u{ad}ga",
+            "\u{ad}",
             "a\u{2028}b",
             "\u{2800}",
             "\u{3164}\u{3164}",
@@ -311,16 +317,21 @@ mod tests {
             "\u{e0061}",
             "\u{1d173}",
         ] {
-            assert_eq!(new(hidden).expect_err("it is refused")[0].field, "title", "{hidden:?}");
-            assert!(Title::parse(hidden).is_ok(), "one that is kept can be read");
+            assert_eq!(
+                Title::choose(hidden).expect_err("it is refused").field,
+                "title",
+                "{hidden:?}"
+            );
+            assert!(Title::parse(hidden).is_ok(), "a single slot may have it");
         }
         for shown in [
             "Yoga",
+            "Yo\u{ad}ga",
             "\u{1f469}\u{200d}\u{1f4bb}",
             "\u{645}\u{6cc}\u{200c}\u{62e}",
             "\u{2764}\u{fe0f}",
         ] {
-            assert!(new(shown).is_ok(), "{shown:?}");
+            assert!(Title::choose(shown).is_ok(), "{shown:?}");
         }
     }
 

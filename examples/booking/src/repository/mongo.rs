@@ -284,7 +284,7 @@ impl TryFrom<UserDocument> for User {
         let corrupt = |problem: &str| corrupt("users", &document.id, problem);
         Ok(Self {
             id: UserId(Uuid::try_parse(&document.id).map_err(|_| corrupt("`_id`"))?),
-            email: Email::parse(&document.email).map_err(|_| corrupt("`email`"))?,
+            email: Email::stored(document.email),
             role: document.role,
             networks: document
                 .networks
@@ -331,7 +331,7 @@ impl TryFrom<SlotDocument> for Slot {
         });
         Ok(Self {
             id: SlotId(Uuid::try_parse(&document.id).map_err(|_| corrupt("`_id`"))?),
-            title: Title::parse(&document.title).map_err(|_| corrupt("`title`"))?,
+            title: Title::stored(document.title),
             day: Day::parse(&document.day).map_err(|_| corrupt("`day`"))?,
             starts: time("`starts`", document.starts)?,
             ends: time("`ends`", document.ends)?,
