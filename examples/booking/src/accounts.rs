@@ -86,7 +86,7 @@ async fn is_right(
 /// Logs in, and returns a token.
 ///
 /// Whether there is no such account or the password is wrong, the answer is the same, and the work:
-/// one password is hashed.
+/// each spelling of the password is hashed once.
 ///
 /// # Errors
 /// [`ApiError::TooMany`]; [`ApiError::WrongCredentials`]; [`ApiError::Unavailable`].

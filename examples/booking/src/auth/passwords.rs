@@ -123,13 +123,14 @@ impl Passwords {
     /// A hash that has begun is finished by its thread, and thrown away.
     pub async fn hash(&self, password: Password, address: IpAddr) -> Result<String, HashError> {
         let turn = self.turn(Lane::Strangers, address).await?;
+        metrics::password_hashed();
         turn.work(move |hasher| hasher.hash(password.as_bytes())).await
     }
 }
 
 impl Turn<'_> {
-    /// Whether the password is the one that `hash` was made of. Without a hash it takes as long,
-    /// and is not.
+    /// Whether `hash` was made of one of the password's spellings. Without a hash it takes as long,
+    /// and returns false.
     ///
     /// # Errors
     /// [`HashError::Hash`] if `hash` is none.
@@ -139,7 +140,16 @@ impl Turn<'_> {
     pub async fn verify(self, password: Password, hash: Option<String>) -> Result<bool, HashError> {
         let known = hash.is_some();
         let hash: Arc<str> = hash.map_or_else(|| self.passwords.nobody.clone(), Arc::from);
-        let right = self.work(move |hasher| hasher.verify(password.as_bytes(), &hash)).await?;
+        password.spellings().for_each(|_| metrics::password_hashed());
+        // All spellings are hashed, so that the time depends on the request alone.
+        let any_matches = move |hasher: &Hasher| {
+            let mut right = false;
+            for text in password.spellings() {
+                right |= hasher.verify(text.as_bytes(), &hash)?;
+            }
+            Ok(right)
+        };
+        let right = self.work(any_matches).await?;
         Ok(right && known)
     }
 
@@ -148,7 +158,6 @@ impl Turn<'_> {
         work: impl FnOnce(&Hasher) -> Result<T, password_hash::Error> + Send + 'static,
     ) -> Result<T, HashError> {
         let Self { passwords, network: _network, permit } = self;
-        metrics::password_hashed();
         // The turn is the thread's: it ends with the work, also if its caller is dropped.
         let hasher = passwords.hasher.clone();
         let work = move || {

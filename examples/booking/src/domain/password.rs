@@ -9,53 +9,72 @@ const SHORTEST: usize = 12;
 /// The most characters. Hashing takes as long for a long one, but its bytes travel and are kept.
 const LONGEST: usize = 128;
 
-/// A password, in Unicode's normal form C: keyboards send an accented letter in one character or in two, and it
-/// is the same password (RFC 8265). No output shows it.
+/// A password. No output shows it.
+///
+/// Keyboards send an accented letter as one character or as two, and it is the same password (RFC 8265). So a new
+/// hash is made of Unicode's normal form C (NFC). Release af5cf83 checked and hashed the text as typed, so that
+/// spelling counts too.
 #[derive(Clone)]
-pub struct Password(String);
+pub struct Password {
+    normalised: String,
+    /// `None` if it was typed in NFC.
+    typed: Option<String>,
+}
 
 impl Password {
     /// Any text, for a login: whether it is right is for the hash to say.
     #[must_use]
     pub fn attempt(text: &str) -> Self {
-        Self(text.nfc().collect())
+        let normalised: String = text.nfc().collect();
+        let typed = (text != normalised).then(|| text.to_owned());
+        Self { normalised, typed }
     }
 
-    /// A password for a new account.
+    /// A password for a new account. One of its spellings has to meet the rules.
     ///
     /// # Errors
     /// A [`FieldError`] of the field `password`.
     pub fn choose(text: &str, email: Option<&Email>) -> Result<Self, FieldError> {
-        let wrong = |message: &str| Err(FieldError::new("password", message));
-        let Self(text) = Self::attempt(text);
-        let length = text.chars().count();
-        if length < SHORTEST {
-            return wrong("must have at least 12 characters; a few words do");
-        }
-        if length > LONGEST {
-            return wrong("must have at most 128 characters");
-        }
-        let first = text.chars().next();
-        if text.chars().all(|c| Some(c) == first) {
-            return wrong("must not be one character over and over");
-        }
-        if email.is_some_and(|email| email.as_str().eq_ignore_ascii_case(&text)) {
-            return wrong("must not be the email address");
-        }
-        Ok(Self(text))
+        let password = Self::attempt(text);
+        check(&password.normalised, email).or_else(|_| check(text, email))?;
+        Ok(password)
     }
 
-    /// The bytes to be hashed.
+    /// The bytes of which a new hash is made.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
-        self.0.as_bytes()
+        self.normalised.as_bytes()
+    }
+
+    /// The texts of which a stored hash may have been made: NFC, then the text as typed if it differs.
+    pub fn spellings(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(self.normalised.as_str()).chain(self.typed.as_deref())
     }
 
     /// Whether it is longer than any password that can be chosen.
     #[must_use]
     pub fn is_too_long(&self) -> bool {
-        self.0.chars().count() > LONGEST
+        self.spellings().all(|text| text.chars().count() > LONGEST)
     }
+}
+
+fn check(text: &str, email: Option<&Email>) -> Result<(), FieldError> {
+    let wrong = |message: &str| Err(FieldError::new("password", message));
+    let length = text.chars().count();
+    if length < SHORTEST {
+        return wrong("must have at least 12 characters; a few words do");
+    }
+    if length > LONGEST {
+        return wrong("must have at most 128 characters");
+    }
+    let first = text.chars().next();
+    if text.chars().all(|c| Some(c) == first) {
+        return wrong("must not be one character over and over");
+    }
+    if email.is_some_and(|email| email.as_str().eq_ignore_ascii_case(text)) {
+        return wrong("must not be the email address");
+    }
+    Ok(())
 }
 
 impl fmt::Debug for Password {
