@@ -7,7 +7,7 @@ use std::time::Instant;
 use axum::body::Body;
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderName, HeaderValue, Method, Version, header};
+use axum::http::{HeaderName, HeaderValue, Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
@@ -31,12 +31,10 @@ const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// What may be asked when all places for connections are taken.
 const ALWAYS_SERVED: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
 
-/// Refuses what needs no look at its body: a request to a full service, and one that does not say
-/// for which host it is, or says so twice, which two servers in a row may read in two ways.
+/// Refuses what needs no look at its body: a request to a full service, and one that names its
+/// host twice, which two servers in a row may read in two ways.
 pub async fn admit(mut request: Request, next: Next) -> Response {
-    let hosts = request.headers().get_all(header::HOST).iter().count();
-    let needed = usize::from(request.version() >= Version::HTTP_11);
-    if hosts < needed || hosts > 1 {
+    if request.headers().get_all(header::HOST).iter().count() > 1 {
         return ApiError::Malformed("A request has one `Host`.".into()).into_response();
     }
     let reserved = request.extensions().get::<Reserved>().is_some();

@@ -1,7 +1,6 @@
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Request};
 use axum::http::header;
-use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, Visitor};
 use serde_json::{Map, Value};
 
 use crate::domain::{FieldError, FieldErrors};
@@ -61,11 +60,8 @@ impl<S: Send + Sync> FromRequest<S> for Fields {
         let body = Bytes::from_request(request, state).await;
         let body = body.map_err(|_| ApiError::Malformed("The body ended early.".into()))?;
         match serde_json::from_slice(&body) {
-            Ok(Object(object)) => Ok(Self { object, errors: FieldErrors::default() }),
-            Err(error) if error.is_data() => {
-                let message = "The body must be a JSON object, with each field once.";
-                Err(ApiError::Malformed(message.into()))
-            }
+            Ok(Value::Object(object)) => Ok(Self { object, errors: FieldErrors::default() }),
+            Ok(_) => Err(ApiError::Malformed("The body must be a JSON object.".into())),
             // Where it is wrong, but nothing of what it says.
             Err(error) => Err(ApiError::Malformed(
                 format!(
@@ -75,50 +71,6 @@ impl<S: Send + Sync> FromRequest<S> for Fields {
                 )
                 .into(),
             )),
-        }
-    }
-}
-
-/// An object with no name twice: of two values either could be meant, and other programs take the other.
-#[derive(Debug)]
-struct Object(Map<String, Value>);
-
-impl<'de> Deserialize<'de> for Object {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(ObjectVisitor)
-    }
-}
-
-struct ObjectVisitor;
-
-impl<'de> Visitor<'de> for ObjectVisitor {
-    type Value = Object;
-
-    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("a JSON object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Object, A::Error> {
-        let mut object = Map::new();
-        while let Some((name, value)) = fields.next_entry::<String, Value>()? {
-            if object.insert(name, value).is_some() {
-                return Err(A::Error::custom("a field is there twice"));
-            }
-        }
-        Ok(Object(object))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_field_that_is_there_twice_is_refused() {
-        let read = |text: &str| serde_json::from_str::<Object>(text);
-        assert_eq!(read(r#"{"a": "1", "b": "2"}"#).expect("an object").0.len(), 2);
-        for text in [r#"{"a": "1", "a": "1"}"#, r#"{"a": "1", "b": "2", "a": 3}"#, "[]", "7"] {
-            assert!(read(text).expect_err("it is refused").is_data(), "{text}");
         }
     }
 }

@@ -25,24 +25,16 @@ impl FromRequestParts<AppState> for SlotPath {
     }
 }
 
-/// The parameters of the query, each once.
+/// The parameters of the query. Of a repeated parameter the last value counts.
 pub(super) struct Parameters(pub(super) HashMap<String, String>);
 
 impl FromRequestParts<AppState> for Parameters {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, ApiError> {
-        let Ok(Query(pairs)) =
-            Query::<Vec<(String, String)>>::from_request_parts(parts, state).await
-        else {
+        let Ok(Query(parameters)) = Query::from_request_parts(parts, state).await else {
             return Err(ApiError::Malformed("The query is not UTF-8.".into()));
         };
-        let mut parameters = HashMap::new();
-        for (name, value) in pairs {
-            if parameters.insert(name, value).is_some() {
-                return Err(ApiError::Malformed("A parameter is there twice.".into()));
-            }
-        }
         Ok(Self(parameters))
     }
 }

@@ -38,13 +38,6 @@ pub(super) enum Refused {
 }
 
 impl Fields {
-    /// `None` if a field is there twice: no page of ours sends that, and either value could be meant.
-    fn of(fields: Vec<(String, String)>) -> Option<Self> {
-        let sent = fields.len();
-        let by_name: HashMap<_, _> = fields.into_iter().collect();
-        (by_name.len() == sent).then_some(Self(by_name))
-    }
-
     /// A field's text; empty if there is no such field.
     pub(super) fn text(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
@@ -80,11 +73,10 @@ impl FromRequest<AppState> for Posted {
             return Err(Refused::Foreign(visitor));
         }
         let request = Request::from_parts(parts, body);
-        let fields = match Form::<Vec<(String, String)>>::from_request(request, state).await {
-            Ok(Form(fields)) => Fields::of(fields),
-            Err(_) => None,
+        let Ok(Form(fields)) = Form::from_request(request, state).await else {
+            return Err(Refused::NoForm(visitor));
         };
-        let Some(fields) = fields else { return Err(Refused::NoForm(visitor)) };
+        let fields = Fields(fields);
         if visitor.is_token(fields.text("csrf")) {
             Ok(Self { visitor, fields })
         } else {
@@ -110,18 +102,5 @@ impl IntoResponse for Refused {
                 layout::redirect_to(&login, Some(Flash::LoginEnded), &[])
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_field_that_is_there_twice_makes_it_no_form() {
-        let field = |name: &str, text: &str| (name.to_owned(), text.to_owned());
-        let form = Fields::of(vec![field("slot", "1"), field("csrf", "a")]).expect("a form");
-        assert_eq!((form.text("slot"), form.text("next")), ("1", ""));
-        assert!(Fields::of(vec![field("slot", "1"), field("slot", "2")]).is_none());
     }
 }

@@ -120,7 +120,7 @@ async fn what_is_not_there_is_a_problem_too() {
     let ann = token(Role::Guest);
     problem(&service.book("%ff", &ann).await, 404);
     problem(&service.cancel("%ff", &ann).await, 404);
-    for query in ["day=%ff", "limit=1&limit=2", "a=1&a=2"] {
+    for query in ["day=%ff", "a=1&a=2"] {
         problem(&service.get(&format!("/slots?{query}"), None).await, 400);
     }
     problem(&service.get("/slots/42", None).await, 404);

@@ -172,10 +172,10 @@ async fn a_body_that_says_it_is_too_large_is_refused_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_has_one_host() {
+async fn a_request_has_one_host_at_most() {
     let service = Service::embedded(&[]).await;
     for (version, hosts, status) in [
-        ("1.1", "", 400),
+        ("1.1", "", 200),
         ("1.1", "host: x\r\nhost: y\r\n", 400),
         ("1.1", "host: x\r\nHost: x\r\n", 400),
         ("1.0", "host: x\r\nhost: y\r\n", 400),

@@ -306,3 +306,13 @@ async fn days_lead_to_each_other() {
     assert!(days.iter().any(|day| page.contains(day)), "{page}");
     assert!(page.contains("aria-current=\"date\""), "{page}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_value_of_a_repeated_form_field_counts() {
+    let service = Service::embedded(&["--dev"]).await;
+    let mut ann = Visitor::new(&service);
+    ann.get("/page/login").await;
+    let form =
+        [("email", "nobody@example.org"), ("email", "ann@example.org"), ("password", PASSWORD)];
+    assert_eq!(location(&ann.post("/page/login", &form).await), "/");
+}
