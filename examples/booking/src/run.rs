@@ -159,7 +159,13 @@ pub(crate) async fn mongodb(url: &ServerUrl, database: &str) -> Result<MongoRepo
 
 fn secret(dev: bool) -> Result<Secret, Error> {
     match variable(SECRET)? {
-        Some(text) => Ok(Secret::new(&text)?),
+        Some(text) => {
+            let secret = Secret::new(&text)?;
+            if let Some(weakness) = secret.tolerated_weakness() {
+                tracing::warn!("{}", Error::WeakSecret(weakness));
+            }
+            Ok(secret)
+        }
         None if dev => Ok(Secret::random()),
         None => Err(Error::NoSecret),
     }

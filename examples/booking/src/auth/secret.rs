@@ -23,7 +23,7 @@ const EXAMPLES: [&str; 9] = [
 #[derive(Clone)]
 pub struct Secret(Vec<u8>);
 
-/// Why a secret was refused.
+/// Why a secret is weak.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WeakSecret {
@@ -64,16 +64,19 @@ impl Secret {
         if different < FEWEST_DIFFERENT {
             return Err(WeakSecret::Monotonous(different));
         }
-        let consecutive = bytes.windows(2).filter(|pair| pair[0].abs_diff(pair[1]) <= 1).count();
-        if consecutive * 2 > bytes.len() {
-            return Err(WeakSecret::Consecutive);
-        }
         let period = (1..=bytes.len() / 2)
             .find(|period| bytes.iter().zip(&bytes[*period..]).all(|(a, b)| a == b));
         if let Some(period) = period {
             return Err(WeakSecret::Repeated(period));
         }
         Ok(Self(bytes.to_vec()))
+    }
+
+    /// A weakness that only deserves a warning, because release af5cf83 started with such a secret.
+    #[must_use]
+    pub fn tolerated_weakness(&self) -> Option<WeakSecret> {
+        let consecutive = self.0.windows(2).filter(|pair| pair[0].abs_diff(pair[1]) <= 1).count();
+        (consecutive * 2 > self.0.len()).then_some(WeakSecret::Consecutive)
     }
 
     /// A new one, for this process alone: tokens signed with it end with the process.
@@ -108,12 +111,20 @@ mod tests {
             ("", WeakSecret::Short(0)),
             ("f3b1c8a94d7e6025f3b1c8a94d7e602", WeakSecret::Short(31)),
             ("aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa", WeakSecret::Monotonous(1)),
-            ("abcdefghijklmnopqrstuvwxyzABCDEFGHIJK", WeakSecret::Consecutive),
-            ("zyxwvutsrqponmlkjihgfedcbaZYXWVUTSRQP", WeakSecret::Consecutive),
             (example, WeakSecret::Example("secret")),
             ("f3b1c8a94d7e6025f3b1c8a94d7e6025", WeakSecret::Repeated(16)),
         ] {
             assert_eq!(Secret::new(text).err(), Some(weakness), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn consecutive_characters_are_a_tolerated_weakness() {
+        for text in
+            ["abcdefghijklmnopqrstuvwxyzABCDEFGHIJK", "zyxwvutsrqponmlkjihgfedcbaZYXWVUTSRQP"]
+        {
+            let secret = Secret::new(text).expect("it is accepted");
+            assert_eq!(secret.tolerated_weakness(), Some(WeakSecret::Consecutive));
         }
     }
 
