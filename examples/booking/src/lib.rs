@@ -14,6 +14,7 @@ pub mod client;
 pub mod client_address;
 pub mod clock;
 pub mod demo;
+mod deprecated;
 pub mod domain;
 pub mod error;
 pub mod events;

@@ -47,6 +47,8 @@ pub fn record() -> Result<PrometheusHandle, BuildError> {
     describe_counter!("booking_bookings_total", "Bookings and cancellations");
     describe_counter!("booking_passwords_hashed_total", "Passwords hashed or compared");
     describe_gauge!("booking_connections", "Open connections");
+    // It is there before the first login.
+    counter!("booking_passwords_hashed_total").increment(0);
     Ok(recorded)
 }
 

@@ -15,7 +15,7 @@ use hyper::body::Body as _;
 use uuid::Uuid;
 
 use crate::api::IDEMPOTENCY_KEY;
-use crate::app::{AppState, Reserved};
+use crate::app::{AppState, Peer, Reserved};
 use crate::client_address::ClientAddress;
 use crate::error::{ApiError, Write};
 use crate::metrics;
@@ -114,6 +114,7 @@ pub async fn observe(State(state): State<AppState>, request: Request, next: Next
     let id = Uuid::now_v7().to_string();
     let method = method_name(request.method());
     let path: String = request.uri().path().chars().take(LONGEST_PATH).collect();
+    let peer = request.extensions().get::<Peer>().map(|peer| peer.0);
     let client = ClientAddress::of(request.headers(), request.extensions(), &state);
     let matched = request.extensions().get::<MatchedPath>().cloned();
     let mut response = next.run(request).await;
@@ -128,6 +129,7 @@ pub async fn observe(State(state): State<AppState>, request: Request, next: Next
         path,
         status,
         took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
+        peer = peer.map(tracing::field::display),
         client = client.map(|client| tracing::field::display(client.0)),
         request = id,
     );

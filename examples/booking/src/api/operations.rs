@@ -7,6 +7,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::app::AppState;
+use crate::deprecated::render_with_old_metrics;
 use crate::error::{ApiError, Problem};
 
 /// What is asked is asked with this bound.
@@ -64,5 +65,5 @@ pub(super) async fn metrics(
     State(state): State<AppState>,
 ) -> ([(HeaderName, &'static str); 1], String) {
     const KIND: &str = "text/plain; version=0.0.4; charset=utf-8";
-    ([(header::CONTENT_TYPE, KIND)], state.metrics.render())
+    ([(header::CONTENT_TYPE, KIND)], render_with_old_metrics(&state.metrics, &state.locks))
 }
