@@ -10,6 +10,7 @@ mod memory;
 mod operations;
 mod organisers;
 mod page;
+mod releases;
 mod repeats;
 mod repository;
 mod service;
