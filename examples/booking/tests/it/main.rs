@@ -5,6 +5,7 @@ mod attacks;
 mod bookings;
 mod command;
 mod crowds;
+mod dumps;
 mod floods;
 mod memory;
 mod operations;
@@ -13,5 +14,7 @@ mod page;
 mod releases;
 mod repeats;
 mod repository;
+#[path = "../../../support/dumps/restore.rs"]
+mod restore;
 mod service;
 mod storm;

@@ -13,3 +13,5 @@ mod pages;
 mod protection;
 mod visitor;
 mod walk;
+
+pub(crate) use self::live::Events;

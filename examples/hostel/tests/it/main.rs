@@ -3,8 +3,11 @@
 mod calls;
 mod command;
 mod crashes;
+mod dumps;
 mod failures;
 mod fences;
 mod house;
 mod races;
+#[path = "../../../support/dumps/restore.rs"]
+mod restore;
 mod servers;

@@ -1,10 +1,15 @@
 //! The command, run as a user runs it.
 
 mod command;
+#[cfg(feature = "mongodb")]
+mod dumps;
 mod embedded;
 mod failures;
 mod inventory;
 mod report;
+#[cfg(feature = "mongodb")]
+#[path = "../../../support/dumps/restore.rs"]
+mod restore;
 #[cfg(feature = "mongodb")]
 mod servers;
 #[cfg(all(unix, feature = "mongodb"))]

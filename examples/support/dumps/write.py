@@ -1,0 +1,156 @@
+"""Runs the examples of a release, and writes what they store into dumps. See README.md."""
+
+import http.client
+import json
+import os
+import secrets
+import signal
+import subprocess
+import sys
+import time
+from contextlib import contextmanager
+from pathlib import Path
+
+import pymongo
+import redis
+from bson import json_util
+
+RELEASE, BINARIES = sys.argv[1], Path(sys.argv[2])
+MONGO = pymongo.MongoClient(os.environ["MONGODB_URI"])
+REDIS = redis.Redis.from_url(os.environ["REDIS_URL"], decode_responses=True)
+PASSWORD = "correct horse battery"
+FIRST_RELEASE = RELEASE == "af5cf83"
+
+
+@contextmanager
+def running(program, *arguments, **variables):
+    """A program that is killed with its workers at the end of the block, as in a crash."""
+    process = subprocess.Popen(
+        [BINARIES / program, *arguments],
+        env=os.environ | variables,
+        stdout=subprocess.PIPE,
+        text=True,
+        start_new_session=True,
+    )
+    try:
+        yield process
+    finally:
+        os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+
+
+def run(program, *arguments, **variables):
+    command = [BINARIES / program, *arguments]
+    return subprocess.check_output(command, env=os.environ | variables, text=True)
+
+
+def wait_until(condition):
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+
+
+def dump(name, database):
+    """Writes the database and the fences of Redis, one document a line, and removes both."""
+    lines = [{"database": database}]
+    for collection in sorted(MONGO[database].list_collection_names()):
+        stored = MONGO[database][collection]
+        indexes = [index for index in stored.list_indexes() if index["name"] != "_id_"]
+        lines += [{"collection": collection, "index": index} for index in indexes]
+        lines += [{"collection": collection, "document": document} for document in stored.find()]
+    fences = sorted(REDIS.keys("*:fence"))
+    lines += [{"key": key, "value": REDIS.get(key)} for key in fences]
+    file = Path(__file__).parent / RELEASE / f"{name}.jsonl"
+    file.parent.mkdir(exist_ok=True)
+    options = json_util.CANONICAL_JSON_OPTIONS
+    file.write_text("".join(json_util.dumps(line, json_options=options) + "\n" for line in lines))
+    MONGO.drop_database(database)
+    REDIS.delete(*fences)
+
+
+def booking():
+    database = ["--database", "dumped"]
+    olga = "olga@example.org"
+    run("booking", *database, "create-organiser", olga, BOOKING_ORGANISER_PASSWORD=PASSWORD)
+    arguments = [*database, "--listen", "127.0.0.1:0", "--no-access-log"]
+    if not FIRST_RELEASE:
+        arguments += ["--now", "2031-03-01T12:00:00Z"]
+    with running("booking", *arguments, BOOKING_JWT_SECRET=secrets.token_hex(32)) as service:
+        address = service.stdout.readline().split("http://")[1].strip()
+
+        def call(method, path, token=None, body=None, key=None):
+            headers = {"Content-Type": "application/json"}
+            headers |= {"Authorization": f"Bearer {token}"} if token else {}
+            headers |= {"Idempotency-Key": key} if key else {}
+            connection = http.client.HTTPConnection(address)
+            connection.request(method, path, body and json.dumps(body), headers)
+            response = connection.getresponse()
+            assert response.status < 300, (path, response.read())
+            return json.load(response)
+
+        def login(email, password):
+            return call("POST", "/login", body={"email": email, "password": password})["token"]
+
+        def register(name, password):
+            email = f"{name}@example.org"
+            call("POST", "/register", body={"email": email, "password": password})
+            return login(email, password)
+
+        def slot(title, day, key=None):
+            body = {"title": title, "starts": f"{day}T09:00:00Z", "ends": f"{day}T10:00:00Z"}
+            return "/slots/" + call("POST", "/slots", organiser, body, key)["id"]
+
+        organiser = login(olga, PASSWORD)
+        ann = register("ann", PASSWORD)
+        zoe = register("zoe", "twelve cafe\u0301s please")
+        call("POST", slot("Yoga", "2031-03-10") + "/book", ann)
+        call("POST", slot("Cafe\u0301", "2031-03-10") + "/book", zoe)
+        cancelled = slot("Piano", "2031-03-11")
+        call("POST", cancelled + "/book", ann)
+        call("DELETE", cancelled + "/booking", ann)
+        slot("Massage", "2031-03-11", key="massage")
+        if FIRST_RELEASE:
+            # U+095B is two characters in NFC.
+            register("raj", "\u095b" + "ab" * 63 + "c")
+            call("POST", slot("\u095b" + "x" * 99, "2031-03-12") + "/book", ann)
+            slot("Physio\u00adtherapy", "2031-03-12")
+            slot("\u200b", "2031-03-12")
+            call("POST", slot("Far ahead", "2999-01-01") + "/book", zoe)
+        else:
+            series = {"title": "Tennis", "day": "2031-03-29", "until": "2031-03-31"}
+            series |= {"from": "09:00", "to": "10:00", "zone": "Europe/Berlin", "repeat": "daily"}
+            call("POST", "/series", organiser, series, key="tennis")
+    dump("booking", "dumped")
+
+
+def hostel():
+    arguments = ["--database", "dumped", "--rooms", "3", "--capacity", "4"]
+    run("hostel", *arguments, "--students", "8", "--chaos", "0.4")
+    with running("hostel", *arguments, "--students", "12", "--seed", "2", "--payment-time", "1s"):
+        wait_until(lambda: MONGO.dumped.payments.find_one({"open": True, "state": "authorised"}))
+    dump("hostel", "dumped")
+
+
+def seckill():
+    def database():
+        return next((name for name in MONGO.list_database_names() if "seckill_" in name), None)
+
+    def pending():
+        return database() and MONGO[database()].items.find_one({"pending": {"$exists": True}})
+
+    arguments = ["--keep", "--buyers", "4", "--items", "2", "--stock", "5"]
+    run("seckill", *arguments)
+    dump("seckill", database())
+    crash = ["--mode", "fenced", "--processes", "2", "--crash-after", "item-update"]
+    with running("seckill", *arguments, *crash):
+        wait_until(pending)
+        # A sale that is under way is complete by then; that of the crashed worker is not.
+        time.sleep(1)
+        assert pending()
+    dump("seckill-crashed", database())
+
+
+booking()
+hostel()
+seckill()
