@@ -107,7 +107,7 @@ minimum_rust() {
 examples_alone() {
     local example
     for example in seckill single-flight hostel booking in-axum; do cargo check -p "$example"; done
-    cargo check -p seckill --features mongodb
+    cargo check -p seckill --no-default-features --all-targets
 }
 
 quickstart() { env -u REDIS_URL cargo run --quiet --example quickstart; }
