@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Breaks the library in each of the ways of fault-lab/breaks, and ends with 1 unless the fault lab finds each
+# Breaks the library in each of the ways of tests/fault-lab/breaks, and ends with 1 unless the fault lab finds each
 # within a minute. Breaks whose names are given are the only ones.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -10,7 +10,7 @@ work=$target/fault-breaks
 sources=$work/source
 breaks=("$@")
 if [ $# = 0 ]; then
-    breaks=(fault-lab/breaks/*.patch)
+    breaks=(tests/fault-lab/breaks/*.patch)
     breaks=("${breaks[@]##*/}")
     breaks=("${breaks[@]%.patch}")
 fi
@@ -24,16 +24,16 @@ sed --in-place 's/"\(=\?\)0\.1\.0"/"\10.1.0-broken"/' "$sources/Cargo.toml"
 
 missed=()
 for break in "${breaks[@]}"; do
-    patch --quiet --strip 1 --directory "$sources" <"fault-lab/breaks/$break.patch"
+    patch --quiet --strip 1 --directory "$sources" <"tests/fault-lab/breaks/$break.patch"
     (cd "$sources" && cargo build --quiet --release --package fault-lab --target-dir "$target")
     cp "$target/release/fault-lab" "$work/fault-lab"
     status=0
     # A patch may begin with the options that suit it.
-    read -ra options < <(sed -n 's/^Options: //p' "fault-lab/breaks/$break.patch") || true
+    read -ra options < <(sed -n 's/^Options: //p' "tests/fault-lab/breaks/$break.patch") || true
     "$work/fault-lab" --minutes 1 --seed 1 --stores redis --output "$work/$break" "${options[@]}" \
         >"$work/$break.txt" 2>&1 || status=$?
     # It gives the files that were broken new times, so that they are built again.
-    patch --quiet --reverse --strip 1 --directory "$sources" <"fault-lab/breaks/$break.patch"
+    patch --quiet --reverse --strip 1 --directory "$sources" <"tests/fault-lab/breaks/$break.patch"
     if [ $status = 1 ] && grep -q '^VIOLATION' "$work/$break.txt"; then
         printf '%-32s found: %s\n' "$break" "$(grep -m 1 '^VIOLATION' "$work/$break.txt")"
     else

@@ -17,10 +17,10 @@ has openssl || packages+=(openssl)
 # redis-py, whose lock has to exclude ours; Debian's is seen by Debian's interpreter alone.
 python3 -c 'import redis' 2>/dev/null || /usr/bin/python3 -c 'import redis' 2>/dev/null ||
     packages+=(python3-redis)
-# A browser, its driver and a font, for the page of examples/booking.
+# A browser, its driver and a font, for the page of examples/apps/booking.
 has chromium || has google-chrome || packages+=(chromium fonts-dejavu-core)
 has chromedriver || packages+=(chromium-driver)
-# It reads the metrics of examples/booking, and comes with promtool.
+# It reads the metrics of examples/apps/booking, and comes with promtool.
 has prometheus || packages+=(prometheus)
 # Debian has no MongoDB, and conda-forge has.
 mongodb=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)/target/mongodb

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the tests of examples/booking at the hours and on the days at which calendars are odd, each in
+# Runs the tests of examples/apps/booking at the hours and on the days at which calendars are odd, each in
 # another time zone:
 #   scripts/test-hours.sh [TEST...]
 # For a machine that is busy as well, run it beside `stress --cpu $(nproc)`.

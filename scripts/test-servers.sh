@@ -72,7 +72,7 @@ for line in sys.stdin:
     # What has no server in it, or asks for no lock.
     if name in ("ui", "cache_lock", "test_support", "mongo"):
         continue
-    print("runtime" if name == "cache_lock_runtime" else "test-support:" + name if package == "test-support" else name, program, home, sep="\t")
+    print("runtime" if name == "cache_lock_runtime" else "test-support:" + name if package == "support" else name, program, home, sep="\t")
 '
 }
 

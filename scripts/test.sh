@@ -51,8 +51,8 @@ clippy() {
 
 # A workspace of its own, where clippy is what can be had without building all of its dependencies.
 benchmark() {
-    cargo fmt --manifest-path bench/suite/Cargo.toml --check
-    cargo clippy --manifest-path bench/suite/Cargo.toml --target-dir target --locked --all-targets \
+    cargo fmt --manifest-path benches/comparison/suite/Cargo.toml --check
+    cargo clippy --manifest-path benches/comparison/suite/Cargo.toml --target-dir target --locked --all-targets \
         -- -D warnings
 }
 
@@ -65,7 +65,7 @@ documentation() {
 # The errors that scripts/fault-breaks.sh makes on purpose.
 breaks() {
     local patch
-    for patch in fault-lab/breaks/*.patch; do git apply --check "$patch"; done
+    for patch in tests/fault-lab/breaks/*.patch; do git apply --check "$patch"; done
 }
 
 dependencies() { cargo deny --all-features check bans licenses sources; }

@@ -1,4 +1,4 @@
-//! The runtime of [cache-lock](https://docs.rs/cache-lock): lock managers, leases, fencing tokens
+//! The runtime of `cache-lock`: lock managers, leases, fencing tokens
 //! and the stores that keep locks.
 //!
 //! Use it through the crate `cache-lock`, which adds the attribute.

@@ -11,13 +11,11 @@ use walkdir::{DirEntry, WalkDir};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// How pages outside of the repository, and those of the book, link to its files.
-const REPOSITORY: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/");
-
 /// The files of the repository with this extension, and what is in them.
 fn files(extension: &str) -> impl Iterator<Item = (PathBuf, String)> {
     let is_ours = |entry: &DirEntry| {
-        !["target", ".git"].contains(&entry.file_name().to_str().expect("a name in ASCII"))
+        let name = entry.file_name().to_str().expect("a name in ASCII");
+        !entry.path_is_symlink() && !["target", ".git"].contains(&name)
     };
     let entries = WalkDir::new(ROOT).into_iter().filter_entry(is_ours);
     let paths = entries.map(|entry| entry.expect("it is readable").into_path());
@@ -45,12 +43,11 @@ fn links(page: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// The links of rustdoc to the repository.
-fn links_in_source(source: &str) -> impl Iterator<Item = String> {
-    source.match_indices(REPOSITORY).map(|(start, _)| {
-        let link = &source[start..];
-        link[..link.find([')', '"', '>', '\n']).unwrap_or(link.len())].to_owned()
-    })
+/// The pages that a source file names, such as `docs/redis.md#failover`.
+fn pages_named(source: &str) -> impl Iterator<Item = String> {
+    let words = source.split(|c: char| !c.is_ascii_alphanumeric() && !"/.#-_".contains(c));
+    let pages = words.filter(|word| word.starts_with("docs/") && word.contains(".md"));
+    pages.map(|page| format!("{ROOT}/{}", page.trim_end_matches('.')))
 }
 
 /// The anchors that GitHub, mdBook and rustdoc give to the headings of a page.
@@ -84,11 +81,10 @@ fn anchors(page: &str) -> HashSet<String> {
 /// What is wrong with a link, unless it leads out of the repository.
 fn problem(from: &Path, link: &str) -> Option<&'static str> {
     let (target, anchor) = link.split_once('#').unwrap_or((link, ""));
-    let file = match target.strip_prefix(REPOSITORY) {
-        Some(path) => Path::new(ROOT).join(path),
-        None if target.contains("://") => return None,
-        None if target.is_empty() => from.to_owned(),
-        None => from.parent().expect("it is a file").join(target),
+    let file = match target {
+        _ if target.contains("://") => return None,
+        "" => from.to_owned(),
+        _ => from.parent().expect("it is a file").join(target),
     };
     if !file.exists() {
         return Some("there is no such file");
@@ -100,7 +96,7 @@ fn problem(from: &Path, link: &str) -> Option<&'static str> {
 #[test]
 fn every_link_leads_somewhere() {
     let pages = files("md").map(|(path, text)| (path, links(&text).collect::<Vec<_>>()));
-    let sources = files("rs").map(|(path, text)| (path, links_in_source(&text).collect()));
+    let sources = files("rs").map(|(path, text)| (path, pages_named(&text).collect()));
     let mut broken = Vec::new();
     for (path, links) in pages.chain(sources) {
         let problems = links.iter().filter_map(|link| Some((link, problem(&path, link)?)));

@@ -176,7 +176,7 @@ impl LockManagerBuilder {
     /// lock. It costs each acquisition another round trip, and the way to the replicas. If too few answer
     /// in time, the lock is given back, and the call goes on asking until its timeout; locks that are held
     /// end with their leases. So take fewer than all replicas: one may be down. Limits:
-    /// [redis.md](https://github.com/cache-lock/cache-lock/blob/main/docs/redis.md#failover). Default: 0.
+    /// `docs/redis.md#failover`. Default: 0.
     #[cfg(feature = "redis")]
     pub fn replicas(mut self, replicas: u32) -> Self {
         self.redis.replicas = replicas;

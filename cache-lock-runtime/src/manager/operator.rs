@@ -70,7 +70,7 @@ impl LockManager {
     /// **The holder goes on** until its manager next extends the lease (after a third of `expire` at most), or until the
     /// lease ends if it is not renewed, and may write until then. Raise the fence of what the lock guards to the number that
     /// is returned, and writes with the holder's number are refused from then on: see
-    /// [fencing.md](https://github.com/cache-lock/cache-lock/blob/main/docs/fencing.md).
+    /// `docs/fencing.md`.
     ///
     /// # Errors
     /// Those of [`holder`](Self::holder).

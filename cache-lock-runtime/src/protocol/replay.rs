@@ -1,4 +1,4 @@
-//! Walks through the model of the protocol (`models/`), replayed on the machine and on the
+//! Walks through the model of the protocol (`tests/model/`), replayed on the machine and on the
 //! scripts.
 //!
 //! There is a key queue for each manager of the model, and a real server. What happens to a manager in

@@ -10,7 +10,7 @@ mod without_facade;
 
 /// The attribute's page, whose examples need the facade.
 #[cfg(doctest)]
-#[doc = include_str!("../../../cache-lock-macros/src/cache_lock.md")]
+#[doc = include_str!("../../../docs/attribute.md")]
 mod attribute {}
 
 /// Pages whose listings are whole programs.

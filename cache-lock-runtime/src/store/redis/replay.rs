@@ -1,4 +1,4 @@
-//! Walks through the model of the protocol (`models/`), replayed on the scripts: whatever the
+//! Walks through the model of the protocol (`tests/model/`), replayed on the scripts: whatever the
 //! model's server carries out, a real one does, through the code of the store that builds calls and
 //! reads answers and pushes. Answers, pushes and records must be the model's after each.
 //!

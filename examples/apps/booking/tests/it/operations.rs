@@ -1,0 +1,120 @@
+//! What an operator has from the metrics: alerts, a dashboard, and a Prometheus that reads them from the service.
+
+mod dashboard;
+mod monitor;
+mod picture;
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use test_support::{MongoServer, Process, Prometheus, RedisServer, TempDir, signal, wait_until};
+
+use self::dashboard::Dashboard;
+use self::monitor::Monitor;
+use self::picture::Chart;
+
+/// A file for operators.
+fn operations(file: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/operations").join(file)
+}
+
+/// Two replicas with many clients, which a Prometheus watches.
+struct Storm {
+    monitor: Monitor,
+    prometheus: Prometheus,
+    process: Process,
+    _dir: TempDir,
+    redis: RedisServer,
+}
+
+impl Storm {
+    async fn start() -> Self {
+        let (redis, dir) = (RedisServer::start(), TempDir::new("storm"));
+        let prometheus = Prometheus::start(&operations("alerts.yml"));
+        let mut command = Command::new(env!("CARGO_BIN_EXE_booking"));
+        command
+            .args(["storm", "--replicas", "2", "--clients", "50", "--slots", "20"])
+            .args(["--seconds", "600", "--targets"])
+            .arg(prometheus.targets())
+            .env("REDIS_URL", redis.url())
+            .env("MONGODB_URI", MongoServer::start().uri());
+        let process = Process::spawn(command, dir.path());
+        let monitor = Monitor::new(prometheus.address());
+        monitor.wait_for("both replicas", "sum(up) == 2").await;
+        Self { monitor, prometheus, process, _dir: dir, redis }
+    }
+
+    /// Ends it in order, so that its database goes.
+    fn end(mut self) {
+        signal(self.process.id(), "TERM");
+        wait_until("the storm has ended", || !self.process.is_running());
+        drop(self.prometheus);
+    }
+}
+
+#[test]
+fn alerts_are_as_their_tests_say() {
+    for (what, file) in [("check", "alerts.yml"), ("test", "alerts.test.yml")] {
+        let output = Command::new("promtool")
+            .args([what, "rules"])
+            .arg(operations(file))
+            .output()
+            .expect("promtool comes with prometheus");
+        assert!(output.status.success(), "{output:?}");
+    }
+}
+
+#[test]
+fn dashboard_is_one_that_grafana_can_show() {
+    Dashboard::read().check();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prometheus_reads_a_storm_and_answers_each_query_of_the_dashboard() {
+    let storm = Storm::start().await;
+    let monitor = &storm.monitor;
+    for query in Dashboard::read().queries() {
+        monitor.wait_for("an answer", &query).await;
+    }
+    let working = r#"count(cache_lock_acquisitions_total{prefix="booking:slot",outcome="acquired"} > 0) == 2"#;
+    monitor.wait_for("locks of both replicas", working).await;
+    assert_eq!(monitor.broken_rules().await, [""; 0]);
+
+    storm.redis.kill();
+    monitor.wait_for_alert("CacheLockServerFails").await;
+    storm.end();
+}
+
+/// `cargo test -p booking --test it picture -- --ignored`, for docs/metrics.md: a storm of 45 s, in which Redis stands
+/// still for some seconds.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "it draws docs/metrics.svg"]
+async fn picture_of_a_storm() {
+    const BEFORE: Duration = Duration::from_secs(20);
+    const STILL: Duration = Duration::from_secs(4);
+    const AFTER: Duration = Duration::from_secs(16);
+    let storm = Storm::start().await;
+    // The first seconds are those of the race.
+    tokio::time::sleep(Duration::from_secs(15)).await;
+    tokio::time::sleep(BEFORE).await;
+    storm.redis.stop();
+    tokio::time::sleep(STILL).await;
+    storm.redis.cont();
+    tokio::time::sleep(AFTER).await;
+
+    let dashboard = Dashboard::read();
+    let mut charts = Vec::new();
+    for title in ["Acquisitions", "Wait", "Callers that wait"] {
+        let panel = dashboard.panel(title);
+        let mut lines = Vec::new();
+        for target in &panel.targets {
+            lines.extend(storm.monitor.history(target, BEFORE + STILL + AFTER).await);
+        }
+        charts.push(Chart { title: format!("{title}{}", panel.unit()), lines });
+    }
+    let still = BEFORE.as_secs_f64()..(BEFORE + STILL).as_secs_f64();
+    let picture = picture::svg(&charts, (BEFORE + STILL + AFTER).as_secs_f64(), &still);
+    std::fs::write(operations("../metrics.svg"), picture).expect("the folder is there");
+    storm.end();
+}
