@@ -47,6 +47,22 @@ impl BlockingLockManager {
         Self { manager }
     }
 
+    /// Acquires a lock with the manager's default options, as [`LockManager::lock`] does.
+    ///
+    /// # Errors
+    /// The same as [`acquire`](Self::acquire).
+    pub fn lock(&self, key: impl Into<LockKey>) -> Result<BlockingGuard, LockError> {
+        self.acquire(key, &LockOptions::new())
+    }
+
+    /// Acquires a lock with the manager's default options, or returns `None` if it is held.
+    ///
+    /// # Errors
+    /// The same as [`try_acquire`](Self::try_acquire).
+    pub fn try_lock(&self, key: impl Into<LockKey>) -> Result<Option<BlockingGuard>, LockError> {
+        self.try_acquire(key, &LockOptions::new())
+    }
+
     /// Acquires a lock, and blocks the thread while another holder has it, for as long as the options say.
     ///
     /// It ends within the timeout, or within one attempt (1 s, at most half of the lease) if that is longer.

@@ -136,6 +136,38 @@ impl LockManager {
         scope::with_core(Arc::clone(&self.core), future)
     }
 
+    /// Acquires a lock with the manager's default options. Dropping the guard releases the lock.
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// let locks = cache_lock::LockManager::in_memory();
+    /// let guard = locks.lock("report").await?;
+    /// assert!(locks.try_lock("report").await?.is_none());
+    /// guard.release().await?;
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    ///
+    /// # Errors
+    /// The same as [`acquire`](Self::acquire). Unlike a mutex, it does not wait forever: it returns
+    /// [`LockError::Contended`] after the manager's [`timeout`](LockManagerBuilder::timeout).
+    ///
+    /// # Cancel safety
+    /// The same as [`acquire`](Self::acquire).
+    pub async fn lock(&self, key: impl Into<LockKey>) -> Result<LockGuard, LockError> {
+        self.acquire(key, &LockOptions::new()).await
+    }
+
+    /// Acquires a lock with the manager's default options, or returns `None` if it is held.
+    ///
+    /// # Errors
+    /// The same as [`try_acquire`](Self::try_acquire).
+    ///
+    /// # Cancel safety
+    /// The same as [`acquire`](Self::acquire).
+    pub async fn try_lock(&self, key: impl Into<LockKey>) -> Result<Option<LockGuard>, LockError> {
+        self.try_acquire(key, &LockOptions::new()).await
+    }
+
     /// Acquires a lock, and waits for another holder for as long as the options say.
     ///
     /// # Errors

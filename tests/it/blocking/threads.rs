@@ -111,3 +111,12 @@ fn guard_that_reaches_a_task_is_released_in_the_background() {
     });
     wait_until("it is released", || records(&server) == 0);
 }
+
+#[test]
+fn try_lock_finds_what_lock_holds() {
+    let locks = LockManager::in_memory().blocking();
+    let guard = locks.lock("job").expect("free");
+    assert!(locks.try_lock("job").expect("no failure").is_none());
+    guard.release().expect("no failure");
+    assert!(locks.try_lock("job").expect("no failure").is_some());
+}

@@ -6,7 +6,11 @@ use cache_lock::{LockError, LockManager, LockOptions, SingleFlight, SingleFlight
 
 use crate::common::fleet::{Fleet, PATIENT, on_both_stores};
 
-on_both_stores!(longest_prefix_sets_the_lease, timeout_of_prefix_bounds_each_kind_of_wait);
+on_both_stores!(
+    longest_prefix_sets_the_lease,
+    timeout_of_prefix_bounds_each_kind_of_wait,
+    lock_waits_and_try_lock_does_not
+);
 
 const NONE: LockOptions = LockOptions::new();
 
@@ -45,4 +49,18 @@ async fn timeout_of_prefix_bounds_each_kind_of_wait(fleet: Fleet) {
     let flight = SingleFlight::new();
     let computed = here.single_flight("room:1", &flight, async || Ok::<_, ()>(1)).await;
     assert!(matches!(computed, Err(SingleFlightError::Lock(LockError::Contended { .. }))));
+}
+
+/// With the manager's timeout `try_lock` would hang, and without it `lock` would fail.
+async fn lock_waits_and_try_lock_does_not(fleet: Fleet) {
+    let builder = LockManager::builder().timeout(hours(1));
+    let locks = fleet.build(builder.options_for("room", NONE.expire(hours(2)))).await;
+    let first = locks.try_lock("room:1").await.expect("no failure").expect("free");
+    assert!(locks.try_lock("room:1").await.expect("no failure").is_none());
+
+    let (second, released) = tokio::join!(biased; locks.lock("room:1"), first.release());
+    released.expect("no failure");
+    let _second = second.expect("the first holder released the lock");
+    let holder = locks.holder("room:1").await.expect("no failure").expect("held");
+    assert!(holder.remaining > Some(hours(1)), "the prefix sets the lease");
 }

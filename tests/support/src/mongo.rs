@@ -30,7 +30,7 @@ impl MongoServer {
         static SHARED: OnceLock<MongoServer> = OnceLock::new();
         SHARED.get_or_init(|| match env::var("MONGODB_URI") {
             Ok(uri) if !uri.is_empty() => Self { uri, _private: None },
-            _ => Self::launch(),
+            _ => Self::private(),
         })
     }
 
@@ -40,7 +40,12 @@ impl MongoServer {
         &self.uri
     }
 
-    fn launch() -> Self {
+    /// A server of its own, for a program that chooses the name of its database.
+    ///
+    /// # Panics
+    /// When the machine cannot run a server.
+    #[must_use]
+    pub fn private() -> Self {
         let dir = TempDir::new("mongodb");
         let mut command = Command::new(SCRIPT);
         command.arg(dir.path());
