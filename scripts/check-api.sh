@@ -10,8 +10,8 @@ export LC_ALL=C
 # The format of rustdoc's JSON changes with the toolchain, and the crate public-api reads one.
 toolchain='rustc 1.95.'
 if [[ $(rustc --version) != "$toolchain"* ]]; then
-    echo "the check of the public API is left out: it needs ${toolchain%.}"
-    exit
+    echo "the check of the public API needs ${toolchain%.}" >&2
+    exit 3
 fi
 
 # Prints the public items of the runtime in the current directory. The facade re-exports all of them.

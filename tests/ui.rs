@@ -1,12 +1,9 @@
-//! A binary of its own, since it runs cargo and is checked with other features than the rest.
+//! What the attribute refuses, word for word. It is a binary of its own, since it runs cargo.
 //!
-//! What the attribute refuses, word for word, and what it must accept.
-//!
-//! The wording of rustc changes from release to release, and lists of implementing types with the
-//! features of the crate. So the `.stderr` files are those of one toolchain and of the default
-//! features; elsewhere the cases are left out, and the run says so. What must be accepted is built
-//! with all features all the same, in `pass-2021` and `pass-2024`. `TRYBUILD=overwrite` renews the
-//! files.
+//! The wording of rustc changes from release to release, and lists of implementing types change with
+//! the features of the crate. So the `.stderr` files are those of one toolchain and of the default
+//! features; elsewhere the cases are left out, and the run says so. `TRYBUILD=overwrite` renews the
+//! files. The packages `pass-2021` and `pass-2024` build and run the cases that must be accepted.
 
 use std::{
     io::{Write as _, stderr},
@@ -22,9 +19,8 @@ fn ui() {
         writeln!(stderr(), "tests/ui is left out: {reason}").expect("standard error is there");
         return;
     }
-    let cases = trybuild::TestCases::new();
-    cases.pass("tests/ui/pass/*/*.rs");
-    cases.compile_fail("tests/ui/fail/*/*.rs");
+    // With a pass case among them, trybuild would start cargo once for each case.
+    trybuild::TestCases::new().compile_fail("tests/ui/fail/*/*.rs");
 }
 
 fn reason_to_leave_out() -> Option<String> {

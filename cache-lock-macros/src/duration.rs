@@ -43,7 +43,7 @@ pub(crate) fn negative(name: &str) -> String {
     format!("`{name}` must not be negative")
 }
 
-/// The error for a bare integer that is too small for milliseconds.
+/// The message for a bare integer that is too small for milliseconds.
 pub(crate) fn bare(name: &str, millis: u64) -> String {
     let problem =
         format!("a bare integer counts milliseconds, and {millis}ms is probably a mistake");

@@ -67,7 +67,8 @@ impl Errors {
 
     #[cfg(test)]
     pub(crate) fn messages(self) -> Vec<String> {
-        self.errors.into_iter().flatten().map(|error| error.to_string()).collect()
+        let errors = self.errors.into_iter().flatten().map(|error| error.to_string());
+        errors.chain(self.warnings.into_iter().map(|(_, message)| message)).collect()
     }
 }
 

@@ -33,11 +33,9 @@ pub(crate) fn expand(
 }
 
 /// A statement that declares the guard's name, for the function that is emitted beside errors. Without
-/// it, rustc reports each use of the guard in the body. If the body `consumes` the guard, the type is
-/// the guard itself, not a reference. `is_plain`: the function is no `async fn`.
+/// it, rustc reports each use of the guard in the body. `is_plain`: the function is no `async fn`.
 pub(crate) fn bind_only(
     args: &Args,
-    consumes: bool,
     is_plain: bool,
     crate_path: &CratePath,
 ) -> Option<TokenStream> {
@@ -45,14 +43,13 @@ pub(crate) fn bind_only(
     let site = Span::mixed_site();
     let private = crate_path.private(site);
     let cache_lock = crate_path.at(site);
-    let reference = (!consumes).then(|| quote_spanned!(site=> &));
     let guard = match &args.keys {
         Some(_) => "LockSet",
         None if is_plain => "BlockingGuard",
         None => "LockGuard",
     };
     let guard = Ident::new(guard, site);
-    let ty = quote_spanned!(site=> #reference #cache_lock::#guard);
+    let ty = quote_spanned!(site=> &#cache_lock::#guard);
     let ty = if args.when.is_some() { quote_spanned!(site=> #private::Option<#ty>) } else { ty };
     Some(quote_spanned!(site=> let #bind = (|| -> #ty { loop {} })();))
 }

@@ -51,34 +51,26 @@ fn cache_lock_at(args: TokenStream, item: TokenStream, default_path: TokenStream
             if syn::parse2::<Expr>(item.clone()).is_ok() { TokenStream::new() } else { item };
         return quote!(#errors #item);
     };
-    let mut consumes_guard = false;
     if let Some(function) = Function::new(written.clone(), &args, &mut errors) {
         let key = scope::key(&args, &function, &mut errors);
         scope::check_bind(&args, &function, &mut errors);
-        consumes_guard = mistakes::check(&args, &function, &mut errors);
+        mistakes::check(&args, &function, &mut errors);
         if errors.is_empty() {
             return expand::expand(&args, function, &key, &crate_path, errors.into_warnings());
         }
     }
-    let item = without_lock(written, &args, consumes_guard, &crate_path);
+    let item = without_lock(written, &args, &crate_path);
     let errors = errors.into_compile_errors();
     quote!(#errors #item)
 }
 
 /// The function without the lock, so that callers and editors resolve it despite the errors.
-fn without_lock(
-    mut item: ItemFn,
-    args: &Args,
-    consumes_guard: bool,
-    crate_path: &CratePath,
-) -> ItemFn {
+fn without_lock(mut item: ItemFn, args: &Args, crate_path: &CratePath) -> ItemFn {
     signature::strip_lock_keys(&mut item);
     item.attrs.retain(|attr| !signature::is_cache_lock(attr));
     // A parameter may be used only by the attribute.
     item.attrs.push(parse_quote!(#[allow(unused_variables)]));
-    if let Some(bind) =
-        expand::bind_only(args, consumes_guard, signature::is_plain(&item), crate_path)
-    {
+    if let Some(bind) = expand::bind_only(args, signature::is_plain(&item), crate_path) {
         item.block.stmts.insert(0, Stmt::Expr(Expr::Verbatim(bind), None));
     }
     item

@@ -13,8 +13,7 @@ use crate::{
 
 mod guard;
 
-/// Reports the mistakes. Returns whether the body consumes the guard that it only borrows.
-pub(crate) fn check(args: &Args, function: &Function, errors: &mut Errors) -> bool {
+pub(crate) fn check(args: &Args, function: &Function, errors: &mut Errors) {
     check_forgotten_key(args, function, errors);
     if let Some(keys) = &args.keys {
         check_keys(keys, args, function, errors);
@@ -48,8 +47,9 @@ pub(crate) fn check(args: &Args, function: &Function, errors: &mut Errors) -> bo
             "each call would create a `LockManager` with connections or memory of its own; create the manager when the program starts, and name it here, as in `with = self.locks`",
         );
     }
-    let Some(bind) = &args.bind else { return false };
-    guard::check(bind, args.when.is_some(), &function.body, errors)
+    if let Some(bind) = &args.bind {
+        guard::check(bind, args.when.is_some(), &function.body, errors);
+    }
 }
 
 /// Reports a function without a key that has a parameter which looks like one. Its calls would wait for each

@@ -168,7 +168,7 @@ pub struct UnfencedGuard {
     state: GuardState,
 }
 
-// As for `LockManager`.
+// A panic in the user's code cannot leave a lease half changed: that code never runs under the lease's mutex.
 impl UnwindSafe for UnfencedGuard {}
 impl RefUnwindSafe for UnfencedGuard {}
 

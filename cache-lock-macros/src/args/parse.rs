@@ -95,10 +95,10 @@ impl Args {
                 let expected = "`keys` must be an expression for the values of several keys, such as `keys = items`";
                 self.keys = Some(values::expression(name, input, expected)?);
             }
-            "timeout" => self.timeout = Some(values::time(name, input)?),
+            "timeout" => self.timeout = Some(values::time(name, input, errors)?),
             "expire" => self.expire = Some(values::limited_time(name, input, errors)?),
             "renew" => self.renew = Some(values::boolean(input)?),
-            "max_hold" => self.max_hold = Some(values::time(name, input)?),
+            "max_hold" => self.max_hold = Some(values::time(name, input, errors)?),
             "bind" => self.bind = Some(values::binding(input)?),
             "or_else" => self.or_else = Some(values::or_else(input)?),
             "on_lost" => {

@@ -114,7 +114,11 @@ pub(super) fn template(literal: &LitStr, errors: &mut Errors) -> Template {
     Template { span: literal.span(), segments, is_whole }
 }
 
-pub(super) fn time(name: &'static str, input: ParseStream<'_>) -> syn::Result<Time> {
+pub(super) fn time(
+    name: &'static str,
+    input: ParseStream<'_>,
+    errors: &mut Errors,
+) -> syn::Result<Time> {
     let expected = || {
         format!(
             "expected a duration: a string such as \"2s\", an integer for milliseconds, or the path of a `const` of type `Duration`; write `{name} = \"2s\"`"
@@ -126,7 +130,7 @@ pub(super) fn time(name: &'static str, input: ParseStream<'_>) -> syn::Result<Ti
     }
     let span = input.span();
     match input.parse() {
-        Ok(Expr::Lit(literal)) => literal_time(name, &literal.lit, expected),
+        Ok(Expr::Lit(literal)) => literal_time(name, &literal.lit, expected, errors),
         Ok(Expr::Path(path)) => Ok(Time::Const(path)),
         Ok(other) => Err(syn::Error::new_spanned(other, expected())),
         Err(_) => Err(syn::Error::new(span, expected())),
@@ -139,7 +143,7 @@ pub(super) fn limited_time(
     input: ParseStream<'_>,
     errors: &mut Errors,
 ) -> syn::Result<Time> {
-    let time = time(name, input)?;
+    let time = time(name, input, errors)?;
     if let Time::Millis(millis, span) = time
         && let Err(message) = duration::check(name, millis)
     {
@@ -148,7 +152,7 @@ pub(super) fn limited_time(
     Ok(time)
 }
 
-/// A bare integer below this limit is refused, since the user probably means seconds. 0 is the same
+/// A bare integer below this limit is reported, since the user probably means seconds. 0 is the same
 /// in any unit.
 const BARE_MIN: u64 = 100;
 
@@ -156,11 +160,19 @@ fn literal_time(
     name: &'static str,
     literal: &Lit,
     expected: impl Fn() -> String,
+    errors: &mut Errors,
 ) -> syn::Result<Time> {
     let millis = match literal {
         Lit::Str(text) => duration::parse(name, &text.value()),
         Lit::Int(int) if int.suffix().is_empty() => match int.base10_parse() {
-            Ok(millis @ 1..BARE_MIN) => Err(duration::bare(name, millis)),
+            Ok(millis @ 1..BARE_MIN) => {
+                let message = duration::bare(name, millis);
+                if duration::check(name, millis).is_err() {
+                    return Err(syn::Error::new(literal.span(), message));
+                }
+                errors.warn(literal.span(), message);
+                Ok(millis)
+            }
             Ok(millis) => Ok(millis),
             Err(_) => Err(duration::too_long(name)),
         },

@@ -1,8 +1,8 @@
 //! Mistakes of a body that moves or releases the borrowed guard. Rustc reports a variable of the
-//! expansion that cannot be moved; the errors here name a fix.
+//! expansion that cannot be moved; the warnings here name a fix.
 //!
-//! Only certain mistakes are errors: `spawn` functions require `'static`. If the body rebinds the
-//! guard's name, the name may mean another value, so nothing is reported. Rustc reports the rest.
+//! They are not errors, since a macro cannot know what `spawn` or `release` resolves to. If the body
+//! rebinds the guard's name, the name may mean another value, so nothing is reported.
 
 use proc_macro2::{Ident, Span, TokenStream, TokenTree};
 use quote::ToTokens as _;
@@ -14,32 +14,22 @@ use syn::{
 
 use crate::{errors::Errors, key::unspaced, pattern};
 
-/// Reports misuse of the guard `bind`, an `Option` if the attribute has `when`. Returns whether the
-/// body consumes the guard.
-pub(super) fn check(bind: &Ident, is_option: bool, body: &[Stmt], errors: &mut Errors) -> bool {
+/// Reports misuse of the guard `bind`, an `Option` if the attribute has `when`.
+pub(super) fn check(bind: &Ident, is_option: bool, body: &[Stmt], errors: &mut Errors) {
     let mut search = Search {
         bind,
         is_option,
         starter: None,
         is_later: false,
         is_bound_anew: false,
-        is_released: false,
         found: Vec::new(),
-        drops: Vec::new(),
     };
     for statement in body {
         search.visit_stmt(statement);
     }
-    if search.is_bound_anew {
-        return false;
+    if !search.is_bound_anew {
+        search.found.into_iter().for_each(|(span, message)| errors.warn(span, message));
     }
-    for (span, message) in search.found {
-        errors.at(span, message);
-    }
-    for span in search.drops {
-        errors.warn(span, only_borrows(bind));
-    }
-    search.is_released
 }
 
 struct Search<'a> {
@@ -50,10 +40,7 @@ struct Search<'a> {
     /// Whether the visited code runs in that task or thread.
     is_later: bool,
     is_bound_anew: bool,
-    is_released: bool,
     found: Vec<(Span, String)>,
-    /// The calls of `drop` on the guard. They compile, and have no effect.
-    drops: Vec<Span>,
 }
 
 impl Search<'_> {
@@ -120,7 +107,7 @@ impl<'ast> Visit<'ast> for Search<'_> {
         let Expr::Path(path) = &*call.func else { return visit::visit_expr_call(self, call) };
         let is_drop = path.path.segments.last().is_some_and(|name| name.ident == "drop");
         if is_drop && call.args.len() == 1 && self.may_release(&call.args[0]) {
-            self.drops.push(path.path.segments[0].ident.span());
+            self.found.push((path.path.segments[0].ident.span(), only_borrows(self.bind)));
         }
         if !asks_for_static(&path.path) {
             return visit::visit_expr_call(self, call);
@@ -149,10 +136,13 @@ impl<'ast> Visit<'ast> for Search<'_> {
 
     fn visit_expr_method_call(&mut self, call: &'ast ExprMethodCall) {
         if self.may_release(&call.receiver) && call.method == "release" {
-            self.is_released = true;
             self.found.push((call.method.span(), only_borrows(self.bind)));
         }
-        visit::visit_expr_method_call(self, call);
+        self.visit_expr(&call.receiver);
+        // A closure that is passed to a method, such as `map`, usually runs before the task starts.
+        let starter = self.starter.take_if(|_| !self.is_later);
+        call.args.iter().for_each(|arg| self.visit_expr(arg));
+        self.starter = starter.or(self.starter.take());
     }
 
     fn visit_macro(&mut self, mac: &'ast Macro) {

@@ -47,7 +47,7 @@ pub fn record() -> Result<PrometheusHandle, BuildError> {
     describe_counter!("booking_bookings_total", "Bookings and cancellations");
     describe_counter!("booking_passwords_hashed_total", "Passwords hashed or compared");
     describe_gauge!("booking_connections", "Open connections");
-    // It is there before the first login.
+    // Register the series now, so that `rate()` sees the first login.
     counter!("booking_passwords_hashed_total").increment(0);
     Ok(recorded)
 }

@@ -35,7 +35,7 @@ const ALWAYS_SERVED: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
 /// host twice, which two servers in a row may read in two ways.
 pub async fn admit(mut request: Request, next: Next) -> Response {
     if request.headers().get_all(header::HOST).iter().count() > 1 {
-        return ApiError::Malformed("A request has one `Host`.".into()).into_response();
+        return ApiError::Malformed("A request has at most one `Host`.".into()).into_response();
     }
     let reserved = request.extensions().get::<Reserved>().is_some();
     if reserved && !ALWAYS_SERVED.contains(&request.uri().path()) {

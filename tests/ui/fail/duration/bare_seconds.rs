@@ -1,8 +1,13 @@
+#![deny(deprecated)]
 use cache_lock::{LockError, cache_lock};
 
-#[cache_lock(prefix = "orders", timeout = 5, expire = 10, max_hold = 60)]
-async fn save(id: u64) -> Result<(), LockError> {
-    let _ = id;
+#[cache_lock(prefix = "orders", timeout = 5, max_hold = 60)]
+async fn warns() -> Result<(), LockError> {
+    Ok(())
+}
+
+#[cache_lock(prefix = "orders", expire = 10)]
+async fn is_too_short() -> Result<(), LockError> {
     Ok(())
 }
 

@@ -20,6 +20,7 @@ async fn stays(shared: Arc<Mutex<u64>>) -> Result<i64, LockError> {
     let second = tokio::spawn(async move { *other.lock().await + Order { lock: 2 }.lock });
     let third = tokio::spawn(async move { format!("{}", shared.lock().await) });
     let fourth = std::thread::spawn(|| [1, 2].map(|lock| lock + 1).len());
+    tokio::spawn(std::future::ready(Some(1).map(|n| n + lock.token().as_i64())));
     let lost = std::thread::scope(|scope| scope.spawn(|| lock.is_lost()).join().unwrap());
     assert!(!lost);
     assert_eq!(second.await.unwrap(), 12);
