@@ -31,7 +31,7 @@ pub(crate) struct Options {
     /// Writes the results as an array of JSON objects, one for each row of the tables
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
-    /// Writes benchmarks.md and the charts into this directory [default: docs/ of the repository,
+    /// Writes benchmarks.md, the tables and the charts into this directory [default: docs/ of the repository,
     /// if the run is complete]
     #[arg(long, value_name = "DIR")]
     pub(crate) docs: Option<PathBuf>,

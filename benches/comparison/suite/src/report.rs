@@ -22,9 +22,8 @@ pub(crate) fn write(options: &Options, results: &[Results<'_>]) -> Result<(), Er
             println!("{error}");
         }
     }
-    let targets = targets::all(results);
-    if !targets.is_empty() {
-        println!("Targets\n\n{}", table::for_terminal(&targets::table(&targets)));
+    if let Some(targets) = targets::table(results) {
+        println!("Targets\n\n{}", table::for_terminal(&targets));
     }
     if let Some(file) = &options.json {
         let rows: Vec<Row> = results.iter().flat_map(Row::all).collect();
@@ -34,7 +33,8 @@ pub(crate) fn write(options: &Options, results: &[Results<'_>]) -> Result<(), Er
         let charts = docs.join("benchmarks");
         fs::create_dir_all(&charts)?;
         figures::draw_all(results, &charts)?;
-        fs::write(docs.join("benchmarks.md"), markdown::document(options, results, &targets))?;
+        fs::write(docs.join("benchmarks.md"), markdown::summary(options, results))?;
+        fs::write(charts.join("tables.md"), markdown::tables(results))?;
         println!("{} is written.", docs.join("benchmarks.md").display());
     }
     Ok(())

@@ -7,7 +7,6 @@ mod leases;
 
 use std::{path::Path, time::Duration};
 
-pub(crate) use self::crowds::MANY;
 use crate::{
     cli::{Options, ROUNDS, Workload},
     implementation::{Kind, Peer, Tuning},
@@ -88,12 +87,6 @@ impl Case {
         }
     }
 
-    /// In all of its processes.
-    pub(crate) fn callers(&self) -> u32 {
-        let of = |task: &Task| if let Task::Crowd { callers, .. } = task { *callers } else { 1 };
-        self.tasks.iter().map(of).sum()
-    }
-
     fn is_wanted(&self, texts: &[String]) -> bool {
         let name = format!("{}, {}", self.kind.name(), self.settings());
         texts.is_empty() || texts.iter().any(|text| name.contains(&**text))
@@ -128,7 +121,7 @@ pub(crate) fn plan(options: &Options, directory: &Path) -> Vec<Plan> {
 /// The pauses of those that ask again, in ms.
 const RETRIES: [u64; 3] = [2, 5, 20];
 /// That of a quick run, and of workloads in which all of them would take too long.
-const RETRY: u64 = 5;
+pub(crate) const RETRY: u64 = 5;
 
 fn retries(options: &Options) -> &'static [u64] {
     if options.quick { &[RETRY] } else { &RETRIES }

@@ -25,7 +25,7 @@ pub(super) fn draw_all(results: &[Results<'_>], directory: &Path) -> Result<(), 
         match workload {
             Workload::Uncontended => chart::bars(
                 &svg,
-                "One acquire and release, nobody else about",
+                "One acquire and release, without contention",
                 "median of the rounds, on a runtime of one thread",
                 &bars(results, by_figure, |measured| {
                     measured.case.flavour == Flavour::CurrentThread && sends(measured)
@@ -57,7 +57,7 @@ pub(super) fn draw_all(results: &[Results<'_>], directory: &Path) -> Result<(), 
             Workload::Scaling => chart::lines(
                 &svg,
                 &format!("{} at once on one key, from 1 to 64 processes", results.plan.size),
-                "time until all are through",
+                "total time",
                 "processes",
                 &lines(results),
                 time,
@@ -77,12 +77,12 @@ pub(super) fn of(workload: Workload) -> &'static [(&'static str, &'static str)] 
     match workload {
         Workload::Uncontended => &[("uncontended", "The time of an acquire and release")],
         Workload::Seckill => &[
-            ("seckill", "The time until all callers are through"),
+            ("seckill", "The total time of 1,000 callers"),
             ("seckill-commands", "The commands sent for each acquisition"),
         ],
         Workload::HandOff => &[("hand-off", "The time of a hand-off between two processes")],
         Workload::Processes => &[
-            ("processes", "The time until the callers of four processes are through"),
+            ("processes", "The total time of four processes"),
             ("processes-commands", "The commands sent for each acquisition"),
         ],
         Workload::Scaling => &[("scaling", "The time over the number of processes")],
@@ -98,9 +98,9 @@ pub(super) fn of(workload: Workload) -> &'static [(&'static str, &'static str)] 
 }
 
 fn crowd(results: &Results<'_>, title: &str, walls: &Path, commands: &Path) -> Result<(), Error> {
-    let subtitle = "time until all are through, median of the rounds";
+    let subtitle = "total time, median of the rounds";
     chart::bars(walls, title, subtitle, &bars(results, by_figure, all), time)?;
-    let subtitle = "commands that clients sent, for each acquisition";
+    let subtitle = "commands sent per acquisition";
     chart::bars(commands, title, subtitle, &bars(results, by_commands, sends), digits)
 }
 

@@ -13,16 +13,16 @@ pub(super) fn title(plan: &Plan) -> String {
 
 fn name(workload: Workload) -> &'static str {
     match workload {
-        Workload::Uncontended => "(a) One caller, nobody else about",
-        Workload::Seckill => "(b) Seckill, all callers of one process at once on two keys",
+        Workload::Uncontended => "(a) One caller, no contention",
+        Workload::Seckill => "(b) Seckill, one process on two keys",
         Workload::HandOff => "(c) Hand-off between two processes",
-        Workload::Processes => "(d) Many callers of several processes at once on one key",
-        Workload::Scaling => "(e) The same callers from more and more processes",
-        Workload::IdleKeys => "(f) One caller, keys of others on the server",
-        Workload::Leases => "(g) Locks that are held",
+        Workload::Processes => "(d) Several processes on one key",
+        Workload::Scaling => "(e) The same callers spread over more processes",
+        Workload::IdleKeys => "(f) One caller, unrelated keys on the server",
+        Workload::Leases => "(g) Renewing held locks",
         Workload::ForeignHolder => "(h) Waiting for a foreign program",
         Workload::Burst => "(i) Many callers at once, each on a free key",
-        Workload::OwnKeys => "(j) One caller in each process, which comes back to its keys",
+        Workload::OwnKeys => "(j) Processes that reuse their keys",
         Workload::Sets => "(k) Eight locks at once, without contention",
     }
 }
@@ -38,16 +38,16 @@ pub(super) fn of(results: &Results<'_>) -> Table {
 fn waits(results: &Results<'_>, rows: &[Row]) -> Table {
     let figure = match results.plan.workload {
         Workload::Uncontended | Workload::IdleKeys | Workload::OwnKeys | Workload::Sets => {
-            "a cycle"
+            "time per cycle"
         }
-        Workload::HandOff | Workload::ForeignHolder => "a hand-off",
-        _ => "all of them",
+        Workload::HandOff | Workload::ForeignHolder => "time per hand-off",
+        _ => "total time",
     };
     let heads = [
         "implementation",
         "settings",
         figure,
-        "from .. to",
+        "range",
         "ratio",
         "errors",
         "commands sent",
@@ -65,7 +65,7 @@ fn waits(results: &Results<'_>, rows: &[Row]) -> Table {
             row.implementation.to_owned(),
             row.settings.clone(),
             time(row.figure_us),
-            format!("{} .. {}", time(row.figure_us_min), time(row.figure_us_max)),
+            format!("{} to {}", time(row.figure_us_min), time(row.figure_us_max)),
             digits(row.figure_us / first),
             row.errors.to_string(),
             digits(row.commands_per_acquisition),

@@ -20,7 +20,7 @@ fn rounds(options: &Options) -> u32 {
 }
 
 fn size(options: &Options) -> String {
-    format!("{} times in a round", cycles(options))
+    format!("{} cycles per round", cycles(options))
 }
 
 pub(super) fn uncontended(options: &Options) -> Plan {
@@ -91,7 +91,7 @@ pub(super) fn own_keys(options: &Options) -> Plan {
                 1 => ("one process", vec![Task::Cycle { cycles }]),
                 _ => {
                     let task = |process| Task::ComeBack { cycles, process };
-                    ("two processes, each tenth time a key of the other", vec![task(0), task(1)])
+                    ("two processes, every tenth key is the other's", vec![task(0), task(1)])
                 }
             };
             cases.push(Case {

@@ -119,8 +119,8 @@ impl Breadth {
     }
 }
 
-/// The number of callers with which the peers take part. Up to it the client's CPU has a target.
-pub(crate) const MANY: u32 = 256;
+/// The number of callers with which the peers take part.
+const MANY: u32 = 256;
 
 /// No caller waits for a holder: what is measured is how much a connection carries. A few callers that
 /// come back, and bursts.
