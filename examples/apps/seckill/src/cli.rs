@@ -58,6 +58,10 @@ pub struct Options {
     #[arg(long, default_value_t = 1, allow_negative_numbers = true, value_parser = clap::value_parser!(u32).range(1..=256))]
     pub processes: u32,
 
+    /// Also prints a histogram of the waits for each mode.
+    #[arg(long, conflicts_with = "json")]
+    pub histograms: bool,
+
     /// Draws the distribution of the waits into this SVG file.
     #[arg(long, value_name = "FILE.svg")]
     pub plot: Option<PathBuf>,

@@ -24,7 +24,7 @@ async fn main() -> ExitCode {
 /// Returns whether every mode kept what it promises.
 async fn run(options: Options) -> Result<bool, Error> {
     options.check()?;
-    let json = options.json;
+    let (json, histograms) = (options.json, options.histograms);
     // A path that cannot be written is found before the sale, not after it.
     let picture = options.plot.clone();
     if let Some(path) = &picture {
@@ -39,6 +39,9 @@ async fn run(options: Options) -> Result<bool, Error> {
     let report = run.start().await?;
     if let Some(path) = picture {
         fs::write(&path, draw(&header, &report)).map_err(|error| plot_error(&path, error))?;
+    }
+    if histograms {
+        print(&report.histograms());
     }
     if json {
         print(&format!("{}\n", report.json()?));

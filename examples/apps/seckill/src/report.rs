@@ -320,14 +320,19 @@ impl Report {
         serde_json::to_string(&JsonReport { modes: modes.collect(), ok: self.is_ok() })
     }
 
-    /// Table, distributions, remarks and verdict.
+    /// A histogram of the waits for each mode.
+    #[must_use]
+    pub fn histograms(&self) -> String {
+        let modes = self.modes.iter().filter(|mode| !mode.waits.is_empty());
+        modes
+            .map(|mode| format!("\nWaits of {}\n{}", mode.mode.name(), mode.waits.bars()))
+            .collect()
+    }
+
+    /// The table, remarks and verdict.
     #[must_use]
     pub fn text(&self) -> String {
-        let mut text = self.table() + &self.shares();
-        for mode in self.modes.iter().filter(|mode| !mode.waits.is_empty()) {
-            text += &format!("\nWaits of {}\n{}", mode.mode.name(), mode.waits.bars());
-        }
-        text += "\n";
+        let mut text = self.table() + &self.shares() + "\n";
         for mode in &self.modes {
             if let Some(note) = mode.note() {
                 text += &format!("{note}.\n");

@@ -125,6 +125,17 @@ fn a_frozen_buyer_does_damage_under_the_lock_and_none_under_the_fence() {
 }
 
 #[test]
+fn histograms_appear_only_on_request() {
+    let has_histogram = |flags: &[&str]| {
+        let stdout = seckill(&[&["--buyers", "100"], flags].concat()).stdout;
+        assert!(stdout.lines().last().is_some_and(|line| line.starts_with("OK")), "{stdout}");
+        (stdout.contains("Waits of fenced"), stdout.contains('█'))
+    };
+    assert_eq!(has_histogram(&[]), (false, false));
+    assert_eq!(has_histogram(&["--histograms"]), (true, true));
+}
+
+#[test]
 fn the_report_says_what_it_ran_on_and_what_came_out() {
     let output = seckill(&["--stall", "--buyers", "100", "--stock", "30"]);
     assert_eq!(output.code, Some(0), "{output:?}");
@@ -133,8 +144,6 @@ fn the_report_says_what_it_ran_on_and_what_came_out() {
         "Locks: in the memory of this process",
         "Inventory: in the memory of this process",
         "* expected",
-        "Waits of fenced",
-        "█",
         "fenced: one buyer slept through the end of its lease, and its late write was refused",
         "OK: an order for every piece sold in fenced, atomic; orders and stock disagree in \
          naive, lock, as expected.",
