@@ -11,8 +11,9 @@ export LC_ALL=C
 toolchain='rustc 1.95.'
 if [[ $(rustc --version) != "$toolchain"* ]]; then
     echo "the check of the public API needs ${toolchain%.}" >&2
-    exit 3
+    exit 1
 fi
+[ "${1:-}" != --is-possible ] || exit 0
 
 # Prints the public items of the runtime in the current directory. The facade re-exports all of them.
 listing() { # FEATURES
@@ -39,7 +40,7 @@ status=0
 for features in all none; do
     # Deprecated names are hidden from the docs.
     today=$(RUSTDOCFLAGS=--document-hidden-items listing $features)
-    for released in tests/releases/*/api-$features.txt; do
+    for released in tests/releases/*/api-"$features".txt; do
         accepted=$(dirname "$released")/api-changes.txt
         [ -f "$accepted" ] || accepted=/dev/null
         gone=$(comm -23 "$released" <(sort <<<"$today") | grep -vxFf "$accepted" || true)

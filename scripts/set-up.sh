@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Installs what the tests need and the machine lacks, where it can: as root, with apt. Elsewhere it
-# names what is missing and fails.
+# Installs what `scripts/test.sh` needs, or with `--all` what `scripts/test.sh --all` needs. That takes root and
+# apt; without them it names what is missing and fails.
 set -euo pipefail
 
 has() { command -v "$1" >/dev/null; }
 
-if ! has cargo || ! cargo fmt --version >/dev/null 2>&1 || ! cargo clippy --version >/dev/null 2>&1; then
-    echo "missing: Rust with rustfmt and clippy; see https://rustup.rs" >&2
+if ! has cargo; then
+    echo "missing: Rust; see https://rustup.rs" >&2
     exit 1
 fi
 
@@ -17,15 +17,21 @@ has openssl || packages+=(openssl)
 # redis-py, whose lock has to exclude ours; Debian's is seen by Debian's interpreter alone.
 python3 -c 'import redis' 2>/dev/null || /usr/bin/python3 -c 'import redis' 2>/dev/null ||
     packages+=(python3-redis)
-# A browser, its driver and a font, for the page of examples/apps/booking.
-has chromium || has google-chrome || packages+=(chromium fonts-dejavu-core)
-has chromedriver || packages+=(chromium-driver)
-# It reads the metrics of examples/apps/booking, and comes with promtool.
-has prometheus || packages+=(prometheus)
+if [ "${1:-}" = --all ]; then
+    if ! cargo fmt --version >/dev/null 2>&1 || ! cargo clippy --version >/dev/null 2>&1; then
+        echo "missing: rustfmt and clippy; run: rustup component add rustfmt clippy" >&2
+        exit 1
+    fi
+    has shellcheck || packages+=(shellcheck)
+    # The booking service has a web page and metrics.
+    has chromium || has google-chrome || packages+=(chromium fonts-dejavu-core)
+    has chromedriver || packages+=(chromium-driver)
+    has prometheus || packages+=(prometheus)
+fi
 # Debian has no MongoDB, and conda-forge has.
 mongodb=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)/target/mongodb
 PATH=$PATH:$mongodb/bin
-if [ -z "${MONGODB_URI:-}" ] && ! has mongod && has micromamba; then
+if ! has mongod && has micromamba; then
     echo "installing MongoDB into target/mongodb"
     if ! micromamba create --quiet --yes --prefix "$mongodb" --override-channels --channel conda-forge \
         mongodb=8 || ! "$mongodb/bin/mongod" --version >/dev/null; then
@@ -34,7 +40,7 @@ if [ -z "${MONGODB_URI:-}" ] && ! has mongod && has micromamba; then
     fi
 fi
 # What runs the MongoDB stand-in.
-if [ -z "${MONGODB_URI:-}" ] && ! has mongod; then
+if ! has mongod; then
     has javac || packages+=(default-jdk-headless)
     has mvn || packages+=(maven)
 fi

@@ -143,7 +143,8 @@ table="suite $(cut -f 1 <<<"$suites" | tr '\n' ' ')"
 for server in "${servers[@]}"; do
     # As it is called: Debian's is one of several programs, by its name.
     server=$(cd "$(dirname "$server")" && pwd)/$(basename "$server")
-    version=$(version "$server") && [ -n "$version" ] || fail "$server is no Redis or Valkey"
+    version=$(version "$server") || version=
+    [ -n "$version" ] || fail "$server is not Redis or Valkey"
     if has_tls "$server"; then tls=yes; else tls=no; fi
     printf '\n== %s (%s)%s\n' "$version" "$server" "$([ $tls = yes ] || echo ', without TLS')"
     column=${version/ /-}$([ $tls = yes ] || echo '*')

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Runs a command with a private Redis and MongoDB beside it:
-#   scripts/with-services.sh cargo run --release -p seckill
+#   scripts/with-services.sh cargo run -p seckill
 # The command finds them in REDIS_URL and MONGODB_URI. One that the environment already names is
 # used as it is. Ends with the command's exit code and stops exactly what it started.
+# shellcheck disable=SC2317,SC2329 # Traps and `ready` call the functions that look unreachable.
 set -euo pipefail
 scripts=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 

@@ -28,8 +28,10 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
+          # The fault lab builds the last release from the history.
+          fetch-depth: 0
           persist-credentials: false
-      - run: sudo env "PATH=$PATH" CARGO_HOME="$HOME/.cargo" RUSTUP_HOME="$HOME/.rustup" ./scripts/set-up.sh
+      - run: sudo env "PATH=$PATH" CARGO_HOME="$HOME/.cargo" RUSTUP_HOME="$HOME/.rustup" ./scripts/set-up.sh --all
       - run: ./.ci/run
 
   mongodb:
@@ -46,7 +48,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: sudo env "PATH=$PATH" CARGO_HOME="$HOME/.cargo" RUSTUP_HOME="$HOME/.rustup" ./scripts/set-up.sh
+      - run: sudo env "PATH=$PATH" CARGO_HOME="$HOME/.cargo" RUSTUP_HOME="$HOME/.rustup" ./scripts/set-up.sh --all
       - run: cargo test -p seckill -p hostel -p booking -p single-flight --all-features
 
   servers:

@@ -1,0 +1,31 @@
+#!/usr/bin/env bash
+# Follows the README's install lines, in an empty project outside the checkout.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+root=$PWD
+mkdir -p "${CARGO_TARGET_DIR:=target}"
+CARGO_TARGET_DIR=$(cd "$CARGO_TARGET_DIR" && pwd)
+export CARGO_TARGET_DIR
+
+outside=$(mktemp -d)
+trap 'rm -rf "$outside"' EXIT
+ln -s "$root" "$outside/cache-lock"
+cargo new --quiet --vcs none "$outside/shop"
+sed -n '/^\[dependencies\]$/,/^```$/{/ = /p;}' README.md >>"$outside/shop/Cargo.toml"
+cp examples/flash_sale.rs "$outside/shop/src/main.rs"
+# With the same versions, most dependencies have been checked already.
+cp Cargo.lock "$outside/shop"
+
+echo "as a path dependency"
+(cd "$outside/shop" && cargo check --quiet)
+
+if [ -e .git ] && [ "$(git rev-parse --is-shallow-repository)" = false ]; then
+    echo "as a git dependency"
+    (cd "$outside/shop" && cargo add --quiet cache-lock --git "file://$root" && cargo check --quiet)
+fi
+
+echo "the command"
+install=(cargo install --locked --path cache-lock-cli)
+grep -qF "${install[*]}" README.md
+"${install[@]}" --quiet --debug --root "$outside"
+"$outside/bin/cache-lock" --version

@@ -1,0 +1,39 @@
+# shellcheck shell=bash
+# Runs the steps of scripts/test.sh, and reports their times.
+
+title=
+passed=0
+left_out=()
+# One line for each step that has ended: its seconds and its title.
+table=
+
+summary() {
+    local status=$?
+    printf '\n== Seconds of each step\n%s' "$table"
+    if [ $status != 0 ]; then
+        printf '\n== FAILED: %s (exit code %d)\n' "$title" $status
+        return
+    fi
+    printf '\n== All %d checks passed in %d min %d s\n' "$passed" $((SECONDS / 60)) $((SECONDS % 60))
+    for title in ${left_out[@]+"${left_out[@]}"}; do printf '== Left out: %s\n' "$title"; done
+}
+trap summary EXIT
+trap 'exit 130' INT
+trap 'exit 143' TERM
+
+step() { # TITLE COMMAND...
+    title=$1
+    local start=$SECONDS
+    shift
+    printf '\n== %s\n' "$title"
+    "$@"
+    local took=$((SECONDS - start))
+    printf '== %s: ok, %d s\n' "$title" $took
+    table+=$(printf '%6d  %s' $took "$title")$'\n'
+    passed=$((passed + 1))
+}
+
+leave_out() { # TITLE REASON
+    printf '\n== %s: left out, %s\n' "$1" "$2"
+    left_out+=("$1 ($2)")
+}
