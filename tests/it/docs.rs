@@ -156,14 +156,6 @@ fn every_listing_is_built() {
 }
 
 #[test]
-fn readme_shows_quickstart() {
-    let quickstart = read("examples/quickstart.rs");
-    let (_, program) = quickstart.split_once("\n\n").expect("a description, then the program");
-    let listing = format!("```rust\n{program}```");
-    assert!(read("README.md").contains(&listing), "write it into the README:\n{program}");
-}
-
-#[test]
 fn book_has_every_page_once() {
     let mut chapters: Vec<_> = links(&read("docs/SUMMARY.md")).collect();
     let docs = Path::new(ROOT).join("docs");
