@@ -7,7 +7,7 @@ use crate::{
     error::Error,
 };
 
-/// Runs commands under a lock that is exclusive across a fleet, and shows and checks locks on Redis.
+/// Runs commands under a distributed lock, and inspects and checks locks on Redis.
 #[derive(Debug, Parser)]
 #[command(name = "cache-lock", version, after_help = EXAMPLES)]
 pub(crate) struct Options {
@@ -25,16 +25,16 @@ Examples:
 Exit codes:
   64   the command line is wrong
   69   the server cannot be reached, or refuses a request
-  `cache-lock exec --help` has those of exec.";
+  `cache-lock exec --help` lists the exit codes of exec.";
 
 /// What all commands have in common.
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Options of all commands")]
+#[command(next_help_heading = "Global options")]
 pub(crate) struct Server {
-    /// The server that keeps the locks: redis://, rediss://, unix:// or redis-sentinel://
+    /// The server that stores the locks: redis://, rediss://, unix:// or redis-sentinel://
     #[arg(long, global = true, env = "REDIS_URL", hide_env_values = true, value_name = "URL")]
     pub(crate) redis: Option<String>,
-    /// Prints JSON, errors included
+    /// Prints JSON, including errors
     #[arg(long, global = true)]
     pub(crate) json: bool,
 }

@@ -14,10 +14,10 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let number = text[..text.len() - unit.len()].parse::<u64>();
     let factor = UNITS.into_iter().find(|(known, _)| *known == unit);
     let (Ok(number), Some((_, factor))) = (number, factor) else {
-        return Err("write it like 500ms, 10s, 5m or 1h".to_owned());
+        return Err("expected a duration such as 500ms, 10s, 5m or 1h".to_owned());
     };
     let duration = Duration::from_millis(number.saturating_mul(factor));
-    if duration > LONGEST { Err("24h at most".to_owned()) } else { Ok(duration) }
+    if duration > LONGEST { Err("the maximum is 24h".to_owned()) } else { Ok(duration) }
 }
 
 #[cfg(test)]

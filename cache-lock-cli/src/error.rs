@@ -26,7 +26,7 @@ const NOT_FOUND: u8 = 127;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error(
-        "no server: set REDIS_URL, or write --redis, as in `--redis redis://redis.internal:6379`"
+        "no server: set REDIS_URL or pass --redis, as in `--redis redis://redis.internal:6379`"
     )]
     NoServer,
     #[error("there is no command `{0}`; `cache-lock --help` lists them")]
@@ -35,19 +35,19 @@ pub(crate) enum Error {
     Lock(#[from] LockError),
     #[error("cannot run `{}`: {error}", program.display())]
     Command { program: OsString, error: io::Error },
-    #[error("lock `{key}` was lost: {reason}; the command was ended")]
+    #[error("lock `{key}` was lost: {reason}; the command was terminated")]
     Lost { key: String, reason: LostReason },
     #[error(transparent)]
     Server(#[from] BackendError),
-    #[error("the server gives an unexpected answer: {0}")]
+    #[error("unexpected response from the server: {0}")]
     Unexpected(#[from] redis::ParsingError),
     #[error(
-        "a lock is released by its holder, which `cache-lock show KEY` names; to take it away from there, add --force"
+        "a lock is normally released by its holder (see `cache-lock show KEY`); add --force to take it away"
     )]
     NoForce,
-    #[error("there is no terminal to ask on; add --yes")]
+    #[error("cannot ask for confirmation without a terminal; add --yes")]
     NoTerminal,
-    #[error("cannot watch over the command: {0}")]
+    #[error("cannot supervise the command: {0}")]
     System(#[from] io::Error),
 }
 
@@ -89,12 +89,12 @@ impl Error {
 /// What is wrong with the lock of a command that has an exit code of its own.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Warning {
-    #[error("lock `{key}` was lost: {reason}; the command runs on without it")]
+    #[error("lock `{key}` was lost: {reason}; the command keeps running without it")]
     Lost { key: String, reason: LostReason },
-    #[error("{0}; the lock is free when its lease ends")]
+    #[error("{0}; the lock becomes free when its lease expires")]
     NotReleased(LockError),
     #[error(
-        "the command has exited, but processes that it started still run; lock `{key}` is held until they end"
+        "the command has exited, but processes that it started are still running; lock `{key}` is held until they exit"
     )]
     Lingering { key: String },
     #[error("the watchdog process was killed, so the command was killed too")]

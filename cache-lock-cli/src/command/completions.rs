@@ -8,7 +8,7 @@ use std::{
 use clap::CommandFactory;
 use clap_complete::Shell;
 
-/// Prints the completions of a shell
+/// Prints a shell completion script
 ///
 /// For bash: cache-lock completions bash > ~/.local/share/bash-completion/completions/cache-lock
 #[derive(Debug, clap::Args)]

@@ -22,31 +22,33 @@ use super::{
 use crate::{cli::Server, error::Error};
 
 const AFTER_HELP: &str = "\
-It acquires and releases a lock of its own, and leaves nothing behind. What the server's user may not look at is named.
+It acquires and releases a test lock, and leaves nothing behind. The report lists the checks that \
+the user's ACL does not allow.
 
 Exit codes:
-  0   no error was found; with --strict no warning either
-  1   there is an error, or with --strict a warning
+  0   no error was found (with --strict, no warning either)
+  1   an error was found (with --strict, an error or a warning)
   64  an argument is wrong
   69  the server cannot be reached";
 
 /// There is a problem that counts.
 const UNSOUND: u8 = 1;
 
-/// Checks the server for all that makes locks unsafe or slow.
+/// Checks the server for problems that make locks unsafe or slow.
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct Options {
-    /// Fails for warnings, too.
+    /// Also fails on warnings.
     #[arg(long)]
     strict: bool,
-    /// Problems that are known, and left out.
+    /// Known problems to leave out of the report.
     #[arg(long, value_enum, value_delimiter = ',', value_name = "PROBLEM")]
     ignore: Vec<Problem>,
-    /// The prefix of the lock that is acquired as a trial: one of yours, if the user may touch no others.
+    /// The prefix of the test lock. Use one of your own prefixes if the user's ACL allows no
+    /// others.
     #[arg(long, default_value = "cache-lock")]
     prefix: String,
-    /// How many keys are searched for locks without expiry.
+    /// How many keys to scan for locks without an expiry.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(..=1_000_000_000))]
     keys: u64,
 }

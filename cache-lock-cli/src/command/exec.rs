@@ -21,44 +21,48 @@ mod terminal;
 pub(crate) mod watchdog;
 mod watchdog_handle;
 
-/// Runs a command while it holds a lock: flock(1) for a fleet
+/// Runs a command while holding a lock, like flock(1) across machines
 ///
-/// The command runs once the lock is acquired, and the lock is released when the command ends. It finds the key in
-/// CACHE_LOCK_KEY, and in CACHE_LOCK_TOKEN a number that rises with each holder: with it, a database can refuse the
-/// writes of a stale one.
+/// The command starts once the lock is acquired, and the lock is released when the command exits.
+/// CACHE_LOCK_KEY contains the key. CACHE_LOCK_TOKEN contains a fencing token, which increases with
+/// each holder, so that a database can reject the writes of a stale holder.
 ///
-/// Signals and job control reach the command. TERM, INT, HUP and QUIT reach its descendants too, and the lock is then
-/// held until all of them have exited. While a job is stopped (Ctrl-Z), its lease is not renewed, and --on-lost applies.
+/// Signals and job control are forwarded to the command. TERM, INT, HUP and QUIT also reach its
+/// descendants, and the lock is then held until all of them have exited. While a job is stopped
+/// (Ctrl-Z), its lease is not renewed, and --on-lost applies.
 ///
-/// If the lease cannot be renewed, or this program is killed or frozen, the command and its descendants are dead before
-/// the lease ends. After a forced release, or if the server loses its data, they may run beside the next holder until
-/// the next renewal finds out and --grace has passed.
+/// If the lease cannot be renewed, or this program is killed or frozen, the command and its
+/// descendants are killed before the lease expires. After a forced release, or if the server loses
+/// its data, they may run at the same time as the next holder until the next renewal detects the
+/// loss and --grace has passed.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXIT_CODES)]
 pub(crate) struct Options {
-    /// The lock: commands with the same key take turns, on all machines
+    /// The key of the lock. Commands with the same key take turns across all machines
     key: String,
-    /// Fails at once if the lock is taken, without a message
+    /// Fails immediately, without a message, if the lock is held
     #[arg(short, long, conflicts_with = "wait")]
     nonblock: bool,
-    /// Longest wait for the lock, as 500ms, 10s, 5m or 1h [default: no limit]
+    /// How long to wait for the lock, such as 500ms, 10s, 5m or 1h [default: no limit]
     #[arg(short, long, value_name = "TIME", value_parser = duration)]
     wait: Option<Duration>,
-    /// Exit code if the lock is taken
+    /// Exit code if the lock is held
     #[arg(short = 'E', long, value_name = "CODE", default_value_t = crate::error::CONTENDED)]
     conflict_exit_code: u8,
-    /// Lease length: a machine that crashes blocks the lock for this long, and an outage of the server may last a little
-    /// less than half of it (12s of 30s)
+    /// Lease length. A crashed machine blocks the lock for up to this long, and the lock survives a
+    /// server outage of a little less than half of it (12s of 30s)
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
     expire: Duration,
-    /// Keeps the lock taken for this long, also if the command ends sooner: for cron jobs of machines whose clocks differ
+    /// Holds the lock for at least this long, even if the command exits sooner. Use it for cron
+    /// jobs on machines whose clocks differ
     #[arg(long, value_name = "TIME", default_value = "0s", hide_default_value = true, value_parser = duration)]
     hold_at_least: Duration,
-    /// What becomes of the command if the lock is lost
+    /// What happens to the command if the lock is lost
     #[arg(long, value_name = "ACTION", default_value = "kill")]
     on_lost: OnLost,
-    /// The longest time between TERM and KILL if the command is ended. KILL never comes after the end of the lease; if
-    /// renewals fail, TERM precedes it by a sixth of --expire at most
+    /// The longest time between TERM and KILL when the command is terminated. KILL is never sent
+    /// later than the end of the lease. If renewals fail, TERM precedes KILL by at most a sixth of
+    /// --expire
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
     grace: Duration,
     /// The command and its arguments
@@ -68,18 +72,18 @@ pub(crate) struct Options {
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  that of the command; 128 + N if signal N has ended it
+  the command's exit code, or 128 + N if signal N terminated it
   64   the command line is wrong
   69   the server cannot be reached, or refuses the lock
-  71   the system refuses what guards the command: a signal handler, or the watchdog
-  75   the lock is taken
-  76   the lock was lost, and the command was ended
+  71   a signal handler or the watchdog could not be set up
+  75   the lock is held
+  76   the lock was lost, and the command was terminated
   126  the command cannot be executed
   127  the command was not found";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum OnLost {
-    /// Ends it and its descendants: TERM, and KILL after --grace
+    /// Terminates the command and its descendants with TERM, then KILL after --grace
     Kill,
     /// Writes a warning to standard error
     Warn,

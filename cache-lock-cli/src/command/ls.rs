@@ -10,8 +10,9 @@ use super::{
 use crate::{cli::Server, error::Error};
 
 const AFTER_HELP: &str = "\
-With --json each lock is one line: {\"key\", \"lease\": {\"holder\": {\"host\", \"process\"}, \"remaining_ms\", \"kept\", \
-\"retainable\"}, \"fence\", \"waiters\": [..]}. `holder` is null for other libraries, `remaining_ms` if the record has no expiry.
+With --json, each lock is one line: {\"key\", \"lease\": {\"holder\": {\"host\", \"process\"}, \
+\"remaining_ms\", \"kept\", \"retainable\"}, \"fence\", \"waiters\": [..]}. `holder` is null for \
+other libraries, and `remaining_ms` is null if the key has no expiry.
 
 The server's user needs `+scan +eval +getrange +get +pttl +zrange`.";
 
@@ -19,11 +20,11 @@ The server's user needs `+scan +eval +getrange +get +pttl +zrange`.";
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct Options {
-    /// Which keys, as a glob: `room:*`. It is matched by the server.
+    /// A glob that the server matches against the keys, such as `room:*`.
     #[arg(default_value = "*")]
     pattern: String,
-    /// Lists the locks of other libraries, too: all strings of up to 128 bytes that expire, or that have a fence.
-    /// Some may be no locks.
+    /// Also lists the locks of other libraries: all strings of up to 128 bytes that have an expiry
+    /// or a fencing token. Some of them may not be locks.
     #[arg(long)]
     all: bool,
 }
@@ -38,7 +39,9 @@ async fn list(server: &Server, options: &Options) -> Result<ExitCode, Error> {
     let found = search.run(&locks).await?;
     if found.denied > 0 {
         let (denied, why) = (found.denied, &found.why);
-        eprintln!("cache-lock: {denied} strings may not be read, and may be locks ({why})");
+        eprintln!(
+            "cache-lock: {denied} strings may be locks, but the user may not read them ({why})"
+        );
     }
     if server.json {
         print(&found.locks.iter().map(json).collect::<String>());

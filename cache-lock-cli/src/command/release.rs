@@ -16,12 +16,13 @@ use super::{
 use crate::{cli::Server, error::Error};
 
 const AFTER_HELP: &str = "\
-The holder is not stopped: it goes on until its manager next extends the lease (after a third of it at most), and may \
-write until then. Raise the fence of what the lock guards to the number that is printed, and its writes are refused.
+The holder is not stopped. It keeps running and may write until its next renewal (within a third \
+of the lease). To reject its writes, raise the fence of the protected resource to the printed \
+fencing token.
 
 Exit codes:
   0   the lock was taken away
-  1   the lock was free, or another holder has it by now; nothing was changed
+  1   the lock was free, or has a new holder; nothing was changed
   64  an argument is wrong or missing
   69  the server cannot be reached, or refuses the request";
 
@@ -32,12 +33,12 @@ const UNCHANGED: u8 = 1;
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct Options {
-    /// The key, as `room:42`.
+    /// The key, such as `room:42`.
     key: String,
-    /// Takes the lock away though another process holds it. There is no other way from outside of that process.
+    /// Releases the lock even though another process holds it. Required.
     #[arg(long)]
     force: bool,
-    /// Does not ask first.
+    /// Does not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
 }
@@ -78,8 +79,8 @@ async fn release(server: &Server, options: &Options) -> Result<ExitCode, Error> 
         json(&Outcome { key: &options.key, released: true, holder, fence: Some(number) })
     } else {
         format!(
-            "{name} was taken away from {}, which goes on until it next extends the lease.\n\
-             Raise the fence of what the lock guards to {number}, and its writes are refused from then on.\n",
+            "{name} was taken away from {}, which keeps running until its next renewal.\nTo reject \
+             its writes, raise the fence of the protected resource to {number}.\n",
             lease.held_by()
         )
     });

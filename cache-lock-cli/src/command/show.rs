@@ -12,7 +12,7 @@ use super::{
 use crate::{cli::Server, error::Error};
 
 const AFTER_HELP: &str = "\
-With --json the lock is an object as of `cache-lock ls`; `lease` is null if the lock is free.
+With --json, the output has the same format as `cache-lock ls`; `lease` is null if the lock is free.
 
 Exit codes:
   0   the lock is held
@@ -24,15 +24,15 @@ Exit codes:
 const FREE: u8 = 1;
 
 const ENDLESS: &str = "\
-The record has no expiry, so the lock stays taken when its holder is gone. If nothing holds it, take it away:
+The key has no expiry, so the lock stays held after its holder is gone. If nothing holds it, take it away:
 `cache-lock release --force KEY`
 ";
 
-/// Shows one lock: its holder, its lease, its waiters, its fence.
+/// Shows the holder, lease, waiters and fencing token of one lock.
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct Options {
-    /// The key, as `room:42`.
+    /// The key, such as `room:42`.
     key: String,
 }
 
@@ -75,12 +75,12 @@ fn described(lock: &LockRecords) -> String {
 }
 
 fn left(lease: &Lease) -> String {
-    let Some(left) = lease.remaining() else { return "without an end".to_owned() };
+    let Some(left) = lease.remaining() else { return "no expiry".to_owned() };
     let more = match lease {
         Lease { kept: true, .. } => {
-            "; its section is over, and `hold_at_least` or a ticket keeps the lock"
+            "; its holder has finished, and `hold_at_least` or a ticket keeps the lock"
         }
-        Lease { retainable: true, .. } => "; the manager may retain it between two sections",
+        Lease { retainable: true, .. } => "; the manager may retain it between critical sections",
         _ => "",
     };
     format!("{left:.1?} left, unless it is extended{more}")

@@ -34,7 +34,7 @@ pub(crate) fn assert_lost(command: Running) {
     let error = output.stderr.lines().find(|line| line.starts_with("cache-lock: "));
     let error = error.expect("an error");
     assert!(error.starts_with("cache-lock: lock `job` was lost: "), "{error}");
-    assert!(error.ends_with("; the command was ended"), "{error}");
+    assert!(error.ends_with("; the command was terminated"), "{error}");
 }
 
 /// Waits until the server has extended the lease of `job` so many times.

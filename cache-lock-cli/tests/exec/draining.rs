@@ -63,7 +63,7 @@ fn slow_worker_gets_one_term_and_no_kill_while_the_lock_is_held() {
     family.let_worker_exit();
     let output = command.finish();
     assert_eq!(output.stdout.matches("worker got TERM").count(), 1, "{}", output.stdout);
-    assert!(output.stderr.contains("lock `job` is held until they end"), "{}", output.stderr);
+    assert!(output.stderr.contains("lock `job` is held until they exit"), "{}", output.stderr);
 }
 
 #[test]
@@ -113,5 +113,5 @@ fn full_standard_error_does_not_hide_renewals_from_the_watchdog() {
     assert!(!family.is_dead());
     family.let_worker_exit();
     reader.let_worker_exit();
-    assert!(command.finish().stderr.contains("is held until they end"));
+    assert!(command.finish().stderr.contains("is held until they exit"));
 }

@@ -83,8 +83,8 @@ fn error_says_what_to_do() {
     redis.kill();
     let url = format!("redis://:secret@127.0.0.1:{port}");
     for (arguments, code, error) in [
-        (&["exec", "job", "true"][..], 64, "set REDIS_URL, or write --redis"),
-        (&["exec", "--redis", "", "job", "true"], 64, "set REDIS_URL, or write --redis"),
+        (&["exec", "job", "true"][..], 64, "set REDIS_URL or pass --redis"),
+        (&["exec", "--redis", "", "job", "true"], 64, "set REDIS_URL or pass --redis"),
         (&["exec", "--redis", "http://a", "job", "true"], 64, "redis://"),
         (&["exec", "job"], 64, "<COMMAND>"),
         (&["exec", "job", "--redis", &url, "true"], 69, "cannot connect to"),

@@ -77,7 +77,7 @@ fn warning_leaves_the_command_alone() {
     let command = Running::start("sh", &command);
     let _ = command.told("ready");
     redis.cli(&["DEL", "job"]);
-    let _ = command.told("; the command runs on without it");
+    let _ = command.told("; the command keeps running without it");
     command.process.signal("USR1");
     assert_eq!(command.finish().code, Some(5));
 }

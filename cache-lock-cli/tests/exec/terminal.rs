@@ -134,7 +134,7 @@ fn lock_is_held_after_ctrl_c_until_the_worker_has_exited() {
     shell.type_in(&format!("$LOCK job --grace 0s -- {command}\n"));
     shell.wait_for("ready");
     shell.type_in(CTRL_C);
-    shell.wait_for("is held until they end");
+    shell.wait_for("is held until they exit");
     shell.type_in(CTRL_Z);
     shell.wait_for("Stopped");
     shell.wait_for(PROMPT);
@@ -172,7 +172,7 @@ fn command_does_not_go_on_if_its_lock_was_lost_while_it_was_stopped() {
     shell.wait_for("Stopped");
     assert_eq!(exec(&redis.url(), &["job"], "exit 0").finish().code, Some(0));
     shell.type_in("fg\n");
-    shell.wait_for("the command was ended");
+    shell.wait_for("the command was terminated");
     shell.wait_for_code(76);
 }
 

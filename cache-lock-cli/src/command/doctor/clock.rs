@@ -39,7 +39,7 @@ pub(super) async fn check(locks: &LockManager, report: &mut Report) {
     if apart > APART + trip / 2 {
         let side = if server > here { "ahead of" } else { "behind" };
         let fact = format!(
-            "the server's clock is {apart:.1?} {side} that of this machine, give or take {:.1?}",
+            "the server's clock is {apart:.1?} {side} this machine's clock, give or take {:.1?}",
             trip / 2
         );
         report.find(Problem::Clock, fact);

@@ -75,7 +75,7 @@ fn memory(info: &InfoDict, report: &mut Report) {
         let mebibytes = |bytes: f64| rounded(bytes / f64::from(1 << 20));
         report.figure("memory_mib", mebibytes(used));
         if most == 0.0 {
-            report.find(Problem::NoMaxmemory, "the server has no limit of memory");
+            report.find(Problem::NoMaxmemory, "the server has no memory limit");
         } else {
             report.figure("maxmemory_mib", mebibytes(most));
             if let Some(policy) = policy.filter(|policy| policy != "noeviction") {
@@ -92,7 +92,7 @@ fn memory(info: &InfoDict, report: &mut Report) {
         report.figure("evicted_keys", evicted);
         if evicted > 0 {
             let fact = format!(
-                "the server has evicted {evicted} keys since its start; held locks may be among them"
+                "the server has evicted {evicted} keys since it started; held locks may be among them"
             );
             report.find(Problem::Evicted, fact);
         }
@@ -101,7 +101,7 @@ fn memory(info: &InfoDict, report: &mut Report) {
 
 fn persistence(info: &InfoDict, report: &mut Report) {
     if info.get::<u8>("aof_enabled") == Some(0) {
-        let fact = "a server that is restarted has forgotten the locks since its last snapshot (`appendonly no`)";
+        let fact = "a restart loses the locks acquired since the last snapshot (`appendonly no`)";
         report.find(Problem::Persistence, fact);
     }
     for (field, what) in
@@ -115,7 +115,7 @@ fn persistence(info: &InfoDict, report: &mut Report) {
 
 fn replication(info: &InfoDict, report: &mut Report) {
     if info.get::<String>("role").is_some_and(|role| role != "master") {
-        report.find(Problem::ReadOnly, "the server is a replica, and takes no locks");
+        report.find(Problem::ReadOnly, "the server is a replica, so it cannot grant locks");
     }
     let replicas = info.get::<u64>("connected_slaves").unwrap_or(0);
     report.figure("replicas", replicas);
@@ -124,7 +124,7 @@ fn replication(info: &InfoDict, report: &mut Report) {
     }
     // The server counts them if it needs any.
     if info.get::<u64>("min_slaves_good_slaves").is_none() {
-        let fact = "the server goes on granting locks when it has lost its replicas (`min-replicas-to-write 0`)";
+        let fact = "the server keeps granting locks when it has lost its replicas (`min-replicas-to-write 0`)";
         report.find(Problem::MinReplicas, fact);
     }
     let written = info.get::<u64>("master_repl_offset").unwrap_or(0);
@@ -138,7 +138,7 @@ fn replication(info: &InfoDict, report: &mut Report) {
         if field("state") != Some("online") || lag >= LAG || behind >= BEHIND {
             let (host, port) = (field("ip").unwrap_or("?"), field("port").unwrap_or("?"));
             let fact = format!(
-                "the replica {host}:{port} is {behind} bytes behind, and was last heard {lag} s ago"
+                "the replica {host}:{port} is {behind} bytes behind, and last responded {lag} s ago"
             );
             report.find(Problem::ReplicaLag, fact);
         }
@@ -159,7 +159,7 @@ fn connections(info: &InfoDict, report: &mut Report) {
         report.figure("rejected_connections", rejected);
         if rejected > 0 {
             let fact = format!(
-                "the server has refused {rejected} connections since its start, as it had too many"
+                "the server has refused {rejected} connections since it started, because it was at its connection limit"
             );
             report.find(Problem::Rejected, fact);
         }

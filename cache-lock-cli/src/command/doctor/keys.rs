@@ -23,7 +23,9 @@ pub(super) async fn check(locks: &LockManager, most: u64, report: &mut Report) {
     if !found.complete {
         report.miss(
             "the other keys",
-            format!("{most} were searched for locks without expiry; --keys sets how many"),
+            format!(
+                "only {most} keys were scanned for locks without expiry; raise --keys to scan more"
+            ),
         );
     }
     let leases = found.locks.iter().filter_map(|lock| Some((&lock.key, lock.lease.as_ref()?)));

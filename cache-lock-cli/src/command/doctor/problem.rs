@@ -39,9 +39,9 @@ pub(super) enum Problem {
     Cluster,
     /// The server is a replica
     ReadOnly,
-    /// A trial lock fails
+    /// A test lock fails
     CannotLock,
-    /// The user lacks rules that every lock needs
+    /// The user lacks ACL rules that every lock needs
     Rights,
     /// The server may evict held locks
     Eviction,
@@ -57,33 +57,33 @@ pub(super) enum Problem {
     Polling,
     /// The memory is nearly full
     MemoryFull,
-    /// A restart forgets locks
+    /// A restart loses locks
     Persistence,
-    /// A crash of the machine forgets the locks of half a minute
+    /// A machine crash loses the locks of the last half minute
     Fsync,
-    /// A primary that is cut off goes on granting locks
+    /// An isolated primary keeps granting locks
     MinReplicas,
     /// A replica is behind
     ReplicaLag,
     /// There are fewer than three sentinels
     FewSentinels,
-    /// A sentinel of the URL does not answer
+    /// A sentinel in the URL does not respond
     SilentSentinel,
     /// The sentinels have no replica to promote
     NoReplica,
-    /// The server's clock and that of this machine differ
+    /// The server's clock differs from this machine's clock
     Clock,
-    /// Commands have held up the server
+    /// Slow commands have blocked the server
     SlowCommands,
     /// A script that hangs cannot be killed soon
     BusyReply,
-    /// The server has nearly as many connections as it takes
+    /// The server is near its connection limit
     Connections,
     /// The server has refused connections
     Rejected,
-    /// The server has no limit of memory
+    /// The server has no memory limit
     NoMaxmemory,
-    /// A crash of the machine forgets the locks of a second
+    /// A machine crash loses the locks of the last second
     FsyncDelay,
     /// The user may not count the subscribers of a channel
     SubscriberCount,
@@ -95,35 +95,36 @@ impl Problem {
         use Severity::{Error, Hint, Warning};
         match self {
             Self::Version => (Error, "Update the server: the scripts need Redis 6.2 or Valkey."),
-            Self::Cluster => (Warning, "Add no shard, or move the locks to a standalone server."),
+            Self::Cluster => {
+                (Warning, "Do not add shards, or move the locks to a standalone server.")
+            }
             Self::ReadOnly => {
-                (Error, "Connect to the primary, or name the sentinels: `redis-sentinel://..`.")
+                (Error, "Connect to the primary, or through the sentinels: `redis-sentinel://..`.")
             }
             Self::CannotLock => {
-                (Error, "Mend what the server says; until then no lock can be acquired.")
+                (Error, "Fix the reported error. Until then, no lock can be acquired.")
             }
-            Self::Rights => (Error, "Give the user these rules."),
+            Self::Rights => (Error, "Give the user these ACL rules."),
             Self::Eviction => (
                 Error,
-                "Set `maxmemory-policy noeviction`, or give the locks a server of their own.",
+                "Set `maxmemory-policy noeviction`, or move the locks to a dedicated server.",
             ),
-            Self::Evicted => (
-                Error,
-                "Fence all writes, and give the server more memory or the locks another one.",
-            ),
+            Self::Evicted => {
+                (Error, "Fence all writes, and add memory or move the locks to another server.")
+            }
             Self::NoExpiry => (
                 Error,
-                "Look at each with `cache-lock show`; if nothing holds it, `cache-lock release --force`.",
+                "Inspect each lock with `cache-lock show`. If nothing holds it, run `cache-lock release --force`.",
             ),
             Self::SentinelQuorum => {
                 (Error, "Bring the missing sentinels back: without a quorum there is no failover.")
             }
             Self::SaveFailed => {
-                (Error, "Look into the server's log, and at its disk: it may refuse all writes.")
+                (Error, "Check the server's log and disk. The server may refuse all writes.")
             }
             Self::Polling => (
                 Warning,
-                "Give the user the channels and lists of docs/redis.md, and connect without a proxy that speaks RESP2.",
+                "Give the user the ACL rules for channels and waiting lists in docs/redis.md, and avoid proxies that only speak RESP2.",
             ),
             Self::MemoryFull => {
                 (Warning, "Raise `maxmemory`, or remove data: a full server refuses new locks.")
@@ -132,26 +133,26 @@ impl Problem {
             Self::Fsync => (Warning, "Set `appendfsync everysec` or `always`."),
             Self::MinReplicas => (
                 Warning,
-                "Set `min-replicas-to-write 1`, so that a primary that is cut off grants no locks.",
+                "Set `min-replicas-to-write 1`, so that an isolated primary grants no locks.",
             ),
             Self::ReplicaLag => (
                 Warning,
-                "Look at the replica and the network: a failover to it loses the last locks.",
+                "Check the replica and the network. A failover to this replica loses the most recent locks.",
             ),
             Self::FewSentinels => {
-                (Warning, "Run three sentinels at least, on machines that fail apart.")
+                (Warning, "Run at least three sentinels, on machines that fail independently.")
             }
-            Self::SilentSentinel => (Warning, "Start it, or take it out of the URL."),
+            Self::SilentSentinel => (Warning, "Start the sentinel, or remove it from the URL."),
             Self::NoReplica => {
                 (Warning, "Add a replica: the sentinels have no server to fail over to.")
             }
             Self::Clock => (
                 Warning,
-                "Let NTP set the clocks: after a failover fencing numbers rise only if they agree.",
+                "Synchronize the clocks with NTP. Fencing tokens keep increasing after a failover only if the clocks agree.",
             ),
             Self::SlowCommands => (
                 Warning,
-                "Avoid them, or give the locks a server of their own: each of them holds up all locks.",
+                "Avoid these commands, or move the locks to a dedicated server. Each slow command delays all locks.",
             ),
             Self::BusyReply => (
                 Warning,
@@ -169,9 +170,9 @@ impl Problem {
             ),
             Self::FsyncDelay => (
                 Hint,
-                "Set `appendfsync always` if that must not happen; each lock takes longer then.",
+                "Set `appendfsync always` if that is unacceptable. It makes each lock slower.",
             ),
-            Self::SubscriberCount => (Hint, "Give the user the rule `+pubsub|numsub`."),
+            Self::SubscriberCount => (Hint, "Give the user the ACL rule `+pubsub|numsub`."),
         }
     }
 

@@ -85,7 +85,7 @@ impl Report {
             text += "no problem was found\n";
         }
         for Unseen { what, why } in &self.unseen {
-            let _ = writeln!(text, "not looked at: {what} ({why})");
+            let _ = writeln!(text, "not checked: {what} ({why})");
         }
         let mut figures = "\n".to_owned();
         for (name, value) in &self.figures {

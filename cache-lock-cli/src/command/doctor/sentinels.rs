@@ -17,7 +17,7 @@ pub(super) async fn check(locks: &LockManager, report: &mut Report) {
             Ok(Ok(fields)) => known = Some(fields),
             Ok(Err(error)) => report.miss("a sentinel", format!("{sentinel}: {error}")),
             Err(error) => report
-                .find(Problem::SilentSentinel, format!("{sentinel} does not answer ({error})")),
+                .find(Problem::SilentSentinel, format!("{sentinel} does not respond ({error})")),
         }
     }
     let Some(known) = known else { return };
@@ -32,7 +32,7 @@ pub(super) async fn check(locks: &LockManager, report: &mut Report) {
         }
     }
     if count("num-slaves") == Some(0) {
-        report.find(Problem::NoReplica, "the sentinels know no replica");
+        report.find(Problem::NoReplica, "the sentinels do not know of any replica");
     }
     for (sentinel, answer) in locks.ask_sentinels("CKQUORUM").await {
         // A sentinel that does not answer is named already.

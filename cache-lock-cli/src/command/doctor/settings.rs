@@ -36,12 +36,11 @@ async fn settings(locks: &LockManager, report: &mut Report) -> Result<(), Error>
     let appends = setting(locks, "appendonly").await?.is_some_and(|value| value == "yes");
     match setting(locks, "appendfsync").await?.as_deref() {
         Some("no") if appends => {
-            let fact =
-                "a machine that crashes forgets the locks of half a minute (`appendfsync no`)";
+            let fact = "a machine crash loses the locks acquired in the last half minute (`appendfsync no`)";
             report.find(Problem::Fsync, fact);
         }
         Some("everysec") if appends => {
-            let fact = "a machine that crashes forgets the locks of a second or two (`appendfsync everysec`)";
+            let fact = "a machine crash loses the locks acquired in the last second or two (`appendfsync everysec`)";
             report.find(Problem::FsyncDelay, fact);
         }
         _ => {}
@@ -49,8 +48,12 @@ async fn settings(locks: &LockManager, report: &mut Report) -> Result<(), Error>
     // This name is known to all versions.
     let limit = setting(locks, "lua-time-limit").await?.and_then(|limit| limit.parse::<u64>().ok());
     if let Some(limit) = limit.filter(|limit| *limit == 0 || *limit > BUSY) {
-        let when = if limit == 0 { "at no time".to_owned() } else { format!("after {limit} ms") };
-        report.find(Problem::BusyReply, format!("a script that hangs can be killed {when}"));
+        let when = if limit == 0 {
+            "never be killed".to_owned()
+        } else {
+            format!("be killed only after {limit} ms")
+        };
+        report.find(Problem::BusyReply, format!("a script that hangs can {when}"));
     }
     Ok(())
 }

@@ -29,13 +29,13 @@ pub(super) async fn check(locks: &LockManager, prefix: &str, report: &mut Report
     let key = LockKey::new(prefix).part(unique());
     let names = match RecordNames::of(&key) {
         Ok(names) => names,
-        Err(error) => return report.miss("the user's rights, by a trial", error),
+        Err(error) => return report.miss("the user's permissions, by a test lock", error),
     };
     let lacks = match lacking_rules(locks, &names).await {
         Ok(lacks) => lacks,
         Err(error) => {
-            let why = format!("{error}; --prefix names a prefix of your locks");
-            return report.miss("the user's rights, by a trial", why);
+            let why = format!("{error}; set --prefix to a prefix of your locks");
+            return report.miss("the user's permissions, by a test lock", why);
         }
     };
     if !lacks.to_lock.is_empty() {
@@ -44,12 +44,12 @@ pub(super) async fn check(locks: &LockManager, prefix: &str, report: &mut Report
             format!("the user cannot lock without `{}`", lacks.to_lock.join(" ")),
         );
     } else if let Err(error) = cycle(locks, &key).await {
-        report.find(Problem::CannotLock, format!("a trial lock failed: {error}"));
+        report.find(Problem::CannotLock, format!("a test lock failed: {error}"));
     }
     if lacks.to_count {
         report.find(
             Problem::SubscriberCount,
-            "if a process dies while it waits, the next one gets the lock half a second late",
+            "if a process dies while it waits, the next waiter gets the lock half a second late",
         );
     }
     polling(locks, &lacks, report).await;
@@ -136,7 +136,7 @@ async fn polling(locks: &LockManager, lacks: &Lacks, report: &mut Report) {
     };
     report.find(
         Problem::Polling,
-        format!("waiters ask the server again and again, and have no order: {why}"),
+        format!("waiters poll the server, and are not served in order: {why}"),
     );
 }
 
