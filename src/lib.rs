@@ -1,51 +1,54 @@
-//! One attribute turns an async function into a critical section that is exclusive across every
-//! process of a fleet, through Redis.
+//! Distributed locks on Redis: one attribute turns an async function into a critical section that
+//! is exclusive across all of your processes.
 //!
 //! ```
 //! use cache_lock::{LockError, LockManager, cache_lock};
 //!
 //! #[cache_lock(prefix = "room", key = "{room}", timeout = "2s", expire = "10s", bind = lock)]
 //! async fn reserve(room: u32, student: &str) -> Result<String, LockError> {
-//!     // At most one of these per room, in the whole fleet; the token fences the writes.
+//!     // One call per room runs at a time, across all processes. The token fences writes.
 //!     Ok(format!("{student} has room {room}, with token {}", lock.token()))
 //! }
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), LockError> {
-//! // Once, when the program starts: `LockManager::connect("redis://..").await?`, or in memory.
+//! // Once, at startup. For Redis, use `LockManager::connect("redis://..").await?`.
 //! let locks = LockManager::in_memory();
 //! locks.install()?;
 //!
 //! println!("{}", reserve(42, "Ann").await?);
 //!
-//! // Before it ends: releases what is held, and waits for releases that are under way.
+//! // Before exiting: releases held locks, and waits for releases in flight.
 //! locks.shutdown().await;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! - [`macro@cache_lock`] explains the attribute: arguments, keys, errors, cancellation.
-//! - [`LockManager`]: a program has one; it also takes locks without the attribute.
-//! - [`LockManager::blocking`] is for threads without a runtime.
-//! - [`LockManager::single_flight`] computes a value once for many callers, in a process or a fleet.
-//! - [`LockManager::acquire_all`] acquires several locks, [`LockManager::lead`] elects a leader, [`LockManager::holder`] names
-//!   the holder of a lock.
-//! - [`LockError`] tells contention, failures of the server, and lost locks apart.
-//! - [`FencingToken`] protects the data when a lock is lost unnoticed: a holder that is stopped for longer than
-//!   its lease finishes its request when it wakes up.
+//! - [`macro@cache_lock`] documents the attribute: its arguments, keys, errors and cancellation.
+//! - [`LockManager`] connects to Redis, and also acquires locks without the attribute. A program
+//!   needs only one.
+//! - [`LockManager::blocking`] is for threads without an async runtime.
+//! - [`LockManager::single_flight`] computes a value once for many callers, in one process or
+//!   across processes.
+//! - [`LockManager::acquire_all`] acquires several locks, [`LockManager::lead`] elects a leader,
+//!   and [`LockManager::holder`] returns the holder of a lock.
+//! - [`LockError`] distinguishes contention, server failures and lost locks.
+//! - [`FencingToken`] protects your data from a stale holder, such as a process that is paused for
+//!   longer than its lease and then finishes its write.
 //!
-//! | feature | |
+//! | feature | enables |
 //! |---|---|
-//! | `redis` (default) | locks on a Redis server; without it, locks in memory alone |
+//! | `redis` (default) | locks on a Redis server; without it, only in-memory locks are available |
 //! | `tls` | `rediss://` URLs |
-//! | `uuid` | `Uuid` as a part of a key |
-//! | `bson-2`, `bson-3` | `ObjectId` as a part of a key: bson 2 is what `mongodb` 3 uses by default |
-//! | `mongodb` | `LockGuard::fenced`: writes to MongoDB that a stale holder cannot make |
-//! | `metrics` | numbers for the program's recorder, through the facade [`metrics`](https://docs.rs/metrics) |
-//! | `serde` | [`FencingToken`] as a number, [`LockOptions`] from a configuration, [`LockTicket`] as a text, and values of single flights recorded for the fleet |
+//! | `uuid` | `Uuid` as a key part |
+//! | `bson-2`, `bson-3` | `ObjectId` as a key part; `mongodb` 3 uses bson 2 by default |
+//! | `mongodb` | `LockGuard::fenced`, which rejects the MongoDB writes of a stale holder |
+//! | `metrics` | metrics through the [`metrics`](https://docs.rs/metrics) facade |
+//! | `serde` | serializing [`FencingToken`] as an integer and [`LockTicket`] as a string, deserializing [`LockOptions`], and sharing single-flight values between processes |
 //!
-//! The repository's `docs/` say how a lock can fail (`fencing.md`), which servers and rights it needs
-//! (`redis.md`), and how it fits into a program (`in-a-program.md`).
+//! In the repository, `docs/fencing.md` explains how a lock can fail, `docs/redis.md` lists the
+//! supported servers and the required ACL rules, and `docs/in-a-program.md` shows how to set up a
+//! program.
 
 #[doc(inline)]
 pub use cache_lock_macros::cache_lock_facade as cache_lock;

@@ -202,7 +202,7 @@ fn lock_keys(
     if args.has_key()
         && let Some((_, attr)) = marked.first()
     {
-        errors.on(attr, "`#[lock_key]` and `key` both make the key; keep one of them");
+        errors.on(attr, "`#[lock_key]` and `key` both define the key; keep one of them");
         return Vec::new();
     }
     marked.iter().filter_map(|(input, attr)| errors.ok(lock_key(input, attr, boxed))).collect()

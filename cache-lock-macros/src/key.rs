@@ -94,7 +94,7 @@ pub(crate) fn parse_template(template: &str) -> (Vec<Segment>, Vec<String>) {
 
 fn adjacent(a: &FieldPath, b: &FieldPath) -> String {
     format!(
-        "adjacent placeholders `{{{a}}}{{{b}}}` can make the same key from different values; put a separator between them, such as `{{{a}}}:{{{b}}}`"
+        "adjacent placeholders `{{{a}}}{{{b}}}` can produce the same key from different values; put a separator between them, such as `{{{a}}}:{{{b}}}`"
     )
 }
 
@@ -117,7 +117,7 @@ fn parse_placeholder(inner: &str) -> Result<FieldPath, String> {
         let decorated = inner.trim_matches(|c: char| c.is_whitespace() || c == '&' || c == '*');
         match parse_field_path(decorated) {
             Some(path) => format!(
-                "`{{{inner}}}` is more than the name of a value; write `{{{path}}}`, without spaces, `&` and `*`"
+                "`{{{inner}}}` must contain only the name of a value; write `{{{path}}}`, without spaces, `&` or `*`"
             ),
             None => format!(
                 "`{{{inner}}}` is not a parameter or a field path; only `{{name}}`, `{{name.field}}` and the name of a `const` are allowed in a key template"
@@ -153,7 +153,7 @@ pub(crate) fn check_braces(prefix: &str, template: &[Segment]) -> Result<(), Str
     }
     match RECORD_SUFFIXES.iter().find(|suffix| key.ends_with(**suffix)) {
         Some(suffix) => Err(format!(
-            "a key with a hash tag must not end in `{suffix}`, which ends the name of a record that belongs to a lock; choose another ending"
+            "a key with a hash tag must not end in `{suffix}`, which is reserved for a lock's auxiliary keys; choose another suffix"
         )),
         None => Ok(()),
     }
@@ -299,13 +299,13 @@ mod tests {
             ("{a::B}", "`{a::B}` is not a parameter or a field path"),
             ("{id.to_string()}", "`{id.to_string()}` is not a parameter or a field path"),
             ("{0}", "`{0}` is not a parameter"),
-            ("{ id }", "`{ id }` is more than the name of a value; write `{id}`"),
-            ("{&user.id}", "`{&user.id}` is more than the name of a value; write `{user.id}`"),
+            ("{ id }", "`{ id }` must contain only the name of a value; write `{id}`"),
+            ("{&user.id}", "`{&user.id}` must contain only the name of a value; write `{user.id}`"),
             ("{a.}", "`{a.}` is not a parameter"),
             ("{a.01}", "`{a.01}` is not a parameter"),
             ("{_}", "`{_}` is not a parameter"),
             ("{a.self}", "`{a.self}` is not a parameter"),
-            ("{*a}", "`{*a}` is more than the name of a value; write `{a}`"),
+            ("{*a}", "`{*a}` must contain only the name of a value; write `{a}`"),
         ] {
             let (_, errors) = parse_template(template);
             assert_eq!(errors.len(), 1, "{template}: {errors:?}");

@@ -44,7 +44,7 @@ pub(crate) fn check(args: &Args, function: &Function, errors: &mut Errors) {
     {
         errors.warn(
             with.span(),
-            "each call would create a `LockManager` with connections or memory of its own; create the manager when the program starts, and name it here, as in `with = self.locks`",
+            "each call would create a `LockManager` with its own connections or memory; create the manager when the program starts, and pass it here, as in `with = self.locks`",
         );
     }
     if let Some(bind) = &args.bind {
@@ -83,10 +83,10 @@ fn check_keys(keys: &Expr, args: &Args, function: &Function, errors: &mut Errors
     if args.has_key() || !function.lock_keys.is_empty() {
         errors.on(
             keys,
-            "`keys` locks one thing for each value, and `key` a single one; remove one of the two",
+            "`keys` acquires one lock for each value, but `key` names a single lock; remove one of the two",
         );
     } else if !function.is_async {
-        errors.on(keys, "`keys` needs an `async fn`; make this function one");
+        errors.on(keys, "`keys` needs an `async fn`; make this function `async`");
     }
     match keys {
         Expr::Path(path) => {
@@ -96,7 +96,7 @@ fn check_keys(keys: &Expr, args: &Args, function: &Function, errors: &mut Errors
             {
                 errors.on(
                     keys,
-                    format!("`keys` takes several values, and `{name}` is one; write `key = \"{{{name}}}\"`"),
+                    format!("`keys` takes several values, but `{name}` is a single value; write `key = \"{{{name}}}\"`"),
                 );
             }
         }
@@ -169,7 +169,7 @@ fn check_floats(template: &Template, function: &Function, errors: &mut Errors) {
             errors.at(
                 template.span,
                 format!(
-                    "`{root}` is an `{float}`, and equal floats can read differently; pass an integer, such as cents for a price, or a string"
+                    "`{root}` is an `{float}`, and equal floats can format differently; pass an integer, such as cents for a price, or a string"
                 ),
             );
         }
@@ -192,7 +192,7 @@ fn check_duration(name: &str, path: &Path, function: &Function, errors: &mut Err
         errors.on(
             path,
             format!(
-                "`{name}` is fixed at compile time, and `{ident}` is a parameter; for a value that each call decides, use `LockManager::run` with `LockOptions::{name}`"
+                "`{name}` is fixed at compile time, and `{ident}` is a parameter; for a value that differs between calls, use `LockManager::run` with `LockOptions::{name}`"
             ),
         );
     }

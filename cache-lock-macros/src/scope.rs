@@ -86,7 +86,7 @@ fn root(path: &FieldPath, template: Span, function: &Function) -> Result<Ident, 
     }
     if function.has_type_parameter(root) {
         return Err(format!(
-            "`{root}` is a type, and a key is made of values; take a parameter whose value tells the types apart"
+            "`{root}` is a type, and a key is made of values; add a parameter whose value identifies the type"
         ));
     }
     // Only rustc sees constants in scope and const parameters of the `impl`.

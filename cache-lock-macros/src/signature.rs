@@ -253,7 +253,7 @@ fn check_return_type(ty: &Type, args: &Args, errors: &mut Errors) {
         _ if skips && is_option(ty) && args.or_else.is_none() => errors.on(
             ty,
             format!(
-                "with `skip_if_locked` alone, a dead server could not be reported through `{shown}`; return `Result<{shown}, E>` or add `or_else = path`"
+                "with `skip_if_locked` alone, a server failure could not be reported through `{shown}`; return `Result<{shown}, E>` or add `or_else = path`"
             ),
         ),
         _ if is_unit(ty) && args.or_else.is_none() => errors.on(

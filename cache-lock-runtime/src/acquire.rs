@@ -181,8 +181,9 @@ impl<'a> Acquisition<'a> {
                     continue;
                 }
                 None => {
-                    let message = "the lock was granted, but the caller was not polled in time, so the \
-                                   next waiter got it";
+                    let message = "the lock was granted, but the caller was not polled in time, so \
+                                   the next waiter got it; check whether the caller's runtime is \
+                                   blocked or overloaded";
                     let error = BackendError::new(BackendErrorKind::Stalled, message);
                     return Err(Refusal::Backend(error));
                 }

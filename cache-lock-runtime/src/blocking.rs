@@ -17,14 +17,14 @@ use crate::{
     ticket::LockTicket,
 };
 
-/// A [`LockManager`] for threads: its calls block until they are done. From [`LockManager::blocking`].
+/// A [`LockManager`] with blocking methods, returned by [`LockManager::blocking`].
 ///
-/// For a synchronous `main`, `std::thread`, rayon, and `tokio::task::spawn_blocking`. The manager's own thread sends
-/// the requests and renews the leases, so no runtime is needed.
+/// Use it in a synchronous `main`, `std::thread`, rayon or `tokio::task::spawn_blocking`. It needs
+/// no runtime, because the manager's own thread sends the requests and renews the leases.
 ///
-/// In a task of tokio a blocking call would stop the runtime's thread. So it fails there with
-/// [`LockError::InAsyncCode`], which says what to write instead. A task under `tokio::task::unconstrained`, and one of
-/// another runtime, looks like a thread: the call blocks it until it is done.
+/// In a tokio task, a blocking call would block the runtime's thread, so it fails with
+/// [`LockError::InAsyncCode`]. The check does not detect a task under `tokio::task::unconstrained`
+/// or a task of another async runtime. There the call blocks the thread.
 ///
 /// ```
 /// use cache_lock::{LockManager, LockOptions};
@@ -63,12 +63,12 @@ impl BlockingLockManager {
         self.try_acquire(key, &LockOptions::new())
     }
 
-    /// Acquires a lock, and blocks the thread while another holder has it, for as long as the options say.
+    /// Acquires a lock, blocking the thread up to the `timeout` of the options if it is held.
     ///
-    /// It ends within the timeout, or within one attempt (1 s, at most half of the lease) if that is longer.
+    /// The time limits are those of [`LockManager::acquire`].
     ///
     /// # Errors
-    /// Those of [`LockManager::acquire`], and [`LockError::InAsyncCode`].
+    /// The same as [`LockManager::acquire`], and [`LockError::InAsyncCode`].
     pub fn acquire(
         &self,
         key: impl Into<LockKey>,
@@ -78,10 +78,10 @@ impl BlockingLockManager {
         Ok(BlockingGuard { guard })
     }
 
-    /// Acquires a lock without a fencing number, as [`LockManager::acquire_unfenced`] does.
+    /// Acquires a lock without a fencing token, like [`LockManager::acquire_unfenced`].
     ///
     /// # Errors
-    /// Those of [`acquire`](Self::acquire).
+    /// The same as [`acquire`](Self::acquire).
     pub fn acquire_unfenced(
         &self,
         key: impl Into<LockKey>,
@@ -92,10 +92,10 @@ impl BlockingLockManager {
         Ok(BlockingGuard { guard })
     }
 
-    /// Acquires a lock without waiting for another holder; `None` if it is held.
+    /// Acquires a lock without waiting, or returns `None` if it is held.
     ///
     /// # Errors
-    /// Those of [`acquire`](Self::acquire), without contention.
+    /// The same as [`acquire`](Self::acquire), except for [`LockError::Contended`].
     pub fn try_acquire(
         &self,
         key: impl Into<LockKey>,
@@ -105,10 +105,11 @@ impl BlockingLockManager {
         Ok(guard.map(|guard| BlockingGuard { guard }))
     }
 
-    /// Goes on with a lock that another process has given away, as [`LockManager::adopt`] does.
+    /// Takes over a lock from another process, like [`LockManager::adopt`].
     ///
     /// # Errors
-    /// Those of [`LockManager::adopt`], and [`LockError::InAsyncCode`]: the ticket stays good.
+    /// The same as [`LockManager::adopt`], and [`LockError::InAsyncCode`], which leaves the ticket
+    /// valid.
     pub fn adopt(
         &self,
         ticket: &LockTicket,
@@ -118,11 +119,14 @@ impl BlockingLockManager {
         Ok(BlockingGuard { guard })
     }
 
-    /// Runs a body while holding a lock. The body's own `Result` comes inside of that of the lock.
+    /// Runs a body while holding a lock.
     ///
-    /// A running body cannot be cancelled. If its lease is lost, it runs on, and its value is returned, whatever
-    /// [`LockOptions::on_lost`] says: check [`is_lost`](UnfencedGuard::is_lost) between two steps, and fence the writes
-    /// with [`token`](LockGuard::token).
+    /// If the body returns a `Result`, it is nested in the `Result` of this call.
+    ///
+    /// A synchronous body cannot be cancelled. If its lease is lost, it keeps running and its value
+    /// is returned, regardless of [`LockOptions::on_lost`]. Check
+    /// [`is_lost`](UnfencedGuard::is_lost) between steps, and fence writes with
+    /// [`token`](LockGuard::token).
     ///
     /// ```
     /// use cache_lock::{LockManager, LockOptions};
@@ -136,8 +140,8 @@ impl BlockingLockManager {
     /// ```
     ///
     /// # Errors
-    /// Those of [`acquire`](Self::acquire); the body has not run then. A release that fails never takes the place of
-    /// the body's value.
+    /// The same as [`acquire`](Self::acquire), in which case the body did not run. A failed release
+    /// never replaces the body's value.
     pub fn run<T>(
         &self,
         key: impl Into<LockKey>,
@@ -150,16 +154,17 @@ impl BlockingLockManager {
         Ok(value)
     }
 
-    /// Runs a closure with this manager in place of the installed one, for the attribute on functions that it calls.
-    /// It does not reach other threads. See [`LockManager::scope`].
+    /// Runs a closure in which the attribute uses this manager instead of the installed one.
+    ///
+    /// Other threads do not inherit the scope. See [`LockManager::scope`].
     pub fn scope<T>(&self, body: impl FnOnce() -> T) -> T {
         park::block_on(self.manager.scope(async { body() }))
     }
 
-    /// Ends the manager as [`LockManager::shutdown`] does, for all of its handles.
+    /// Shuts the manager down for all of its handles, like [`LockManager::shutdown`].
     ///
     /// # Errors
-    /// [`LockError::InAsyncCode`]: the manager goes on.
+    /// [`LockError::InAsyncCode`], which leaves the manager running.
     pub fn shutdown(&self) -> Result<(), LockError> {
         wait(self.manager.core(), async {
             self.manager.shutdown().await;
@@ -168,9 +173,10 @@ impl BlockingLockManager {
     }
 }
 
-/// A lock that a thread holds. Dropping it releases it, without waiting for the server.
+/// A held lock with blocking methods. Dropping the guard releases the lock without waiting for the
+/// server.
 ///
-/// It dereferences to its [`LockGuard`], or to an [`UnfencedGuard`] from
+/// It dereferences to a [`LockGuard`], or to an [`UnfencedGuard`] if it came from
 /// [`acquire_unfenced`](BlockingLockManager::acquire_unfenced).
 #[must_use = "the lock is released when the guard is dropped"]
 pub struct BlockingGuard<G = LockGuard> {
@@ -178,19 +184,21 @@ pub struct BlockingGuard<G = LockGuard> {
 }
 
 impl<G: Borrow<UnfencedGuard> + Into<UnfencedGuard>> BlockingGuard<G> {
-    /// Extends the lease as [`UnfencedGuard::extend`] does.
+    /// Extends the lease, like [`UnfencedGuard::extend`].
     ///
     /// # Errors
-    /// Those of [`UnfencedGuard::extend`], and [`LockError::InAsyncCode`]: the lease is as it was.
+    /// The same as [`UnfencedGuard::extend`], and [`LockError::InAsyncCode`], which leaves the
+    /// lease unchanged.
     pub fn extend(&self, duration: Duration) -> Result<(), LockError> {
         let guard = self.guard.borrow();
         wait(guard.manager(), guard.extend(duration))
     }
 
-    /// Releases the lock, and waits for the server's answer, as [`UnfencedGuard::release`] does.
+    /// Releases the lock and waits for the server's response, like [`UnfencedGuard::release`].
     ///
     /// # Errors
-    /// Those of [`UnfencedGuard::release`], and [`LockError::InAsyncCode`]: the lock is released in the background.
+    /// The same as [`UnfencedGuard::release`], and [`LockError::InAsyncCode`], in which case the
+    /// lock is released in the background.
     pub fn release(self) -> Result<ReleaseOutcome, LockError> {
         let guard = self.guard.into();
         let core = Arc::clone(guard.manager());
@@ -215,10 +223,11 @@ impl<G: Borrow<UnfencedGuard> + Into<UnfencedGuard>> BlockingGuard<G> {
 }
 
 impl BlockingGuard {
-    /// Ends this guard and keeps the lock taken for another process, as [`LockGuard::into_ticket`] does.
+    /// Converts the guard into a ticket for another process, like [`LockGuard::into_ticket`].
     ///
     /// # Errors
-    /// Those of [`LockGuard::into_ticket`], and [`LockError::InAsyncCode`]: the lock is released in the background.
+    /// The same as [`LockGuard::into_ticket`], and [`LockError::InAsyncCode`], in which case the
+    /// lock is released in the background.
     pub fn into_ticket(self) -> Result<LockTicket, LockError> {
         let core = Arc::clone(self.guard.manager());
         wait(&core, self.guard.into_ticket())

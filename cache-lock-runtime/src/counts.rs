@@ -13,26 +13,26 @@ use crate::{
     protocol::effects::LeaseEvent,
 };
 
-/// What a manager has done; see [`LockManager::stats`](crate::LockManager::stats). Each number only grows.
+/// Counters of a manager's activity, returned by [`LockManager::stats`](crate::LockManager::stats).
+/// They never decrease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LockStats {
     /// How many locks were acquired.
     pub acquired: u64,
-    /// How many callers gave up while another holder had the lock, with those that did not wait.
+    /// How many calls gave up because the lock was held, including calls that did not wait.
     pub contended: u64,
-    /// How many callers got no lock since the server could not be asked.
+    /// How many acquisitions failed because of a server failure.
     pub failed: u64,
-    /// How many leases had ended before their bodies did, or before they were released.
+    /// How many leases ended before their body finished or their guard was released.
     pub lost: u64,
-    /// How often a lock went from one caller of this manager to the next without a word to the
-    /// server.
+    /// How often a lock passed from one caller of this manager to the next without a request.
     pub handed_over: u64,
-    /// How often a lease was retained after its section.
+    /// How often a lease was retained after its release.
     pub retained: u64,
-    /// How often a caller got a retained lease, without a request.
+    /// How often a caller reused a retained lease without a request.
     pub reused: u64,
-    /// How often a retained lease was released because another process demanded it.
+    /// How often a retained lease was released because another process requested the lock.
     pub demanded: u64,
 }
 

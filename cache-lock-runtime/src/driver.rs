@@ -112,7 +112,7 @@ impl Driver {
                 Err(error) => drop(sender.send(Err(error))),
             }
         })?;
-        receiver.recv().unwrap_or_else(|_| Err(io::Error::other("it ended at once")))
+        receiver.recv().unwrap_or_else(|_| Err(io::Error::other("it exited immediately")))
     }
 
     /// The runtime of the thread, once it is started.
@@ -202,8 +202,9 @@ impl Started {
         if self.process == process::id() {
             return Ok(());
         }
-        let message = "the process was forked after the lock manager had started; \
-             make a manager in the child, or build it with connect_lazy before the fork";
+        let message = "the process was forked after the lock manager had started; create a manager \
+                       in the child, or build one with `connect_lazy` and do not use it before the \
+                       fork";
         Err(BackendError::new(BackendErrorKind::Forked, message))
     }
 }

@@ -10,17 +10,22 @@ pub use self::backend::{BackendError, BackendErrorKind};
 pub(crate) use self::shown::tests::says_nothing_twice;
 use crate::key::{KeyProblem, LockKey};
 
-/// Why a lock was not acquired, or did not last.
+/// The reason why a lock was not acquired, or was lost.
 ///
-/// Three failures call for three reactions, and are told apart: *contention* (another holder has
-/// the lock: try later, or answer "busy"), *backend* (the server could not be asked: nothing is
-/// known), and *loss* (the lock was held, and ended before the body did).
+/// There are three main cases:
 ///
-/// The sentence that an error shows says all that is known, the cause included. For a failure of the server,
-/// [`source`](std::error::Error::source) returns that cause as well, as an `Arc<BackendError>`.
+/// - [`Contended`](Self::Contended): another holder has the lock. Retry later, or report "busy".
+/// - [`Backend`](Self::Backend): the request to the server failed, so the state of the lock is
+///   unknown.
+/// - [`Lost`](Self::Lost): the lock was acquired, but its lease ended before the body finished.
 ///
-/// An error is small (at most 64 bytes) and cheap to clone, so that it can be stored, sent and
-/// turned into an error type of your own:
+/// `docs/errors.md` lists which errors to retry.
+///
+/// The `Display` text includes the cause. For a server failure,
+/// [`source`](std::error::Error::source) also returns that cause, as an `Arc<BackendError>`.
+///
+/// The error is small (at most 64 bytes) and cheap to clone, so you can store it, send it, or
+/// convert it into your own error type:
 ///
 /// ```
 /// use cache_lock::LockError;
@@ -40,112 +45,116 @@ use crate::key::{KeyProblem, LockKey};
 #[derive(Clone)]
 #[non_exhaustive]
 pub enum LockError {
-    /// Another holder had the lock until the deadline. The body did not start.
+    /// Another holder had the lock until the timeout. The body did not start.
     #[non_exhaustive]
     Contended {
-        /// The lock.
+        /// The key of the lock.
         key: LockKey,
-        /// How long it was waited for.
+        /// How long the caller waited.
         waited: Duration,
-        /// The holder's record never expires, so no lock library of the usual kind has set it.
+        /// Whether the holder's Redis key has no expiry, which suggests that no lock library set
+        /// it.
         no_expiry: bool,
-        /// The host and process of the holder, as `app-7.4242`. `None` if the holder is a caller of this
-        /// manager, or uses another library.
+        /// The host and process ID of the holder, such as `app-7.4242`. `None` if the holder uses
+        /// this manager or another library.
         holder: Option<Arc<str>>,
     },
 
-    /// The server could not be asked, or did not answer in time. Where an acquisition fails with
-    /// it, the body did not start; extending and releasing by hand fail with it too.
+    /// A request to the server failed or timed out.
+    ///
+    /// If an acquisition returns this error, the body did not start. Extending or releasing a guard
+    /// can also return it.
     #[non_exhaustive]
     Backend {
-        /// The lock.
+        /// The key of the lock.
         key: LockKey,
-        /// How long it was tried.
+        /// How long the call kept trying.
         waited: Duration,
-        /// What the server or the connection said last.
+        /// The last error from the server or the connection.
         source: Arc<BackendError>,
     },
 
-    /// The lease ended before the body did.
+    /// The lease ended before the body finished.
     ///
-    /// The body may have taken effect in part or, through a request that it had already sent, in
-    /// full. Repeat it only if it is idempotent, or if its writes are fenced.
+    /// The body may have taken effect in part, or in full if it had already sent its last request.
+    /// Retry it only if it is idempotent or its writes are fenced.
     #[non_exhaustive]
     Lost {
-        /// The lock.
+        /// The key of the lock.
         key: LockKey,
-        /// How it was lost.
+        /// Why the lock was lost.
         reason: LostReason,
     },
 
-    /// The enclosing body, in this same task, holds this lock already, and would have to wait for
-    /// itself.
+    /// An enclosing body in the same task already holds this lock, so waiting would deadlock.
     #[non_exhaustive]
     Nested {
-        /// The lock.
+        /// The key of the lock.
         key: LockKey,
     },
 
-    /// A [blocking](crate::LockManager::blocking) call, or a plain `fn` under the attribute, in async code: it would
-    /// stop the runtime's thread. Write `locks.acquire(..).await` there, make the function an `async fn`, or call it
-    /// in `spawn_blocking`.
+    /// Async code made a [blocking](crate::LockManager::blocking) call, or called a plain `fn`
+    /// under the attribute, which would block the runtime's thread.
+    ///
+    /// Use `locks.acquire(..).await`, make the function an `async fn`, or call it in
+    /// `spawn_blocking`.
     InAsyncCode,
 
-    /// An option is out of range.
+    /// An option is out of range, or conflicts with another option.
     #[non_exhaustive]
     InvalidOption {
-        /// The option's name.
+        /// The name of the option.
         option: &'static str,
-        /// Its value.
+        /// The rejected value.
         value: Duration,
-        /// What it must be.
+        /// The rule that the value breaks.
         limit: &'static str,
     },
 
-    /// The key cannot be used.
+    /// The key is invalid.
     #[non_exhaustive]
     InvalidKey {
-        /// The key.
+        /// The rejected key.
         key: LockKey,
-        /// What is wrong with it.
+        /// What is wrong with the key.
         problem: KeyProblem,
     },
 
-    /// A text is no [ticket](crate::LockTicket).
+    /// A string could not be parsed as a [ticket](crate::LockTicket).
     InvalidTicket,
 
-    /// A set of locks has none, or too many.
+    /// A lock set is empty, or has more than 1,000 distinct keys.
     #[non_exhaustive]
     InvalidSet {
-        /// How many different keys it has.
+        /// The number of distinct keys in the set.
         locks: usize,
     },
 
-    /// There is no manager to ask: none is installed, and the code does not run in a scope of one.
-    /// A spawned task is not in the scope of the task that spawned it.
+    /// No manager is installed, and the code does not run in a manager's
+    /// [scope](crate::LockManager::scope). A spawned task does not inherit the scope of its parent.
     NoManager,
 
-    /// A manager is installed already, and stays.
+    /// A manager is already installed, and cannot be replaced.
     AlreadyInstalled,
 
     /// The manager was shut down.
     ShutDown,
 
-    /// The server could not be reached when the manager was made.
+    /// The URL is invalid, or the initial connection to the server failed.
     #[non_exhaustive]
     Connect {
         /// The server's address, without a password.
         server: Box<str>,
-        /// What went wrong.
+        /// The cause.
         source: Arc<BackendError>,
     },
 
-    /// The server did not answer a [`ping`](crate::LockManager::ping).
+    /// A [`ping`](crate::LockManager::ping) failed.
     #[non_exhaustive]
     Ping {
         /// The server's address, without a password.
         server: Box<str>,
-        /// What went wrong.
+        /// The cause.
         source: Arc<BackendError>,
     },
 }
@@ -164,20 +173,22 @@ impl LockError {
         Self::Ping { server: server.into(), source: source.into() }
     }
 
-    /// Another holder has the lock.
+    /// Returns `true` if another holder has the lock.
     #[must_use]
     pub const fn is_contended(&self) -> bool {
         matches!(self, Self::Contended { .. })
     }
 
-    /// The lock was held and is lost; the body may have taken effect in part.
+    /// Returns `true` if the lock was acquired and then lost. The body may have taken effect.
     #[must_use]
     pub const fn is_lost(&self) -> bool {
         matches!(self, Self::Lost { .. })
     }
 
-    /// The same call may succeed later: contention, and failures of the server that pass. A body
-    /// has not started then.
+    /// Returns `true` if the same call may succeed later.
+    ///
+    /// This is the case for contention and for [transient](BackendError::is_transient) server
+    /// failures. If an acquisition returned the error, the body did not start.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
@@ -189,7 +200,7 @@ impl LockError {
         }
     }
 
-    /// The lock that the error is about, if it is about one.
+    /// Returns the key of the lock, if the error concerns one.
     #[must_use]
     pub const fn key(&self) -> Option<&LockKey> {
         match self {
@@ -203,31 +214,33 @@ impl LockError {
     }
 }
 
-/// How a lease ended before its holder released it.
+/// The reason why a lease ended before its holder released it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum LostReason {
-    /// It ran out, by this process's clock: it was not renewed, or the server could not be reached
-    /// to renew it. Another holder may have the lock now.
+    /// The lease expired by this process's clock, because renewal was off or did not succeed in
+    /// time. Another holder may have the lock now.
     Expired,
-    /// The server says that the record is gone, or another holder's.
+    /// The server reported that the lock no longer exists or belongs to another holder.
     Gone,
-    /// It reached `max_hold`.
+    /// The lock was held for `max_hold`.
     MaxHold,
     /// The manager was shut down.
     ShutDown,
-    /// The [ticket](crate::LockTicket) was adopted before, or not in time.
+    /// The [ticket](crate::LockTicket) was already adopted, or has expired.
     TicketOver,
 }
 
 impl fmt::Display for LostReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Expired => "the lease ran out before it was renewed",
-            Self::Gone => "the server does not know the lease any more: it was taken away, or the server has lost its data",
+            Self::Expired => "the lease expired before it was renewed",
+            Self::Gone => {
+                "the server no longer has the lease: it was taken away, or the server lost its data"
+            }
             Self::MaxHold => "it was held for as long as `max_hold` allows",
             Self::ShutDown => "the lock manager was shut down",
-            Self::TicketOver => "its ticket was adopted before, or not within its lease",
+            Self::TicketOver => "its ticket was already adopted, or has expired",
         })
     }
 }
@@ -263,7 +276,7 @@ mod tests {
         assert_eq!(lost.key(), Some(&key));
         assert_eq!(
             lost.to_string(),
-            "lock `room:1` was lost: the lease ran out before it was renewed"
+            "lock `room:1` was lost: the lease expired before it was renewed"
         );
     }
 }

@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-/// The number of a grant: greater than the numbers of all earlier grants of the same key.
+/// An integer that is greater for each acquisition of a key than for all earlier ones.
 ///
-/// A lock that lives on another machine can be lost without its holder noticing in time: a process
-/// that was stopped for longer than its lease wakes up and writes. The resource that is written to
-/// can tell: it remembers the greatest token it has seen, and refuses smaller ones. For MongoDB,
-/// `LockGuard::fenced` does that, with the feature `mongodb`. Elsewhere it is one condition in every update:
+/// A holder can lose a distributed lock without noticing in time. For example, a process is paused
+/// for longer than its lease, resumes, and writes. The resource can detect this if it stores the
+/// greatest token it has seen and rejects smaller ones. For MongoDB, `LockGuard::fenced` does that
+/// (feature `mongodb`). For other databases, add one condition to every update:
 ///
 /// ```
 /// # use cache_lock::{LockManager, LockKey, LockOptions};
@@ -21,11 +21,11 @@ use std::fmt;
 /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
 /// ```
 ///
-/// It starts from the server's clock in microseconds, so that it goes on rising after the server
-/// lost its data, and stays below 2^53, so that every JSON and JavaScript client can carry it.
+/// Tokens start from the server's clock in microseconds, so they keep increasing after the server
+/// loses its data. They stay below 2^53, so JSON and JavaScript clients represent them exactly.
 ///
-/// The use of such numbers with locks is described by Martin Kleppmann, *How to do distributed
-/// locking* (2016), and by Burrows, *The Chubby lock service* (2006), as "sequencers".
+/// Martin Kleppmann describes fencing tokens in *How to do distributed locking* (2016). Burrows
+/// calls them "sequencers" in *The Chubby lock service* (2006).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FencingToken(i64);
 
@@ -34,7 +34,8 @@ impl FencingToken {
         Self(number)
     }
 
-    /// The token as the signed 64-bit integer that databases store. Always positive.
+    /// Returns the token as a signed 64-bit integer, for storing in a database. It is always
+    /// positive.
     #[must_use]
     pub const fn as_i64(self) -> i64 {
         self.0

@@ -30,12 +30,13 @@ use crate::{
     scope,
 };
 
-/// A lock that is held, and the number of its grant. Dropping it releases it.
+/// A held lock with a fencing token. Dropping the guard releases the lock.
 ///
-/// It dereferences to an [`UnfencedGuard`], which says how a lock is held, lost and released, and adds
-/// the [`token`](Self::token).
+/// It adds [`token`](Self::token) to [`UnfencedGuard`], to which it dereferences. That type
+/// documents renewal, loss and release.
 ///
-/// `let _ = locks.acquire(..)` drops it, and so releases the lock, at once; give it a name.
+/// Bind the guard to a name: `let _ = locks.acquire(..)` drops it and releases the lock
+/// immediately.
 #[must_use = "the lock is released when the guard is dropped"]
 pub struct LockGuard {
     guard: UnfencedGuard,
@@ -49,68 +50,74 @@ impl LockGuard {
         match guard.acquired.lease.fence {
             Some(token) => Ok(Self { guard, token }),
             None => {
-                let message = "the lock was granted without a number";
+                let message = "the lock was granted without a fencing token";
                 let error = BackendError::new(BackendErrorKind::Server, message);
                 Err(LockError::backend(guard.key(), guard.waited, error))
             }
         }
     }
 
-    /// The number of this grant, for the writes that the lock guards.
+    /// Returns the fencing token of this acquisition. Pass it with the writes that the lock
+    /// protects.
     #[must_use]
     pub fn token(&self) -> FencingToken {
         self.token
     }
 
-    /// What is locked.
+    /// Returns the key of the lock.
     #[must_use]
     pub fn key(&self) -> &LockKey {
         self.guard.key()
     }
 
-    /// How long the caller has waited for the lock, from its call to the grant.
+    /// Returns how long the caller waited for the lock.
     #[must_use]
     pub fn waited(&self) -> Duration {
         self.guard.waited()
     }
 
-    /// How long the lease lasts if it is not extended. Zero if it is lost.
+    /// Returns the time until the lease expires unless it is extended, or zero if the lock is lost.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.guard.remaining()
     }
 
-    /// Whether the lock is lost, or may be.
+    /// Returns `true` if the lock is lost, or may be lost.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.guard.is_lost()
     }
 
-    /// Waits until the lease is lost, and returns the reason. Never returns while the lock is held. See
-    /// [`UnfencedGuard::lost`] for an example.
+    /// Waits until the lease is lost, and returns the reason.
+    ///
+    /// It stays pending while the lock is held. See [`UnfencedGuard::lost`] for an example.
     ///
     /// # Cancel safety
-    /// It can be dropped and called again; a loss in between is not missed.
+    /// This method is cancel safe. A later call reports a loss that happened in between.
     pub async fn lost(&self) -> LostReason {
         self.guard.lost().await
     }
 
-    /// Extends the lease so that it ends `duration` from now, if it would end sooner. From 100 ms to 24 h.
+    /// Extends the lease to end `duration` from now, unless it already ends later.
+    ///
+    /// Range: 100 ms to 24 h.
     ///
     /// # Errors
-    /// Those of [`UnfencedGuard::extend`].
+    /// The same as [`UnfencedGuard::extend`].
     ///
     /// # Cancel safety
-    /// The lease is as it was, or longer.
+    /// After a cancelled call, the lease is either unchanged or extended.
     pub async fn extend(&self, duration: Duration) -> Result<(), LockError> {
         self.guard.extend(duration).await
     }
 
-    /// Releases the lock as [`UnfencedGuard::release`] does.
+    /// Releases the lock, like [`UnfencedGuard::release`].
     ///
     /// # Errors
+    /// The same as [`UnfencedGuard::release`].
+    ///
     /// # Cancel safety
-    /// Those of [`UnfencedGuard::release`].
+    /// If the call is cancelled, the lock is released in the background.
     pub async fn release(self) -> Result<ReleaseOutcome, LockError> {
         self.guard.release().await
     }
@@ -130,7 +137,7 @@ impl Borrow<UnfencedGuard> for LockGuard {
     }
 }
 
-/// Gives up the number, and keeps the lock.
+/// Discards the fencing token and keeps the lock.
 impl From<LockGuard> for UnfencedGuard {
     fn from(guard: LockGuard) -> Self {
         guard.guard
@@ -143,20 +150,23 @@ impl fmt::Debug for LockGuard {
     }
 }
 
-/// A lock that is held, without a fencing number: a free lock costs one plain command then. Dropping it
-/// releases it.
+/// A held lock without a fencing token. Dropping the guard releases the lock.
 ///
-/// The lease behind it is extended in the background for as long as the guard lives (unless
-/// [`LockOptions::renew`](crate::LockOptions::renew) says otherwise). It can be lost all the same:
-/// see [`lost`](Self::lost).
+/// Without a token, acquiring a free lock takes one plain command. Bind the guard to a name:
+/// `let _ = locks.acquire_unfenced(..)` drops it and releases the lock immediately.
 ///
-/// `let _ = locks.acquire_unfenced(..)` drops it, and so releases the lock, at once; give it a name.
+/// The manager renews the lease in the background while the guard lives, unless
+/// [`LockOptions::renew`](crate::LockOptions::renew) is off. The lock can still be lost: see
+/// [`lost`](Self::lost).
 ///
-/// The drop does not wait for the server, works outside of a runtime and in a panicking task, and
-/// is tried again in the background if the server cannot be reached; if even that fails, the lock
-/// is free when its lease ends. [`release`](Self::release) waits, and tells the outcome. With
-/// [`hold_at_least`](crate::LockOptions::hold_at_least), call it or [`shutdown`](crate::LockManager::shutdown) before the
-/// program ends: otherwise the server may never learn that it has to keep the lock.
+/// Dropping the guard does not wait for the server, and works outside a runtime and during a panic.
+/// If the server is unreachable, the manager retries the release in the background. If that fails
+/// too, the lock becomes free when its lease expires. Use [`release`](Self::release) to wait for
+/// the outcome.
+///
+/// With [`hold_at_least`](crate::LockOptions::hold_at_least), call `release` or
+/// [`shutdown`](crate::LockManager::shutdown) before the program exits. Otherwise the request that
+/// makes the server keep the lock may never be sent.
 #[must_use = "the lock is released when the guard is dropped"]
 pub struct UnfencedGuard {
     manager: Arc<Core>,
@@ -207,19 +217,19 @@ impl UnfencedGuard {
         (&self.acquired.lease.owner, self.acquired.lease.settings.expire)
     }
 
-    /// What is locked.
+    /// Returns the key of the lock.
     #[must_use]
     pub fn key(&self) -> &LockKey {
         &self.acquired.lease.key
     }
 
-    /// How long the caller has waited for the lock, from its call to the lock in its hands.
+    /// Returns how long the caller waited for the lock.
     #[must_use]
     pub fn waited(&self) -> Duration {
         self.waited
     }
 
-    /// How long the lease lasts if it is not extended. Zero if it is lost.
+    /// Returns the time until the lease expires unless it is extended, or zero if the lock is lost.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         match self.acquired.lease.lost_reason() {
@@ -228,13 +238,15 @@ impl UnfencedGuard {
         }
     }
 
-    /// The lock is lost, or may be.
+    /// Returns `true` if the lock is lost, or may be lost.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.acquired.lease.lost_reason().is_some()
     }
 
-    /// Waits until the lease is lost, and says how. Never returns while the lock is held.
+    /// Waits until the lease is lost, and returns the reason.
+    ///
+    /// It stays pending while the lock is held.
     ///
     /// ```
     /// # use cache_lock::{LockManager, LockOptions};
@@ -251,7 +263,7 @@ impl UnfencedGuard {
     /// ```
     ///
     /// # Cancel safety
-    /// It can be dropped and called again; a loss in between is not missed.
+    /// This method is cancel safe. A later call reports a loss that happened in between.
     pub async fn lost(&self) -> LostReason {
         loop {
             let loss = self.acquired.lease.loss();
@@ -262,16 +274,18 @@ impl UnfencedGuard {
         }
     }
 
-    /// Extends the lease so that it ends `duration` from now, if it would end sooner. From 100 ms
-    /// to 24 h.
+    /// Extends the lease to end `duration` from now, unless it already ends later.
+    ///
+    /// Range: 100 ms to 24 h.
     ///
     /// # Errors
-    /// [`LockError::Lost`] if the lease is over, [`LockError::Backend`] if the server did not
-    /// answer (the lease is as it was, or longer) or in a forked process, [`LockError::InvalidOption`]
-    /// if the duration is out of range or would pass `max_hold`.
+    /// - [`LockError::Lost`] if the lease has already ended.
+    /// - [`LockError::Backend`] if the request failed, or in a forked process. The lease is then
+    ///   either unchanged or extended.
+    /// - [`LockError::InvalidOption`] if `duration` is out of range or would exceed `max_hold`.
     ///
     /// # Cancel safety
-    /// The lease is as it was, or longer.
+    /// After a cancelled call, the lease is either unchanged or extended.
     pub async fn extend(&self, duration: Duration) -> Result<(), LockError> {
         check_lease("extend", duration)?;
         let lease = &self.acquired.lease;
@@ -280,7 +294,7 @@ impl UnfencedGuard {
         self.check_process()?;
         let started = Instant::now();
         if started + duration > lease.last_end() {
-            let limit = "it would pass `max_hold`";
+            let limit = "it would exceed `max_hold`";
             return Err(LockError::InvalidOption { option: "extend", value: duration, limit });
         }
         let give_up = self.manager.attempt_end(started, lease.settings.expire);
@@ -299,19 +313,23 @@ impl UnfencedGuard {
         check()
     }
 
-    /// Releases the lock, and waits for the server's answer. No request is sent if a waiter of this manager
-    /// gets the lock, or if the lease is [retained](crate::LockOptions::retain).
+    /// Releases the lock and waits for the server's response.
     ///
-    /// It ends within two attempts (1 s each) if the server does not answer. While the server answers and has more
-    /// to do than it gets done, a release waits its turn until its lease has run out.
+    /// No request is sent if the lock passes to a waiter of this manager, or if the lease is
+    /// [retained](crate::LockOptions::retain).
+    ///
+    /// If the server is unresponsive, the call returns within two attempts (1 s each by default).
+    /// If the server responds but is overloaded, the release waits in the queue until its lease
+    /// expires.
     ///
     /// # Errors
-    /// [`LockError::Backend`] if the server did not answer. The release is then tried again in the
-    /// background until the lease has run out. In a forked process, whose parent has the lease, it fails with
-    /// [`BackendErrorKind::Forked`](crate::BackendErrorKind::Forked), and nothing is released.
+    /// [`LockError::Backend`] if the request failed. The manager then retries the release in the
+    /// background until the lease expires. In a forked process, the lease belongs to the parent, so
+    /// the call fails with [`BackendErrorKind::Forked`](crate::BackendErrorKind::Forked) and
+    /// releases nothing.
     ///
     /// # Cancel safety
-    /// When it is dropped before the answer has come, the lock is released in the background.
+    /// If the call is cancelled, the lock is released in the background.
     pub async fn release(self) -> Result<ReleaseOutcome, LockError> {
         self.release_in_time().await.map(|(released, _)| released)
     }

@@ -18,26 +18,25 @@ pub use self::{builder::KeyBuilder, problem::KeyProblem};
 /// The longest key that is accepted, in bytes.
 pub(crate) const MAX_LEN: usize = 1024;
 
-/// What a lock is taken on: a prefix, which names what kind of thing is locked, and parts, which
-/// say which one.
+/// The name of a lock: a prefix for the kind of resource, followed by parts that identify one
+/// resource.
 ///
-/// The text of the key is the name of the lock's record in Redis: `LockKey::new("room").part(42)`
-/// is the record `room:42`. Parts are percent-escaped, so that different parts never make the same
-/// key; the prefix stands as it was typed.
+/// It is also the lock's key in Redis: `LockKey::new("room").part(42)` is `room:42`. Parts are
+/// percent-escaped, so different parts never produce the same key. The prefix is not escaped.
 ///
 /// ```
 /// use cache_lock::LockKey;
 ///
 /// let key = LockKey::new("room").part("berlin").part(42);
 /// assert_eq!(key.as_str(), "room:berlin:42");
-/// // A part cannot reach across its border:
+/// // A colon in a part is escaped:
 /// assert_eq!(LockKey::new("room").part("a:b").as_str(), "room:a%3Ab");
 /// ```
 ///
-/// A key is used when a lock is acquired; one that is empty, longer than 1 KiB, has braces without
-/// being a Redis hash tag, or has one and ends in `:fence`, `:waiting` or `:result`, is refused there
-/// with
-/// [`LockError::InvalidKey`](crate::LockError::InvalidKey).
+/// A key is validated when its lock is acquired. The call fails with
+/// [`LockError::InvalidKey`](crate::LockError::InvalidKey) if the key is empty, is longer than
+/// 1 KiB, has braces that do not form a Redis hash tag, or has a hash tag and ends in `:fence`,
+/// `:waiting` or `:result`.
 #[derive(Clone)]
 pub struct LockKey {
     /// Shared by all clones, since a key is held in several places while its lock is.
@@ -48,14 +47,16 @@ pub struct LockKey {
 }
 
 impl LockKey {
-    /// A key that is nothing but `prefix`. The prefix is a namespace that you choose; keys of
-    /// different prefixes are only as different as you make the prefixes.
+    /// Creates a key that consists of `prefix` alone.
+    ///
+    /// The prefix is a namespace that you choose. It is not escaped, so choose prefixes whose keys
+    /// cannot collide.
     #[must_use]
     pub fn new(prefix: impl AsRef<str>) -> Self {
         Self { text: prefix.as_ref().into(), prefix: None }
     }
 
-    /// Adds `:` and the part, percent-escaped.
+    /// Appends `:` and the percent-escaped part.
     #[must_use]
     pub fn part(self, part: impl LockKeyPart) -> Self {
         let mut key = KeyBuilder::new(&self.text).text(":").value(&part, "").finish();
@@ -63,7 +64,7 @@ impl LockKey {
         key
     }
 
-    /// The whole key, as it is named in Redis.
+    /// Returns the whole key as it appears in Redis.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
@@ -248,13 +249,15 @@ impl From<String> for LockKey {
 
 /// A type whose values can be parts of a [`LockKey`].
 ///
-/// Integers, strings, `bool`, `char`, `Uuid` and `ObjectId` (behind the features of their crates),
-/// and references and smart pointers to them are. Floats are not, since equal numbers can read
-/// differently; `Option` is not, since it must be decided what `None` stands for.
+/// It is implemented for integers, strings, `bool`, `char`, `Uuid` and `ObjectId` (behind their
+/// features), and references and smart pointers to these types. It is not implemented for floats,
+/// because equal floats can format differently, or for `Option`, because you must decide what
+/// `None` means.
 ///
-/// A tuple of two to six values is as many parts: `(3, 7)` names the same lock as the template `{row}:{number}`.
+/// A tuple of two to six values writes one part for each value: `(3, 7)` names the same lock as the
+/// template `{row}:{number}`.
 ///
-/// For a type of your own, write what tells its values apart:
+/// For your own type, write the fields that identify a value:
 ///
 /// ```
 /// use cache_lock::{LockKey, LockKeyPart, PartWriter};
@@ -273,24 +276,24 @@ impl From<String> for LockKey {
 /// assert_eq!(key.as_str(), "room:3-12");
 /// ```
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` cannot be written into a lock key",
+    message = "`{Self}` cannot be used in a lock key",
     label = "this is not a `LockKeyPart`",
-    note = "integers, strings, `bool`, `char`, references to them and, behind features, `Uuid` and `ObjectId` can",
-    note = "of a struct or a wrapper take a field, as in `{{user.id}}` or `{{p.0}}`, or take it apart in the parameter, as in `Path(p): Path<u64>`",
-    note = "of a float pass an integer, such as cents for a price, or a string",
-    note = "of an `Option` decide in the signature, or before the call, what `None` stands for",
-    note = "of a type from another crate pass the text, as in `&id.to_string()`",
+    note = "a key part can be an integer, a string, a `bool`, a `char`, a `Uuid` or `ObjectId` (behind features), or a reference to one",
+    note = "for a struct or a wrapper, use a field, as in `{{user.id}}` or `{{p.0}}`, or destructure the parameter, as in `Path(p): Path<u64>`",
+    note = "for a float, pass an integer, such as cents for a price, or a string",
+    note = "for an `Option`, decide what `None` means before the call, and pass a plain value",
+    note = "for a type from another crate, pass a string, as in `&id.to_string()`",
     note = "for a type of your own: `impl LockKeyPart for YourType {{ fn write_part(&self, part: &mut PartWriter<'_>) {{ self.id.write_part(part) }} }}`"
 )]
 pub trait LockKeyPart {
-    /// Writes the value. Two values that are not the same must be written differently.
+    /// Writes the value. Different values must produce different text.
     fn write_part(&self, part: &mut PartWriter<'_>);
 }
 
-/// Takes the text of one key part and escapes it on its way into the key.
+/// Escapes the text of one key part and appends it to the key.
 ///
-/// Escaped are `%`, `:`, `{`, `}`, control characters, and the character that ends the part in its
-/// template: each of their UTF-8 bytes becomes `%` and two hexadecimal digits.
+/// It escapes `%`, `:`, `{`, `}`, control characters, and the character that follows the part in
+/// its template. Each of their UTF-8 bytes becomes `%` and two hexadecimal digits.
 pub struct PartWriter<'a> {
     key: &'a mut KeyBuilder,
     end: Option<char>,
@@ -304,7 +307,7 @@ impl<'a> PartWriter<'a> {
         Self { key, end, escape }
     }
 
-    /// Adds text to the part.
+    /// Appends text to the part.
     pub fn push_str(&mut self, text: &str) {
         let (escape, end) = (self.escape, self.end);
         let is_special = |c: char| {

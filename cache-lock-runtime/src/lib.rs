@@ -1,7 +1,6 @@
-//! The runtime of `cache-lock`: lock managers, leases, fencing tokens
-//! and the stores that keep locks.
+//! The runtime of `cache-lock`: lock managers, leases, fencing tokens and lock stores.
 //!
-//! Use it through the crate `cache-lock`, which adds the attribute.
+//! Use it through the `cache-lock` crate, which adds the attribute.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 

@@ -20,9 +20,10 @@ const MAX_SAMPLES: usize = 16;
 /// Of the locks around a nesting, only so many outermost and innermost ones are compared.
 const MAX_AROUND: usize = 8;
 
-const ADVICE: &str = "two callers may wait for each other until their timeouts; acquire both locks at once, by `keys` or \
-                      `acquire_all`, or nest them in one order everywhere. Sets lock in text order (`a:10` before `a:9`), \
-                      so use that order for keys that are also locked as a set";
+const ADVICE: &str = "two callers may wait for each other until their timeouts; acquire both locks \
+                      at once with `keys` or `acquire_all`, or nest them in the same order \
+                      everywhere. Sets lock in string order (`a:10` before `a:9`), so use that \
+                      order for keys that are also locked as a set";
 
 /// The orders that a manager has seen.
 #[derive(Debug)]
@@ -89,13 +90,13 @@ impl LockOrder {
         if is_full && !self.warned_of_full_table.swap(true, atomic::Ordering::Relaxed) {
             log::warn!(
                 pairs = MAX_PAIRS,
-                "the table of lock orders is full, so a deadlock between further keys is not reported"
+                "the lock order table is full, so possible deadlocks between further keys are not reported"
             );
         }
         for (Nesting { outer, inner, .. }, first, then) in conflicts {
             assert!(
                 !self.strict,
-                "lock `{inner}` is acquired inside of `{outer}`, and `{then}` inside of `{first}`: {ADVICE}"
+                "lock `{inner}` is acquired inside `{outer}`, and `{then}` inside `{first}`: {ADVICE}"
             );
             log::warn!(%outer, %inner, %first, %then, "locks are acquired in two orders: {ADVICE}");
         }

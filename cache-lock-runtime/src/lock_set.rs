@@ -16,17 +16,19 @@ use crate::{
 
 mod acquire;
 
-/// Locks that are held together, in the order of their keys. Dropping it releases them.
+/// Several locks that are held together. Dropping the set releases them.
 ///
-/// It dereferences to a slice of [`LockGuard`]s. Each lock has a fencing token of its own.
+/// It dereferences to a slice of [`LockGuard`]s, sorted by key. Each lock has its own fencing
+/// token.
 #[must_use = "the locks are released when the set is dropped"]
 pub struct LockSet {
     guards: Vec<LockGuard>,
 }
 
 impl LockSet {
-    /// One of the locks: its [token](LockGuard::token) is for the writes that this lock guards. `None` if the set has no such
-    /// lock.
+    /// Returns the guard for `key`, or `None` if the key is not in the set.
+    ///
+    /// Use its [token](LockGuard::token) for the writes that this lock protects.
     #[must_use]
     pub fn guard(&self, key: impl Into<LockKey>) -> Option<&LockGuard> {
         let key = key.into();
@@ -34,21 +36,23 @@ impl LockSet {
         self.guards.get(place)
     }
 
-    /// One of the locks is lost, or may be.
+    /// Returns `true` if any of the locks is lost, or may be lost.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.guards.iter().any(|guard| guard.is_lost())
     }
 
-    /// Releases the locks, and waits for the server's answer. [`ReleaseOutcome::AlreadyExpired`] if one of the leases had
-    /// ended before. If another process has just begun to wait for one of the locks, that takes a second request.
+    /// Releases the locks and waits for the server's response.
+    ///
+    /// It returns [`ReleaseOutcome::AlreadyExpired`] if any lease had already ended. If another
+    /// process has just started to wait for one of the locks, the release takes a second request.
     ///
     /// # Errors
-    /// [`LockError::Backend`] if the server did not answer, as for [`UnfencedGuard::release`]. Each lock is then released in
-    /// the background.
+    /// [`LockError::Backend`] if a request failed, as for [`UnfencedGuard::release`]. The locks are
+    /// then released in the background.
     ///
     /// # Cancel safety
-    /// The locks are released in the background.
+    /// If the call is cancelled, the locks are released in the background.
     pub async fn release(self) -> Result<ReleaseOutcome, LockError> {
         release_all(self.guards.into_iter().map(UnfencedGuard::from).collect()).await
     }

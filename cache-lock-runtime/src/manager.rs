@@ -33,9 +33,9 @@ mod stats;
 
 /// Acquires locks, renews them while they are held, and releases them.
 ///
-/// A program has one: it is made when the program starts, and found by the attribute because it is
-/// [installed](Self::install). Clones are handles of the same manager. It serves any number of
-/// runtimes; a thread of its own renews the leases, so that a body may block.
+/// Create one manager when the program starts, and [install](Self::install) it so that the
+/// attribute finds it. Clones are handles to the same manager. A manager works with any number of
+/// runtimes. It renews leases on its own thread, so a body that blocks does not delay renewal.
 ///
 /// ```no_run
 /// # async fn main_() -> Result<(), cache_lock::LockError> {
@@ -48,8 +48,8 @@ mod stats;
 /// # Ok(()) }
 /// ```
 ///
-/// When the last handle is dropped and no guard is left, what is still to be released is released,
-/// and the thread ends.
+/// When the last handle and the last guard are dropped, the manager finishes its pending releases
+/// and its thread exits.
 #[derive(Clone)]
 pub struct LockManager {
     core: Arc<Core>,
@@ -60,30 +60,39 @@ impl UnwindSafe for LockManager {}
 impl RefUnwindSafe for LockManager {}
 
 impl LockManager {
-    /// Settings other than the defaults.
+    /// Returns a builder for a manager with custom settings.
     pub fn builder() -> LockManagerBuilder {
         LockManagerBuilder::default()
     }
 
-    /// Connects to a Redis server: `redis://[user[:password]@]host[:port][/database]`, the same
-    /// with `rediss://` for TLS (feature `tls`), or `unix:///path`. Behind sentinels, to the primary that they name:
-    /// `redis-sentinel://[user[:password]@]host[:port][/database]?sentinelServiceName=NAME&node=host:port`, with a
-    /// `node` for each sentinel after the first.
+    /// Connects to a Redis server.
     ///
-    /// Without a runtime: `LockManager::builder().connect_lazy(url)?`, and [`blocking`](Self::blocking).
+    /// | connection | URL |
+    /// |---|---|
+    /// | TCP | `redis://[user[:password]@]host[:port][/database]` |
+    /// | TLS (feature `tls`) | the same with `rediss://` |
+    /// | Unix socket | `unix:///path` |
+    /// | Sentinel | `redis-sentinel://[user[:password]@]host[:port][/database]?sentinelServiceName=NAME&node=host:port` |
+    ///
+    /// With Sentinel, add one `node` for each sentinel after the first. The manager connects to the
+    /// primary that the sentinels report.
+    ///
+    /// Without an async runtime, use `LockManager::builder().connect_lazy(url)?` and
+    /// [`blocking`](Self::blocking).
     ///
     /// # Errors
-    /// [`LockError::Connect`] if the URL cannot be read, or no server that can keep locks be reached in 5 s.
+    /// [`LockError::Connect`] if the URL is invalid, or if no usable server is reached within 5 s.
     ///
     /// # Cancel safety
-    /// Nothing is left behind.
+    /// Cancelling leaves nothing behind.
     #[cfg(feature = "redis")]
     pub async fn connect(url: &str) -> Result<Self, LockError> {
         Self::builder().connect(url).await
     }
 
-    /// Locks among the tasks of this process alone, in memory. For tests, and for programs that
-    /// may do without a server.
+    /// Creates a manager whose locks are in memory, and so exclude only tasks of this process.
+    ///
+    /// Use it in tests, and in programs that can run without a server.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -103,23 +112,24 @@ impl LockManager {
     /// Makes this the manager that the attribute uses, for the rest of the process.
     ///
     /// # Errors
-    /// [`LockError::AlreadyInstalled`] if there is one.
+    /// [`LockError::AlreadyInstalled`] if a manager is already installed.
     pub fn install(&self) -> Result<(), LockError> {
         scope::install(&self.core)
     }
 
-    /// The manager that the attribute would use here: that of the innermost
-    /// [scope](Self::scope), else the [installed](Self::install) one.
+    /// Returns the manager that the attribute would use here: the manager of the innermost
+    /// [scope](Self::scope), or else the [installed](Self::install) one.
     ///
     /// # Errors
-    /// [`LockError::NoManager`].
+    /// [`LockError::NoManager`] if there is neither.
     pub fn current() -> Result<Self, LockError> {
         scope::core().map(Self::from)
     }
 
-    /// Runs a future with this manager in place of the installed one, for the attribute on
-    /// functions that it calls. It does not cross `spawn`: a spawned task needs a scope of its own,
-    /// `spawn(locks.scope(future))`. A server spawns its requests, so a scope around it reaches none.
+    /// Runs a future in which the attribute uses this manager instead of the installed one.
+    ///
+    /// A spawned task does not inherit the scope, so give it its own: `spawn(locks.scope(future))`.
+    /// A server spawns a task for its requests, so a scope around the server does not cover them.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -131,7 +141,7 @@ impl LockManager {
     /// ```
     ///
     /// # Cancel safety
-    /// That of the future.
+    /// The same as `future`.
     pub fn scope<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
         scope::with_core(Arc::clone(&self.core), future)
     }
@@ -168,20 +178,22 @@ impl LockManager {
         self.try_acquire(key, &LockOptions::new()).await
     }
 
-    /// Acquires a lock, and waits for another holder for as long as the options say.
+    /// Acquires a lock, waiting up to the `timeout` of the options if it is held.
+    ///
+    /// The call returns within `timeout`, even if the server is down or unresponsive. If one
+    /// attempt is longer than `timeout`, it returns within that attempt:
+    /// [`attempt_timeout`](LockManagerBuilder::attempt_timeout), 1 s by default and at most half of
+    /// the lease.
     ///
     /// # Errors
-    /// [`LockError::Contended`] if another holder had it all that time; [`LockError::Backend`] if
-    /// the server could not be asked; [`LockError::Nested`] if an enclosing body of this task
-    /// holds it; [`LockError::InvalidOption`] and [`LockError::InvalidKey`];
-    /// [`LockError::ShutDown`].
-    ///
-    /// It ends within the timeout, or within one attempt (1 s, at most half of the lease) if that
-    /// is longer, also when the server is dead or silent.
+    /// - [`LockError::Contended`] if the lock was held until the timeout.
+    /// - [`LockError::Backend`] if the request to the server failed.
+    /// - [`LockError::Nested`] if an enclosing body of this task holds the lock.
+    /// - [`LockError::InvalidOption`], [`LockError::InvalidKey`] and [`LockError::ShutDown`].
     ///
     /// # Cancel safety
-    /// Dropped at any point, it leaves no lock behind: what a request may have acquired whose
-    /// answer was not seen is given back in the background.
+    /// Cancelling at any point leaves no lock behind. If a request in flight acquires the lock, the
+    /// manager releases it in the background.
     pub async fn acquire(
         &self,
         key: impl Into<LockKey>,
@@ -190,8 +202,10 @@ impl LockManager {
         LockGuard::new(acquire::acquire(&self.core, key.into(), options, true).await?)
     }
 
-    /// Acquires a lock without a fencing number: a free lock costs one plain command then, as with
-    /// `SET key token NX PX`. For work that writes nowhere where a number is looked at.
+    /// Acquires a lock without a fencing token.
+    ///
+    /// A free lock then takes one plain command, like `SET key token NX PX`. Use it when nothing
+    /// that you write to checks fencing tokens.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -204,10 +218,10 @@ impl LockManager {
     /// ```
     ///
     /// # Errors
-    /// Those of [`acquire`](Self::acquire).
+    /// The same as [`acquire`](Self::acquire).
     ///
     /// # Cancel safety
-    /// That of [`acquire`](Self::acquire).
+    /// The same as [`acquire`](Self::acquire).
     pub async fn acquire_unfenced(
         &self,
         key: impl Into<LockKey>,
@@ -216,13 +230,13 @@ impl LockManager {
         acquire::acquire(&self.core, key.into(), options, false).await
     }
 
-    /// Acquires a lock without waiting; `None` if it is held.
+    /// Acquires a lock without waiting, or returns `None` if it is held.
     ///
     /// # Errors
-    /// Those of [`acquire`](Self::acquire), without contention.
+    /// The same as [`acquire`](Self::acquire), except for [`LockError::Contended`].
     ///
     /// # Cancel safety
-    /// That of [`acquire`](Self::acquire).
+    /// The same as [`acquire`](Self::acquire).
     pub async fn try_acquire(
         &self,
         key: impl Into<LockKey>,
@@ -235,18 +249,22 @@ impl LockManager {
         }
     }
 
-    /// Acquires several locks: all of them, or none. For work that changes several things at once, such as a transfer between
-    /// two accounts.
+    /// Acquires several locks, either all of them or none.
     ///
-    /// Calls with common keys take turns. They never deadlock, in whichever order each call names its keys. If all locks are
-    /// free, it costs one round trip, and each lock that is taken costs another one and the wait. The locks before a
-    /// taken one, in the order of their keys, are held meanwhile, so keep the sets and the timeout small.
+    /// Use it for work that changes several things at once, such as a transfer between two
+    /// accounts. Calls with overlapping keys take turns and never deadlock, in whatever order they
+    /// list their keys.
     ///
-    /// All locks have one set of options: those of the prefix of the least key, in text order. `timeout` bounds the wait for
-    /// all locks together; the last requests may add two attempts (1 s each). `expire`, `max_hold` and `hold_at_least` count
-    /// from the moment at which the set is complete: after a wait, one more round trip extends the earlier leases.
+    /// If all locks are free, the call takes one round trip. Each lock that is held adds a round
+    /// trip and the wait. While it waits for a lock, the call holds the locks whose keys sort
+    /// before it, so keep sets small and timeouts short. Behind a sharding proxy, or on a cluster
+    /// if the keys do not share a hash tag, each lock takes a round trip.
     ///
-    /// Behind a sharding proxy, and on a cluster unless the keys share a hash tag, each lock takes a round trip.
+    /// All locks use the same options, with the [prefix options](LockManagerBuilder::options_for)
+    /// of the key that sorts first as a string. `timeout` limits the total wait, and the last
+    /// requests may add two attempts (1 s each by default). `expire`, `max_hold` and
+    /// `hold_at_least` count from the moment when the set is complete: after a wait, one more round
+    /// trip extends the earlier leases.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -261,10 +279,11 @@ impl LockManager {
     /// ```
     ///
     /// # Errors
-    /// Those of [`acquire`](Self::acquire), and [`LockError::InvalidSet`] unless there are from 1 to 1000 different keys.
+    /// The same as [`acquire`](Self::acquire), and [`LockError::InvalidSet`] unless there are 1 to
+    /// 1,000 distinct keys.
     ///
     /// # Cancel safety
-    /// That of [`acquire`](Self::acquire), for each lock.
+    /// The same as [`acquire`](Self::acquire), for each lock.
     pub async fn acquire_all<K: Into<LockKey>>(
         &self,
         keys: impl IntoIterator<Item = K>,
@@ -275,8 +294,9 @@ impl LockManager {
         Box::pin(lock_set::acquire_all(&self.core, keys, options)).await
     }
 
-    /// Runs a body while holding a lock. It is what the attribute does. The body's own `Result` comes
-    /// inside of that of the lock.
+    /// Runs a body while holding a lock, as the attribute does.
+    ///
+    /// If the body returns a `Result`, it is nested in the `Result` of this call.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -290,12 +310,12 @@ impl LockManager {
     /// ```
     ///
     /// # Errors
-    /// Those of [`acquire`](Self::acquire), and [`LockError::Lost`] if the lease is lost while the
-    /// body runs (unless [`OnLost::Finish`](crate::OnLost::Finish)). A release that fails never
-    /// takes the place of the body's value.
+    /// The same as [`acquire`](Self::acquire), and [`LockError::Lost`] if the lease is lost while
+    /// the body runs (except with [`OnLost::Finish`](crate::OnLost::Finish)). A failed release
+    /// never replaces the body's value.
     ///
     /// # Cancel safety
-    /// Dropped at any point, the body is dropped, and then the lock is released in the background.
+    /// Cancelling drops the body first, and then releases the lock in the background.
     pub async fn run<T>(
         &self,
         key: impl Into<LockKey>,
@@ -308,7 +328,7 @@ impl LockManager {
         outcome
     }
 
-    /// This manager for threads that run no async code: its calls block. See [`BlockingLockManager`].
+    /// Returns a [`BlockingLockManager`], a handle to this manager for synchronous code.
     ///
     /// ```
     /// use cache_lock::{LockManager, LockOptions};
@@ -323,9 +343,11 @@ impl LockManager {
         BlockingLockManager::new(self.clone())
     }
 
-    /// Panics unless the caller runs in a body that holds the lock: one under the attribute or [`run`](Self::run), in the
-    /// same task. For functions that rely on a lock of their callers. Under the attribute, the manager is
-    /// [`LockManager::current`]. A guard alone does not count.
+    /// Asserts that the caller runs inside a body that holds the lock.
+    ///
+    /// Use it in functions that rely on their caller's lock. The body must run in the same task,
+    /// under the attribute or [`run`](Self::run); holding a guard is not enough. Under the
+    /// attribute, get the manager from [`LockManager::current`].
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -342,7 +364,7 @@ impl LockManager {
     /// ```
     ///
     /// # Panics
-    /// If no enclosing body holds the lock, or its lease is over.
+    /// Panics if no enclosing body holds the lock, or if its lease has ended.
     #[track_caller]
     pub fn assert_held(&self, key: impl Into<LockKey>) {
         let key = key.into();
@@ -351,22 +373,22 @@ impl LockManager {
         let is_held = held.is_some_and(|lease| lease.is_valid(Instant::now()));
         assert!(
             is_held,
-            "lock `{key}` is not held by an enclosing body of this task; call this function inside of \
-             `LockManager::run`, or of a function under `#[cache_lock]`"
+            "lock `{key}` is not held by an enclosing body of this task; call this function inside \
+             `LockManager::run` or a function under `#[cache_lock]`"
         );
     }
 
-    /// Sees that the server answers, for a program's health checks. One round trip, which touches no
-    /// record, over the connection that the caller's locks use; it ends after one attempt (1 s).
+    /// Checks that the server responds, for use in health checks.
     ///
-    /// An answer does not say that a lock can be written: a replica gives one, too, and so does a server
-    /// that is full.
+    /// It takes one round trip on the connection that the caller's locks use, touches no key, and
+    /// times out after one attempt (1 s by default). Success does not prove that a lock can be
+    /// acquired: a replica and a server that is out of memory also respond.
     ///
     /// # Errors
-    /// [`LockError::Ping`] if the server does not answer, and [`LockError::ShutDown`].
+    /// [`LockError::Ping`] if the request fails, and [`LockError::ShutDown`].
     ///
     /// # Cancel safety
-    /// Nothing is left behind.
+    /// Cancelling leaves nothing behind.
     pub async fn ping(&self) -> Result<(), LockError> {
         let Core { store, attempt_timeout, .. } = &*self.core;
         if self.core.is_closed() {
@@ -379,19 +401,25 @@ impl LockManager {
         store.extend(&[], give_up, |_| (), give_up).await.map(drop).map_err(error)
     }
 
-    /// Ends the manager. Later acquisitions fail ([`LockError::ShutDown`]), `local` flights end, and each holder sees its
-    /// lease as lost ([`LostReason::ShutDown`](crate::LostReason::ShutDown)). Holders have one attempt (1 s) to let go;
-    /// then the locks of remaining guards are released. The call waits for acquisitions and releases that are under way.
-    /// It returns after three attempts (3 s) at most, also when the server is silent.
+    /// Shuts the manager down and releases its locks.
     ///
-    /// A body that cannot be stopped keeps its lock, with renewal, until it ends, also after this call has returned: one
-    /// with [`OnLost::Finish`](crate::OnLost::Finish), a plain `fn`, or one that blocks its thread. Wait for such bodies
-    /// before the program ends. [`hold_at_least`](LockOptions::hold_at_least) applies as after any other section.
+    /// Call it before the program exits. Otherwise the last locks stay held until their leases
+    /// expire.
     ///
-    /// Call it before the program ends: otherwise the last locks outlive it, for a lease.
+    /// Later acquisitions fail with [`LockError::ShutDown`], `local` single flights end, and each
+    /// holder loses its lease with [`LostReason::ShutDown`](crate::LostReason::ShutDown). Holders
+    /// have one attempt (1 s by default) to drop their guards, and then the manager releases the
+    /// remaining locks. The call waits for acquisitions and releases in flight, and returns within
+    /// three attempts even if the server is unresponsive.
+    ///
+    /// A body that cannot be cancelled keeps its lock, with renewal, until it finishes, even after
+    /// this call returns. That applies to a body with [`OnLost::Finish`](crate::OnLost::Finish), a
+    /// plain `fn`, and a body that blocks its thread. Wait for such bodies before the program
+    /// exits. [`hold_at_least`](LockOptions::hold_at_least) applies as it does to any other
+    /// release.
     ///
     /// # Cancel safety
-    /// Steps already started continue in the background; call it again to wait for them.
+    /// Steps that have started continue in the background. Call it again to wait for them.
     pub async fn shutdown(&self) {
         let Core { renewer, queues, driver, attempt_timeout, .. } = &*self.core;
         self.core.close();
@@ -407,7 +435,7 @@ impl LockManager {
         driver.within(Instant::now() + *attempt_timeout * 3, driver.idle()).await;
     }
 
-    /// What the manager has done since it was made, for a program's metrics.
+    /// Returns counters of the manager's activity since it was created.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {

@@ -90,7 +90,7 @@ impl Core {
             let locks = busy.len();
             log::warn!(
                 locks,
-                "sections still run after the shutdown, and keep their locks until they end"
+                "some bodies are still running after the shutdown, and keep their locks until they finish"
             );
         }
     }

@@ -15,10 +15,10 @@ pub(crate) const MAX_EXPIRE: Duration = Duration::from_secs(24 * 60 * 60);
 /// The longest time for which a lease is retained. If a demand is lost, others wait for all of it.
 pub(crate) const MAX_RETAIN: Duration = Duration::from_secs(1);
 
-/// How one lock is waited for, held, lost and released.
+/// Options for acquiring, holding and releasing one lock.
 ///
-/// Times that are left out are the manager's (2 s and 10 s, unless it was built with others), and
-/// so is what becomes of the release.
+/// Options that you leave out come from the [manager](crate::LockManagerBuilder), whose defaults
+/// are a `timeout` of 2 s and an `expire` of 10 s.
 ///
 /// ```
 /// use std::time::Duration;
@@ -30,10 +30,11 @@ pub(crate) const MAX_RETAIN: Duration = Duration::from_secs(1);
 ///     .on_lost(OnLost::Finish);
 /// ```
 ///
-/// With the feature `serde` they are read from a configuration: `{ "timeout": "30s", "expire": "5s", "on_lost": "finish" }`.
+/// With the `serde` feature, options can be deserialized from a configuration such as
+/// `{ "timeout": "30s", "expire": "5s", "on_lost": "finish" }`.
 ///
-/// The values are checked when a lock is acquired
-/// ([`LockError::InvalidOption`](crate::LockError::InvalidOption)).
+/// The values are checked when a lock is acquired, which fails with
+/// [`LockError::InvalidOption`](crate::LockError::InvalidOption) if one is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct LockOptions {
@@ -48,7 +49,7 @@ pub struct LockOptions {
 }
 
 impl LockOptions {
-    /// The manager's times and way of release, with renewal, and [`OnLost::Cancel`].
+    /// Creates options with nothing set: the manager's defaults, renewal, and [`OnLost::Cancel`].
     pub const fn new() -> Self {
         Self {
             timeout: None,
@@ -62,59 +63,72 @@ impl LockOptions {
         }
     }
 
-    /// The longest wait for another holder. Zero tries once.
+    /// Sets how long to wait for a held lock. Zero tries once.
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
     }
 
-    /// Lease length. A crashed holder blocks the key for this long. Range: 100 ms to 24 h.
+    /// Sets the lease length.
+    ///
+    /// A crashed holder blocks the key for up to this long. Range: 100 ms to 24 h.
     pub const fn expire(mut self, expire: Duration) -> Self {
         self.expire = Some(expire);
         self
     }
 
-    /// Whether the lease is extended in the background for as long as it is held. The default is
-    /// `true`.
+    /// Sets whether the lease is renewed in the background while the lock is held.
+    ///
+    /// Default: `true`.
     pub const fn renew(mut self, renew: bool) -> Self {
         self.renew = Some(renew);
         self
     }
 
-    /// The longest time that renewal may hold the lease, from the acquisition on; then it is
-    /// lost ([`LostReason::MaxHold`](crate::LostReason::MaxHold)). At least `expire`. Without
-    /// it a body that hangs holds the lock for ever, and a warning is logged every 10 × `expire`.
+    /// Limits how long renewal keeps the lock, counted from the acquisition.
+    ///
+    /// After this time the lock is lost with [`LostReason::MaxHold`](crate::LostReason::MaxHold).
+    /// The value must be at least `expire`. By default there is no limit: a body that hangs holds
+    /// the lock forever, and a warning is logged every 10 × `expire`.
     pub const fn max_hold(mut self, max_hold: Duration) -> Self {
         self.max_hold = Some(max_hold);
         self
     }
 
-    /// What becomes of a body whose lease is lost: one that runs under the attribute or
-    /// [`LockManager::run`](crate::LockManager::run). If you hold a guard, check `is_lost`.
+    /// Sets what happens to a body whose lease is lost.
+    ///
+    /// It applies to the attribute and [`LockManager::run`](crate::LockManager::run). If you hold a
+    /// guard, check `is_lost` instead. Default: [`OnLost::Cancel`].
     pub const fn on_lost(mut self, on_lost: OnLost) -> Self {
         self.on_lost = Some(on_lost);
         self
     }
 
-    /// Whether the attribute and [`LockManager::run`](crate::LockManager::run) return without
-    /// waiting for the answer to the release, as
-    /// [`LockManagerBuilder::background_release`](crate::LockManagerBuilder::background_release)
-    /// sets it for all locks of a manager. A failure is logged then, and tried again. If you hold a guard, drop
-    /// it or release it. Without effect beside [`hold_at_least`](Self::hold_at_least).
+    /// Sets whether the attribute and [`LockManager::run`](crate::LockManager::run) return without
+    /// waiting for the release.
+    ///
+    /// A background release that fails is logged and retried. The option has no effect with
+    /// [`hold_at_least`](Self::hold_at_least), or on a guard, which you drop or release yourself.
+    /// Default: the manager's
+    /// [`background_release`](crate::LockManagerBuilder::background_release).
     pub const fn background_release(mut self, background_release: bool) -> Self {
         self.background_release = Some(background_release);
         self
     }
 
-    /// Keeps the lease for this long after the release, while no other process wants the lock: the next caller of
-    /// this process gets the lock without a request. For work that comes back to its own keys, such as shards, sessions
-    /// or devices. Another process that asks gets the lock one round trip later than a free one; if this process
-    /// crashes meanwhile, it waits for the rest of `expire`.
+    /// Keeps the lease for this long after the release, unless another process requests the lock.
     ///
-    /// Default: the manager's. Range: 0 (off) to 1 s, and at most half of `expire`. Without effect in memory, where
-    /// push notifications do not reach the manager, in single flights, and after a section that ends 100 ms or
-    /// more after the server was last asked for the lock. The attribute and
-    /// [`LockManager::run`](crate::LockManager::run) do not wait for the release of such a lock.
+    /// The next caller in this process then gets the lock without a request. Use it for work that
+    /// returns to the same keys, such as shards, sessions or devices. Another process needs one
+    /// more round trip than for a free lock, and if this process crashes, it waits for the rest of
+    /// `expire`. The attribute and [`LockManager::run`](crate::LockManager::run) do not wait for
+    /// the release of such a lock.
+    ///
+    /// Default: the manager's setting. Range: 0 (off) to 1 s, and at most half of `expire`.
+    ///
+    /// The option has no effect on an in-memory store, without push notifications, in single
+    /// flights, or if the lock is released 100 ms or more after it was last requested from the
+    /// server.
     ///
     /// ```
     /// use std::time::Duration;
@@ -127,20 +141,23 @@ impl LockOptions {
         self
     }
 
-    /// Keeps the lock for this long from its acquisition on, also if the holder releases it sooner. For a job that runs
-    /// once in a period, though the clocks of its processes differ: a process that comes late finds the lock taken,
-    /// unless it comes later than this.
+    /// Keeps the lock for at least this long after its acquisition, even if it is released sooner.
     ///
-    /// The lock also stays taken if the holder fails, so a failed job is not repeated before this time is over: retry inside
-    /// of it.
+    /// Use it for a job that must run once per period on machines whose clocks differ: a process
+    /// that starts late by less than this time finds the lock held. The lock also stays held if the
+    /// job fails, so retry inside the job.
     ///
-    /// Default: 0. Range: up to 24 h. Callers of the same process find the lock taken, too, and no shutdown frees it. If
-    /// the holder crashes or loses its lease, the lock is free when the lease ends, so the job may run a second time.
-    /// Excludes `retain`. Without effect in single flights.
+    /// Callers in the same process also find the lock held, and a shutdown does not free it. If the
+    /// holder crashes or loses its lease, the lock becomes free when the lease expires, so the job
+    /// may run twice.
     ///
-    /// The release makes the server keep the lock, so the attribute and [`LockManager::run`](crate::LockManager::run) wait
-    /// for it despite `background_release`. A dropped guard or a cancelled call releases in the background: call
-    /// [`shutdown`](crate::LockManager::shutdown) before the program ends.
+    /// Default: 0. Range: up to 24 h. It cannot be combined with `retain`, and has no effect in
+    /// single flights.
+    ///
+    /// The release request is what makes the server keep the lock, so the attribute and
+    /// [`LockManager::run`](crate::LockManager::run) wait for it even with `background_release`. A
+    /// dropped guard or a cancelled call releases in the background, so call
+    /// [`shutdown`](crate::LockManager::shutdown) before the program exits.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -203,7 +220,7 @@ impl LockOptions {
         check_lease("expire", settings.expire)?;
         if let Some(max_hold) = settings.max_hold {
             let limit = if !settings.renew {
-                "it bounds renewal, so it needs `renew = true`"
+                "it limits renewal, so it needs `renew = true`"
             } else if max_hold < settings.expire {
                 "it must be at least `expire`"
             } else {
@@ -249,21 +266,21 @@ fn check_hold_at_least(value: Duration, retain: Option<Duration>) -> Result<(), 
     let limit = if value > MAX_EXPIRE {
         "it must be at most 24h, since only `force_release` frees the lock sooner"
     } else if !value.is_zero() && retain.is_some_and(|retain| !retain.is_zero()) {
-        "it excludes `retain`, which gives the lock to the next caller of this process"
+        "it cannot be combined with `retain`, which gives the lock to the next caller in this process"
     } else {
         return Ok(());
     };
     Err(LockError::InvalidOption { option: "hold_at_least", value, limit })
 }
 
-/// What becomes of a body whose lease is lost.
+/// What happens to a body whose lease is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub enum OnLost {
-    /// The body's future is dropped where it stands, and the caller gets
+    /// The body's future is dropped at its current await point, and the caller gets
     /// [`LockError::Lost`](crate::LockError::Lost).
     #[default]
     Cancel,
-    /// The body runs to its end, and its value is returned. It can ask
+    /// The body runs to completion, and its value is returned. It can check
     /// [`UnfencedGuard::is_lost`](crate::UnfencedGuard::is_lost).
     Finish,
 }
@@ -379,7 +396,7 @@ mod tests {
         assert_eq!(refusal(of(24 * 3600)), None);
         assert!(refusal(of(24 * 3600 + 1)).expect("too long").contains("at most 24h"));
         let retained = refusal(of(1).retain(Duration::from_millis(1))).expect("both");
-        assert!(retained.contains("excludes `retain`"), "{retained}");
+        assert!(retained.contains("cannot be combined with `retain`"), "{retained}");
         let resolved = of(1).resolve(&DEFAULTS, true);
         assert!(matches!(resolved, Ok(Settings { retain: Duration::ZERO, .. })));
     }
@@ -407,7 +424,11 @@ mod tests {
         let (none, second) = (LockOptions::new(), Duration::from_secs(1));
         let (held, retained) = (none.hold_at_least(second), none.retain(second));
         assert_eq!(held.or(&retained), held);
-        assert!(refusal(retained.or(&held)).expect("they conflict").contains("excludes `retain`"));
+        assert!(
+            refusal(retained.or(&held))
+                .expect("they conflict")
+                .contains("cannot be combined with `retain`")
+        );
         let unretained = none.retain(Duration::ZERO).or(&held).resolve(&DEFAULTS, true);
         assert_eq!(unretained.expect("they agree").hold_at_least, second);
     }

@@ -320,7 +320,7 @@ fn warn_of_long_hold(lease: &Lease, now: Instant) {
     if lease.settings.max_hold.is_none() && lease.is_news(spans) {
         log::warn!(
             key = %lease.key, fence = lease.fence(), ?held,
-            "lock held for a long time and still being renewed; `max_hold` would end it"
+            "lock held for a long time and still being renewed; set `max_hold` to limit this"
         );
     }
 }

@@ -1,16 +1,16 @@
-//! Single flight: of all callers that ask for a value, one computes it.
+//! Single flight: when many callers request the same value, only one computes it.
 //!
-//! [`LockManager::single_flight`] is the call, [`SingleFlight`] says how far the sharing goes, and
-//! this module has the types by which it says so: where a value is kept ([`Locked`], [`Local`],
-//! `Recorded`) and what becomes of errors ([`Retry`], [`Share`]).
+//! Call [`LockManager::single_flight`] with [`SingleFlight`] options. The other types in this
+//! module are the type parameters of those options. They select where a value is shared
+//! ([`Locked`], [`Local`], `Recorded`) and how errors are handled ([`Retry`], [`Share`]).
 //!
-//! | what a caller finds | round trips to the server |
+//! | what the caller finds | round trips to the server |
 //! |---|---|
-//! | a caller of its process computes, or a value is kept | 0 |
-//! | a recorded value | 1 for all callers of its process at the same time |
-//! | a recorded value that is stale, while another caller refreshes it | 1, and 1 more from another process |
-//! | nothing, without `record` | 2: the lock and its release |
-//! | nothing, with `record` | 5: a look, the lock, a look under it, the record, the release |
+//! | a computation or a kept value in its own process | 0 |
+//! | a recorded value | 1, shared by all concurrent callers in the process |
+//! | a stale recorded value that another caller is refreshing | 1, and 1 more from another process |
+//! | no value, without `record` | 2: acquire, release |
+//! | no value, with `record` | 5: read, acquire, read again, write, release |
 
 use std::{any::TypeId, sync::Arc, time::Duration};
 
@@ -44,10 +44,12 @@ pub use self::{
 };
 
 impl LockManager {
-    /// Computes a value once for many callers: one computes, and the others get its result.
+    /// Computes a value once for many callers: one caller computes it, and the others get its
+    /// result.
     ///
-    /// [`SingleFlight`] sets the scope and the time: this process, or the fleet through a record in the store,
-    /// which is a cache without stampedes.
+    /// [`SingleFlight`] sets how widely and for how long the value is shared. It can stay in this
+    /// process, or be recorded in the store for all processes, which gives you a cache without
+    /// stampedes.
     ///
     /// ```
     /// # #[cfg(feature = "serde")]
@@ -64,35 +66,38 @@ impl LockManager {
     /// # Ok::<(), cache_lock::SingleFlightError<Infallible>>(()) }).unwrap();
     /// ```
     ///
-    /// The computation runs in the future of the caller, and no task is spawned: dropped, it stops
-    /// where it stands, and left unpolled, it keeps others waiting until their
-    /// timeouts. If it fails, panics, is dropped, or dies with its process, the next waiter runs
-    /// its own (after a crash, when the lease ends). An error is its caller's alone, unless
-    /// [`share_errors`](SingleFlight::share_errors) is said.
+    /// The computation runs in the caller's future, and no task is spawned. If that future is not
+    /// polled, the other callers wait until their timeouts. If the computation fails, panics or is
+    /// dropped, the next waiter runs its own computation. If its process crashes, the next waiter
+    /// does so when the lease expires. An error goes only to the caller that computed, unless you
+    /// set [`share_errors`](SingleFlight::share_errors).
     ///
-    /// A caller that finds a value in its process sends no command. A recorded value takes one round
-    /// trip, a `GET`, or a script where it can be stale, for all callers that ask at the same time in
-    /// a process. A caller that computes takes two for the lock, and three more if the value is recorded: a
-    /// read before the lock, one under it, and the record.
+    /// A caller that finds the value in its process sends no command. Reading a recorded value
+    /// takes one `GET`, or one script if the value can be stale, for all concurrent callers in the
+    /// process. The [module documentation](crate::single_flight) lists the round trips.
     ///
-    /// Values of different types under one key do not meet inside a process. In the store they do, so
-    /// a key belongs to one type, and [`version`](SingleFlight::version) tells the types of two
-    /// versions of a program apart. A record that cannot be read as the type that is asked for is left
-    /// alone until its time is over. Until then, and for the `ttl` at most, the process keeps a value
-    /// that it computes itself.
+    /// Within a process, values of different types under one key are kept apart. In the store they
+    /// collide, so use each key for one type, and change [`version`](SingleFlight::version) when
+    /// that type changes. A record that cannot be deserialized as the requested type is left alone
+    /// until it expires. Until then, but for no longer than `ttl`, the process computes and keeps
+    /// its own value.
     ///
     /// # Errors
-    /// [`SingleFlightError::Compute`] with the error of the computation. [`SingleFlightError::Lock`]
-    /// with those of [`acquire`](Self::acquire): [`LockError::Contended`] when others computed for
-    /// all of the timeout, [`LockError::Nested`] inside of a body or a computation that this call
-    /// would wait for; and with [`LockError::Lost`] if the lock is lost while the computation runs
-    /// (unless [`OnLost::Finish`](crate::OnLost::Finish)). A value that cannot be recorded is
-    /// returned all the same, and a warning logged. A value that JSON does not keep, such as NaN or
-    /// `Some(None)`, stays in its process for the `ttl`.
+    /// [`SingleFlightError::Compute`] if the computation fails. [`SingleFlightError::Lock`] with
+    /// the errors of [`acquire`](Self::acquire), in particular:
+    ///
+    /// - [`LockError::Contended`] if other callers were computing until the timeout.
+    /// - [`LockError::Nested`] inside a body or computation that this call would wait for.
+    /// - [`LockError::Lost`] if the lock is lost during the computation (except with
+    ///   [`OnLost::Finish`](crate::OnLost::Finish)).
+    ///
+    /// A value that cannot be recorded is still returned, and a warning is logged. A value that
+    /// does not survive a JSON round trip, such as NaN or `Some(None)`, is kept in its process for
+    /// `ttl`.
     ///
     /// # Cancel safety
-    /// Dropped at any point, its computation is dropped, then the lock is released in the background,
-    /// and the next waiter computes.
+    /// Cancelling drops the computation and then releases the lock in the background. The next
+    /// waiter computes.
     pub async fn single_flight<T, E, K, P>(
         &self,
         key: impl Into<LockKey>,
@@ -107,8 +112,8 @@ impl LockManager {
         fly::<T, E, K, P>(self.core(), key.into(), options, false, async |_| compute().await).await
     }
 
-    /// The same for a computation that writes: it is given the [`FencingToken`] of the lock that it
-    /// runs under.
+    /// Like [`single_flight`](Self::single_flight), but passes the lock's [`FencingToken`] to the
+    /// computation, so that it can fence its writes.
     ///
     /// ```
     /// # #[cfg(feature = "serde")]
@@ -125,10 +130,10 @@ impl LockManager {
     /// ```
     ///
     /// # Errors
-    /// Those of [`single_flight`](Self::single_flight).
+    /// The same as [`single_flight`](Self::single_flight).
     ///
     /// # Cancel safety
-    /// That of [`single_flight`](Self::single_flight).
+    /// The same as [`single_flight`](Self::single_flight).
     pub async fn single_flight_fenced<T, E, K, P>(
         &self,
         key: impl Into<LockKey>,

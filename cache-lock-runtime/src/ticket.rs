@@ -18,11 +18,13 @@ use crate::{
     },
 };
 
-/// A lock on its way from one process to another: [`LockGuard::into_ticket`] makes it, [`LockManager::adopt`] turns it
-/// into a guard again.
+/// A ticket that transfers a held lock to another process.
 ///
-/// It travels as text, by `to_string` and `parse`, in a job of a queue for example; with the feature `serde` also as a field.
-/// The first process to adopt it has the lock, so keep it as secret as the job.
+/// [`LockGuard::into_ticket`] creates it, and [`LockManager::adopt`] turns it back into a guard.
+/// Convert it with `to_string` and `parse` to send it, for example in a queued job. With the
+/// `serde` feature it also serializes as a string.
+///
+/// The first process that adopts the ticket gets the lock, so keep the ticket as secret as the job.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LockTicket {
     key: LockKey,
@@ -31,7 +33,7 @@ pub struct LockTicket {
 }
 
 impl LockTicket {
-    /// What is locked.
+    /// Returns the key of the lock.
     #[must_use]
     pub fn key(&self) -> &LockKey {
         &self.key
@@ -49,7 +51,7 @@ impl FromStr for LockTicket {
     type Err = LockError;
 
     /// # Errors
-    /// [`LockError::InvalidTicket`].
+    /// [`LockError::InvalidTicket`] if the string is not a ticket.
     fn from_str(text: &str) -> Result<Self, LockError> {
         let (record, key) = text.split_once(' ').ok_or(LockError::InvalidTicket)?;
         let key = LockKey::new(key);
@@ -76,9 +78,11 @@ impl<'de> serde::Deserialize<'de> for LockTicket {
 }
 
 impl LockGuard {
-    /// Ends this guard and keeps the lock taken, for the process that [adopts](LockManager::adopt) the ticket. Nothing
-    /// extends the lease in between: if no process adopts it within `expire`, the lock is free. `hold_at_least` has no
-    /// effect on a lock that is given away.
+    /// Converts the guard into a ticket, and keeps the lock held for the process that
+    /// [adopts](LockManager::adopt) it.
+    ///
+    /// The lease is not renewed in between, so the lock becomes free unless the ticket is adopted
+    /// within `expire`. `hold_at_least` has no effect on a lock that is transferred.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -92,7 +96,7 @@ impl LockGuard {
     /// let guard = web.acquire("order:7", &options).await?;
     /// let job: String = guard.into_ticket().await?.to_string();
     ///
-    /// // The worker goes on under the same lock.
+    /// // The worker continues under the same lock.
     /// let ticket: LockTicket = job.parse()?;
     /// let guard = worker.adopt(&ticket, &options).await?;
     /// guard.release().await?;
@@ -100,11 +104,11 @@ impl LockGuard {
     /// ```
     ///
     /// # Errors
-    /// [`LockError::Lost`] if the lease is over, [`LockError::Backend`] if the server did not answer. The lock may stay taken
-    /// for `expire` then.
+    /// [`LockError::Lost`] if the lease has already ended. [`LockError::Backend`] if the request
+    /// failed, in which case the lock may stay held for `expire`.
     ///
     /// # Cancel safety
-    /// The lock stays taken for `expire`.
+    /// If the call is cancelled, the lock stays held for `expire`.
     pub async fn into_ticket(self) -> Result<LockTicket, LockError> {
         let lease = Arc::clone(self.lease());
         let until = Instant::now() + lease.settings.expire;
@@ -126,15 +130,19 @@ impl LockGuard {
 }
 
 impl LockManager {
-    /// Goes on with a lock that another process has [given away](LockGuard::into_ticket). The grant has a new fencing token,
-    /// greater than the one before. Of the options, `timeout`, `retain` and `hold_at_least` have no effect.
+    /// Takes over a lock that another process has [converted into a
+    /// ticket](LockGuard::into_ticket).
+    ///
+    /// The guard has a new, greater fencing token. The options `timeout`, `retain` and
+    /// `hold_at_least` have no effect.
     ///
     /// # Errors
-    /// [`LockError::Lost`] with [`LostReason::TicketOver`] if a process has adopted the ticket before, or none has within the
-    /// `expire` of its guard. [`LockError::Backend`] if the server did not answer: the ticket may be over then.
+    /// [`LockError::Lost`] with [`LostReason::TicketOver`] if the ticket was already adopted, or
+    /// was not adopted within the `expire` of its guard. [`LockError::Backend`] if the request
+    /// failed, in which case the ticket may no longer be valid.
     ///
     /// # Cancel safety
-    /// The ticket may be over. The lock is released in the background.
+    /// A cancelled call may have used up the ticket. The lock is then released in the background.
     pub async fn adopt(
         &self,
         ticket: &LockTicket,

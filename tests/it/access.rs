@@ -119,7 +119,7 @@ async fn password_without_its_colon_is_not_shown() {
         let shown = format!("{error} {error:?} {locks:?}");
         assert!(!shown.contains("hunter2"), "{shown}");
         assert!(error.to_string().contains("`redis://:PASSWORD@host`"), "{error}");
-        assert!(error.to_string().contains("asks for a password"), "{error}");
+        assert!(error.to_string().contains("requires a password"), "{error}");
         let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
         assert_eq!(source.kind(), BackendErrorKind::Denied, "{error}");
         says_nothing_twice(&error);
@@ -154,7 +154,10 @@ async fn locks_are_kept_in_database_of_url() {
     assert_eq!(server.cli(&["EXISTS", "room:42"]), "0");
     guard.release().await.expect("it answers");
     let (message, kind) = connect_error(&format!("{}99", server.url())).await;
-    assert!(message.contains("99") && message.contains("does not have the database"), "{message}");
+    assert!(
+        message.contains("99") && message.contains("does not have the selected database"),
+        "{message}"
+    );
     assert_eq!(kind, BackendErrorKind::Configuration, "{message}");
 }
 

@@ -278,7 +278,7 @@ async fn pushes_have_connection_of_their_own_where_they_must() {
     assert!(!guard.is_lost());
     assert_eq!(guarded(guard.release()).await.ok(), Some(ReleaseOutcome::Released));
     guarded(waiter).await.expect("no panic").expect("it is told");
-    assert_eq!(log.count(front.port(), "a connection of their own"), 2, "one for each manager");
+    assert_eq!(log.count(front.port(), "use a separate connection"), 2, "one for each manager");
     assert_eq!(log.count(front.port(), "no push notifications"), 0);
 }
 
@@ -447,7 +447,7 @@ async fn proxy_without_scripts_over_several_keys_is_refused() {
     });
     for front in [closes, refuses] {
         let (message, kind, retryable) = refusal(front.port()).await;
-        assert!(message.contains("runs no scripts over several keys"), "{message}");
+        assert!(message.contains("does not run scripts with several keys"), "{message}");
         assert_eq!((kind, retryable), (BackendErrorKind::Configuration, false), "{message}");
     }
 }

@@ -401,7 +401,10 @@ async fn waiters_outlive_failed_save() {
     wait_until("the save has failed", || status("err"));
     let once = LockOptions::new().timeout(Duration::ZERO);
     let error = locks.acquire("room", &once).await.expect_err("the server takes no writes");
-    assert!(error.is_retryable() && error.to_string().contains("takes no writes"), "{error}");
+    assert!(
+        error.is_retryable() && error.to_string().contains("does not accept writes"),
+        "{error}"
+    );
     let waiting = tokio::spawn({
         let locks = locks.clone();
         let options = LockOptions::new().timeout(Duration::from_secs(60));

@@ -92,7 +92,7 @@ impl Args {
             "prefix" => self.prefix = Some(values::prefix(input)?),
             "key" => self.key = Some(values::template(&values::template_literal(input)?, errors)),
             "keys" => {
-                let expected = "`keys` must be an expression for the values of several keys, such as `keys = items`";
+                let expected = "`keys` must be an expression that yields one value for each lock, such as `keys = items`";
                 self.keys = Some(values::expression(name, input, expected)?);
             }
             "timeout" => self.timeout = Some(values::time(name, input, errors)?),
@@ -197,7 +197,7 @@ impl Args {
         if let Some(renew) = self.renew.as_ref().filter(|renew| !renew.value) {
             errors.at(
                 renew.span,
-                "`max_hold` bounds renewal, and `renew = false` turns it off; remove one of the two",
+                "`max_hold` limits renewal, and `renew = false` turns it off; remove one of the two",
             );
         } else if let (&Time::Millis(max_hold, span), Some(&Time::Millis(expire, _))) =
             (max_hold, self.expire.as_ref())
@@ -221,7 +221,7 @@ impl Args {
         if self.hold_at_least.is_some() {
             errors.at(
                 retain.span(),
-                "`retain` gives the lock to the next caller of this process, and `hold_at_least` to none; remove one of the two",
+                "`retain` gives the lock to the next caller in this process, but `hold_at_least` blocks every caller; remove one of the two",
             );
         } else if self.skip_if_locked.is_some() {
             errors.at(

@@ -74,7 +74,7 @@ pub(super) fn template_literal(input: ParseStream<'_>) -> syn::Result<LitStr> {
         Some(path) => format!("expected string literal; write `key = \"{{{path}}}\"`"),
         None => match formatted(&written) {
             Some(template) => format!(
-                "`key` is a template itself; write `key = {template}`, with the name of a parameter in each pair of braces"
+                "`key` is already a template; write `key = {template}`, with the name of a parameter in each pair of braces"
             ),
             None => expected.to_owned(),
         },

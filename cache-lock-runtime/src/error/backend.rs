@@ -2,9 +2,9 @@
 
 use std::{error::Error, fmt, sync::Arc};
 
-/// A failure of the server that keeps the locks, or of the way to it.
+/// A failure of the server that stores the locks, or of the connection to it.
 ///
-/// It never holds a password.
+/// It never contains a password.
 #[derive(Clone, Debug)]
 pub struct BackendError {
     kind: BackendErrorKind,
@@ -19,7 +19,7 @@ impl BackendError {
 
     /// The time of a request was over before the connection had room for it.
     pub(crate) fn overloaded() -> Self {
-        let message = "too many requests wait for the server, and this one was not sent in time";
+        let message = "too many requests are queued for the server, and this one was not sent in time; raise `timeout`, or limit the number of concurrent callers";
         Self::new(BackendErrorKind::Overloaded, message)
     }
 
@@ -29,13 +29,13 @@ impl BackendError {
         self
     }
 
-    /// What kind of failure it is.
+    /// Returns the kind of failure.
     #[must_use]
     pub const fn kind(&self) -> BackendErrorKind {
         self.kind
     }
 
-    /// The failure may pass without a change of the configuration.
+    /// Returns `true` if the failure may go away without a configuration change.
     #[must_use]
     pub const fn is_transient(&self) -> bool {
         use BackendErrorKind::{Configuration, Denied, ForeignRecord, Forked, Server};
@@ -50,8 +50,8 @@ impl fmt::Display for BackendError {
 }
 
 impl Error for BackendError {
-    /// The first cause that says more: those are left out whose words are in the message already, or
-    /// that only repeat their own cause.
+    /// Returns the first cause that adds information. It skips causes that the message already
+    /// quotes, and causes that only repeat their own source.
     fn source(&self) -> Option<&(dyn Error + 'static)> {
         let mut next = self.source.as_deref().map(|source| source as &(dyn Error + 'static));
         while let Some(cause) = next {
@@ -66,43 +66,49 @@ impl Error for BackendError {
     }
 }
 
-/// The kinds of [`BackendError`].
+/// The kind of a [`BackendError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum BackendErrorKind {
-    /// No connection could be made, or it broke.
+    /// The connection could not be opened, or it broke.
     Unreachable,
-    /// The server did not answer in time.
+    /// The server did not respond in time.
     Timeout,
-    /// The program asks for more than the server carries out. The deadline passed before the
-    /// connection had room for the request, so nothing was sent.
+    /// The program makes more requests than the server can execute. The deadline passed while the
+    /// request was queued in this process, so it was not sent.
     Overloaded,
-    /// The server has granted the lock in time, and the caller was not polled: its runtime is
-    /// blocked or overloaded, or its future was not polled.
+    /// The server granted the lock in time, but the caller's future was not polled, for example
+    /// because its runtime is blocked or overloaded.
     Stalled,
     /// The server is loading its data.
     Loading,
     /// The server is a replica, or has become one in a failover.
     ReadOnly,
-    /// The server is there, and cannot take writes for now: it misses its replicas, or is busy with
-    /// a script that runs for too long, or could not save its data, or takes no more connections, or
-    /// its cluster is down. Also if an answer leaves open whether the request was carried out, as that
-    /// of a proxy whose server is slow: then the request is taken back.
+    /// The server is reachable, but temporarily cannot accept writes.
+    ///
+    /// It may lack replicas, be busy with a long script, have failed to save its data, have reached
+    /// its connection limit, or belong to a cluster that is down.
+    ///
+    /// This kind also covers a response that does not show whether the request was executed, such
+    /// as an error from a proxy whose server is slow. The manager then undoes the request.
     Unavailable,
-    /// The server has reached its `maxmemory` and may not evict.
+    /// The server has reached `maxmemory` and cannot evict keys.
     OutOfMemory,
-    /// The user or password is wrong, or the user may not run a command or touch the key, or the server
+    /// The user or password is wrong, the user lacks permission for a command or key, or the server
     /// does not let scripts run a command that locks need.
     Denied,
-    /// The provider of credentials failed, or did not answer in time.
+    /// The credentials provider failed or timed out, or the server rejected its credentials.
     Credentials,
-    /// The record under the lock's key is not a lock.
+    /// The Redis key of the lock, or of its fencing token, holds unrelated data.
     ForeignRecord,
-    /// The URL or the TLS settings cannot be used.
+    /// The URL or the TLS settings are invalid, or the URL points to an unsupported server.
     Configuration,
-    /// The process was forked after the manager had started, and the manager's thread is the parent's.
-    /// Make a manager in the child, or build one with `connect_lazy` before the fork and leave it untouched.
+    /// The process was forked after the manager had started, so the manager's thread exists only in
+    /// the parent.
+    ///
+    /// Create a manager in the child, or build one with `connect_lazy` and do not use it before the
+    /// fork.
     Forked,
-    /// The server said something else.
+    /// The server returned any other error, or an unexpected response.
     Server,
 }

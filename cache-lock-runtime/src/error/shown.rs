@@ -4,30 +4,32 @@ use std::{error::Error, fmt, time::Duration};
 
 use super::LockError;
 
-const NO_EXPIRY: &str = "; its record has no expiry, so it will not go away by itself: \
-                         delete it if nothing holds it";
+const NO_EXPIRY: &str = "; its key has no expiry, so delete the key if nothing holds the lock";
 
-const NESTED: &str = "is already held by an enclosing body of this task, which would wait for itself; \
-                      call the inner code without its lock";
+const NESTED: &str = "is already held by an enclosing body of this task, so waiting would \
+                      deadlock; call the inner code without its lock";
 
-const IN_ASYNC_CODE: &str = "a blocking call in async code would stop the runtime's thread: write \
-                             `locks.acquire(..).await` instead, make the function under `#[cache_lock]` an \
-                             `async fn`, or call it in `tokio::task::spawn_blocking`";
+const IN_ASYNC_CODE: &str = "a blocking call in async code would block the runtime's thread; write \
+                             `locks.acquire(..).await` instead, make the function under \
+                             `#[cache_lock]` an `async fn`, or call it in \
+                             `tokio::task::spawn_blocking`";
 
-const INVALID_TICKET: &str = "this is no ticket of a lock; pass on the whole text that \
-                              `LockGuard::into_ticket` gives";
+const INVALID_TICKET: &str = "invalid lock ticket; pass the whole string of the ticket that \
+                              `LockGuard::into_ticket` returned";
 
 /// Names `spawn`, as a scope around a server is the likely mistake: it reaches no request.
-const NO_MANAGER: &str = "no lock manager here: call `LockManager::connect(url).await?.install()?` when \
-                          the program starts, or name one with `with = ..`; a test runs its calls in \
-                          `LockManager::in_memory().scope(..)`, which does not reach spawned tasks, such as \
-                          the requests of a server";
+const NO_MANAGER: &str = "no lock manager is installed or in scope; call \
+                          `LockManager::connect(url).await?.install()?` when the program starts, \
+                          or pass one with `with = ..`; in a test, use \
+                          `LockManager::in_memory().scope(..)`, which does not reach spawned \
+                          tasks, such as a server's request handlers";
 
-const ALREADY_INSTALLED: &str = "a lock manager is already installed in this process, and stays; for another \
-                                 one, as in a test, use `LockManager::scope` or `with = ..`";
+const ALREADY_INSTALLED: &str = "a lock manager is already installed in this process and cannot be \
+                                 replaced; for another manager, as in a test, use \
+                                 `LockManager::scope` or `with = ..`";
 
-const SHUT_DOWN: &str = "the lock manager was shut down, for good; call `LockManager::shutdown` when the \
-                         program needs no more locks";
+const SHUT_DOWN: &str = "the lock manager was shut down and cannot be restarted; call \
+                         `LockManager::shutdown` only when the program needs no more locks";
 
 impl fmt::Display for LockError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -49,14 +51,14 @@ impl fmt::Display for LockError {
             }
             Self::InvalidKey { key, problem } => write!(f, "lock key `{key}` {problem}"),
             Self::InvalidSet { locks } => {
-                write!(f, "a lock set has from 1 to 1000 different keys; this one has {locks}")
+                write!(f, "a lock set must have 1 to 1000 distinct keys; this one has {locks}")
             }
             Self::InvalidTicket => f.write_str(INVALID_TICKET),
             Self::NoManager => f.write_str(NO_MANAGER),
             Self::AlreadyInstalled => f.write_str(ALREADY_INSTALLED),
             Self::ShutDown => f.write_str(SHUT_DOWN),
             Self::Connect { server, source } => write!(f, "cannot connect to {server}: {source}"),
-            Self::Ping { server, source } => write!(f, "no answer to ping from {server}: {source}"),
+            Self::Ping { server, source } => write!(f, "ping to {server} failed: {source}"),
         }
     }
 }

@@ -17,7 +17,8 @@ use crate::guard::LockGuard;
 const DUPLICATE_KEY: i32 = 11000;
 
 impl LockGuard {
-    /// The collection, for writes that are refused once a newer holder of the lock has written.
+    /// Wraps a collection so that a write is rejected if a newer holder of the lock has written the
+    /// document.
     #[must_use]
     pub fn fenced<'a, T>(&'a self, collection: &'a Collection<T>) -> FencedCollection<'a, T>
     where
@@ -27,20 +28,22 @@ impl LockGuard {
     }
 }
 
-/// A MongoDB collection that refuses the writes of a stale holder. [`LockGuard::fenced`] makes it.
+/// A MongoDB collection that rejects the writes of a stale holder, returned by
+/// [`LockGuard::fenced`].
 ///
-/// A document's fence is a field with the greatest [token](crate::FencingToken) that has written the document. Each
-/// write here has the condition that the fence is not greater than the holder's token, and raises it to the token, in
-/// one step. A document without the field has not been written yet.
+/// A document's fence is a field that stores the greatest [token](crate::FencingToken) that has
+/// written the document. Each write atomically checks that the fence is not greater than the
+/// holder's token, and raises the fence to that token. A document without the field accepts any
+/// token.
 ///
 /// ```
 /// use cache_lock::{FenceError, LockGuard};
 /// use mongodb::{Collection, bson::{Document, doc}};
 ///
-/// /// Sells a piece. Returns `false` if none is left.
+/// /// Sells one item. Returns `false` if none is left.
 /// async fn sell(lock: &LockGuard, items: &Collection<Document>) -> Result<bool, FenceError> {
 ///     let items = lock.fenced(items);
-///     // The first write of a hold: from here on every older holder is refused.
+///     // The first write raises the fence. From here on, older holders are rejected.
 ///     let Some(item) = items.find_one_and_update(doc! { "_id": 7 }, doc! {}).await? else {
 ///         return Ok(false);
 ///     };
@@ -52,31 +55,32 @@ impl LockGuard {
 /// }
 /// ```
 ///
-/// # What to mind
-/// - **Decide by what [`find_one_and_update`](Self::find_one_and_update) returns**, not by an earlier read: an older
-///   holder may write after that read.
-/// - **Filter by `_id`**, or by another unique field that never changes. A filter that fits several documents passes
-///   over the one that a newer holder has written, and finds another.
-/// - **Write a document under one lock.** The tokens of two keys have no order, so the fence would refuse the wrong
-///   holder.
-/// - **Write through the fence everywhere.** A replacement of the document by other means loses the field, and with it
-///   the fence.
-/// - **A document that is not there has no fence.** After a [`delete_one`](Self::delete_one) an older holder can insert
-///   the document again. If that does harm, mark the document as deleted instead.
-/// - **Let the majority acknowledge writes** (`WriteConcern::majority()`), or a failover of MongoDB may undo the fence.
+/// # Rules
+/// - **Base decisions on what [`find_one_and_update`](Self::find_one_and_update) returns**, not on
+///   an earlier read. An older holder may write after that read.
+/// - **Filter by `_id`**, or by another unique field that never changes. A filter that matches
+///   several documents skips the one that a newer holder has written, and updates another.
+/// - **Protect each document with one lock.** Tokens of different keys are not ordered, so the
+///   fence would reject the wrong holder.
+/// - **Fence every write.** Replacing the document by other means removes the fence field.
+/// - **A missing document has no fence.** After [`delete_one`](Self::delete_one), an older holder
+///   can insert the document again. If that is harmful, mark the document as deleted instead.
+/// - **Use `WriteConcern::majority()`.** Otherwise a MongoDB failover may roll back the fence.
 ///
-/// # A lock that is lost
-/// The write is sent all the same, and the fence alone decides. A look at the lease could not: the lease may end while
-/// the write is on its way. So a body with `on_lost = "finish"` can finish if no newer holder has written.
+/// # Lost locks
+/// A write is sent even if the lock is lost, and only the fence decides whether it succeeds.
+/// Checking the lease would not be enough, because the lease may expire while the write is in
+/// flight. A body with `on_lost = "finish"` can therefore finish if no newer holder has written.
 ///
 /// # Errors
-/// [`FenceError::Stale`] if a newer holder has written the document. A document that is not there is no error: the
-/// methods return `None` or `false`. To tell the two apart they ask MongoDB a second time, only if the write has found
-/// no document.
+/// [`FenceError::Stale`] if a newer holder has written the document. A missing document is not an
+/// error: the methods return `None` or `false`. When a write matches no document, they send a
+/// second request to distinguish these two cases.
 ///
 /// # Cancel safety
-/// If the future of a write is dropped, or fails with [`FenceError::MongoDb`], the write may have happened. The holder
-/// may repeat it if twice is the same as once: `$set`, not `$inc`. The driver's own retries write once.
+/// If a write is cancelled or fails with [`FenceError::MongoDb`], it may have been applied. Retry
+/// it only if it is idempotent: `$set` is, and `$inc` is not. The driver's own retries apply a
+/// write only once.
 pub struct FencedCollection<'a, T: Send + Sync> {
     lock: &'a LockGuard,
     collection: &'a Collection<T>,
@@ -84,21 +88,26 @@ pub struct FencedCollection<'a, T: Send + Sync> {
 }
 
 impl<'a, T: Send + Sync> FencedCollection<'a, T> {
-    /// The name of the fence's field. Default: `fence`. The field is a number, and nothing else writes it; if it is
-    /// something else, every write is refused as stale.
+    /// Sets the name of the fence field.
+    ///
+    /// The field must be numeric, and nothing else may write it. If it has another type, every
+    /// write is rejected as stale. Default: `fence`.
     #[must_use]
     pub fn field(self, name: &'a str) -> Self {
         Self { field: name, ..self }
     }
 
-    /// Updates a document, and returns it as it is then: the first write of a hold. `doc! {}` raises the fence and
-    /// changes nothing else.
+    /// Updates a document and returns the updated document.
+    ///
+    /// Use it as the first write after acquiring the lock. The update `doc! {}` only raises the
+    /// fence.
     ///
     /// # Errors
-    /// As for the [collection](Self#errors), and [`FenceError::Unfenceable`] as for [`update_one`](Self::update_one).
+    /// The [collection's errors](Self#errors), and [`FenceError::Unfenceable`] as for
+    /// [`update_one`](Self::update_one).
     ///
     /// # Cancel safety
-    /// That of the [collection](Self#cancel-safety).
+    /// See the [collection](Self#cancel-safety).
     pub async fn find_one_and_update(
         &self,
         filter: Document,
@@ -116,15 +125,16 @@ impl<'a, T: Send + Sync> FencedCollection<'a, T> {
         Ok(found)
     }
 
-    /// Updates a document. Returns whether the filter has found one.
+    /// Updates a document, and returns whether the filter matched one.
+    ///
+    /// Pipeline updates are not supported. Fence them yourself with [`LockGuard::token`].
     ///
     /// # Errors
-    /// As for the [collection](Self#errors), and [`FenceError::Unfenceable`] for a replacement and for an update that
-    /// writes the fence itself. An update by a pipeline does not compile: write it by hand, with
-    /// [`LockGuard::token`].
+    /// The [collection's errors](Self#errors), and [`FenceError::Unfenceable`] for a replacement or
+    /// an update that writes the fence field.
     ///
     /// # Cancel safety
-    /// That of the [collection](Self#cancel-safety).
+    /// See the [collection](Self#cancel-safety).
     pub async fn update_one(&self, filter: Document, update: Document) -> Result<bool, FenceError> {
         let update = self.raise(update)?;
         let updated = self.collection.update_one(self.unless_stale(&filter), update).await?;
@@ -134,28 +144,31 @@ impl<'a, T: Send + Sync> FencedCollection<'a, T> {
         Ok(updated.matched_count > 0)
     }
 
-    /// Inserts a document, with the holder's token as its fence. Returns `false` if a document with this `_id`, or
-    /// another value that must be unique, is there.
+    /// Inserts a document with the holder's token as its fence.
     ///
-    /// If there is none, a stale holder's insert succeeds: nothing remembers the newer one.
+    /// It returns `false` if a document with the same `_id`, or the same value in another unique
+    /// index, exists. If none exists, even a stale holder's insert succeeds, because there is no
+    /// fence to check.
     ///
     /// # Errors
-    /// As for the [collection](Self#errors), and [`FenceError::Unfenceable`] for a document without an `_id`.
+    /// The [collection's errors](Self#errors), and [`FenceError::Unfenceable`] if the document has
+    /// no `_id` or the fence field is nested.
     ///
     /// # Cancel safety
-    /// That of the [collection](Self#cancel-safety). Inserted twice is inserted once.
+    /// See the [collection](Self#cancel-safety). Retrying an insert does not create a second
+    /// document.
     pub async fn insert_one(&self, document: &T) -> Result<bool, FenceError>
     where
         T: Serialize,
     {
         if self.field.contains('.') {
-            let problem =
-                "the fence is inside of another field; have it at the top of the document";
+            let problem = "the fence field is nested in another field; use a top-level field";
             return Err(FenceError::unfenceable(problem));
         }
         let mut document = to_document(document)?;
         let Some(id) = document.get("_id").cloned() else {
-            let problem = "the document has no `_id`; give it one that each holder would choose";
+            let problem =
+                "the document has no `_id`; set an `_id` that is the same for every holder";
             return Err(FenceError::unfenceable(problem));
         };
         document.insert(self.field, self.token());
@@ -169,13 +182,13 @@ impl<'a, T: Send + Sync> FencedCollection<'a, T> {
         }
     }
 
-    /// Deletes a document, and its fence. Returns whether the filter has found one.
+    /// Deletes a document together with its fence, and returns whether the filter matched one.
     ///
     /// # Errors
-    /// As for the [collection](Self#errors).
+    /// The [collection's errors](Self#errors).
     ///
     /// # Cancel safety
-    /// That of the [collection](Self#cancel-safety).
+    /// See the [collection](Self#cancel-safety).
     pub async fn delete_one(&self, filter: Document) -> Result<bool, FenceError> {
         let deleted = self.collection.delete_one(self.unless_stale(&filter)).await?;
         if deleted.deleted_count == 0 {
@@ -202,11 +215,12 @@ impl<'a, T: Send + Sync> FencedCollection<'a, T> {
         for (operator, fields) in &update {
             let fields = fields.as_document().filter(|_| operator.starts_with('$'));
             let Some(fields) = fields else {
-                let problem = "a replacement would lose the fence; update the fields with `$set`";
+                let problem =
+                    "a replacement would remove the fence field; update the fields with `$set`";
                 return Err(FenceError::unfenceable(problem));
             };
             if fields.contains_key(self.field) {
-                let problem = "the update writes the fence itself; leave that field out";
+                let problem = "the update writes the fence field; leave that field out";
                 return Err(FenceError::unfenceable(problem));
             }
         }
@@ -237,7 +251,7 @@ impl<'a, T: Send + Sync> FencedCollection<'a, T> {
     }
 }
 
-/// The collection's documents may hold what is not to be shown.
+/// Omits the collection's documents, which may contain secrets.
 impl<T: Send + Sync> fmt::Debug for FencedCollection<'_, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FencedCollection")

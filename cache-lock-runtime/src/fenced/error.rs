@@ -2,50 +2,51 @@
 
 use crate::{fence::FencingToken, guard::LockGuard, key::LockKey};
 
-/// Why a fenced write failed.
+/// The reason why a fenced write failed.
 ///
-/// `LockGuard::fenced` returns it, with the feature `mongodb`. For a write that you fence by hand, make it with
-/// [`FenceError::stale`].
+/// Writes through `LockGuard::fenced` return it (feature `mongodb`). If you fence a write yourself,
+/// create the error with [`FenceError::stale`].
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FenceError {
-    /// A newer holder of the lock has written the document. Nothing was written. What this holder has read is out of
-    /// date: acquire the lock again, and begin anew.
+    /// A newer holder of the lock has written the document, so nothing was written.
+    ///
+    /// What this holder has read is out of date. Acquire the lock again and start over.
     #[error(
-        "lock `{key}`: a newer holder has written the document, so the write with token {token} was refused; \
-         acquire the lock again, and begin with what the document says now"
+        "lock `{key}`: a newer holder has written the document, so the write with token {token} \
+         was rejected; acquire the lock again and reread the document"
     )]
     #[non_exhaustive]
     Stale {
-        /// The lock.
+        /// The key of the lock.
         key: LockKey,
-        /// The token that came too late.
+        /// The rejected token.
         token: FencingToken,
     },
 
-    /// No fence can guard a write of this form. It was not sent.
+    /// A write of this form cannot be fenced, so it was not sent.
     #[cfg(feature = "mongodb")]
     #[error("the write cannot be fenced: {problem}")]
     #[non_exhaustive]
     Unfenceable {
-        /// What is wrong, and how to mend it.
+        /// What is wrong, and how to fix it.
         problem: Box<str>,
     },
 
-    /// MongoDB failed, or did not answer. The write may have happened.
+    /// MongoDB returned an error or did not respond. The write may have been applied.
     #[cfg(feature = "mongodb")]
     #[error(transparent)]
     MongoDb(#[from] mongodb::error::Error),
 }
 
 impl FenceError {
-    /// A newer holder than this one has written.
+    /// Creates the error for a write by `holder` that the fence rejected.
     #[must_use]
     pub fn stale(holder: &LockGuard) -> Self {
         Self::Stale { key: holder.key().clone(), token: holder.token() }
     }
 
-    /// A newer holder has written, and this one has to begin anew.
+    /// Returns `true` if a newer holder has written, so this holder must start over.
     #[must_use]
     pub const fn is_stale(&self) -> bool {
         matches!(self, Self::Stale { .. })

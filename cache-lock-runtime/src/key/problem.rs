@@ -4,22 +4,23 @@ use std::fmt;
 
 use super::MAX_LEN;
 
-/// What is wrong with a lock key.
+/// The reason why a lock key is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum KeyProblem {
-    /// It has no characters.
+    /// The key is empty.
     Empty,
-    /// It is longer than 1 KiB.
+    /// The key is longer than 1 KiB.
     #[non_exhaustive]
     TooLong {
-        /// Its length in bytes.
+        /// The length of the key in bytes.
         len: usize,
     },
-    /// It has braces that Redis does not take for a hash tag, so its fence could not be kept in the
-    /// same cluster slot.
+    /// The key has braces that do not form a Redis hash tag, so its fencing token could not be
+    /// stored in the same cluster slot.
     Braces,
-    /// It ends like the name of a record beside another lock.
+    /// The key has a hash tag and ends in `:fence`, `:waiting` or `:result`, which are reserved for
+    /// the auxiliary keys of other locks.
     Reserved,
 }
 
@@ -28,13 +29,13 @@ impl fmt::Display for KeyProblem {
         match self {
             Self::Empty => f.write_str("is empty"),
             Self::TooLong { len } => {
-                write!(f, "is {len} bytes long; the limit is {MAX_LEN}; hash what makes it long")
+                write!(f, "is {len} bytes long; the limit is {MAX_LEN}; hash the long part")
             }
             Self::Braces => f.write_str(
                 "has a brace but no hash tag; write a tag as `{tag}` in the prefix, or leave braces out",
             ),
             Self::Reserved => f.write_str(
-                "ends in `:fence`, `:waiting` or `:result`, as the records beside a lock do; end it otherwise",
+                "has a hash tag and ends in `:fence`, `:waiting` or `:result`, which are reserved; choose another suffix",
             ),
         }
     }

@@ -90,6 +90,6 @@ impl KeyQueues {
 
 /// What becomes of a request on a connection that stands still.
 pub(super) fn abandoned() -> AcquireError {
-    let error = BackendError::new(BackendErrorKind::Timeout, "the server did not answer");
+    let error = BackendError::new(BackendErrorKind::Timeout, "the server did not respond");
     AcquireError { error, fate: Fate::Abandoned }
 }

@@ -52,7 +52,7 @@ fn set_orders_keys_of_several_parts_as_text() {
 }
 
 #[test]
-#[should_panic(expected = "lock `a:1` is acquired inside of `b:1`, and `b:2` inside of `a:2`")]
+#[should_panic(expected = "lock `a:1` is acquired inside `b:1`, and `b:2` inside `a:2`")]
 fn strict_order_panics() {
     let order = LockOrder::new(true);
     order.check(&keys(&["a:2"]), &keys(&["b:2"]));

@@ -77,46 +77,55 @@ impl Default for LockManagerBuilder {
 }
 
 impl LockManagerBuilder {
-    /// The longest wait for another holder, unless an option or attribute sets it. Default: 2 s.
+    /// Sets how long to wait for a held lock, unless a call or attribute overrides it.
+    ///
+    /// Default: 2 s.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// Lease length, unless an option or attribute sets it. A crashed holder blocks the key for this long.
-    /// Default: 10 s. Range: 100 ms to 24 h.
+    /// Sets the lease length, unless a call or attribute overrides it.
+    ///
+    /// A crashed holder blocks the key for up to this long. Default: 10 s. Range: 100 ms to 24 h.
     pub fn expire(mut self, expire: Duration) -> Self {
         self.expire = expire;
         self
     }
 
-    /// The longest time that one request to the server may take; at most half of the lease. Default: 1 s. Range:
-    /// 10 ms to 1 min.
+    /// Sets the timeout of one request to the server.
+    ///
+    /// It is capped at half of the lease. Default: 1 s. Range: 10 ms to 1 min.
     pub fn attempt_timeout(mut self, attempt_timeout: Duration) -> Self {
         self.attempt_timeout = attempt_timeout;
         self
     }
 
-    /// Whether the attribute and [`LockManager::run`] return without waiting for the answer to the
-    /// release. A failure is logged then, and tried again. Default: `false`, so the lock is free when the call
-    /// returns, unless it is [retained](Self::retain).
+    /// Sets whether the attribute and [`LockManager::run`] return without waiting for the release.
+    ///
+    /// A background release that fails is logged and retried. Default: `false`, so the lock is free
+    /// when the call returns, unless it is [retained](Self::retain).
     pub fn background_release(mut self, background_release: bool) -> Self {
         self.background_release = background_release;
         self
     }
 
-    /// How long a lock is retained after its release, unless an option or attribute sets it: see
-    /// [`LockOptions::retain`](crate::LockOptions::retain). A lock with a shorter `expire` is retained for half of
-    /// that at most, and one with a `timeout` of zero is not retained. Default: 0 (off). Range: up to 1 s, and half
-    /// of the manager's `expire`.
+    /// Sets how long a lease is retained after its release, unless a call or attribute overrides
+    /// it.
+    ///
+    /// See [`LockOptions::retain`](crate::LockOptions::retain). This value is capped at half of
+    /// each lock's `expire`, and does not apply to a lock whose `timeout` is zero. Default: 0
+    /// (off). Range: up to 1 s, and at most half of the manager's `expire`.
     pub fn retain(mut self, retain: Duration) -> Self {
         self.retain = retain;
         self
     }
 
-    /// The options of the lock `prefix` and of all locks below it (`prefix:..`), for settings that a program reads when it starts.
-    /// An attribute or a call overrides each option. Only the longest prefix of a key counts; the options of shorter ones are
-    /// not merged in. A value that is out of range fails when the manager is built.
+    /// Sets the options for the lock `prefix` and for all locks below it (`prefix:..`).
+    ///
+    /// Use it for settings that the program reads at startup. An attribute or a call can override
+    /// each option. Only the longest matching prefix applies; the options of shorter prefixes are
+    /// not merged in. A value that is out of range causes an error when the manager is built.
     ///
     /// ```
     /// use std::{collections::HashMap, time::Duration};
@@ -137,16 +146,20 @@ impl LockManagerBuilder {
         self
     }
 
-    /// Panics if two bodies acquire locks of the same two groups inside of each other in opposite orders, and so may block each
-    /// other. Keys that differ in their last part alone form a group. Under prefixes that are also locked as a set,
-    /// bodies must nest in the order of sets, which is text order: `account:10` before `account:9`. For tests. Default: a
-    /// warning in the log, once for each pair of groups.
+    /// Makes inconsistent lock ordering panic, for use in tests.
+    ///
+    /// Two bodies can deadlock if they nest locks of the same two groups in opposite orders. Keys
+    /// that differ only in their last part form a group. If keys of a prefix are also locked as a
+    /// set, bodies must nest them in string order, as sets do: `account:10` before `account:9`.
+    ///
+    /// By default, the manager logs one warning for each pair of groups.
     pub fn strict(mut self) -> Self {
         self.strict = true;
         self
     }
 
-    /// The longest time that opening a connection may take, and [`connect`](Self::connect) waits for the server.
+    /// Sets the timeout for opening a connection, which also limits [`connect`](Self::connect).
+    ///
     /// Default: 5 s. Range: 10 ms to 1 min.
     #[cfg(feature = "redis")]
     pub fn connect_timeout(mut self, connect_timeout: Duration) -> Self {
@@ -154,16 +167,18 @@ impl LockManagerBuilder {
         self
     }
 
-    /// The silence after which the kernel asks whether the other side of a connection is still there. Default: 10 s.
-    /// Range: 1 s to 1 h.
+    /// Sets how long a connection is idle before TCP keepalive probes start.
+    ///
+    /// Default: 10 s. Range: 1 s to 1 h.
     #[cfg(feature = "redis")]
     pub fn keepalive(mut self, keepalive: Duration) -> Self {
         self.redis.keepalive = keepalive;
         self
     }
 
-    /// The name of the connections in `CLIENT LIST`. Spaces and other characters that are not printable ASCII become
-    /// `-`. Default: none.
+    /// Sets the name that `CLIENT LIST` shows for the manager's connections.
+    ///
+    /// Spaces and characters other than printable ASCII become `-`. Default: no name.
     #[cfg(feature = "redis")]
     pub fn client_name(mut self, name: impl Into<String>) -> Self {
         // The server takes no others.
@@ -172,28 +187,34 @@ impl LockManagerBuilder {
         self
     }
 
-    /// A lock counts once this many replicas have it, and so does each extension: a failover to one of them keeps the
-    /// lock. It costs each acquisition another round trip, and the way to the replicas. If too few answer
-    /// in time, the lock is given back, and the call goes on asking until its timeout; locks that are held
-    /// end with their leases. So take fewer than all replicas: one may be down. Limits:
-    /// `docs/redis.md#failover`. Default: 0.
+    /// Sets how many replicas must acknowledge each acquisition and each renewal.
+    ///
+    /// The lock then survives a failover to one of those replicas. Each acquisition takes another
+    /// round trip, plus the replication delay. If too few replicas acknowledge in time, the call
+    /// releases the lock and retries until its timeout, and held locks are lost when their leases
+    /// expire. Choose fewer than all replicas, so that one can be down. See
+    /// `docs/redis.md#failover` for the limits. Default: 0.
     #[cfg(feature = "redis")]
     pub fn replicas(mut self, replicas: u32) -> Self {
         self.redis.replicas = replicas;
         self
     }
 
-    /// The number of the database, in place of the URL's.
+    /// Selects the database, overriding the one in the URL.
     #[cfg(feature = "redis")]
     pub fn database(mut self, database: u32) -> Self {
         self.redis.database = Some(database);
         self
     }
 
-    /// Asks `provider` for the user and password of each new connection, in place of the URL's: for tokens that expire
-    /// and passwords that rotate. If they [end](Credentials::valid_for), it is asked again in time, and the open
-    /// connections go on with what it gives. It runs on the manager's thread, and must not block. If it fails,
-    /// or takes longer than the opening may, acquisitions fail with
+    /// Sets a provider of credentials for each new connection, overriding those in the URL.
+    ///
+    /// Use it for tokens that expire and passwords that rotate. If the credentials have a
+    /// [lifetime](Credentials::valid_for), the manager calls the provider again before they expire
+    /// and reauthenticates its open connections.
+    ///
+    /// The provider runs on the manager's thread and must not block. If it fails or exceeds
+    /// [`connect_timeout`](Self::connect_timeout), acquisitions fail with
     /// [`BackendErrorKind::Credentials`](crate::BackendErrorKind::Credentials), which is retryable.
     ///
     /// ```no_run
@@ -202,7 +223,7 @@ impl LockManagerBuilder {
     ///
     /// let locks = LockManager::builder()
     ///     .credentials(async || {
-    ///         // A few bytes in memory, which the platform renews: no wait is worth a thread.
+    ///         // The platform rotates this small in-memory file, so a blocking read is fine.
     ///         let password = std::fs::read_to_string("/run/secrets/redis")?;
     ///         Ok::<_, std::io::Error>(Credentials::new("locks", password.trim()))
     ///     })
@@ -220,29 +241,30 @@ impl LockManagerBuilder {
         self
     }
 
-    /// The certificates for URLs with TLS, `rediss://` and `rediss-sentinel://`.
+    /// Sets the certificates for `rediss://` and `rediss-sentinel://` URLs.
     #[cfg(feature = "tls")]
     pub fn tls(mut self, tls: TlsConfig) -> Self {
         self.redis.tls = Some(tls);
         self
     }
 
-    /// A manager on a store in memory.
+    /// Builds a manager on an in-memory store.
     ///
     /// # Errors
-    /// [`LockError::InvalidOption`].
+    /// [`LockError::InvalidOption`] if a setting is out of range.
     pub fn in_memory(self, store: MemoryStore) -> Result<LockManager, LockError> {
         self.check()?;
         Ok(self.build_in_memory(store).into())
     }
 
-    /// Connects to a Redis server; see [`LockManager::connect`].
+    /// Builds a manager and connects to a Redis server, like [`LockManager::connect`].
     ///
     /// # Errors
-    /// Those of [`LockManager::connect`], and [`LockError::InvalidOption`].
+    /// The same as [`LockManager::connect`], and [`LockError::InvalidOption`] if a setting is out
+    /// of range.
     ///
     /// # Cancel safety
-    /// Nothing is left behind.
+    /// Cancelling leaves nothing behind.
     #[cfg(feature = "redis")]
     pub async fn connect(self, url: &str) -> Result<LockManager, LockError> {
         let connect_timeout = self.redis.opening;
@@ -253,10 +275,13 @@ impl LockManagerBuilder {
         Ok(core.into())
     }
 
-    /// The same, but the first acquisition connects. For programs that start before their servers.
+    /// Builds a manager that connects on its first acquisition.
+    ///
+    /// Use it in programs that may start before their server.
     ///
     /// # Errors
-    /// [`LockError::Connect`] if the URL cannot be read, and [`LockError::InvalidOption`].
+    /// [`LockError::Connect`] if the URL is invalid, and [`LockError::InvalidOption`] if a setting
+    /// is out of range.
     #[cfg(feature = "redis")]
     pub fn connect_lazy(self, url: &str) -> Result<LockManager, LockError> {
         Ok(self.redis(url)?.0.into())

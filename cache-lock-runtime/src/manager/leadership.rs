@@ -11,15 +11,19 @@ use crate::{
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 impl LockManager {
-    /// Leads while it holds a lock, and stands by while another process does. `term` runs each time that this process
-    /// becomes the leader. If it returns [`ControlFlow::Continue`], or the lock is lost, this process becomes a candidate again. If
-    /// it returns [`ControlFlow::Break`], the call returns the value. To stop a candidate, drop the future.
+    /// Campaigns for leadership, and runs `term` each time this process becomes the leader.
     ///
-    /// If the leader ends in order, the next one follows at once, and if it crashes, after `expire`. `options.timeout` is
-    /// ignored: candidates wait, also while the server cannot be reached. A candidate costs the server one request a second.
+    /// The leader is the process that holds the lock. If `term` returns [`ControlFlow::Continue`],
+    /// or the lock is lost, this process becomes a candidate again. If `term` returns
+    /// [`ControlFlow::Break`], the call returns its value. To stop campaigning, drop the future.
     ///
-    /// In a task that is spawned, the closure has to own what it uses: clone that, and write `async move`. Otherwise rustc says
-    /// "implementation of `Send` is not general enough", or the same of `AsyncFnMut`.
+    /// The next leader takes over immediately if the leader stops cleanly, and after `expire` if it
+    /// crashes. `options.timeout` is ignored: candidates keep waiting, even while the server is
+    /// unreachable. Each candidate sends one request per second.
+    ///
+    /// In a spawned task, the closure must own what it uses: clone the values and write
+    /// `async move`. Otherwise rustc reports that the implementation of `Send` or `AsyncFnMut` "is
+    /// not general enough".
     ///
     /// ```
     /// # tokio::runtime::Builder::new_multi_thread().build().unwrap().block_on(async {
@@ -41,11 +45,11 @@ impl LockManager {
     /// ```
     ///
     /// # Errors
-    /// Those of [`acquire`](Self::acquire) that do not pass: contention, a loss and a server that cannot be reached are
-    /// waited out.
+    /// The errors of [`acquire`](Self::acquire) that are not [retryable](LockError::is_retryable).
+    /// After contention, a lost lock or a transient server failure, the call keeps campaigning.
     ///
     /// # Cancel safety
-    /// That of [`run`](Self::run).
+    /// The same as [`run`](Self::run).
     pub async fn lead<T>(
         &self,
         key: impl Into<LockKey>,
@@ -60,7 +64,7 @@ impl LockManager {
                 Err(error)
                     if (error.is_lost() || error.is_retryable()) && !self.core.is_closed() =>
                 {
-                    log::debug!(%key, %error, "not the leader any more");
+                    log::debug!(%key, %error, "no longer the leader");
                     let pause = LONGEST_PAUSE.mul_f64(fastrand::f64());
                     self.core.driver.sleep_until(Instant::now() + pause).await;
                 }

@@ -10,16 +10,17 @@ use crate::{
     key::LockKey,
 };
 
-/// The holder of a lock, as [`LockManager::holder`] finds it.
+/// The holder of a lock, as returned by [`LockManager::holder`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Holder {
-    /// The host and process, as `app-7.4242`. `None` for another library, and in memory. While a lock is
-    /// [held at least](crate::LockOptions::hold_at_least) after its section: the process that ran it.
+    /// The host and process ID, such as `app-7.4242`. `None` if the holder uses another library, or
+    /// the store is in memory. While [`hold_at_least`](crate::LockOptions::hold_at_least) keeps a
+    /// released lock, this is the process that released it.
     pub process: Option<String>,
-    /// How long the lock is taken if its lease is not extended. `None` if its record has no expiry.
+    /// The time until the lease expires, unless it is extended. `None` if the key has no expiry.
     pub remaining: Option<Duration>,
-    /// A caller of this manager has the lock.
+    /// Whether a caller of this manager holds the lock.
     pub is_here: bool,
 }
 
@@ -33,8 +34,10 @@ pub(crate) struct FoundRecord {
 }
 
 impl LockManager {
-    /// Who has a lock; `None` if it is free. One round trip. By the time of the answer it may be another holder's: to
-    /// find out whether a lock is free, [try to acquire](Self::try_acquire) it.
+    /// Returns the holder of a lock, or `None` if the lock is free.
+    ///
+    /// It takes one round trip. The result may already be out of date when it arrives, so use
+    /// [`try_acquire`](Self::try_acquire) if you need the lock to be free.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -52,7 +55,7 @@ impl LockManager {
     /// [`LockError::Backend`], [`LockError::InvalidKey`] and [`LockError::ShutDown`].
     ///
     /// # Cancel safety
-    /// Nothing is left behind.
+    /// Cancelling leaves nothing behind.
     pub async fn holder(&self, key: impl Into<LockKey>) -> Result<Option<Holder>, LockError> {
         let key = key.into();
         let found = self.find(&key).await?;
@@ -64,19 +67,20 @@ impl LockManager {
         }))
     }
 
-    /// Takes a lock away from its holder, for an operator: the lock goes to the next waiter, or is free. Returns a
-    /// number that is greater than the holder's; `None` if the lock was free, or has changed hands during the call.
+    /// Takes a lock away from its holder, for use by an operator.
     ///
-    /// **The holder goes on** until its manager next extends the lease (after a third of `expire` at most), or until the
-    /// lease ends if it is not renewed, and may write until then. Raise the fence of what the lock guards to the number that
-    /// is returned, and writes with the holder's number are refused from then on: see
-    /// `docs/fencing.md`.
+    /// The lock goes to the next waiter, or becomes free. The call returns a fencing token greater
+    /// than the holder's, or `None` if the lock was free or changed holders during the call.
+    ///
+    /// **The holder keeps running** and may write until its next renewal (within a third of
+    /// `expire`), or until its lease expires if renewal is off. To reject its writes, raise the
+    /// fence of the protected resource to the returned token. See `docs/fencing.md`.
     ///
     /// # Errors
-    /// Those of [`holder`](Self::holder).
+    /// The same as [`holder`](Self::holder).
     ///
     /// # Cancel safety
-    /// The lock may have been taken away.
+    /// A cancelled call may still have released the lock.
     pub async fn force_release(
         &self,
         key: impl Into<LockKey>,

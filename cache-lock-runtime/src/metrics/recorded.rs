@@ -202,32 +202,35 @@ impl Drop for Counted {
 fn describe() {
     describe_counter!(
         "cache_lock_acquisitions_total",
-        "Calls for a lock that ended: acquired, contended (another holder had it for all of the timeout), skipped (another holder had it, and the caller does not wait), failed (the server could not be asked)"
+        "Acquisitions by outcome: acquired, contended (the lock was held until the timeout), skipped (the lock was held, and the caller did not wait), failed (server failure)"
     );
     describe_histogram!(
         "cache_lock_wait_seconds",
         Unit::Seconds,
-        "From the call to the lock in the caller's hands"
+        "Time from the call until the caller has the lock"
     );
     describe_histogram!(
         "cache_lock_hold_seconds",
         Unit::Seconds,
-        "From the request that was granted to the end of the section"
+        "Time from the granted request to the end of the critical section"
     );
-    describe_gauge!("cache_lock_waiters", "Callers that wait for a lock now");
+    describe_gauge!("cache_lock_waiters", "Callers that are waiting for a lock");
     describe_counter!(
         "cache_lock_lost_total",
-        "Leases that ended before their sections: expired, gone (the server does not know them), max_hold, shut_down"
+        "Leases that ended before their critical sections: expired, gone (the server no longer has the lease), max_hold, shut_down"
     );
     describe_counter!(
         "cache_lock_renewals_total",
-        "Renewals of leases: renewed, or failed (tried again while the lease lasts)"
+        "Lease renewals: renewed, or failed (retried while the lease lasts)"
     );
     describe_counter!(
         "cache_lock_handed_over_total",
-        "Locks that went from one caller of the process to the next without a request"
+        "Locks that passed from one caller in the process to the next without a request"
     );
-    describe_counter!("cache_lock_retained_total", "Leases that were retained after a section");
+    describe_counter!(
+        "cache_lock_retained_total",
+        "Leases that were retained after a critical section"
+    );
     describe_counter!(
         "cache_lock_reused_total",
         "Retained leases that a caller got without a request"
@@ -239,10 +242,10 @@ fn describe() {
     describe_gauge!("cache_lock_connections", "Open connections to the server");
     describe_gauge!(
         "cache_lock_requests_in_flight",
-        "Acquisitions and releases that the server has not answered yet"
+        "Acquisitions and releases that are waiting for the server's response"
     );
     describe_gauge!(
         "cache_lock_requests_in_backlog",
-        "Acquisitions and releases that are held back until the server has answered others"
+        "Acquisitions and releases that are queued until the server responds to earlier requests"
     );
 }

@@ -35,7 +35,7 @@ impl<'de> Deserialize<'de> for Time {
         let text = Cow::<str>::deserialize(deserializer)?;
         humantime::parse_duration(&text).map(Self).map_err(|error| {
             D::Error::custom(format_args!(
-                "{text:?} is no duration such as \"10s\" or \"250ms\": {error}"
+                "{text:?} is not a duration such as \"10s\" or \"250ms\": {error}"
             ))
         })
     }
@@ -79,7 +79,7 @@ mod tests {
         assert_eq!(read("{}"), Ok(LockOptions::new()));
         assert_eq!(read(r#"{ "retain": "50ms" }"#), Ok(LockOptions::new().retain(seconds(1) / 20)));
         let no_unit = read(r#"{ "expire": "10" }"#).expect_err("10 of what?");
-        assert!(no_unit.contains("\"10\" is no duration such as \"10s\""), "{no_unit}");
+        assert!(no_unit.contains("\"10\" is not a duration such as \"10s\""), "{no_unit}");
         let unknown = read(r#"{ "expires": "10s" }"#).expect_err("a typing mistake");
         assert!(unknown.contains("unknown field `expires`"), "{unknown}");
     }

@@ -8,7 +8,7 @@ use crate::LockError;
 /// A return type that can carry a failed lock: `Result<T, E>` where `E: From<LockError>`.
 #[diagnostic::on_unimplemented(
     message = "`#[cache_lock]` cannot report a lock failure through the return type `{Self}`",
-    label = "this return type has no place for a `LockError`",
+    label = "this return type cannot carry a `LockError`",
     note = "return `Result<T, E>` where `E: From<cache_lock::LockError>`, or add `or_else = path` with a function `fn(cache_lock::LockError) -> {Self}`"
 )]
 pub trait ReportLockError {
@@ -27,7 +27,7 @@ impl<T, E: FromLockError> ReportLockError for Result<T, E> {
     message = "`#[cache_lock]` cannot turn a `LockError` into `{Self}`",
     label = "`From<cache_lock::LockError>` is not implemented for `{Self}`",
     note = "if the type is yours, implement it:\n    impl From<cache_lock::LockError> for {Self} {{\n        fn from(error: cache_lock::LockError) -> Self {{ .. }}\n    }}",
-    note = "or add `or_else = path` with a function that makes the return value of a `cache_lock::LockError`"
+    note = "or add `or_else = path` with a function that converts a `cache_lock::LockError` into the return value"
 )]
 pub trait FromLockError {
     /// `From::from`
@@ -44,7 +44,7 @@ impl<E: From<LockError>> FromLockError for E {
 /// As [`ReportLockError`], where an `or_else` closure handles all failures but this one.
 #[diagnostic::on_unimplemented(
     message = "a lock that is lost while the body runs cannot be reported through the return type `{Self}`",
-    label = "this return type has no place for a `LockError`",
+    label = "this return type cannot carry a `LockError`",
     note = "the `or_else` closure handles only the failures before the body",
     note = "return `Result<T, E>` where `E: From<cache_lock::LockError>`, add `on_lost = \"finish\"`, or make `or_else` the path of a function, which handles every failure"
 )]

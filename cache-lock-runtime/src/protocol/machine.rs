@@ -202,7 +202,7 @@ impl Machine<'_> {
         // The old token of a pass has its answer, too.
         self.queue.lasts = now + tenure.expire;
         if now >= tenure.valid_until {
-            let message = "the server's answer took longer than the lease that it granted";
+            let message = "the lease expired before the server's response arrived";
             let error = BackendError::new(BackendErrorKind::Timeout, message);
             self.refuse_late(Some(Refusal::Backend(error)));
             if self.queue.waiters.is_empty() {

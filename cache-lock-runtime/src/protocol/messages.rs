@@ -214,16 +214,16 @@ impl ReleaseRequest {
     }
 }
 
-/// What a release found.
+/// The outcome of releasing a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ReleaseOutcome {
-    /// The lock was held to the end, and is free now, retained, or its next holder's.
+    /// The lock was held until the release. It is now free, retained, or held by the next holder.
     Released,
-    /// The lease had ended before: another holder may have had the lock since.
+    /// The lease had already ended, so another holder may have had the lock since.
     AlreadyExpired,
-    /// The connection broke before the answer came, and the next try found the lock gone: this call has
-    /// released it, or the lease had ended before.
+    /// The connection broke before the response arrived, and the retry found the lock gone. Either
+    /// this call released it, or the lease had already ended.
     Unknown,
 }
 

@@ -2,7 +2,7 @@
 
 use crate::error::LockError;
 
-/// Why a caller of a single flight has no value.
+/// The reason why a single flight returned no value.
 ///
 /// ```
 /// use cache_lock::{LockError, SingleFlightError};
@@ -19,25 +19,24 @@ use crate::error::LockError;
 ///     }
 /// }
 ///
-/// // An error type that is made from a `LockError`, as the attribute has it, stands for both:
+/// // An error type that implements `From<LockError>` can represent both variants:
 /// fn of(error: SingleFlightError<RatesError>) -> RatesError {
 ///     error.into_inner()
 /// }
 /// ```
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum SingleFlightError<E> {
-    /// There was no lock, or it was lost; or others computed for all of the timeout
+    /// The lock was not acquired or was lost, or other callers were computing until the timeout
     /// ([`LockError::Contended`]).
     #[error(transparent)]
     Lock(#[from] LockError),
-    /// The computation failed: this caller's own or, where errors are shared, the one that it waited
-    /// for.
+    /// The computation failed. With `share_errors`, it may be another caller's computation.
     #[error(transparent)]
     Compute(E),
 }
 
 impl<E: From<LockError>> SingleFlightError<E> {
-    /// The error of the computation, or the one of the lock as such an error.
+    /// Returns the computation's error, or the lock error converted into that type.
     #[must_use]
     pub fn into_inner(self) -> E {
         match self {

@@ -15,22 +15,23 @@ const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 #[cfg(feature = "serde")]
 const MAX_SIZE: usize = 1024 * 1024;
 
-/// How callers share one computation, for
-/// [`LockManager::single_flight`](crate::LockManager::single_flight).
+/// Options for [`LockManager::single_flight`](crate::LockManager::single_flight) that set how
+/// callers share a computation.
 ///
-/// | made by | computes at a time | gets the value | for how long |
-/// |---|---|---|---|
-/// | `SingleFlight::new()` | one caller of the fleet | the callers in its process | those that asked before |
-/// | `.local()` | one caller of each process, without a lock | the same | the same |
-/// | `.keep(time)` on either | the same | the same | and those that ask within `time` |
-/// | `.record(ttl)` | one caller of the fleet | all callers of the fleet | those that ask within `ttl` |
+/// | options | who computes | who gets the value |
+/// |---|---|---|
+/// | `SingleFlight::new()` | one caller at a time across all processes | the callers already waiting in its process |
+/// | `.local()` | one caller in each process, without a lock | the callers already waiting in its process |
+/// | `.keep(time)` on either | unchanged | also later callers in its process, for `time` |
+/// | `.record(ttl)` | one caller at a time across all processes | callers in all processes, for `ttl` |
 ///
-/// Callers of one key should have the same options: those of the one that computes count.
+/// Use the same options for all callers of a key, because the options of the caller that computes
+/// apply. "Process" here means manager, since a process normally has one.
 ///
-/// "Process" is short for manager, of which a process has one. The first three take any value that
-/// is `Clone + Send + Sync + 'static`, such as a pool of connections: each process computes its own,
-/// one process after the other unless `local`. A value that is recorded is written to the store as
-/// JSON, so it also is `Serialize + DeserializeOwned` (feature `serde`).
+/// The first three rows accept any value that is `Clone + Send + Sync + 'static`, such as a
+/// connection pool. Each process computes its own value, one process at a time unless the flight is
+/// `local`. A recorded value is stored as JSON, so it must also be `Serialize + DeserializeOwned`
+/// (feature `serde`).
 ///
 /// ```
 /// use std::time::Duration;
@@ -58,19 +59,20 @@ impl<K: Copy, P> Clone for SingleFlight<K, P> {
 
 impl<K: Copy, P> Copy for SingleFlight<K, P> {}
 
-/// A flight under the lock of its key, so that one process computes at a time.
+/// A single flight that holds the lock of its key, so that one process computes at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Locked {
     keep: Option<Duration>,
 }
 
-/// A flight inside of one process.
+/// A single flight within one process, without a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Local {
     keep: Option<Duration>,
 }
 
-/// A flight under the lock of its key, whose value is recorded in the store for all processes.
+/// A single flight that holds the lock of its key and records its value in the store for all
+/// processes.
 #[cfg(feature = "serde")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recorded {
@@ -80,17 +82,17 @@ pub struct Recorded {
     version: u32,
 }
 
-/// An error is its own caller's; the next waiter computes.
+/// An error goes only to the caller that computed, and the next waiter computes again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retry;
 
-/// An error is that of all callers that have asked in this process before it.
+/// An error goes to all callers in this process that are waiting for the computation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share;
 
 impl SingleFlight {
-    /// Callers of one process share, and processes take turns; times and the rest of the lock are
-    /// the manager's.
+    /// Creates options with which callers in one process share a computation, and processes take
+    /// turns. The lock uses the manager's defaults.
     pub const fn new() -> Self {
         Self { lock: LockOptions::new(), kind: Locked { keep: None }, failures: PhantomData }
     }
@@ -103,10 +105,13 @@ impl Default for SingleFlight {
 }
 
 impl<K: Copy, P> SingleFlight<K, P> {
-    /// How the lock is waited for and held. Its `timeout` bounds all waiting, for a caller of this
-    /// process that computes as well as for another process; a computation should fit into it. A
-    /// computation whose lock is lost is dropped, unless `on_lost` lets it finish. Options that are left out come from
-    /// [`options_for`](crate::LockManagerBuilder::options_for). `retain` and `hold_at_least` have no effect.
+    /// Sets the options of the lock.
+    ///
+    /// `timeout` limits all waiting, whether the computation runs in this process or another, so it
+    /// should be longer than the computation. A computation whose lock is lost is dropped, unless
+    /// `on_lost` lets it finish. Options that you leave out come from
+    /// [`options_for`](crate::LockManagerBuilder::options_for). `retain` and `hold_at_least` have
+    /// no effect.
     pub const fn lock(mut self, lock: LockOptions) -> Self {
         self.lock = lock;
         self
@@ -117,37 +122,41 @@ impl<K: Copy, P> SingleFlight<K, P> {
         self.lock.retain(Duration::ZERO).hold_at_least(Duration::ZERO)
     }
 
-    /// Gives an error of the computation to all callers of this process that asked before, in place
-    /// of letting the next of them try. A later caller starts anew. The error must be `Clone`.
+    /// Returns a computation's error to all callers waiting in this process, instead of letting the
+    /// next one retry.
     ///
-    /// A computation that panics or is dropped, and a lock that is not had or lost, have no error to
-    /// share: there the next one tries in any case. Nor has one in another process.
+    /// A later caller starts a new computation. The error must be `Clone`. The next waiter still
+    /// retries if the computation panics, is dropped or ran in another process, or if the lock was
+    /// not acquired or was lost.
     pub const fn share_errors(self) -> SingleFlight<K, Share> {
         SingleFlight { lock: self.lock, kind: self.kind, failures: PhantomData }
     }
 }
 
 impl<P> SingleFlight<Locked, P> {
-    /// Takes no lock and asks no server: each process computes for itself.
+    /// Makes each process compute its own value, without a lock or a request to the server.
     ///
-    /// A shutdown of the manager drops a computation that runs, and its caller gets
-    /// [`LockError::ShutDown`], unless `on_lost` lets it finish: then its value is returned.
+    /// Shutting down the manager drops a running computation, and its caller gets
+    /// [`LockError::ShutDown`]. If `on_lost` lets the computation finish, its value is returned
+    /// instead.
     pub const fn local(self) -> SingleFlight<Local, P> {
         let kind = Local { keep: self.kind.keep };
         SingleFlight { lock: self.lock, kind, failures: PhantomData }
     }
 
-    /// Keeps the value in the memory of its process, for callers within this time. `Duration::MAX`
-    /// is for as long as the manager lives.
+    /// Keeps the value in this process's memory for this long.
     ///
-    /// A value whose time is over is dropped when the next flight begins, of whatever key. One that
-    /// holds the manager itself keeps it alive.
+    /// `Duration::MAX` keeps it for the life of the manager. An expired value is dropped when the
+    /// next single flight starts, for any key. A value that contains the manager keeps the manager
+    /// alive.
     pub const fn keep(mut self, time: Duration) -> Self {
         self.kind.keep = Some(time);
         self
     }
 
-    /// Records the value in the store for this time, for all processes.
+    /// Records the value in the store for `ttl`, for all processes.
+    ///
+    /// Range: 1 ms to 365 days.
     #[cfg(feature = "serde")]
     pub const fn record(self, ttl: Duration) -> SingleFlight<Recorded, P> {
         let kind = Recorded { ttl, stale: Duration::ZERO, max_size: MAX_SIZE, version: 0 };
@@ -156,7 +165,7 @@ impl<P> SingleFlight<Locked, P> {
 }
 
 impl<P> SingleFlight<Local, P> {
-    /// As [`SingleFlight::keep`].
+    /// Keeps the value in this process's memory for this long, like [`SingleFlight::keep`].
     pub const fn keep(mut self, time: Duration) -> Self {
         self.kind.keep = Some(time);
         self
@@ -165,32 +174,36 @@ impl<P> SingleFlight<Local, P> {
 
 #[cfg(feature = "serde")]
 impl<P> SingleFlight<Recorded, P> {
-    /// For this time after the `ttl` the value is stale: it is still returned, at once, to all but
-    /// one caller of the fleet, which computes it anew and gets the new one. If that fails, the stale
-    /// value is returned to that caller, too.
+    /// Serves a stale value for this long after `ttl`, while one caller refreshes it.
     ///
-    /// The value is recorded for `ttl + stale`, and taken for stale in the last `stale` of that.
+    /// One caller across all processes recomputes the value and gets the new one. All others get
+    /// the stale value immediately. If the refresh fails, that caller gets the stale value too.
+    ///
+    /// The record expires after `ttl + stale`, and counts as stale during the last `stale` of that
+    /// time. Default: 0. Range: up to 365 days.
     pub const fn stale(mut self, stale: Duration) -> Self {
         self.kind.stale = stale;
         self
     }
 
-    /// The largest value that is recorded, in bytes of JSON. Default: 1 MiB. A larger one
-    /// is returned to the callers of its process, and a warning says that it is not recorded: then
-    /// each process computes.
+    /// Sets the size of the largest value that is recorded, in bytes of JSON.
+    ///
+    /// A larger value is returned to the callers in its process and a warning is logged, so each
+    /// process computes its own. Default: 1 MiB.
     pub const fn max_size(mut self, bytes: usize) -> Self {
         self.kind.max_size = bytes;
         self
     }
 
-    /// The version of the value's type. Default: 0.
+    /// Sets the version of the value's type.
     ///
-    /// Each version has its own record. Raise it whenever older programs cannot read the new value, or
-    /// the new program cannot read the old one: in a rolling deploy the old processes then share one
-    /// value, and the new processes share another. Without that, the record of whichever program
-    /// computed first is left alone until its time is over, and each process of the other program
-    /// computes a value for itself, one process after the other. The lock of the key is the same for
-    /// all versions, so one process of the fleet computes at a time.
+    /// Each version has its own record. Increase the version whenever old programs cannot read the
+    /// new value, or new programs cannot read the old one. During a rolling deploy, the old
+    /// processes then share one value and the new processes share another. Default: 0.
+    ///
+    /// Without a new version, the first record stays until it expires, and each process that cannot
+    /// read it computes its own value. All versions share the lock of the key, so one process
+    /// computes at a time.
     ///
     /// ```
     /// use std::time::Duration;
@@ -240,8 +253,9 @@ mod sealed {
     impl Sealed for super::Share {}
 }
 
-/// The kinds of flights that values `T` can have: [`Locked`] and [`Local`] for all, `Recorded` if
-/// they are `Serialize + DeserializeOwned`.
+/// The kinds of single flight that support values of type `T`.
+///
+/// [`Locked`] and [`Local`] support every type. `Recorded` requires `Serialize + DeserializeOwned`.
 #[diagnostic::on_unimplemented(
     message = "a single flight cannot record values of type `{T}`",
     note = "a value is recorded as JSON: derive `serde::Serialize` and `serde::Deserialize` for it, or leave out `record`"
@@ -267,11 +281,11 @@ impl<T> Kind<T> for Local {
 impl<T: serde::Serialize + serde::de::DeserializeOwned> Kind<T> for Recorded {
     fn plan(&self) -> Result<Plan<T>, LockError> {
         let Self { ttl, stale, max_size, version } = *self;
-        for (option, value, least) in
-            [("record", ttl, Duration::from_millis(1)), ("stale", stale, Duration::ZERO)]
-        {
+        for (option, value, least, limit) in [
+            ("record", ttl, Duration::from_millis(1), "it must be from 1ms to 365 days"),
+            ("stale", stale, Duration::ZERO, "it must be at most 365 days"),
+        ] {
             if value < least || value > LONGEST {
-                let limit = "it must be from 1ms to 365 days";
                 return Err(LockError::InvalidOption { option, value, limit });
             }
         }
@@ -280,7 +294,8 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Kind<T> for Recorded {
     }
 }
 
-/// The kinds that hold the lock of their key while they compute.
+/// The kinds of single flight that hold the lock of their key while they compute, and so have a
+/// fencing token.
 #[diagnostic::on_unimplemented(
     message = "a local single flight takes no lock, so it has no fencing token",
     note = "leave out `local`, or use `single_flight`"
@@ -291,11 +306,12 @@ impl Fenced for Locked {}
 #[cfg(feature = "serde")]
 impl Fenced for Recorded {}
 
-/// What becomes of errors `E`: [`Retry`] for all, [`Share`] if they are
-/// `Clone + Send + Sync + 'static`.
+/// The error policies that support errors of type `E`.
+///
+/// [`Retry`] supports every type. [`Share`] requires `Clone + Send + Sync + 'static`.
 #[diagnostic::on_unimplemented(
     message = "a single flight cannot share errors of type `{E}`",
-    note = "an error is given to several callers: derive `Clone` for it, put it into an `Arc`, or leave out `share_errors`"
+    note = "a shared error is returned to several callers: derive `Clone` for it, wrap it in an `Arc`, or leave out `share_errors`"
 )]
 pub trait Failures<E>: sealed::Sealed {
     #[doc(hidden)]

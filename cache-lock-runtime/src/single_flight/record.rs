@@ -115,16 +115,16 @@ impl<T> ValueRecord<T> {
             let kept = self.ttl.min(ends - now);
             log::warn!(
                 %key, %error, ?kept,
-                "value not recorded: the record there is of another type or version, and is left \
-                 alone; until it ends this process keeps its own value (a version of the record would \
-                 give each program its own)"
+                "value not recorded: the existing record has another type or version, and is left \
+                 alone; this process keeps its own value until that record expires (set `version` \
+                 to give each type its own record)"
             );
             return Destination::Process(kept);
         }
         let not_kept = |error: &dyn Display| {
             log::warn!(
                 %key, %error, kept = ?self.ttl,
-                "value not recorded: JSON does not keep it; this process keeps its own value"
+                "value not recorded: it does not survive a JSON round trip; this process keeps its own value"
             );
             Destination::Process(self.ttl)
         };
@@ -142,8 +142,8 @@ impl<T> ValueRecord<T> {
         match is_same {
             Ok(true) => Destination::Store(text),
             Ok(false) => not_kept(
-                &"it reads back as another value: JSON has no NaN, no infinity, and one `null` for \
-                  `None`, `Some(None)` and `()`",
+                &"it reads back as a different value: JSON has no NaN, no infinity, and one `null` \
+                  for `None`, `Some(None)` and `()`",
             ),
             Err(error) => not_kept(&format_args!("it cannot be read back: {error}")),
         }
@@ -164,7 +164,7 @@ impl<T> ValueRecord<T> {
         let lasts = self.ttl + self.stale;
         match manager.store.record(name, owner, text, lasts, give_up).await {
             Ok(true) => log::debug!(%key, fence = guard.fence(), size, "value recorded"),
-            Ok(false) => log::warn!(%key, "value not recorded: the lock is not ours any more"),
+            Ok(false) => log::warn!(%key, "value not recorded: the lock was lost"),
             Err(error) => log::warn!(%key, %error, "value not recorded"),
         }
     }

@@ -27,8 +27,9 @@ mod faults;
 #[cfg(feature = "serde")]
 mod values;
 
-/// Keeps locks in memory. Clones share them, so several managers can stand for several processes
-/// in a test.
+/// A store that keeps locks in memory.
+///
+/// Clones share the same locks, so a test can simulate several processes with several managers.
 ///
 /// ```
 /// use cache_lock::{LockManager, LockOptions, MemoryStore};
@@ -68,13 +69,13 @@ struct LockRecord {
 }
 
 impl MemoryStore {
-    /// An empty store.
+    /// Creates an empty store.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The number of records, of ended leases too.
+    /// Returns the number of lock records, including those whose lease has expired.
     #[must_use]
     pub fn len(&self) -> usize {
         let mut records = self.records.lock();
@@ -82,7 +83,7 @@ impl MemoryStore {
         records.by_key.len()
     }
 
-    /// There are no records.
+    /// Returns `true` if the store has no lock records.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0

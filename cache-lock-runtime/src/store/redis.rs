@@ -151,7 +151,7 @@ impl RedisStore {
     ) -> Result<Arc<Connection>, BackendError> {
         let RedisCore { connections, driver, .. } = &*self.inner;
         let Some(runtime) = runtime.or(driver.handle()) else {
-            let message = "the lock manager's thread has ended";
+            let message = "the lock manager's thread has exited";
             return Err(BackendError::new(BackendErrorKind::Unreachable, message));
         };
         if let Some(connection) = connections.current(runtime) {
@@ -251,7 +251,7 @@ impl RedisStore {
 
     /// Takes note of an answer that did not come in time.
     fn overdue(&self, connection: &Arc<Connection>) -> Failure {
-        let message = "the server did not answer";
+        let message = "the server did not respond";
         let failure = Failure::Overdue(BackendError::new(BackendErrorKind::Timeout, message));
         self.connections().settle(connection, Some(&failure));
         failure
@@ -456,7 +456,7 @@ impl RedisStore {
                     }
                 }
                 Err(error) => {
-                    log::warn!(%key, %error, "lock not released; its lease has run out");
+                    log::warn!(%key, %error, "lock not released; its lease has expired");
                     return;
                 }
             }
@@ -510,6 +510,6 @@ impl fmt::Debug for RedisStore {
 fn unexpected(value: &Value) -> BackendError {
     BackendError::new(
         BackendErrorKind::Unavailable,
-        format!("the server gave an answer that the script does not give: {value:?}"),
+        format!("unexpected response to a lock script: {value:?}"),
     )
 }

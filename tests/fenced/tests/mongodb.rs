@@ -256,7 +256,7 @@ async fn write_that_no_fence_can_guard_is_refused() {
         }
         assert_unfenceable(fenced.insert_one(&doc! { "stock": 2 }).await.err(), "`_id`");
         let inside = fenced.field("about.fence").insert_one(&doc! { "_id": 8 }).await;
-        assert_unfenceable(inside.err(), "at the top of the document");
+        assert_unfenceable(inside.err(), "use a top-level field");
         let found = items.find_one(doc! {}).await.expect("it answers");
         assert_eq!(found, Some(doc! { "_id": 7, "stock": 3 }), "nothing was written");
         assert_eq!(items.count_documents(doc! {}).await.expect("it answers"), 1);

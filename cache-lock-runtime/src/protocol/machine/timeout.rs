@@ -53,7 +53,7 @@ impl Machine<'_> {
             _ if self.queue.phase.has_demanded() => Refusal::BUSY,
             _ if delayed && now >= waiter.end => Refusal::Backend(BackendError::overloaded()),
             _ if now >= overdue || now >= waiter.end => {
-                let message = "the server did not answer";
+                let message = "the server did not respond";
                 Refusal::Backend(BackendError::new(BackendErrorKind::Timeout, message))
             }
             _ => return None,

@@ -20,8 +20,10 @@ pub(super) struct Faults {
 }
 
 impl MemoryStore {
-    /// Has all requests fail as if the server could not be reached, until [`recover`](Self::recover). Callers wait for their
-    /// timeouts, and locks that are held last until their leases end.
+    /// Makes all requests fail as if the server were unreachable, until [`recover`](Self::recover)
+    /// is called.
+    ///
+    /// Callers wait until their timeouts, and held locks last until their leases expire.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -40,7 +42,7 @@ impl MemoryStore {
         self.is_down.store(true, Ordering::SeqCst);
     }
 
-    /// Ends what [`fail`](Self::fail) has begun.
+    /// Ends the outage that [`fail`](Self::fail) started.
     pub fn recover(&self) {
         let mut records = self.records.lock();
         self.is_down.store(false, Ordering::SeqCst);
@@ -52,8 +54,9 @@ impl MemoryStore {
         self.tell_managers();
     }
 
-    /// Loses a lock, as a server does that is restarted without its data. Its holder knows it at once, and another caller
-    /// may acquire it.
+    /// Deletes a lock, as if the server had restarted without its data.
+    ///
+    /// The holder is notified immediately, and another caller can acquire the lock.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -98,7 +101,7 @@ impl MemoryStore {
     /// The failure of each request while the store is down.
     pub(crate) fn check(&self) -> Result<(), BackendError> {
         if self.is_down() {
-            let message = "the store in memory was told to fail";
+            let message = "the in-memory store is simulating an outage; call `MemoryStore::recover` to end it";
             return Err(BackendError::new(BackendErrorKind::Unreachable, message));
         }
         Ok(())

@@ -176,7 +176,7 @@ impl RedisStore {
                 return Ok(());
             }
             Ok(_) => {
-                let message = "the server that has granted the lock is the primary no more";
+                let message = "the server that granted the lock is no longer the primary";
                 BackendError::new(BackendErrorKind::Unavailable, message)
             }
             Err(error) => error,
@@ -257,7 +257,7 @@ impl RedisStore {
             if found.is_err() || order_lost && !matches!(found, Ok(Some(true))) {
                 store.release_stray(&key, &over, arrived).await;
             }
-            log::debug!(%key, "unanswered request taken back");
+            log::debug!(%key, "undid a request that got no response");
         });
     }
 

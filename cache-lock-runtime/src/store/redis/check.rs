@@ -76,8 +76,8 @@ impl RedisStore {
         };
         self.connections().settle(connection, Some(&error));
         let message = format!(
-            "what answers there runs no scripts over several keys, as locks need ({said}); connect \
-             to the server itself instead of the proxy before it"
+            "this endpoint does not run scripts with several keys, which locks need ({said}); \
+             connect directly to the server instead of its proxy"
         );
         Err(BackendError::new(BackendErrorKind::Configuration, message))
     }

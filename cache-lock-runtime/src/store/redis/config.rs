@@ -125,7 +125,7 @@ pub(super) fn parse(url: &str, settings: &RedisSettings) -> Result<Endpoint, Bac
     let clients = Clients::new(&info, settings.tls.as_ref())?;
     if let Some(parameters) = query.ignored(&info) {
         let (server, parameters) = (&*clients.server, &*parameters);
-        log::warn!(server, parameters, "unknown parameters of the URL are ignored");
+        log::warn!(server, parameters, "unknown URL parameters are ignored");
     }
     Ok(Endpoint { servers: Servers::Single(clients.into()), sharded })
 }
@@ -155,7 +155,7 @@ fn connection_info(
 }
 
 fn refused_url(why: String) -> BackendError {
-    BackendError::new(BackendErrorKind::Configuration, format!("the URL is refused: {why}"))
+    BackendError::new(BackendErrorKind::Configuration, format!("invalid URL: {why}"))
 }
 
 fn with_library_name(settings: RedisConnectionInfo) -> RedisConnectionInfo {
@@ -165,8 +165,8 @@ fn with_library_name(settings: RedisConnectionInfo) -> RedisConnectionInfo {
 /// What tells the URL of sentinels from that of a server, which is the same without it.
 const SENTINEL: &str = "-sentinel://";
 const SENTINEL_PORT: u16 = 26379;
-const PARAMETERS: &str = "its parameters are `sentinelServiceName`, `node`, `sentinelUsername`, `sentinelPassword` and \
-                          `protocol`, and it has another one";
+const PARAMETERS: &str = "it has an unknown parameter; the parameters are `sentinelServiceName`, \
+                          `node`, `sentinelUsername`, `sentinelPassword` and `protocol`";
 
 /// The service of a URL whose host and `node`s are sentinels. Their own credentials are in the query; those before
 /// the host are for the servers.
@@ -177,7 +177,7 @@ fn behind_sentinels(
 ) -> Result<Servers, BackendError> {
     let refused = |why: &str| unreadable(written, why);
     let primary = connection_info(written, url, settings)?;
-    let parsed = redis::parse_redis_url(url).ok_or_else(|| refused("it is no URL"))?;
+    let parsed = redis::parse_redis_url(url).ok_or_else(|| refused("it is not a URL"))?;
     let (mut service, mut user, mut password) = (None, None, None);
     let mut nodes = Vec::new();
     if let ConnectionAddr::Tcp(host, _) | ConnectionAddr::TcpTls { host, .. } = primary.addr() {
@@ -189,7 +189,8 @@ fn behind_sentinels(
             "sentinelUsername" => user = Some(value),
             "sentinelPassword" => password = Some(value),
             "node" => {
-                let node = node(&value).ok_or_else(|| refused("a `node` is one `host:port`"))?;
+                let node =
+                    node(&value).ok_or_else(|| refused("each `node` must be one `host:port`"))?;
                 if !nodes.contains(&node) {
                     nodes.push(node);
                 }
@@ -200,7 +201,7 @@ fn behind_sentinels(
         }
     }
     let service = service.filter(|service| !service.is_empty()).ok_or_else(|| {
-        refused("`sentinelServiceName` is missing: the name in `sentinel monitor`")
+        refused("`sentinelServiceName` is missing; set it to the name in `sentinel monitor`")
     })?;
     let mut own = with_library_name(RedisConnectionInfo::default())
         .set_protocol(primary.redis_settings().protocol());
@@ -288,7 +289,7 @@ fn unescaped(url: &str) -> Option<&'static str> {
     let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
     if query.contains('@') {
         return Some(if scheme.ends_with("sentinel") {
-            "an `@` behind the `?` is written `%40`, and a `?` in a user or password `%3F`"
+            "an `@` after the `?` is written `%40`, and a `?` in a user or password `%3F`"
         } else {
             "a `?` in a user or password is written `%3F`"
         });
@@ -306,7 +307,7 @@ fn unreadable(url: &str, why: &str) -> BackendError {
     let is_plain = !url.contains(['@', '?', '#']) && rest.split(':').skip(1).all(is_port);
     let hint = match scheme {
         "rediss" | "rediss-sentinel" if !cfg!(feature = "tls") => {
-            "for TLS build cache-lock with the feature `tls`"
+            "for TLS, build cache-lock with the feature `tls`"
         }
         _ if scheme.contains("sentinel") => {
             "expected `redis-sentinel://[user[:password]@]host[:port][/database]?sentinelServiceName=NAME[&node=host:port]..`, with a `node` for each further sentinel"

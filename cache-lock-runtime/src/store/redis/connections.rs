@@ -427,7 +427,8 @@ impl Connections {
         let role = redis::cmd("ROLE").query_async::<Vec<Value>>(connection).await;
         match role.as_ref().map(|role| role.first()) {
             Ok(Some(Value::BulkString(role))) if role == b"slave" => {
-                let message = "the server that the sentinels name is a replica still";
+                let message =
+                    "the server that the sentinels report as the primary is still a replica";
                 Err(BackendError::new(BackendErrorKind::ReadOnly, message))
             }
             _ => Ok(()),
@@ -569,6 +570,6 @@ async fn listen_later(connections: &Weak<Connections>, connection: &Connection, 
 }
 
 fn without_io() -> BackendError {
-    let message = "the connection could not be opened on this runtime, which has no I/O";
+    let message = "the connection could not be opened because this runtime has no I/O driver";
     BackendError::new(BackendErrorKind::Unreachable, message)
 }

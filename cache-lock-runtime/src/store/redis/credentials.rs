@@ -8,7 +8,7 @@ use tokio::{runtime::Handle, task::JoinSet};
 use super::failure::describe;
 use crate::error::{BackendError, BackendErrorKind};
 
-/// A user and password for the server; see
+/// A user and password for the server, returned by the provider of
 /// [`LockManagerBuilder::credentials`](crate::LockManagerBuilder::credentials).
 #[derive(Clone)]
 pub struct Credentials {
@@ -18,20 +18,22 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// A user with a password, or with a token in its place.
+    /// Creates credentials for a user, with a password or an access token.
     #[must_use]
     pub fn new(user: impl Into<String>, password: impl Into<String>) -> Self {
         Self { user: Some(user.into()), ..Self::password(password) }
     }
 
-    /// The password of the default user.
+    /// Creates credentials for the default user.
     #[must_use]
     pub fn password(password: impl Into<String>) -> Self {
         Self { user: None, password: password.into(), lifetime: None }
     }
 
-    /// How long the server accepts them from now on. Open connections get new ones when three quarters of it have
-    /// passed. Default: for as long as a connection lasts.
+    /// Sets how long from now the server accepts these credentials.
+    ///
+    /// Open connections get new credentials after three quarters of this time. By default,
+    /// credentials are valid for the life of a connection.
     #[must_use]
     pub fn valid_for(mut self, lifetime: Duration) -> Self {
         self.lifetime = Some(lifetime);
@@ -119,19 +121,19 @@ impl fmt::Debug for CredentialsProvider {
 }
 
 fn failed(why: &str) -> BackendError {
-    let message = format!("the provider of credentials failed: {why}");
+    let message = format!("the credentials provider failed: {why}");
     BackendError::new(BackendErrorKind::Credentials, message)
 }
 
 /// The server may know them in a moment, or the provider others, while a password rotates.
 pub(super) fn refused(refusal: &BackendError) -> BackendError {
-    let message = format!("the server refuses what the provider of credentials gave: {refusal}");
+    let message = format!("the server rejected the credentials from the provider: {refusal}");
     BackendError::new(BackendErrorKind::Credentials, message)
 }
 
 /// A connection waits for them.
 pub(super) fn overdue() -> BackendError {
-    let message = "the provider of credentials did not answer in time";
+    let message = "the credentials provider timed out";
     BackendError::new(BackendErrorKind::Credentials, message)
 }
 

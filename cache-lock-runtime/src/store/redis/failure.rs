@@ -37,7 +37,7 @@ impl From<RedisError> for Failure {
     fn from(error: RedisError) -> Self {
         if error.kind() == ErrorKind::Parse {
             // The server has spoken the protocol before, when the connection was set up.
-            let message = format!("the server's answer cannot be read: {error}");
+            let message = format!("the server's response cannot be parsed: {error}");
             let error = BackendError::new(BackendErrorKind::Unavailable, message);
             return Self::Closed(error);
         }
@@ -48,7 +48,7 @@ impl From<RedisError> for Failure {
         let (code, detail) = said(&error);
         if !comes_first(&code, &detail) {
             let message =
-                format!("the answer leaves open whether the request was carried out: {error}");
+                format!("the response does not show whether the request was executed: {error}");
             let error =
                 BackendError::new(BackendErrorKind::Unavailable, message).with_source(error);
             return Self::Unknown(error);
@@ -97,9 +97,9 @@ const FIRST_WITHOUT_CODE: [&str; 9] = [
 ];
 
 /// What is wrong where scripts may not call TIME, and what to do.
-pub(super) const NO_TIME: &str = "scripts may not call TIME, which fencing numbers come from; give the \
-     user the rule `+time`, or, where no user may call it from a script, as on some hosted servers, use \
-     another server";
+pub(super) const NO_TIME: &str = "scripts may not call TIME, which fencing tokens need; give the \
+                                  user the ACL rule `+time`, or use another server if this one \
+                                  blocks TIME in all scripts, as some hosted servers do";
 
 /// The server has no command of this name.
 pub(super) fn is_unknown_command(error: &RedisError) -> bool {
@@ -171,7 +171,7 @@ fn explain(error: &RedisError) -> BackendError {
     };
     #[cfg(feature = "tls")]
     if let Some(refusal) = super::tls::refusal(error) {
-        let message = format!("no TLS connection to the server can be made: {refusal}");
+        let message = format!("the TLS connection to the server failed: {refusal}");
         return BackendError::new(Configuration, message);
     }
     let (code, detail) = said(error);
@@ -181,21 +181,25 @@ fn explain(error: &RedisError) -> BackendError {
     };
     let (kind, message) = match (error.kind(), &*code) {
         (_, "LOADING") => (Loading, "the server is loading its data".to_owned()),
-        (_, "READONLY") => (ReadOnly, "the server is a replica and takes no writes".to_owned()),
+        (_, "READONLY") => {
+            (ReadOnly, "the server is a replica and does not accept writes".to_owned())
+        }
         (_, "NOREPLICAS" | "BUSY" | "MASTERDOWN" | "TRYAGAIN" | "CLUSTERDOWN" | "MISCONF") => {
-            (Unavailable, said("the server takes no writes for now"))
+            (Unavailable, said("the server temporarily does not accept writes"))
         }
         _ if detail.starts_with("max number of clients reached") => {
-            (Unavailable, "the server takes no more connections for now".to_owned())
+            (Unavailable, "the server has reached its connection limit".to_owned())
         }
         (_, "MOVED") => (Configuration, SEVERAL_SHARDS.to_owned()),
         // The next request names one lock.
-        (_, "CROSSSLOT") => (Unavailable, said("the server refuses a script over several slots")),
+        (_, "CROSSSLOT") => {
+            (Unavailable, said("the server rejected a script whose keys are in several slots"))
+        }
         (_, "OOM") => (OutOfMemory, said("the server is out of memory")),
         (_, "WRONGTYPE") => (
             ForeignRecord,
-            "the record under this key, or under the key of its fence, is not a lock: \
-             something else uses the same name"
+            "the value of this key, or of its fence key, is not a lock; something else uses the \
+             same name"
                 .to_owned(),
         ),
         (ErrorKind::AuthenticationFailed, _) => {
@@ -222,12 +226,10 @@ fn explain(error: &RedisError) -> BackendError {
             (Denied, said("the server does not allow it"))
         }
         (ErrorKind::Io, _) => (Unreachable, format!("the server is unreachable: {error}")),
-        (ErrorKind::Parse, _) => {
-            (Configuration, "what answers there is no Redis server".to_owned())
-        }
+        (ErrorKind::Parse, _) => (Configuration, "this endpoint is not a Redis server".to_owned()),
         // The name is not in the DNS for now, or its answer is empty.
         (ErrorKind::InvalidClientConfig, _) if error.to_string().contains("No address found") => {
-            (Unreachable, "the server's name leads to no address".to_owned())
+            (Unreachable, "the server's host name does not resolve to an address".to_owned())
         }
         (ErrorKind::InvalidClientConfig | ErrorKind::RESP3NotSupported, _) => {
             (Configuration, error.to_string())
@@ -238,7 +240,7 @@ fn explain(error: &RedisError) -> BackendError {
             } else {
                 ""
             };
-            (Server, said("the server does not know a command that locks need") + hint)
+            (Server, said("the server does not support a command that locks need") + hint)
         }
         _ => (Server, error.to_string()),
     };
@@ -247,8 +249,9 @@ fn explain(error: &RedisError) -> BackendError {
 
 /// The likely mistake is a URL with the colon forgotten: what stands there is a user then, without a
 /// password, and is not sent.
-const NO_PASSWORD: &str = "the server asks for a password: write it into the URL as \
-     `redis://:PASSWORD@host`, with the colon, or as `redis://USER:PASSWORD@host`";
+const NO_PASSWORD: &str = "the server requires a password; add it to the URL as \
+                           `redis://:PASSWORD@host`, with the colon, or as \
+                           `redis://USER:PASSWORD@host`";
 
 /// The driver has chosen the URL's database in vain.
 fn is_of_select(error: &RedisError) -> bool {
@@ -257,11 +260,12 @@ fn is_of_select(error: &RedisError) -> bool {
 
 fn select(detail: &str) -> (BackendErrorKind, String) {
     if detail.contains("no permissions") || detail.contains("can't run this command") {
-        let message =
-            format!("the server does not allow it ({detail}); give the user the rule `+select`");
+        let message = format!(
+            "the server does not allow it ({detail}); give the user the ACL rule `+select`"
+        );
         (BackendErrorKind::Denied, message)
     } else {
-        let message = format!("the server does not have the database of the URL ({detail})");
+        let message = format!("the server does not have the selected database ({detail})");
         (BackendErrorKind::Configuration, message)
     }
 }

@@ -64,16 +64,16 @@ pub(super) async fn ask(client: &Client, driver: &Driver) -> Option<BackendError
     let said = line.lines().next()?.strip_prefix('-')?;
     let (code, detail) = said.split_once(' ').unwrap_or((said, ""));
     read(code, detail).or_else(|| {
-        let message = format!("the server closes the connection: {said}");
+        let message = format!("the server closed the connection: {said}");
         Some(BackendError::new(BackendErrorKind::Unavailable, message))
     })
 }
 
 fn read(code: &str, said: &str) -> Option<BackendError> {
     let (kind, what) = if said.starts_with("max number of clients") {
-        (BackendErrorKind::Unavailable, "the server takes no more connections for now")
+        (BackendErrorKind::Unavailable, "the server has reached its connection limit")
     } else if code == "DENIED" {
-        (BackendErrorKind::Denied, "the server does not allow connections from here")
+        (BackendErrorKind::Denied, "the server does not allow connections from this host")
     } else {
         return None;
     };

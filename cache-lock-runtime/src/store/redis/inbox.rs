@@ -190,8 +190,8 @@ impl Mailbox {
         {
             log::warn!(
                 server,
-                "the server takes no other commands on a connection that is subscribed; push \
-                 notifications have a connection of their own"
+                "the server accepts no other commands on a subscribed connection; push \
+                 notifications use a separate connection"
             );
             return Ok(true);
         }
@@ -207,7 +207,7 @@ impl Mailbox {
                 self.send(Push::Missed);
             }
             Some(error) if passes => {
-                log::debug!(server, %error, "SUBSCRIBE or PUBLISH is refused for now; trying again");
+                log::debug!(server, %error, "SUBSCRIBE or PUBLISH is temporarily refused; trying again");
             }
             Some(error) => self.warn(error.detail().unwrap_or(&error.to_string())),
         }
@@ -224,7 +224,7 @@ impl Mailbox {
     /// Pushes are not refused, and there are none for long.
     pub(super) fn warn_of_delay(&self) {
         if !self.receives_pushes() {
-            self.warn("the server does not take SUBSCRIBE and PUBLISH for now");
+            self.warn("the server temporarily does not accept SUBSCRIBE and PUBLISH");
         }
     }
 
@@ -253,9 +253,9 @@ impl Mailbox {
             log::warn!(
                 server = &*self.server,
                 why,
-                "no push notifications: waiters ask the server again and again; they need RESP3, \
-                 and a user with the rules \
-                 `&cl2:* +subscribe +publish +zadd +zscore +zrange +zrem +zcard`"
+                "no push notifications, so waiters poll the server; notifications need RESP3 and a \
+                 user with the ACL rules `&cl2:* +subscribe +publish +zadd +zscore +zrange +zrem \
+                 +zcard`"
             );
         }
     }

@@ -80,7 +80,8 @@ impl RedisStore {
         match self.run(Lane::Releases, give_up, give_up, &call).await? {
             // The first request, whose answer was lost, may have taken the lock away.
             (Value::Int(0), true) => {
-                let message = "the connection broke before the answer came; the lock may be free";
+                let message =
+                    "the connection broke before the response arrived; the lock may be free";
                 Err(BackendError::new(BackendErrorKind::Timeout, message))
             }
             (Value::Int(0), false) => Ok(None),

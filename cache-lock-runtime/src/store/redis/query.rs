@@ -81,7 +81,7 @@ pub(super) fn check(
         let name = normalized(name);
         if !has_tls && asks_for_tls(&name, &value.to_ascii_lowercase()) {
             return Err(format!(
-                "a parameter asks for TLS, which only the scheme turns on; write `{tls_scheme}://` and remove the parameter"
+                "a parameter requests TLS, but only the scheme enables it; write `{tls_scheme}://` and remove the parameter"
             ));
         }
         let asked = value.trim().parse::<i64>().ok();
@@ -94,7 +94,7 @@ pub(super) fn check(
                 _ => format!("`/{number}` after the port"),
             };
             return Err(format!(
-                "a parameter asks for a database, and has no effect; write {form} instead"
+                "a parameter names a database but has no effect; write {form} instead"
             ));
         }
     }

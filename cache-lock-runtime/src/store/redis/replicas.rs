@@ -195,7 +195,7 @@ async fn ask(
         Value::Int(found) if found >= i64::from(number) => Ok(kept),
         Value::Int(found) => {
             let message =
-                format!("{found} of {number} replicas have the lock in time, so it does not count");
+                format!("only {found} of {number} replicas acknowledged the lock in time");
             Err(BackendError::new(BackendErrorKind::Unavailable, message))
         }
         other => Err(unexpected(&other)),
@@ -209,10 +209,10 @@ fn of_wait(error: RedisError) -> BackendError {
     if is_unknown || described.kind() == BackendErrorKind::Denied {
         return described;
     }
-    let message = format!("the replicas cannot be asked for now: {described}");
+    let message = format!("waiting for the replicas failed: {described}");
     BackendError::new(BackendErrorKind::Unavailable, message)
 }
 
 fn silent() -> BackendError {
-    BackendError::new(BackendErrorKind::Timeout, "the server and its replicas did not answer")
+    BackendError::new(BackendErrorKind::Timeout, "the server and its replicas did not respond")
 }

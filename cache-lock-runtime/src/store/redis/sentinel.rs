@@ -138,7 +138,7 @@ impl Sentinels {
         {
             log::warn!(
                 server = &*self.address,
-                "no majority of the URL's sentinels responds; using the primary that the others name"
+                "no majority of the URL's sentinels responded; using the primary reported by those that did"
             );
         }
         current()
@@ -239,7 +239,7 @@ impl Follower {
         while self.connections.strong_count() > 0 {
             let Err(error) = self.listen().await;
             let sentinel = &*self.sentinels.sentinels[self.number].server;
-            log::debug!(sentinel, %error, "the sentinel cannot be asked; trying again");
+            log::debug!(sentinel, %error, "the request to the sentinel failed; trying again");
             self.note(Err(error));
             sleep(PAUSE.mul_f64(random.f64())).await;
         }
@@ -349,7 +349,7 @@ fn names_another(all: &[Heard], from: &Clients) -> bool {
 fn of_sentinel(error: RedisError, service: &str) -> BackendError {
     if error.detail().is_some_and(|said| said.starts_with("No such master")) {
         let message = format!(
-            "the sentinels know no service `{service}`: `sentinelServiceName` is the name in their `sentinel monitor`"
+            "the sentinels do not know the service `{service}`; set `sentinelServiceName` to the name in their `sentinel monitor`"
         );
         return BackendError::new(BackendErrorKind::Configuration, message);
     }
@@ -357,21 +357,21 @@ fn of_sentinel(error: RedisError, service: &str) -> BackendError {
         return unreadable_answer();
     }
     if matches!(error.code(), Some("NOAUTH" | "WRONGPASS")) {
-        let message = "the sentinels do not allow it: add `&sentinelPassword=..` to the URL, and \
-                       `&sentinelUsername=..` for a user of theirs";
+        let message = "authentication with the sentinels failed; add `&sentinelPassword=..` to the \
+                       URL, and `&sentinelUsername=..` if they require a user";
         return BackendError::new(BackendErrorKind::Denied, message).with_source(error);
     }
     let error = describe(error);
-    let message = format!("no sentinel names the primary: {error}");
+    let message = format!("no sentinel reported the primary: {error}");
     BackendError::new(error.kind(), message).with_source(error)
 }
 
 pub(super) fn silent() -> BackendError {
-    BackendError::new(BackendErrorKind::Timeout, "no sentinel answers")
+    BackendError::new(BackendErrorKind::Timeout, "no sentinel responded")
 }
 
 fn unreadable_answer() -> BackendError {
-    let message = "what answers there is no sentinel: the URL needs the sentinels' ports";
+    let message = "this endpoint is not a sentinel; use the sentinels' ports in the URL";
     BackendError::new(BackendErrorKind::Configuration, message)
 }
 

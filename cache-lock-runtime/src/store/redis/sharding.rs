@@ -16,8 +16,9 @@ use crate::key::LockKey;
 const BATCH: usize = 256;
 
 /// Why a cluster is refused, and what to do.
-pub(super) const SEVERAL_SHARDS: &str = "a Redis Cluster of several shards is not supported yet, so connect to a \
-     standalone server, to sentinels or to a cluster of one shard";
+pub(super) const SEVERAL_SHARDS: &str = "a Redis Cluster with several shards is not supported yet; \
+                                         connect to a standalone server, to sentinels or to a \
+                                         cluster with one shard";
 
 #[derive(Default)]
 pub(super) struct Sharding {

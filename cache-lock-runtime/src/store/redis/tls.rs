@@ -9,9 +9,9 @@ use redis::{
 use super::{config::at, failure::describe};
 use crate::error::{BackendError, BackendErrorKind};
 
-/// Certificates for a `rediss://` connection, each in PEM format.
+/// Certificates for a `rediss://` connection, in PEM format.
 ///
-/// Without it the system's root certificates are trusted, and no client certificate is shown.
+/// By default, the system's root certificates are trusted and no client certificate is sent.
 #[derive(Clone, Default)]
 pub struct TlsConfig {
     root: Option<Vec<u8>>,
@@ -21,20 +21,20 @@ pub struct TlsConfig {
 }
 
 impl TlsConfig {
-    /// The system's root certificates.
+    /// Creates a configuration that trusts the system's root certificates.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Trusts this root certificate in place of the system's, or each one of a bundle.
+    /// Trusts this root certificate, or every certificate in this bundle, instead of the system's.
     #[must_use]
     pub fn root_certificate(mut self, pem: impl Into<Vec<u8>>) -> Self {
         self.root = Some(pem.into());
         self
     }
 
-    /// Shows the server a client certificate.
+    /// Sets the client certificate and its private key.
     #[must_use]
     pub fn client_certificate(
         mut self,
@@ -45,17 +45,21 @@ impl TlsConfig {
         self
     }
 
-    /// The name that the server's certificate is for, which is also sent as SNI. Default: the host of the URL. For a
-    /// server behind a tunnel, and for servers that sentinels name by their IP addresses. The sentinels' certificates are
-    /// for the names in the URL.
+    /// Sets the name that the server's certificate must match, which is also sent as SNI.
+    ///
+    /// Use it for a server behind a tunnel, or for servers that sentinels report by IP address. The
+    /// sentinels' own certificates must still match their names in the URL. Default: the host in
+    /// the URL.
     #[must_use]
     pub fn server_name(mut self, name: impl Into<String>) -> Self {
         self.server_name = Some(name.into());
         self
     }
 
-    /// Accepts any certificate of the server, and sends no SNI. The connection is encrypted, and **anyone on the way
-    /// can read and change it**: for tests alone.
+    /// Accepts any server certificate, and sends no SNI.
+    ///
+    /// Use it only in tests. The connection is encrypted, but **anyone on the network path can read
+    /// and modify it**.
     #[must_use]
     pub fn danger_accept_any_certificate(mut self) -> Self {
         self.accepts_any = true;

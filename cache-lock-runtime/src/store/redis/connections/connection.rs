@@ -110,7 +110,7 @@ impl Connection {
         if !self.destination.has_moved() {
             return Ok(());
         }
-        let message = "the server is the primary no more";
+        let message = "the server is no longer the primary";
         Err(io::Error::new(io::ErrorKind::ConnectionReset, message).into())
     }
 

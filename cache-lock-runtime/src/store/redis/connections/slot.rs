@@ -53,7 +53,7 @@ pub(super) struct RuntimeEntry {
 
 impl Drop for RuntimeEntry {
     fn drop(&mut self) {
-        let ended = "the runtime that the connection was opened on has ended";
+        let ended = "the runtime that the connection was opened on has shut down";
         self.slot.set(Err(BackendError::new(BackendErrorKind::Unreachable, ended)));
         if let Some(connections) = self.connections.upgrade() {
             let mut slots = connections.slots.lock();
