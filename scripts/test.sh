@@ -123,9 +123,6 @@ faults() {
         leave_out "Store suite on Redis 8.8" "it needs micromamba"
     fi
     step "Fault lab, 30 s on each store" embedded fault-lab --minutes 0.5 --seed 1
-    # A manager that reads records of flights has no echoes.
-    step "Fault lab without flights, 30 s" embedded fault-lab --minutes 0.5 --seed 1 --stores redis \
-        --callers 4 --sections guard,unfenced,body
 }
 
 releases() {

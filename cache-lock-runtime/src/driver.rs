@@ -120,12 +120,6 @@ impl Driver {
         self.runtime.get().map(|started| &started.handle)
     }
 
-    /// Whether the caller runs in the runtime of the thread.
-    pub(crate) fn is_current(&self) -> bool {
-        let current = runtime::Handle::try_current().ok();
-        self.handle().zip(current).is_some_and(|(own, current)| own.id() == current.id())
-    }
-
     /// Runs `task` on the thread; [`Driver::idle`] waits for it. Without a thread it is dropped:
     /// then nothing was ever acquired that it could clean up.
     pub(crate) fn spawn<F>(&self, task: F)

@@ -18,10 +18,8 @@ use tokio::runtime::Handle;
 pub(crate) use self::{acquire::Acquire, key_map::KeyEntry};
 use self::{
     background_release::SharedRelease,
-    contended::ContendedKeys,
     key_map::{EntryState, KeyMap},
     lock_set::SharedRequest,
-    pushes::EarlyEchoes,
 };
 use crate::{
     clock::Instant,
@@ -47,8 +45,6 @@ use crate::{
 
 mod acquire;
 mod background_release;
-mod contended;
-mod early_wake;
 mod key_map;
 mod lock_set;
 mod pushes;
@@ -58,7 +54,6 @@ mod tests;
 
 /// The most fencing numbers that are reserved at a time.
 const LARGEST_BLOCK: u32 = 1000;
-const _: () = assert!(LARGEST_BLOCK < 10_000, "transfer.lua has four digits for it");
 
 /// The timer of a retention may be this early, so that short sections share one. An earlier timer would go off while
 /// the key is in use.
@@ -74,8 +69,6 @@ pub(crate) struct KeyQueues {
     /// The longest time that one request may take.
     attempt: Duration,
     keys: KeyMap,
-    contended: ContendedKeys,
-    early_echoes: EarlyEchoes,
     yield_times: YieldTimes,
     timers: TimerQueue<Timer>,
     counts: Arc<Counts>,
@@ -125,8 +118,6 @@ impl KeyQueues {
             tokens,
             attempt,
             keys: KeyMap::default(),
-            contended: ContendedKeys::default(),
-            early_echoes: EarlyEchoes::default(),
             yield_times: YieldTimes::new(fastrand::u64(..)),
             timers: TimerQueue::precise(),
             counts,
@@ -322,7 +313,6 @@ impl KeyQueues {
             demandable: self.store.receives_pushes() && !self.closed.load(Ordering::SeqCst),
             yield_times: self.yield_times,
             largest_block: LARGEST_BLOCK,
-            contended: self.contended.contain(entry.hash),
             now,
         };
         let EntryState { queue, timer, .. } = &mut *state;
@@ -334,9 +324,6 @@ impl KeyQueues {
         let result = event(&mut machine);
         if machine.effects.has_work() {
             self.answer_now(&mut machine);
-        }
-        if let Some(contended) = machine.effects.contended {
-            self.contended.set(entry.hash, contended);
         }
         let due = machine.due();
         let leaves = machine.queue.is_idle() && entry.go();

@@ -119,8 +119,8 @@ impl LockOptions {
     /// Keeps the lease for this long after the release, unless another process requests the lock.
     ///
     /// The next caller in this process then gets the lock without a request. Use it for work that
-    /// returns to the same keys, such as shards, sessions or devices. Another process needs one
-    /// more round trip than for a free lock, and if this process crashes, it waits for the rest of
+    /// returns to the same keys, such as shards, sessions or devices. Another process needs two
+    /// more round trips than for a free lock, and if this process crashes, it waits for the rest of
     /// `expire`. The attribute and [`LockManager::run`](crate::LockManager::run) do not wait for
     /// the release of such a lock.
     ///

@@ -12,12 +12,8 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use tokio::runtime::{self, Handle};
-
-pub(crate) use self::commitment::Commitment;
 use crate::{clock::Instant, key::LockKey, mutex::Mutex, number_hasher::BuildNumberHasher};
 
-mod commitment;
 #[cfg(test)]
 mod tests;
 
@@ -28,8 +24,6 @@ const TOLD: &str = "cl2";
 const MUTE: &str = "cl0";
 /// Last character of the token of a lease that may be retained; `ask.lua` looks for it. No hexadecimal digit.
 const RETAINABLE: &str = "r";
-/// Follows the digits of a token whose grant has an echo; `tell.lua` and `transfer.lua` look for it.
-const ECHOED: char = 'g';
 /// Prefix of the record that keeps a lock in a store of this process.
 const KEPT_IN_MEMORY: &str = "kept:";
 /// A map with more capacity than this shrinks when it is less than an eighth full.
@@ -62,13 +56,11 @@ pub(crate) enum Mute {
     Lists = 2,
 }
 
-/// Whether a token's lease may be retained, and how the retention ends on demand.
+/// Whether a token's lease may be retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Retention {
     Never,
-    /// It may be retained, but not transferred: the locks of a set share their token, and so would share its secret.
-    UntilRelease,
-    UntilTransfer,
+    Allowed,
 }
 
 #[derive(Debug, Default)]
@@ -82,8 +74,6 @@ struct Issued {
     over: VecDeque<(u64, u64)>,
     /// The connection that listened to the name has ended, and no other was begun.
     unheard: bool,
-    /// The runtime whose connection receives echoes.
-    echo_runtime: Option<runtime::Id>,
 }
 
 impl Issued {
@@ -173,64 +163,50 @@ impl TokenSource {
 
     #[cfg(test)]
     pub(crate) fn next(self: &Arc<Self>) -> OwnerToken {
-        self.next_with(Retention::Never, false)
+        self.next_with(Retention::Never)
     }
 
     /// A new token of a lease that is not handed over.
     pub(crate) fn next_mute(self: &Arc<Self>) -> OwnerToken {
-        self.make_in(MUTE, Retention::Never, false)
+        self.make_in(MUTE, Retention::Never)
     }
 
-    /// A token that no tenure and no wait has had. `is_alone`: its waiter is the only one of the key. Then its grant has an
-    /// echo, if the current runtime receives echoes.
-    pub(crate) fn next_with(self: &Arc<Self>, retention: Retention, is_alone: bool) -> OwnerToken {
+    /// A token that no tenure and no wait has had.
+    pub(crate) fn next_with(self: &Arc<Self>, retention: Retention) -> OwnerToken {
         let is_mute = self.mute.load(Ordering::Relaxed) != 0;
-        self.make_in(if is_mute { MUTE } else { TOLD }, retention, is_alone)
+        self.make_in(if is_mute { MUTE } else { TOLD }, retention)
     }
 
-    fn make_in(self: &Arc<Self>, form: &str, retention: Retention, is_alone: bool) -> OwnerToken {
+    fn make_in(self: &Arc<Self>, form: &str, retention: Retention) -> OwnerToken {
         /// Counts for all managers, as two of them may share a store.
         static LOCAL: AtomicU64 = AtomicU64::new(0);
         if !self.shared {
             return OwnerToken(TokenForm::Local(LOCAL.fetch_add(1, Ordering::Relaxed)));
         }
         let serial = self.serial.fetch_add(1, Ordering::Relaxed);
-        OwnerToken(TokenForm::Written(self.write(serial, form, retention, is_alone)))
+        OwnerToken(TokenForm::Written(self.write(serial, form, retention)))
     }
 
-    fn write(
-        self: &Arc<Self>,
-        serial: u64,
-        form: &str,
-        retention: Retention,
-        is_alone: bool,
-    ) -> Arc<Written> {
+    fn write(self: &Arc<Self>, serial: u64, form: &str, retention: Retention) -> Arc<Written> {
         // A call of the system, so before others are kept waiting.
         let drawn = Drawn::new();
         let mut issued = self.issued.lock();
         if issued.unheard && issued.alive.is_empty() {
             issued.leave_name();
         }
-        let is_current = |id| Handle::try_current().is_ok_and(|current| current.id() == id);
-        let is_echoed = is_alone && issued.echo_runtime.is_some_and(is_current);
         let identity = issued.identity();
         // The serial number makes it unique in this process, the rest among all.
-        let fresh = identity.fresh(&drawn, serial);
-        let secret = (retention == Retention::UntilTransfer).then_some(fresh);
-        let random = secret.map_or(fresh, |secret| Commitment::to(secret).0);
+        let random = identity.fresh(&drawn, serial);
         let mut text = String::with_capacity(form.len() + identity.manager.len() + 36);
         for part in [form, ":", &identity.manager, ":"] {
             text.push_str(part);
         }
         push_hexadecimal(&mut text, random, 16);
         push_hexadecimal(&mut text, serial, 1);
-        if is_echoed {
-            text.push(ECHOED);
-        }
-        if retention != Retention::Never {
+        if retention == Retention::Allowed {
             text.push_str(RETAINABLE);
         }
-        let written = Arc::new(Written { source: Arc::clone(self), serial, random, text, secret });
+        let written = Arc::new(Written { source: Arc::clone(self), serial, random, text });
         issued.alive.insert(serial, Arc::downgrade(&written));
         written
     }
@@ -250,12 +226,6 @@ impl TokenSource {
         let ended = ended();
         issued.unheard |= ended;
         ended
-    }
-
-    /// Names the runtime whose connection receives echoes from now on.
-    #[cfg(feature = "redis")]
-    pub(crate) fn set_echo_runtime(&self, runtime: Option<runtime::Id>) {
-        self.issued.lock().echo_runtime = runtime;
     }
 
     /// Says of all tokens from now on whether there is this reason for which no lock is handed on.
@@ -286,7 +256,6 @@ impl TokenSource {
         let (name, number) = token.rsplit_once(':')?;
         let (random, serial) = (number.get(..16)?, number.get(16..)?);
         let serial = serial.strip_suffix(RETAINABLE).unwrap_or(serial);
-        let serial = serial.strip_suffix(ECHOED).unwrap_or(serial);
         let random = u64::from_str_radix(random, 16).ok()?;
         let serial = u64::from_str_radix(serial, 16).ok()?;
         let mut issued = self.issued.lock();
@@ -299,7 +268,7 @@ impl TokenSource {
                     return None;
                 }
                 let (source, text) = (Arc::clone(self), token.to_owned());
-                let written = Arc::new(Written { source, serial, random, text, secret: None });
+                let written = Arc::new(Written { source, serial, random, text });
                 issued.alive.insert(serial, Arc::downgrade(&written));
                 written
             }
@@ -337,7 +306,6 @@ struct Written {
     serial: u64,
     random: u64,
     text: String,
-    secret: Option<u64>,
 }
 
 impl Drop for Written {
@@ -366,20 +334,6 @@ impl OwnerToken {
         }
     }
 
-    /// The number that no other token of its manager has.
-    pub(crate) fn serial(&self) -> u64 {
-        match &self.0 {
-            TokenForm::Local(serial) => *serial,
-            TokenForm::Written(written) => written.serial,
-        }
-    }
-
-    /// The secret behind its [`Commitment`], if its lease may be transferred.
-    #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has transfers"))]
-    pub(crate) fn secret(&self) -> Option<u64> {
-        self.written()?.secret
-    }
-
     /// Its text; empty in a store of this process.
     #[cfg(feature = "redis")]
     pub(crate) fn as_str(&self) -> &str {
@@ -391,12 +345,6 @@ impl OwnerToken {
     #[cfg(feature = "redis")]
     pub(crate) fn can_be_granted(&self) -> bool {
         self.as_str().starts_with(TOLD)
-    }
-
-    /// The scripts publish the token's grant on the echo channel.
-    #[cfg(feature = "redis")]
-    pub(crate) fn is_echoed(&self) -> bool {
-        self.as_str().trim_end_matches(RETAINABLE).ends_with(ECHOED)
     }
 
     /// It says that no manager can grant the lock to it, and those that are made now do not.

@@ -11,8 +11,8 @@ use crate::{
     key::LockKey,
     manager::FoundRecord,
     protocol::messages::{
-        AcquireError, AcquireRequest, AcquireResponse, Adoption, EchoReader, Extended, Extension,
-        Fate, Progress, ReleaseOutcome, ReleaseRequest,
+        AcquireError, AcquireRequest, AcquireResponse, Adoption, Extended, Extension, Fate,
+        Progress, ReleaseOutcome, ReleaseRequest,
     },
 };
 
@@ -272,15 +272,6 @@ impl Store {
             Self::Memory(_) => {}
             #[cfg(feature = "redis")]
             Self::Redis(store) => store.connections().attend(),
-        }
-    }
-
-    /// Sets the receiver of echoes, if the store has any.
-    pub(crate) fn read_echoes(&self, reader: EchoReader) {
-        match self {
-            Self::Memory(_) => {}
-            #[cfg(feature = "redis")]
-            Self::Redis(store) => store.connections().read_echoes(reader),
         }
     }
 

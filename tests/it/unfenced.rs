@@ -112,7 +112,7 @@ async fn free_lock_costs_one_plain_command_and_one_script() {
     assert_eq!(server.cli(&["DBSIZE"]), "0", "no number is kept");
 }
 
-/// A key that was found taken is asked for by the script, which joins the list as well, until it is found free.
+/// The script that joins the list follows the plain command. The next acquisition is a plain command again.
 #[tokio::test(flavor = "multi_thread")]
 async fn lock_that_is_taken_is_waited_for_in_list() {
     let server = RedisServer::start();
@@ -127,11 +127,9 @@ async fn lock_that_is_taken_is_waited_for_in_list() {
     guarded(holder.release()).await.expect("the server answers");
     let guard = guarded(waiter).await.expect("no panic").expect("it is handed over");
     guarded(guard.release()).await.expect("the server answers");
-    for scripts in [2, 1] {
-        server.cli(&["CONFIG", "RESETSTAT"]);
-        cycle(&locks).await;
-        assert_eq!(cost(&server), [1, scripts, 0]);
-    }
+    server.cli(&["CONFIG", "RESETSTAT"]);
+    cycle(&locks).await;
+    assert_eq!(cost(&server), [1, 1, 0]);
 }
 
 #[cache_lock(prefix = "room", with = locks)]

@@ -3,14 +3,13 @@
 mod between;
 mod cancelled;
 mod crew;
-mod echoes;
 mod fairness;
 mod foreign;
 mod leaks;
 mod local;
 mod mixed;
+mod old_release;
 mod retained;
-mod transfers;
 mod turns;
 mod unpolled;
 
@@ -52,7 +51,7 @@ fn inbox(token: &str) -> &str {
 /// The connections over which managers listen, by their numbers.
 fn inbox_connections(server: &RedisServer) -> Vec<String> {
     let clients = server.cli(&["CLIENT", "LIST"]);
-    let inboxes = clients.lines().filter(|line| line.contains(" sub=2 "));
+    let inboxes = clients.lines().filter(|line| line.contains(" sub=1 "));
     let number = |line: &str| line.split([' ', '=']).nth(1).expect("an id").to_owned();
     inboxes.map(number).collect()
 }

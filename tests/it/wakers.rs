@@ -1,19 +1,19 @@
-//! A waker is code of the caller's: it may panic, or have its future polled at once.
+//! A waker is the caller's code, and may panic.
 
 use std::{
     future::Future,
     pin::Pin,
-    sync::{Arc, mpsc},
-    task::{Context, Poll, Wake, Waker},
+    sync::Arc,
+    task::{Context, Wake, Waker},
     time::Duration,
 };
 
 use cache_lock::{LockKey, LockManager, LockOptions};
-use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
+use test_support::{Direction, Fault, Proxy, RedisServer};
 
 use crate::common::{
     fleet::guarded,
-    waiters::{listed, wait_until_clean, wait_until_idle},
+    waiters::{wait_until_clean, wait_until_idle},
 };
 
 const PATIENT: LockOptions =
@@ -65,52 +65,4 @@ async fn wakers_that_panic_end_no_connection() {
     wait_until_clean(&server);
     // The thread of the manager may have opened its own meanwhile.
     assert!(proxy.accepted() <= connections + 1, "no connection has ended");
-}
-
-/// Keeps the thread that wakes until the test drops the sender that it receives.
-struct Pauses(mpsc::Sender<mpsc::Sender<()>>);
-
-impl Wake for Pauses {
-    fn wake(self: Arc<Self>) {
-        let (resume, resumed) = mpsc::channel();
-        drop(self.0.send(resume));
-        let _ = resumed.recv();
-    }
-}
-
-/// The waiter's timer may ask before the grant comes, and such a request wakes no waiter early. So the test repeats.
-#[test]
-fn waiter_that_is_polled_before_its_claim_is_read_is_woken_again() {
-    let server = RedisServer::start();
-    let manager = || LockManager::builder().connect_lazy(&server.url()).expect("it is a URL");
-    let (holder, locks) = (manager().blocking(), manager());
-    let is_polled_too_soon = |_| {
-        let held = holder.acquire("room", &PATIENT).expect("it is free");
-        let mut acquiring = Box::pin(locks.acquire("room", &PATIENT));
-        let mut poll = |waker: &Waker| acquiring.as_mut().poll(&mut Context::from_waker(waker));
-        // A second waiter has the driver send all requests, so only the grant wakes the first.
-        let mut second = Box::pin(locks.acquire("room", &PATIENT));
-        assert!(poll(Waker::noop()).is_pending());
-        assert!(second.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-        wait_until("the manager is listed", || listed(&server).len() == 1);
-        drop(second);
-
-        let (wakes, woken) = mpsc::channel();
-        let waker = Waker::from(Arc::new(Pauses(wakes)));
-        assert!(poll(&waker).is_pending());
-        drop(held);
-        let mut polls = 0;
-        loop {
-            let paused = woken.recv_timeout(Duration::from_secs(30)).expect("it is woken");
-            polls += 1;
-            let polled = poll(&waker);
-            drop(paused);
-            if let Poll::Ready(guard) = polled {
-                drop(guard.expect("it gets its turn"));
-                wait_until_idle(&locks);
-                return polls == 2;
-            }
-        }
-    };
-    assert!((0..20).any(is_polled_too_soon));
 }

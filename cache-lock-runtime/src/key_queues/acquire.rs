@@ -23,8 +23,6 @@ pub(crate) struct Acquire<'a> {
     /// Until the outcome is known.
     waiter: Option<Arc<Waiter>>,
     sleep: Option<(Sleep<'a>, Instant)>,
-    /// The waiter has read the response to its first request.
-    is_answered: bool,
 }
 
 impl<'a> Acquire<'a> {
@@ -33,7 +31,7 @@ impl<'a> Acquire<'a> {
         entry: Arc<KeyEntry>,
         waiter: Arc<Waiter>,
     ) -> Self {
-        Self { queues, entry, waiter: Some(waiter), sleep: None, is_answered: false }
+        Self { queues, entry, waiter: Some(waiter), sleep: None }
     }
 
     /// The lock, if the caller has it without waiting.
@@ -49,10 +47,9 @@ impl Future for Acquire<'_> {
     type Output = WaitOutcome<Acquired>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<WaitOutcome<Acquired>> {
-        let Self { queues, entry, waiter, sleep, is_answered } = self.get_mut();
+        let Self { queues, entry, waiter, sleep } = self.get_mut();
         let Some(waiting) = waiter.as_ref() else { return Poll::Ready(None) };
         if let Poll::Ready((token, answer)) = waiting.poll_request(context) {
-            *is_answered = true;
             // It is polled, and so need not be woken by what comes of the answer.
             drop(waiting.take_waker());
             queues.at(entry, |machine| {
@@ -62,9 +59,8 @@ impl Future for Acquire<'_> {
         }
         let outcome = match waiting.poll_outcome(context) {
             Poll::Ready(outcome) => outcome,
-            // The task that takes its request over wakes it, but not before it has left its waker. A claim may
-            // come at the end of its patience, so the waiter keeps its own time then.
-            Poll::Pending if !*is_answered && waiting.asks_directly() => return Poll::Pending,
+            // The task that takes its request over wakes it, but not before it has left its waker.
+            Poll::Pending if waiting.asks_directly() => return Poll::Pending,
             Poll::Pending => match poll_patience(queues, entry, waiting, sleep, context) {
                 // It may have been handed the lock since the last look. It is in no queue any more, so
                 // nothing comes after this look.

@@ -31,7 +31,7 @@ const ROOM: usize = 128;
 /// The entry of a key.
 pub(crate) struct KeyEntry {
     pub(super) key: LockKey,
-    pub(super) hash: u64,
+    hash: u64,
     /// It is in the map no longer: the next caller gets another entry. Written under the lock.
     gone: AtomicBool,
     state: Mutex<EntryState>,

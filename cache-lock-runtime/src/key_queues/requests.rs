@@ -4,12 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::runtime::Handle;
 
-use super::{KeyEntry, KeyQueues, early_wake};
+use super::{KeyEntry, KeyQueues};
 use crate::{
     driver::race,
     error::{BackendError, BackendErrorKind},
     protocol::{
-        messages::{AcquireError, AcquireRequest, Fate, Progress, RequestKind},
+        messages::{AcquireError, AcquireRequest, Fate, Progress},
         waiter::RequestFuture,
     },
 };
@@ -32,13 +32,7 @@ impl KeyQueues {
                 });
             }
         };
-        let answer = async move {
-            // The driver has taken over a claim that its waiter never polled. That waiter's runtime may be blocked.
-            let is_taken_over =
-                matches!(request.kind, RequestKind::Claim) && queues.driver.is_current();
-            let over = over.as_ref().filter(|_| !is_taken_over);
-            queues.store.acquire(&request, over, &progress).await
-        };
+        let answer = async move { queues.store.acquire(&request, over.as_ref(), &progress).await };
         RequestFuture { token, answer: Box::pin(answer), runtime }
     }
 
@@ -48,11 +42,7 @@ impl KeyQueues {
         entry: &Arc<KeyEntry>,
         request: AcquireRequest,
     ) {
-        let is_claim = matches!(request.kind, RequestKind::Claim);
-        let mut request = self.send(entry, request, None);
-        if is_claim {
-            request.answer = early_wake::at_response(Arc::clone(entry), request.answer);
-        }
+        let request = self.send(entry, request, None);
         self.drive(entry, request, Duration::MAX);
     }
 

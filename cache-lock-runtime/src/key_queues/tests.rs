@@ -1,7 +1,6 @@
 use std::{
     pin::Pin,
-    sync::atomic::AtomicUsize,
-    task::{Context, Poll, Wake, Waker},
+    task::{Context, Poll, Waker},
     thread,
     time::Duration,
 };
@@ -10,7 +9,6 @@ use super::*;
 use crate::{
     counts::Counts,
     options::{OnLost, Settings},
-    protocol::messages::Push,
     store::memory::MemoryStore,
 };
 
@@ -107,31 +105,4 @@ fn caller_that_joins_closed_queues_is_refused() {
     let outcome = Pin::new(&mut acquire).poll(&mut context);
     assert!(matches!(outcome, Poll::Ready(Some(Err(Refusal::ShutDown)))), "{outcome:?}");
     assert_eq!(queues.len(), 0);
-}
-
-struct Wakes(AtomicUsize);
-
-impl Wake for Wakes {
-    fn wake(self: Arc<Self>) {
-        self.0.fetch_add(1, Ordering::Relaxed);
-    }
-}
-
-#[test]
-fn transfer_that_brings_no_lease_costs_the_leader_only_a_poll() {
-    let (queues, wakes) = (queues(), Arc::new(Wakes(AtomicUsize::new(0))));
-    let waker = Waker::from(Arc::clone(&wakes));
-    let held = queues.acquire(&key(), waiter()).at_once().expect("it is free");
-    let mut acquire = queues.acquire(&key(), waiter());
-    let mut poll = || Pin::new(&mut acquire).poll(&mut Context::from_waker(&waker));
-    assert!(poll().is_pending());
-
-    let (token, numbers) = ("forged".to_owned(), Numbers::NONE);
-    queues.pushed(Push::Transfer { key: key(), token, secret: 7, numbers });
-    assert_eq!(wakes.0.load(Ordering::Relaxed), 1);
-    assert!(poll().is_pending());
-
-    queues.end(&held, true, Instant::now());
-    assert_eq!(wakes.0.load(Ordering::Relaxed), 2);
-    assert!(matches!(poll(), Poll::Ready(Some(Ok(_)))));
 }

@@ -54,8 +54,8 @@ local function ask(lock, fence, list, token, expire, block, waits, listed, taken
   end
   local holder, marked = read(record)
   if holder == token then
-    -- A grant or a transfer is claimed. No section runs under it yet, so its lease may get shorter: the waiter that
-    -- asked for a longer one may have gone.
+    -- The token claims its grant, or repeats a request. No section runs under it yet, so its lease may get shorter: the
+    -- waiter that asked for a longer one may have gone.
     redis.call('PEXPIRE', lock, expire)
     return take(lock, fence, list, token, block, listed, marked)
   end
@@ -65,8 +65,7 @@ local function ask(lock, fence, list, token, expire, block, waits, listed, taken
   -- A foreign holder hands nothing over, so a place on the list has no use.
   local joins = waits and ours and (marked or mark(lock, holder))
   local retains = holder:sub(-1) == 'r'
-  local standing = retains and '-' .. expire .. ('000' .. block):sub(-4)
-  local waiting = joins and wait(list, token, listed, standing) or 0
+  local waiting = joins and wait(list, token, listed) or 0
   -- The holder hands the lock from one of its own callers to the next until it knows this. If the message is
   -- lost, the holder learns of it when it next asks. A retained lease has no section, so its holder also releases
   -- it for an asker that does not wait.

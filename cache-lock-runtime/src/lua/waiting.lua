@@ -2,13 +2,14 @@
 -- scores. It lives for 5 s after the last request of any of them. They ask every second or so: the token of a
 -- dead manager goes with the list, or when its turn comes. A part of the scripts that wait.
 
--- A token joins at the end; a `listed` one may be there already, and keeps its place. A request that may stand brings
--- its `standing` score (see transfer.lua). It stands if the list is empty, and until the next request to wait.
+-- A token joins at the end; a `listed` one may be there already, and keeps its place.
 --
--- Returns 1, 2 if the request stands, or 0 if the user or the server does not permit it: then its manager polls.
-local function wait(list, token, listed, standing)
+-- Negative scores are reset to 0. Release 07581bf encodes a lease in a negative score, and its holder gives that lease to
+-- the first token without a claim. The token behind would inherit such a score, and get a lease that it never requested.
+--
+-- Returns 1, or 0 if the user or the server does not permit it: then its manager polls.
+local function wait(list, token, listed)
   local place = listed and redis.pcall('ZSCORE', list, token)
-  local stands = false
   if not place or type(place) == 'table' then
     local last = redis.pcall('ZRANGE', list, '-1', '-1', 'WITHSCORES')
     if last.err then
@@ -19,8 +20,7 @@ local function wait(list, token, listed, standing)
       highest = 0
       redis.pcall('ZADD', list, '0', last[1])
     end
-    stands = standing and not highest
-    local score = highest and highest + 1 or standing or '1'
+    local score = highest and highest + 1 or '1'
     if type(redis.pcall('ZADD', list, score, token)) == 'table' then
       return 0
     end
@@ -32,6 +32,6 @@ local function wait(list, token, listed, standing)
     redis.pcall('ZREM', list, token)
     return 0
   end
-  return stands and 2 or 1
+  return 1
 end
 

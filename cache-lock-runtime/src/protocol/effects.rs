@@ -12,10 +12,6 @@ use crate::{clock::Instant, key::LockKey, lease::attempt, owner::TokenSource};
 /// A waiter that is not polled within this time, or within a tenth of its lease, loses its turn.
 const POLLED_WITHIN: Duration = Duration::from_millis(100);
 
-/// The head start of a runtime is this part of the time within which a waiter must be polled: 5 ms of 100. That is longer than
-/// a trip within a region, and adds little to the time for which a blocked runtime holds a lock up.
-const HEAD_START: u32 = 20;
-
 /// What an event finds beside the state of its key.
 #[derive(Debug)]
 pub(crate) struct Env<'a> {
@@ -33,8 +29,6 @@ pub(crate) struct Env<'a> {
     pub(crate) yield_times: YieldTimes,
     /// The most fencing numbers that are reserved at a time.
     pub(crate) largest_block: u32,
-    /// The key was found taken lately.
-    pub(crate) contended: bool,
     pub(crate) now: Instant,
 }
 
@@ -46,11 +40,6 @@ impl Env<'_> {
 
     pub(super) fn polled_within(&self, expire: Duration) -> Duration {
         polled_within(self.attempt, expire)
-    }
-
-    /// How long the driver leaves a grant to the runtime that receives its echo.
-    pub(super) fn head_start(&self, expire: Duration) -> Duration {
-        self.polled_within(expire) / HEAD_START
     }
 }
 
@@ -76,8 +65,6 @@ pub(crate) struct Effects {
     pub(crate) wake: Vec<Waker>,
     /// The timer of the key is too early by far.
     pub(crate) postponed: bool,
-    /// The key was found taken, or free.
-    pub(crate) contended: Option<bool>,
     pub(crate) lease_event: Option<LeaseEvent>,
 }
 

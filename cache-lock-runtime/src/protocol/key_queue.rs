@@ -1,7 +1,5 @@
 //! The state of one key: its local waiters, and how far their manager has come with it.
 
-use std::task::Waker;
-
 use super::{
     backoff::Backoff, phase::Phase, tenure::Tenure, waiter::Refusal, waiter_queue::WaiterQueue,
 };
@@ -55,14 +53,6 @@ impl KeyQueue {
 
     pub(crate) fn has_waiters(&self) -> bool {
         !self.waiters.is_empty()
-    }
-
-    /// Takes the leader's waker, unless the leader expects an echo. The leader leaves another one when it is polled.
-    pub(crate) fn take_leader_waker(&self) -> Option<Waker> {
-        if matches!(&self.phase, Phase::Registered(registered) if registered.echo.is_some()) {
-            return None;
-        }
-        self.waiters.front()?.take_waker()
     }
 
     /// A section runs, and its lease is not lost.

@@ -6,11 +6,8 @@ use super::{
     cohort::Cohort,
     effects::{Effects, Env},
     key_queue::KeyQueue,
-    messages::{
-        AcquireError, AcquireRequest, AcquireResponse, EchoSource, Fate, ReleaseRequest,
-        RequestKind,
-    },
-    phase::{EarlyTransfer, ExpectedEcho, Pending, Phase, Registered, Releasing, Standing},
+    messages::{AcquireError, AcquireRequest, AcquireResponse, Fate, ReleaseRequest, RequestKind},
+    phase::{Pending, Phase, Registered, Releasing},
     tenure::Tenure,
     waiter::{Refusal, Waiter},
 };
@@ -18,12 +15,11 @@ use crate::{
     clock::Instant,
     error::{BackendError, BackendErrorKind},
     options::MIN_EXPIRE,
-    owner::{OwnerToken, Retention},
+    owner::OwnerToken,
 };
 
 mod adopt;
 mod delayed;
-mod echo;
 mod hold;
 mod keep;
 mod pushes;
@@ -72,8 +68,7 @@ impl Machine<'_> {
             Phase::Asking(pending) | Phase::Passing(pending) => {
                 self.effects.take_over = pending.take_over(self.env);
             }
-            Phase::Registered(_) => self.expect_no_echo(),
-            Phase::Keeping(..) => {}
+            Phase::Registered(_) | Phase::Keeping(..) => {}
         }
         if waiter.patience <= now && self.queue.phase.pending().is_none() {
             self.refuse_late(None);
@@ -93,7 +88,7 @@ impl Machine<'_> {
         }
         self.queue.refusal = None;
         self.queue.waiters.push_back(waiter);
-        let token = token.get_or_insert_with(|| self.new_token_with(Retention::UntilRelease));
+        let token = token.get_or_insert_with(|| self.new_token());
         self.ask(token.clone(), RequestKind::New);
         true
     }
@@ -102,7 +97,8 @@ impl Machine<'_> {
     /// that comes again and again would take each gap for itself.
     fn wait_out_yield(&mut self, waiter: &Waiter, due: Instant) {
         let (token, expire) = (self.new_token(), waiter.settings.expire);
-        self.queue.phase = Phase::Registered(Registered::new(token, RequestKind::New, expire, due));
+        self.queue.phase =
+            Phase::Registered(Registered { token, kind: RequestKind::New, expire, due });
     }
 
     /// A waiter's future is gone.
@@ -145,31 +141,19 @@ impl Machine<'_> {
         let now = self.env.now;
         match answer {
             Ok(AcquireResponse::Got { numbers, sent_at, others }) => {
-                let found = pending.would_find_it_free();
-                self.effects.contended = (found && !others).then_some(false);
                 // Between two of its sections a lease that may be retained is hardly ever free.
-                let was_free = found && !pending.token.is_retainable();
+                let was_free = pending.would_find_it_free() && !pending.token.is_retainable();
                 let cohort = self.cohort(sent_at, others || pending.others, was_free);
                 self.got(Tenure::new(pending.token, pending.expire, numbers, cohort), sent_at);
             }
             Ok(AcquireResponse::Taken) => {
-                self.effects.contended = Some(true);
                 self.refuse_late(Some(Refusal::BUSY));
                 // The token is on no list, so without waiters nothing is left behind.
                 if !self.queue.waiters.is_empty() {
                     self.ask(pending.token, RequestKind::New);
                 }
             }
-            Ok(AcquireResponse::Busy {
-                remaining,
-                holder,
-                listed,
-                standing,
-                echo,
-                retains,
-                kept,
-            }) => {
-                self.effects.contended = Some(true);
+            Ok(AcquireResponse::Busy { remaining, holder, listed, retains, kept }) => {
                 if retains && !listed && self.ask_after_demand(&pending) {
                     return;
                 }
@@ -180,16 +164,12 @@ impl Machine<'_> {
                 } else {
                     self.queue.backoff.polling(now, remaining)
                 };
-                let until = now + self.env.polled_within(pending.expire);
-                // A transfer would not tell of the manager whose demand has come already.
-                let request = standing.filter(|_| !pending.others);
-                let standing = request.map(|request| Standing { request, until });
-                self.register(pending, listed, due, standing, echo);
+                self.register(pending, listed, due);
             }
             Ok(AcquireResponse::Free { listed }) => {
                 self.refuse_late(Some(Refusal::BUSY));
                 let due = self.queue.backoff.after_yield(now);
-                self.register(pending, listed, due, None, None);
+                self.register(pending, listed, due);
             }
             Err(failed) => self.failed(pending, failed),
         }
@@ -253,18 +233,13 @@ impl Machine<'_> {
         self.refuse_late(Some(refusal));
         let due = self.queue.backoff.after_failure(self.env.now);
         let Pending { token, kind, expire, .. } = pending;
-        if fate == Fate::Abandoned && matches!(kind, RequestKind::Claim) {
-            // The lock is the token's, and the release behind the claim stands still as well.
-            self.effects.release =
-                Some(ReleaseRequest::new(token.clone(), expire, self.queue.lasts));
-        }
         let (token, kind) = match fate {
             Fate::Refused => (token, kind.retried()),
             Fate::Unanswered | Fate::Broken | Fate::Abandoned => {
                 (self.new_token(), RequestKind::New)
             }
         };
-        self.queue.phase = Phase::Registered(Registered::new(token, kind, expire, due));
+        self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
         if self.queue.waiters.is_empty() {
             self.stop_waiting();
         }
@@ -282,8 +257,8 @@ impl Machine<'_> {
             by_driver: false,
         });
         let request = ReleaseRequest::new(token, expire, lasts);
-        let likely_marked = cohort.others || self.env.contended;
-        self.effects.release = Some(ReleaseRequest { yields, likely_marked, ..request });
+        self.effects.release =
+            Some(ReleaseRequest { yields, likely_marked: cohort.others, ..request });
     }
 
     /// `was_free`: callers on no list could have had the lock, too.
@@ -326,39 +301,17 @@ impl Machine<'_> {
         }
     }
 
-    fn register(
-        &mut self,
-        pending: Pending,
-        listed: bool,
-        due: Instant,
-        standing: Option<Standing>,
-        echo: Option<EchoSource>,
-    ) {
-        // Another connection may have missed the true transfer.
-        let early = pending.transfer.as_deref().copied();
-        let early =
-            early.filter(|it| standing.is_some() && (it.source.is_none() || it.source == echo));
-        let source = echo.filter(|_| listed && pending.may_expect_echo());
-        let echo = source.map(|source| ExpectedEcho { source, head_start_end: None });
+    fn register(&mut self, pending: Pending, listed: bool, due: Instant) {
         let Pending { token, kind, expire, granted, .. } = pending;
-        if granted && early.is_none() && !self.queue.waiters.is_empty() {
+        if granted && !self.queue.waiters.is_empty() {
             return self.ask(token, RequestKind::Again);
         }
         // A request that does not ask to wait leaves the token on the list where an earlier one has put it.
         let kind =
             if listed || kind.may_be_listed() { RequestKind::Again } else { RequestKind::New };
-        self.queue.phase = Phase::Registered(Registered {
-            token: token.clone(),
-            kind,
-            expire,
-            due,
-            standing,
-            echo,
-        });
+        self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
         if self.queue.waiters.is_empty() {
             self.stop_waiting();
-        } else if let Some(EarlyTransfer { transfer, .. }) = early {
-            self.transferred(token, transfer.secret, transfer.numbers);
         }
     }
 
@@ -395,11 +348,10 @@ impl Machine<'_> {
             Phase::Holding(tenure) => tenure.due(),
             Phase::Asking(pending) | Phase::Passing(pending) => {
                 let asker = pending.asker.as_ref()?;
-                Some(match (pending.head_start_end, pending.sent) {
-                    (Some(end), _) => end,
-                    (None, Some(sent)) => sent + self.env.polled_within(pending.expire),
+                Some(match pending.sent {
+                    Some(sent) => sent + self.env.polled_within(pending.expire),
                     // The asker is the only waiter, and sets no timer while its request is out.
-                    (None, None) => asker.end,
+                    None => asker.end,
                 })
             }
             Phase::Releasing(releasing) => releasing.again.filter(|_| !releasing.by_driver),
@@ -428,7 +380,7 @@ impl Machine<'_> {
                 }
             }
             Phase::Asking(pending) | Phase::Passing(pending) => {
-                if pending.sent.is_some() || pending.head_start_end.is_some() {
+                if pending.sent.is_some() {
                     self.effects.take_over = pending.take_over(self.env);
                 } else {
                     self.refuse_late(Some(Refusal::Backend(BackendError::overloaded())));
@@ -505,7 +457,7 @@ impl Machine<'_> {
     /// taken after all, has the time to ask again.
     fn suits_plain(&self) -> bool {
         let unfenced = self.queue.waiters.front().is_some_and(|front| !front.settings.fenced);
-        unfenced && !self.env.contended && self.queue.waiters.is_patient(self.env.now)
+        unfenced && self.queue.waiters.is_patient(self.env.now)
     }
 
     /// `yields`: the lock is left free for a moment.
@@ -541,11 +493,9 @@ impl Machine<'_> {
             expire,
             sent: Some(now),
             asker: None,
-            head_start_end: None,
             repeated: false,
             is_last_try: false,
             granted: false,
-            transfer: None,
             others: false,
         });
     }

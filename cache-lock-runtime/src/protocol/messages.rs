@@ -4,13 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::sync::mpsc;
 
-use crate::{
-    clock::Instant,
-    error::BackendError,
-    fence::Numbers,
-    key::LockKey,
-    owner::{Commitment, OwnerToken},
-};
+use crate::{clock::Instant, error::BackendError, fence::Numbers, key::LockKey, owner::OwnerToken};
 
 /// A request for a lock.
 #[derive(Clone, Debug)]
@@ -89,10 +83,6 @@ pub(crate) enum AcquireResponse {
         holder: Option<Arc<str>>,
         /// The token is on the waiting list, and its manager is told when its turn comes.
         listed: bool,
-        /// The request stands, so a [`Push::Transfer`] may be its second response.
-        standing: Option<StandingRequest>,
-        /// The request went over a connection that received echoes by then.
-        echo: Option<EchoSource>,
         /// The holder may retain the lock without a section: it lets go of it then, as it was told that
         /// another manager asks.
         retains: bool,
@@ -104,15 +94,6 @@ pub(crate) enum AcquireResponse {
     Taken,
     /// The lock was free when the answer was given, and the asker did not take it.
     Free { listed: bool },
-}
-
-/// A request that the server carries out when a retained lease ends.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct StandingRequest {
-    /// The lease of a transfer counts from here.
-    pub(crate) sent_at: Instant,
-    /// A transfer has to reveal the secret behind it.
-    pub(crate) holder: Commitment,
 }
 
 /// How far an [`AcquireRequest`] has come that did not go out at once.
@@ -188,24 +169,14 @@ pub(crate) struct ReleaseRequest {
     pub(crate) yields: bool,
     /// The lock is no holder's, and is taken until then.
     pub(crate) keeps: Option<Instant>,
-    /// Another manager waits for the lock, or held it lately.
+    /// Another manager is known to wait for the lock.
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has marks"))]
     pub(crate) likely_marked: bool,
-    /// The lease was retained, and is demanded: the server carries out a standing request.
-    pub(crate) transfers: bool,
 }
 
 impl ReleaseRequest {
     pub(crate) fn new(token: OwnerToken, expire: Duration, lasts: Instant) -> Self {
-        Self {
-            token,
-            expire,
-            lasts,
-            yields: false,
-            keeps: None,
-            likely_marked: false,
-            transfers: false,
-        }
+        Self { token, expire, lasts, yields: false, keeps: None, likely_marked: false }
     }
 
     /// The lock is granted to the next waiter, or free.
@@ -228,7 +199,7 @@ pub enum ReleaseOutcome {
 }
 
 /// What a store tells a manager unasked. Pushes may be lost, late or doubled, and overtake
-/// the answers to requests.
+/// the answers to requests. They are hints: no push begins a section.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has pushes"))]
 pub(crate) enum Push {
@@ -238,25 +209,9 @@ pub(crate) enum Push {
     Demand { key: LockKey, token: String },
     /// The holder yields: the lock is left free for a moment, and the token's turn is after that.
     Yielded { key: LockKey, token: String },
-    /// The server has carried out the token's standing request. `secret` is that of the holder before.
-    Transfer { key: LockKey, token: String, secret: u64, numbers: Numbers },
     /// Pushes may have been lost.
     Missed,
 }
 
 /// Where a manager's pushes arrive.
 pub(crate) type Inbox = mpsc::UnboundedReceiver<Push>;
-
-/// The part of a [`Push::Transfer`] that a grant lacks.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Transfer {
-    pub(crate) secret: u64,
-    pub(crate) numbers: Numbers,
-}
-
-/// The connection of a caller's runtime that receives echoes, by its number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct EchoSource(pub(crate) u64);
-
-/// Handles an echo, in the task of the connection that has received it.
-pub(crate) type EchoReader = Box<dyn Fn(EchoSource, Push) + Send + Sync>;

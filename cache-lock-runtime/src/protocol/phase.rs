@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     effects::{Env, TakeOver},
-    messages::{EchoSource, RequestKind, StandingRequest, Transfer},
+    messages::RequestKind,
     tenure::Tenure,
     waiter::Waiter,
 };
@@ -74,26 +74,14 @@ pub(super) struct Pending {
     pub(super) sent: Option<Instant>,
     /// The waiter whose future drives the request, if no task does.
     pub(super) asker: Option<Arc<Waiter>>,
-    /// When the driver takes a claim over from its asker.
-    pub(super) head_start_end: Option<Instant>,
     /// The request before it failed with its connection.
     pub(super) repeated: bool,
     /// Waiters whose timeouts end get its response instead of an older one.
     pub(super) is_last_try: bool,
     /// A grant to the token was pushed, of which the answer may not know.
     pub(super) granted: bool,
-    /// That push, if it was a transfer. Boxed, as it is rare and each key has a phase.
-    pub(super) transfer: Option<Box<EarlyTransfer>>,
     /// A push told of another manager that waits, of which the answer may not know.
     pub(super) others: bool,
-}
-
-/// A transfer that has overtaken the response to its request. It takes effect after that response.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct EarlyTransfer {
-    /// `None` if the driver has received it.
-    pub(super) source: Option<EchoSource>,
-    pub(super) transfer: Transfer,
 }
 
 impl Pending {
@@ -102,11 +90,6 @@ impl Pending {
         let waiter = self.asker.take()?;
         let patience = env.polled_within(self.expire);
         Some(TakeOver { waiter, patience })
-    }
-
-    /// It is the first request of the only waiter, over the connection of that waiter's runtime.
-    pub(super) fn may_expect_echo(&self) -> bool {
-        self.asker.is_some() && !matches!(self.kind, RequestKind::Claim)
     }
 
     /// The lock is free if this request gets it: no holder has handed it on.
@@ -124,35 +107,6 @@ pub(super) struct Registered {
     pub(super) expire: Duration,
     /// When to ask again if nothing happens.
     pub(super) due: Instant,
-    pub(super) standing: Option<Standing>,
-    pub(super) echo: Option<ExpectedEcho>,
-}
-
-impl Registered {
-    pub(super) fn new(
-        token: OwnerToken,
-        kind: RequestKind,
-        expire: Duration,
-        due: Instant,
-    ) -> Self {
-        Self { token, kind, expire, due, standing: None, echo: None }
-    }
-}
-
-/// The echo that the only waiter of a key expects.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ExpectedEcho {
-    pub(super) source: EchoSource,
-    /// When the driver claims the lock. `None` until the driver has received the push.
-    pub(super) head_start_end: Option<Instant>,
-}
-
-/// The time in which a transfer begins a section.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Standing {
-    pub(super) request: StandingRequest,
-    /// The manager claims a later transfer, as too much of its lease is used up.
-    pub(super) until: Instant,
 }
 
 /// See [`Phase::Releasing`].

@@ -149,16 +149,13 @@ impl Replay<'_> {
                 let flight = manager.flights.remove(flight);
                 manager.answered(&flight)?;
             }
-            Action::Push(..) | Action::Echo(..) | Action::LosePush(..) => {
+            Action::Push(..) | Action::LosePush(..) => {
                 let push = step.push.ok_or("no push")?;
                 let is_it = |real: &_| self.server.is_same(push, real, &self.tokens);
                 let push = manager.pushes.iter().position(is_it).ok_or("no such push")?;
-                let push = match step.action {
-                    Action::Echo(..) => manager.pushes[push].clone(),
-                    _ => manager.pushes.remove(push),
-                };
-                // Where the model forgets a token and asks, the queue may pass. A late demand for that token makes the
-                // queue claim a transfer, which the model takes at once.
+                let push = manager.pushes.remove(push);
+                // Where the model forgets a token and asks, the queue may pass. A late demand for that token keeps the
+                // queue from retaining the next lease, which the model may retain.
                 let is_moot =
                     matches!(then.phase, PhaseView::Asking { .. }) && manager.demands_old(&push);
                 if !matches!(step.action, Action::LosePush(..)) && !is_moot {
@@ -255,7 +252,7 @@ impl Replay<'_> {
             flight.value.is_none()
                 && matches!(&flight.asked, Asked::Acquire { request, .. } if request.token == *real)
         };
-        !matches!(step.action, Action::Push(..) | Action::Echo(..))
+        !matches!(step.action, Action::Push(..))
             && !self.server.knows(real)
             && !manager.flights.iter().chain(&manager.late).any(may_come)
     }
@@ -296,22 +293,18 @@ impl Replay<'_> {
                     Asked::Acquire { request, heard: self.config.push }
                 }
                 Request::Release { token, .. }
-                | Request::Transfer { token }
                 | Request::Keep { token }
                 | Request::Forget { token } => {
                     let token = real(token)?;
                     let own = release.as_ref().filter(|release| release.token == token).cloned();
                     let keeps = matches!(request, Request::Keep { .. });
-                    let transfers = matches!(request, Request::Transfer { .. });
-                    if own.as_ref().is_some_and(|own| {
-                        own.keeps.is_some() != keeps || own.transfers != transfers
-                    }) {
+                    if own.as_ref().is_some_and(|own| own.keeps.is_some() != keeps) {
                         return Err(format!("releases {own:?} instead of {request:?}"));
                     }
                     let yields = matches!(request, Request::Release { yields: true, .. });
                     // What is sent again, or by the store.
                     let again = ReleaseRequest::new(token, TICK * 4, crate::clock::Instant::FAR);
-                    let released = own.unwrap_or(ReleaseRequest { yields, transfers, ..again });
+                    let released = own.unwrap_or(ReleaseRequest { yields, ..again });
                     // In the model the lock is kept for a time that begins here.
                     let keeps =
                         keeps.then(|| crate::clock::Instant::now() + TICK * u32::from(TIMES.keep));
@@ -487,7 +480,6 @@ fn large() -> Config {
         yields: 4,
         retains: 6,
         early_tries: 2,
-        echoes: 6,
         ..Config::default()
     }
 }
@@ -549,10 +541,10 @@ fn locks_that_are_kept() {
 
 /// Few waiters leave the locks retained more often, and the waiting list with one member.
 #[test]
-fn locks_that_are_transferred() {
+fn locks_that_are_demanded() {
     let config = Config { waiters: 1, faults: 1, cancels: 1, renewals: 1, yields: 0, ..large() };
-    walk("transfers", config.clone(), 1500);
-    walk("transfers, unfenced", Config { unfenced: true, cancels: 0, ..config }, 500);
+    walk("demands", config.clone(), 1500);
+    walk("demands, unfenced", Config { unfenced: true, cancels: 0, ..config }, 500);
 }
 
 #[test]

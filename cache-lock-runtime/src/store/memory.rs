@@ -105,8 +105,6 @@ impl MemoryStore {
                 remaining,
                 holder: None,
                 listed: false,
-                standing: None,
-                echo: None,
                 retains: false,
                 kept: record.token.is_none(),
             };

@@ -3,11 +3,11 @@
 use std::sync::{Arc, Mutex};
 
 use cache_lock::{LockGuard, LockManager};
-use test_support::{Data, Direction, Fault, PatternSubscriber, Proxy, RedisServer};
+use test_support::{Data, Direction, Fault, PatternSubscriber, Proxy, RedisServer, wait_until};
 use tokio::task::JoinHandle;
 
 use super::{
-    LONG, SECOND,
+    LONG, SECOND, acquiring,
     crew::{Log, Member, Work},
     inbox, kill_inboxes, listed,
     turns::expired,
@@ -110,7 +110,7 @@ async fn manager_is_listed_once_for_key() {
     wait_until_listed(&server, 1);
     let before = server.calls("evalsha");
     let more: Vec<_> = (0..100).map(|_| one_section()).collect();
-    test_support::wait_until("all wait", || locks.in_hand().tasks >= 101);
+    wait_until("all wait", || locks.in_hand().tasks >= 101);
     assert_eq!(listed(&server).len(), 1);
     // Its timers, if it takes so long.
     assert!(server.calls("evalsha") - before < 50);
@@ -123,7 +123,7 @@ async fn manager_is_listed_once_for_key() {
         drop(tokio::spawn(waiting));
     }
     let waiting = || server.cli(&["KEYS", "*:waiting"]).lines().count();
-    test_support::wait_until("each key is waited for", || waiting() == 21);
+    wait_until("each key is waited for", || waiting() == 21);
     assert!(super::inbox_connections(&server).len() <= 2);
     assert!(locks.in_hand().connections <= 2);
     drop(others);
@@ -183,7 +183,7 @@ async fn gone_before_another(server: &RedisServer, watched: Watched, costs: Cost
     let waiter = listed_behind(server, &locks, 1);
     let token = listed(server).remove(0);
     proxy.refuse();
-    test_support::wait_until("it listens no more", || {
+    wait_until("it listens no more", || {
         server.cli(&["PUBSUB", "NUMSUB", inbox(&token)]).ends_with('0')
     });
     let token = listed(server).remove(1);
@@ -376,4 +376,49 @@ async fn free_lock_beside_waiting_list_reserves_one_number() {
     assert_eq!(server.calls("time") - before, 1);
     assert!(server.cli(&["GET", "room"]).ends_with('+'), "the record tells of the list");
     release(guard).await;
+}
+
+/// A holder that may retain the lock, and reads no demand.
+const SILENT: &str = "cl2:silent:00000000000000070r";
+
+/// The forger reads the records, and publishes. Release 07581bf has `transfer` as well.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn forged_push_begins_no_section() {
+    let server = RedisServer::start();
+    let locks = LockManager::connect(&server.url()).await.expect("the server runs");
+    server.cli(&["SET", "room", SILENT, "PX", "3600000"]);
+    let waiter = listed_behind(&server, &locks, 0);
+    let token = listed(&server).remove(0);
+    let monitor = Monitor::of(&server);
+    for what in ["transfer:7:1:1", "yielded", "demand", "grant"] {
+        let push = format!("{what} {token} room");
+        wait_until("the inbox gets it", || server.cli(&["PUBLISH", inbox(&token), &push]) == "1");
+    }
+    // The manager reads its pushes in order, and the last one makes it claim. The request after that shows that it still waits.
+    wait_until("it requests the lock twice", || monitor.calls(&server).len() >= 2);
+    assert!(!waiter.is_finished());
+    assert_eq!(locks.stats().acquired, 0);
+    server.cli(&["DEL", "room"]);
+    release(guarded(waiter).await.expect("no panic")).await;
+}
+
+/// The record is as a request leaves it whose waiter has made way for one with a shorter lease.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn claim_shortens_a_lease_to_that_of_its_waiter() {
+    const GIVE: &str = "redis.call('DEL', KEYS[2]) redis.call('SET', KEYS[1], ARGV[1], 'KEEPTTL')";
+    let server = RedisServer::start();
+    let locks = LockManager::connect(&server.url()).await.expect("the server runs");
+    for pushed in [true, false] {
+        server.cli(&["SET", "room", SILENT, "PX", "3600000"]);
+        let waiter = tokio::spawn(acquiring(&locks, LONG.expire(600 * SECOND)));
+        wait_until_listed(&server, 1);
+        let token = &listed(&server)[0];
+        server.cli(&["EVAL", GIVE, "2", "room", "room:{room}:waiting", token]);
+        if pushed {
+            server.cli(&["PUBLISH", inbox(token), &format!("grant {token} room")]);
+        }
+        let guard = waiter.await.expect("no panic").expect("the record is its own");
+        assert!(server.cli(&["PTTL", "room"]).parse::<i64>().expect("an integer") <= 600_000);
+        release(guard).await;
+    }
 }

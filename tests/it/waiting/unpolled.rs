@@ -2,10 +2,10 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, Barrier,
         atomic::{AtomicBool, Ordering},
     },
-    task::{Context, Poll, Waker},
+    task::{Context, Poll, Wake, Waker},
     time::Duration,
 };
 
@@ -13,11 +13,11 @@ use cache_lock::{BackendErrorKind, LockError, LockGuard, LockManager, LockOption
 use test_support::{RedisServer, wait_until};
 
 use super::{
-    Acquiring, LONG, SECOND, acquiring, poll_once, wait_until_clean, wait_until_idle,
-    wait_until_listed,
+    Acquiring, LONG, SECOND, acquiring, poll_once, turns::expired, wait_until_clean,
+    wait_until_idle, wait_until_listed,
 };
 use crate::common::{
-    fleet::{Fleet, on_both_stores},
+    fleet::{Fleet, guarded, on_both_stores},
     monitor::Monitor,
 };
 
@@ -230,4 +230,91 @@ async fn blocked_thread_stops_no_caller_of_slow_server() {
     release(taken(&locks).await).await;
     free.store(true, Ordering::SeqCst);
     thread.join().expect("no panic");
+}
+
+/// The manager's thread claims the grant and passes the lock on, whether the waiter is left unpolled or dropped. On a
+/// busy machine that thread may miss a claim, so the test repeats.
+#[tokio::test]
+async fn blocked_runtime_lets_no_grant_run_out() {
+    let fleet = Fleet::redis();
+    let server = fleet.server().expect("it is one");
+    let (holder, locks) = (fleet.manager().await, fleet.manager().await);
+    let is_claimed_in_time = async |is_dropped: bool| {
+        let guard = taken(&holder).await;
+        let mut waiter = Some(acquiring(&locks, LONG));
+        while super::listed(server).is_empty() {
+            waiter.iter_mut().for_each(poll_once);
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+        let before = expired(server);
+        release(guard).await;
+        drop(waiter.take_if(|_| is_dropped));
+        // This blocks the only thread of the runtime.
+        wait_until("the lock is free", || server.cli(&["EXISTS", "room"]) == "0");
+        let is_in_time = expired(server) == before;
+        if let Some(waiter) = waiter {
+            release(waiter.await.expect("the lock is free")).await;
+        }
+        is_in_time
+    };
+    for is_dropped in [false, true] {
+        guarded(async { while !is_claimed_in_time(is_dropped).await {} }).await;
+    }
+    wait_until_idle(&locks);
+}
+
+/// Blocks the manager's thread, the first time that the thread wakes it.
+struct Brake {
+    is_held: AtomicBool,
+    go_on: Barrier,
+}
+
+impl Wake for Brake {
+    fn wake(self: Arc<Self>) {
+        let is_driver = std::thread::current().name() == Some("cache-lock");
+        if is_driver && !self.is_held.swap(true, Ordering::SeqCst) {
+            self.go_on.wait();
+        }
+    }
+}
+
+/// Runs `meanwhile` while the manager's thread is blocked, in the waker of a wait for another key.
+async fn without_driver<T>(locks: &LockManager, meanwhile: impl Future<Output = T>) -> T {
+    let brake = Arc::new(Brake { is_held: AtomicBool::new(false), go_on: Barrier::new(2) });
+    let waker = Waker::from(Arc::clone(&brake));
+    let hall = locks.acquire("hall", &LONG).await.expect("it is free");
+    let options = LONG.timeout(Duration::from_millis(20));
+    while !brake.is_held.load(Ordering::SeqCst) {
+        let mut waiter = Box::pin(locks.acquire("hall", &options));
+        let _ = waiter.as_mut().poll(&mut Context::from_waker(&waker));
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    let outcome = meanwhile.await;
+    brake.go_on.wait();
+    release(hall).await;
+    outcome
+}
+
+/// G6. The manager's thread is blocked, so it does not claim the grant.
+#[tokio::test]
+async fn timeout_holds_while_a_grant_is_unclaimed() {
+    const TIMEOUT: Duration = Duration::from_millis(300);
+    let fleet = Fleet::redis();
+    let (holder, locks) = (fleet.manager().await, fleet.manager().await);
+    // A manager that retains has an inbox.
+    guarded(super::retained::retain(&locks)).await;
+    let guard = taken(&holder).await;
+    let late_poll = async {
+        let mut waiter = acquiring(&locks, LONG.timeout(TIMEOUT));
+        // On a busy machine its time may be over already.
+        if let Ok(outcome) = tokio::time::timeout(TIMEOUT / 10, &mut waiter).await {
+            return Poll::Ready(outcome);
+        }
+        release(guard).await;
+        // Beyond the time of an attempt as well, for which a waiter may wait for its first response.
+        std::thread::sleep(TIMEOUT + SECOND);
+        waiter.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+    };
+    let outcome = guarded(without_driver(&locks, late_poll)).await;
+    assert!(matches!(outcome, Poll::Ready(Err(_))), "{outcome:?}");
 }

@@ -42,8 +42,6 @@ pub enum Action {
     Reply(u8),
     /// A push is read.
     Push(u8, usize),
-    /// The echo of a grant or a transfer is read, so the push stays on its way.
-    Echo(u8, usize),
     /// A push is lost.
     LosePush(u8, usize),
     /// The connection is cut; so many of its requests reach the server all the same.
@@ -76,13 +74,12 @@ pub enum Action {
 
 impl Action {
     /// The names of all actions, for tests that long walks have taken each of them.
-    pub const NAMES: [&str; 31] = [
+    pub const NAMES: [&str; 30] = [
         "Arrive",
         "Cancel",
         "Crash",
         "Cut",
         "DropInbox",
-        "Echo",
         "End",
         "Flow",
         "Flush",
@@ -130,7 +127,6 @@ impl Action {
             | Self::ForgetAgain(id)
             | Self::Reply(id)
             | Self::Push(id, _)
-            | Self::Echo(id, _)
             | Self::LosePush(id, _)
             | Self::Cut(id, _)
             | Self::Reconnect(id)
@@ -150,7 +146,7 @@ impl Action {
 pub(crate) fn collect(config: &Config, world: &World, actions: &mut Vec<Action>) {
     for (id, manager) in (0..).zip(&world.managers) {
         by_itself(config, world, id, manager, actions);
-        on_the_way(world, id, manager, actions);
+        on_the_way(id, manager, actions);
         if world.budget.faults > 0 {
             faults(config, id, manager, actions);
         }
@@ -213,7 +209,7 @@ fn may_retain(config: &Config, manager: &Manager) -> bool {
     manager.queue == 0 && manager.connected && config.push && !others
 }
 
-fn on_the_way(world: &World, id: u8, manager: &Manager, actions: &mut Vec<Action>) {
+fn on_the_way(id: u8, manager: &Manager, actions: &mut Vec<Action>) {
     if manager.stalled {
         actions.push(Action::Flow(id));
     } else if manager.flights.iter().any(|flight| flight.reply.is_none()) {
@@ -240,10 +236,6 @@ fn on_the_way(world: &World, id: u8, manager: &Manager, actions: &mut Vec<Action
                 actions.push(Action::Reply(id));
             }
             actions.extend((0..manager.pushes.len()).map(|push| Action::Push(id, push)));
-            if world.budget.echoes > 0 {
-                let echoed = manager.pushes.iter().enumerate().filter(|(_, push)| push.has_echo());
-                actions.extend(echoed.map(|(push, _)| Action::Echo(id, push)));
-            }
             if !manager.connected {
                 actions.push(Action::Reconnect(id));
             }
@@ -261,9 +253,7 @@ pub(crate) fn overtaking(manager: &Manager) -> Option<(usize, usize)> {
     let pass = open(&|request| matches!(request, Request::Pass { .. }))?;
     let Request::Pass { token: old, .. } = manager.flights[pass].request else { return None };
     let ends = |request| match request {
-        Request::Release { token, .. } | Request::Transfer { token } | Request::Keep { token } => {
-            token == old
-        }
+        Request::Release { token, .. } | Request::Keep { token } => token == old,
         _ => false,
     };
     let release = open(&ends)?;

@@ -113,7 +113,7 @@ fn rename_tokens(world: &mut World) {
 
 fn each_token(world: &mut World, visit: &mut impl FnMut(&mut Token)) {
     let World { server, managers, ghost: _, budget: _ } = world;
-    let Server { lock, fence: _, waiting, waiting_ttl: _, standing: _, time: _, epoch: _ } = server;
+    let Server { lock, fence: _, waiting, waiting_ttl: _, time: _, epoch: _ } = server;
     lock.iter_mut().for_each(|record| visit(&mut record.token));
     waiting.iter_mut().for_each(&mut *visit);
     for manager in managers {
@@ -132,21 +132,12 @@ fn each_token(world: &mut World, visit: &mut impl FnMut(&mut Token)) {
                 visit(new);
             }
         }
-        if let Phase::Registered { standing: Some((holder, _)), .. } = phase {
-            visit(holder);
-        }
-        for flight in &mut *flights {
-            if let Some(Reply::Busy { behind: Some(holder), .. }) = &mut flight.reply {
-                visit(holder);
-            }
-        }
         let requests = flights.iter_mut().map(|flight| &mut flight.request);
         for request in requests.chain(late).chain(unsent) {
             match request {
                 Request::Set { token, .. }
                 | Request::Acquire { token, .. }
                 | Request::Release { token, .. }
-                | Request::Transfer { token }
                 | Request::Keep { token }
                 | Request::Extend { token, .. }
                 | Request::Forget { token } => visit(token),
@@ -156,21 +147,15 @@ fn each_token(world: &mut World, visit: &mut impl FnMut(&mut Token)) {
                 }
             }
         }
-        for push in pushes {
-            match push {
-                Push::Grant(token) | Push::Demand(token) | Push::Yielded(token) => visit(token),
-                Push::Transfer { token, from, .. } => {
-                    visit(token);
-                    visit(from);
-                }
-            }
+        for Push::Grant(token) | Push::Demand(token) | Push::Yielded(token) in pushes {
+            visit(token);
         }
     }
 }
 
 fn each_number(world: &mut World, visit: &mut impl FnMut(&mut u16)) {
     let World { server, managers, ghost, budget: _ } = world;
-    let Server { lock: _, fence, waiting: _, waiting_ttl: _, standing: _, time, epoch: _ } = server;
+    let Server { lock: _, fence, waiting: _, waiting_ttl: _, time, epoch: _ } = server;
     let Ghost { top, used, .. } = ghost;
     [time, top, used].into_iter().chain(fence).for_each(&mut *visit);
     let mut both = |Block { low, high }: &mut Block| {
@@ -182,11 +167,6 @@ fn each_number(world: &mut World, visit: &mut impl FnMut(&mut u16)) {
             && let Some(block) = &mut lease.block
         {
             both(block);
-        }
-        for push in &mut manager.pushes {
-            if let Push::Transfer { block: Some(block), .. } = push {
-                both(block);
-            }
         }
         for flight in &mut manager.flights {
             if let Flight { reply: Some(Reply::Got { block: Some(block), .. }), .. } = flight {

@@ -126,14 +126,6 @@ pub enum Broken {
     RetainedBesideOthers,
     /// The section that follows a retention has the time of a new lease.
     RetainedAnew,
-    /// A transfer begins a section however late it comes, with the validity that its request once had.
-    LateTransferAccepted,
-    /// A transfer begins a section though it is not from the holder that the request has found.
-    TransferFromAnyHolder,
-    /// A transfer begins a section though a demand has overtaken it.
-    TransferAfterDemand,
-    /// The lock is transferred though the list has other members.
-    TransferBesideOthers,
     /// A lock is kept under the token of the section that has ended.
     KeptUnderOldToken,
     /// A waiter that comes while the lock is about to be kept asks at once, as it does during a release.
@@ -169,8 +161,6 @@ pub struct Config {
     pub yields: u8,
     /// How often at most a manager retains a lease after a section.
     pub retains: u8,
-    /// How many grants and transfers at most a manager reads twice, as echo and as push.
-    pub echoes: u8,
     /// The most numbers reserved at a time.
     pub block: u16,
     /// How many numbers' worth of time goes by at least between two reservations.
@@ -201,7 +191,6 @@ impl Default for Config {
             renewals: 0,
             yields: 0,
             retains: 0,
-            echoes: 0,
             block: 2,
             pace: 1,
             push: true,

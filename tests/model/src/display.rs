@@ -84,11 +84,10 @@ impl Display for Phase {
             Self::Asking { token, granted, .. } => {
                 write!(f, "asking {token}{}", if *granted { " (granted)" } else { "" })
             }
-            Self::Registered { token, timer: Some(timer), standing } => {
-                let standing = if standing.is_some() { " (standing)" } else { "" };
-                write!(f, "registered {token} for {timer}{standing}")
+            Self::Registered { token, timer: Some(timer) } => {
+                write!(f, "registered {token} for {timer}")
             }
-            Self::Registered { token, timer: None, .. } => write!(f, "registered {token}"),
+            Self::Registered { token, timer: None } => write!(f, "registered {token}"),
             Self::Holding(Lease { token, validity, block, .. }) => {
                 write!(f, "HOLDING {token} for {validity}, left ")?;
                 match block {
@@ -119,14 +118,11 @@ impl Display for Flight {
             None => {}
             Some(Reply::Got { block: Some(block), .. }) => write!(f, " = got {block}")?,
             Some(Reply::Got { block: None, .. }) => write!(f, " = got it")?,
-            Some(Reply::Busy { ttl, .. }) => write!(f, " = busy for {ttl}")?,
+            Some(Reply::Busy { ttl }) => write!(f, " = busy for {ttl}")?,
             Some(reply) => write!(f, " = {reply:?}")?,
         }
         match self.request {
-            Request::Release { .. }
-            | Request::Transfer { .. }
-            | Request::Keep { .. }
-            | Request::Forget { .. } => Ok(()),
+            Request::Release { .. } | Request::Keep { .. } | Request::Forget { .. } => Ok(()),
             _ => write!(f, " (good for {})", self.validity),
         }
     }
@@ -142,7 +138,6 @@ impl Display for Request {
                 write!(f, "pass({token}, {new}, {block}{})", name_yield(*yields))
             }
             Self::Extend { token, .. } => write!(f, "extend({token})"),
-            Self::Transfer { token } => write!(f, "transfer({token})"),
             Self::Keep { token } => write!(f, "keep({token})"),
             Self::Forget { token } => write!(f, "forget({token})"),
         }
@@ -153,7 +148,6 @@ impl Display for Push {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         match self {
             Self::Grant(token) => write!(f, "grant({token})"),
-            Self::Transfer { token, .. } => write!(f, "transfer({token})"),
             Self::Demand(token) => write!(f, "demand({token})"),
             Self::Yielded(token) => write!(f, "yielded({token})"),
         }

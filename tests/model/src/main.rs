@@ -52,9 +52,9 @@ struct Arguments {
     /// How often at most a manager retains a lease after a section.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=8))]
     retains: u8,
-    /// How many grants and transfers at most a manager reads twice, as echo and as push.
-    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=8))]
-    echoes: u8,
+    /// Has no effect. Command lines written for 07581bf may have it.
+    #[arg(long = "echoes", hide = true, value_parser = clap::value_parser!(u8).range(..=8))]
+    _echoes: Option<u8>,
     /// The most numbers reserved at a time.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=9))]
     block: u16,
@@ -123,7 +123,6 @@ impl Arguments {
             yields: self.yields,
             retains: self.retains,
             early_tries: self.early_tries,
-            echoes: self.echoes,
             block: self.block,
             push: !self.no_push,
             foreign: self.foreign,

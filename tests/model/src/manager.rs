@@ -165,16 +165,6 @@ impl Desk<'_> {
             }
             return None;
         }
-        if let Push::Transfer { from, block, epoch, .. } = push
-            && let Phase::Registered { standing: Some((holder, validity)), .. } = self.manager.phase
-            && (holder == from || self.config.breaks(Broken::TransferFromAnyHolder))
-        {
-            let got = Reply::Got { block, epoch, others: false };
-            return self.on_reply_while_asking(token, false, got, validity);
-        }
-        if !self.config.breaks(Broken::TransferAfterDemand) {
-            self.manager.end_standing();
-        }
         if matches!(push, Push::Demand(_)) {
             self.on_demand(token);
             return None;
@@ -210,11 +200,7 @@ impl Desk<'_> {
     fn on_demand(&mut self, token: Token) {
         match self.manager.phase {
             Phase::Retaining { .. } if self.config.breaks(Broken::DemandIgnored) => {}
-            Phase::Retaining { .. } => {
-                self.manager.others = false;
-                self.manager.phase = Phase::Releasing { token, yields: false };
-                self.send(Request::Transfer { token });
-            }
+            Phase::Retaining { .. } => self.release(token, false),
             Phase::Asking { .. } | Phase::Passing { .. } | Phase::Holding(_) => {
                 self.manager.others = self.config.retains > 0;
             }
@@ -228,7 +214,7 @@ impl Desk<'_> {
             | Request::Acquire { token, expire, .. }
             | Request::Extend { token, expire } => (token, expire),
             Request::Pass { new, expire, .. } => (new, expire),
-            Request::Release { token, .. } | Request::Transfer { token } => {
+            Request::Release { token, .. } => {
                 match self.manager.phase {
                     Phase::Releasing { token: ours, yields } if ours == token => {
                         self.manager.phase =
@@ -316,15 +302,7 @@ impl Desk<'_> {
             Reply::Taken => self.ask(token),
             Reply::Busy { .. } | Reply::Free if self.manager.queue == 0 => self.forget(token),
             Reply::Busy { .. } | Reply::Free if granted => self.ask(token),
-            Reply::Busy { ttl, behind } => {
-                self.register(token, ttl);
-                // A transfer would not tell of the manager whose demand has come already.
-                if !self.manager.others
-                    && let Phase::Registered { standing, .. } = &mut self.manager.phase
-                {
-                    *standing = behind.map(|holder| (holder, validity));
-                }
-            }
+            Reply::Busy { ttl } => self.register(token, ttl),
             Reply::Free => self.register(token, 0),
             Reply::Kept | Reply::Lost | Reply::Done => {}
         }
@@ -336,7 +314,6 @@ impl Desk<'_> {
     pub(crate) fn disconnect(&mut self) {
         self.manager.connected = false;
         self.manager.stalled = false;
-        self.manager.end_standing();
         for flight in std::mem::take(&mut self.manager.flights) {
             if flight.request.takes_back().is_some() {
                 self.send(flight.request);
@@ -477,7 +454,7 @@ impl Desk<'_> {
         let cap =
             if self.config.breaks(Broken::NoTimerCap) { u8::MAX } else { self.config.times.cap };
         let timer = (!self.config.breaks(Broken::NoTimer)).then(|| ttl.clamp(1, cap));
-        self.manager.phase = Phase::Registered { token, timer, standing: None };
+        self.manager.phase = Phase::Registered { token, timer };
     }
 
     /// The first request for a waiter that finds the manager idle. A lock without a number is asked for by
@@ -549,10 +526,7 @@ impl Desk<'_> {
     fn send(&mut self, request: Request) {
         if self.manager.connected {
             let validity = match request {
-                Request::Release { .. }
-                | Request::Transfer { .. }
-                | Request::Keep { .. }
-                | Request::Forget { .. } => 0,
+                Request::Release { .. } | Request::Keep { .. } | Request::Forget { .. } => 0,
                 Request::Set { expire, .. }
                 | Request::Acquire { expire, .. }
                 | Request::Pass { expire, .. }

@@ -44,11 +44,6 @@ pub enum Request {
         /// Leave the lock free for a moment instead of giving it on.
         yields: bool,
     },
-    /// End a retained lease, and carry out the request that stands; without such a request, release.
-    Transfer {
-        /// The token that is over.
-        token: Token,
-    },
     /// Keep the lock from all others for a while.
     Keep {
         /// The token that is over.
@@ -88,10 +83,9 @@ impl Request {
     #[must_use]
     pub fn takes_back(self) -> Option<Token> {
         match self {
-            Self::Release { token, .. }
-            | Self::Transfer { token }
-            | Self::Keep { token }
-            | Self::Forget { token } => Some(token),
+            Self::Release { token, .. } | Self::Keep { token } | Self::Forget { token } => {
+                Some(token)
+            }
             Self::Set { .. } | Self::Acquire { .. } | Self::Pass { .. } | Self::Extend { .. } => {
                 None
             }
@@ -105,7 +99,6 @@ impl Request {
             | Self::Acquire { token, .. }
             | Self::Pass { new: token, .. } => Some(token),
             Self::Release { .. }
-            | Self::Transfer { .. }
             | Self::Keep { .. }
             | Self::Extend { .. }
             | Self::Forget { .. } => None,
@@ -137,8 +130,8 @@ pub(crate) enum Reply {
     Got { block: Option<Block>, epoch: u8, others: bool },
     /// A `Set` has not taken it: it is another's, and nothing more is known.
     Taken,
-    /// It is taken, for this time. `behind`: the holder, if the request stands.
-    Busy { ttl: u8, behind: Option<Token> },
+    /// It is taken, for this time.
+    Busy { ttl: u8 },
     /// It was left free.
     Free,
     /// The lease was extended.
@@ -158,33 +151,14 @@ pub enum Push {
     Demand(Token),
     /// The holder yields: the lock is free for a moment, and then it is the token's turn.
     Yielded(Token),
-    /// The server has carried out the token's standing request.
-    Transfer {
-        /// The token that has the lock.
-        token: Token,
-        /// The token that had it, whose secret the push reveals.
-        from: Token,
-        /// Its numbers, if it has asked for any.
-        block: Option<Block>,
-        /// How often the data was lost before. Only the properties read it.
-        epoch: u8,
-    },
 }
 
 impl Push {
-    /// The waiter's runtime may receive a copy.
-    pub(crate) fn has_echo(self) -> bool {
-        matches!(self, Self::Grant(_) | Self::Transfer { .. })
-    }
-
     /// The token, which names the inbox too.
     #[must_use]
     pub fn token(self) -> Token {
         match self {
-            Self::Grant(token)
-            | Self::Demand(token)
-            | Self::Yielded(token)
-            | Self::Transfer { token, .. } => token,
+            Self::Grant(token) | Self::Demand(token) | Self::Yielded(token) => token,
         }
     }
 }

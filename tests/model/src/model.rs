@@ -38,7 +38,6 @@ impl LockModel {
             fence: None,
             waiting: Vec::new(),
             waiting_ttl: 0,
-            standing: None,
             time: 10,
             epoch: 0,
         };
@@ -66,7 +65,6 @@ impl LockModel {
             yields: config.yields,
             retains: config.retains,
             early_tries: config.early_tries,
-            echoes: config.echoes,
             lags: u8::from(config.kinds.lag),
         };
         let ghost = Ghost {

@@ -6,7 +6,7 @@
 use crate::{
     config::{Broken, Config},
     message::{Block, Push, Reply, Request, Token},
-    state::{Claim, Ghost, Inbox, Record, Server, Wanted},
+    state::{Claim, Ghost, Inbox, Record, Server},
 };
 
 /// A request being carried out.
@@ -38,7 +38,6 @@ impl Execution<'_> {
             }
             Request::Extend { token, expire } => self.extend(token, expire),
             Request::Release { token, yields } => self.release(token, yields),
-            Request::Transfer { token } => self.transfer(token),
             Request::Keep { token } => self.keep(token),
             Request::Forget { token } => self.release(token, false),
         }
@@ -64,35 +63,14 @@ impl Execution<'_> {
             }
             // A foreign holder hands nothing over.
             Some(record) if !wait || record.token == Token::FOREIGN => {
-                Reply::Busy { ttl: record.ttl, behind: None }
+                Reply::Busy { ttl: record.ttl }
             }
             Some(record) => {
-                let stands = self.config.is_retaining() && self.server.waiting.is_empty();
                 self.wait(token);
-                if stands {
-                    self.server.standing = Some(Wanted { expire, block });
-                }
                 self.publish(Push::Demand(record.token));
-                Reply::Busy { ttl: record.ttl, behind: stands.then_some(record.token) }
+                Reply::Busy { ttl: record.ttl }
             }
         }
-    }
-
-    fn transfer(&mut self, old: Token) -> Reply {
-        let is_recent = self.server.waiting_ttl == self.config.times.wait;
-        let transfers = self.is_held_by(old) && self.is_marked() && is_recent;
-        let Some(Wanted { expire, block }) = self.server.standing.filter(|_| transfers) else {
-            return self.release(old, false);
-        };
-        let token = self.server.waiting[0];
-        if self.inboxes[usize::from(token.manager)] == Inbox::Gone {
-            return self.release(old, false);
-        }
-        let block = (block > 0).then(|| self.reserve(block));
-        self.leave(token);
-        self.set(token, expire);
-        self.publish(Push::Transfer { token, from: old, block, epoch: self.server.epoch });
-        Reply::Done
     }
 
     fn release(&mut self, token: Token, yields: bool) -> Reply {
@@ -151,7 +129,7 @@ impl Execution<'_> {
             self.wait(new);
         }
         match self.server.lock {
-            Some(record) => Reply::Busy { ttl: record.ttl, behind: None },
+            Some(record) => Reply::Busy { ttl: record.ttl },
             None => Reply::Free,
         }
     }
@@ -233,11 +211,8 @@ impl Execution<'_> {
         Block { low, high }
     }
 
-    /// A token that waits already keeps its place. No earlier request stands any more.
+    /// A token that waits already keeps its place.
     fn wait(&mut self, token: Token) {
-        if !self.config.breaks(Broken::TransferBesideOthers) {
-            self.server.standing = None;
-        }
         if !self.server.waiting.contains(&token) {
             self.server.waiting.push(token);
         }
@@ -248,9 +223,6 @@ impl Execution<'_> {
     }
 
     fn leave(&mut self, token: Token) {
-        if self.server.waiting.first() == Some(&token) {
-            self.server.standing = None;
-        }
         self.server.waiting.retain(|&waiting| waiting != token);
         if self.server.waiting.is_empty() {
             self.server.waiting_ttl = 0;

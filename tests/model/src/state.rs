@@ -35,19 +35,10 @@ pub(crate) struct Server {
     /// `W`, in the order of its scores.
     pub(crate) waiting: Vec<Token>,
     pub(crate) waiting_ttl: u8,
-    /// The request of the first member of `W`, if it stands.
-    pub(crate) standing: Option<Wanted>,
     /// In the unit of the numbers.
     pub(crate) time: u16,
     /// How often the data was lost.
     pub(crate) epoch: u8,
-}
-
-/// The lease length and the count of numbers of a standing request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) struct Wanted {
-    pub(crate) expire: u8,
-    pub(crate) block: u16,
 }
 
 /// A request, and its reply as soon as the server has carried it out.
@@ -110,8 +101,6 @@ pub(crate) enum Phase {
     Registered {
         token: Token,
         timer: Option<u8>,
-        /// Until the next tick: the holder that the request stands behind, and the validity of the request.
-        standing: Option<(Token, u8)>,
     },
     Holding(Lease),
     /// No section runs, and the next waiter has the lease without a request.
@@ -208,13 +197,6 @@ impl Manager {
         }
     }
 
-    /// From now on a transfer counts as a grant, which the manager claims.
-    pub(crate) fn end_standing(&mut self) {
-        if let Phase::Registered { standing, .. } = &mut self.phase {
-            *standing = None;
-        }
-    }
-
     /// Runs, can reach the server and has a waiter.
     pub(crate) fn waits(&self) -> bool {
         self.health == Health::Up && self.connected && !self.stalled && self.queue > 0
@@ -261,7 +243,6 @@ pub(crate) struct Budget {
     pub(crate) yields: u8,
     pub(crate) retains: u8,
     pub(crate) early_tries: u8,
-    pub(crate) echoes: u8,
     /// A clock falls behind once: the drift taken off a lease is good for no more.
     pub(crate) lags: u8,
 }

@@ -93,12 +93,6 @@ pub(crate) fn apply(config: &Config, world: &mut World, action: Action) -> Effec
             effects.section = desk(config, world, id).on_push(push);
             began(world, id, effects.section);
         }
-        Action::Echo(id, push) => {
-            world.budget.echoes -= 1;
-            let push = world.managers[usize::from(id)].pushes[push];
-            effects.section = desk(config, world, id).on_push(push);
-            began(world, id, effects.section);
-        }
         Action::Reconnect(id) => {
             world.ghost.idle = 0;
             desk(config, world, id).reconnect();
@@ -177,7 +171,6 @@ fn fail(config: &Config, world: &mut World, fault: Action) {
             server.fence = None;
             server.waiting.clear();
             server.waiting_ttl = 0;
-            server.standing = None;
             server.epoch += 1;
             world.ghost.kept = 0;
         }
@@ -287,15 +280,11 @@ fn tick(config: &Config, world: &mut World, lagging: Option<u8>, calm: bool) {
     }
     if world.server.waiting_ttl == 1 {
         world.server.waiting.clear();
-        world.server.standing = None;
     }
     world.server.waiting_ttl = world.server.waiting_ttl.saturating_sub(1);
     for (id, manager) in (0..).zip(&mut world.managers) {
         if Some(id) == lagging {
             continue;
-        }
-        if !config.breaks(Broken::LateTransferAccepted) {
-            manager.end_standing();
         }
         match &mut manager.phase {
             Phase::Registered { timer: Some(timer), .. } | Phase::Yielded { timer } => {

@@ -143,7 +143,7 @@ fn tell_manager(step: &mut Step, before: &Manager, after: &Manager) {
             step.answered = before.flights.first().map(|flight| flight.request);
             known -= 1;
         }
-        Action::Push(_, push) | Action::Echo(_, push) | Action::LosePush(_, push) => {
+        Action::Push(_, push) | Action::LosePush(_, push) => {
             step.push = before.pushes.get(push).copied();
         }
         _ => {}
@@ -157,7 +157,7 @@ fn weight(action: &Action) -> u32 {
     match action {
         Action::Serve(_) | Action::Reply(_) | Action::Push(..) | Action::Timer(_) => 40,
         Action::Tick | Action::Lose(_) => 40,
-        Action::HandOver(_) | Action::End(_) | Action::Retain(_) | Action::Echo(..) => 20,
+        Action::HandOver(_) | Action::End(_) | Action::Retain(_) => 20,
         Action::Reconnect(_) | Action::Resume(_) | Action::Flow(_) | Action::Overtake(_) => 20,
         Action::ServeLate(_) | Action::ForgetAgain(_) | Action::DropInbox(_) => 10,
         Action::Arrive(_) => 8,

@@ -147,8 +147,6 @@ pub enum Answer {
         ttl: u8,
         /// Whether the holder knows nothing of the protocol.
         foreign: bool,
-        /// Whether the request stands.
-        stands: bool,
     },
     /// A `Set` has not taken it.
     Taken,
@@ -185,7 +183,7 @@ impl ServedView {
         let foreign = world.server.lock.is_some_and(|record| record.token == Token::FOREIGN);
         let answer = match served.reply {
             Reply::Got { block, .. } => Answer::Got { block, others },
-            Reply::Busy { ttl, behind } => Answer::Busy { ttl, foreign, stands: behind.is_some() },
+            Reply::Busy { ttl } => Answer::Busy { ttl, foreign },
             Reply::Taken => Answer::Taken,
             Reply::Free => Answer::Free,
             Reply::Kept => Answer::Kept { others },
@@ -241,7 +239,7 @@ impl From<Phase> for PhaseView {
         match phase {
             Phase::Idle => Self::Idle,
             Phase::Asking { token, granted, .. } => Self::Asking { token, granted },
-            Phase::Registered { token, timer, .. } => Self::Registered { token, timer },
+            Phase::Registered { token, timer } => Self::Registered { token, timer },
             Phase::Holding(Lease { token, validity, block, .. }) => {
                 Self::Holding { token, validity, left: block.map_or(0, Block::left) }
             }

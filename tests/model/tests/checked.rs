@@ -91,12 +91,6 @@ fn three_managers_without_faults() {
 }
 
 #[test]
-fn grants_and_transfers_that_are_read_twice() {
-    assert_holds(Config { retains: 1, echoes: 1, ..cancels(1) });
-    assert_holds(Config { waiters: 1, retains: 1, echoes: 1, ..Config::default() });
-}
-
-#[test]
 fn leases_of_different_lengths() {
     assert_holds(Config { mixed: true, ..cancels(1) });
 }
@@ -346,31 +340,6 @@ fn a_lease_that_another_manager_waits_for_is_not_retained() {
 #[test]
 fn a_retained_lease_lasts_no_longer_for_that() {
     assert_needed(Broken::RetainedAnew, properties::EXCLUSION, retains());
-}
-
-#[test]
-fn a_late_transfer_is_claimed() {
-    let config = Config { retains: 1, ..faults(1, Kinds { pause: true, ..Kinds::NONE }) };
-    assert_needed(Broken::LateTransferAccepted, properties::EXCLUSION, config);
-}
-
-/// The push of the first request would count as the answer to the second.
-#[test]
-fn a_transfer_from_another_holder_is_claimed() {
-    let config = Config { retains: 1, ..faults(1, Kinds { pause: true, ..Kinds::NONE }) };
-    assert_needed(Broken::TransferFromAnyHolder, properties::EXCLUSION, config);
-}
-
-#[test]
-fn a_transfer_behind_a_demand_is_claimed() {
-    let config = Config { retains: 2, ..retains() };
-    assert_needed(Broken::TransferAfterDemand, properties::DEMANDS, config);
-}
-
-#[test]
-fn a_lock_is_transferred_to_the_only_member() {
-    let config = Config { managers: 3, waiters: 1, ..retains() };
-    assert_needed(Broken::TransferBesideOthers, properties::YIELDS, config);
 }
 
 #[test]

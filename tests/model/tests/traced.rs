@@ -15,7 +15,6 @@ fn large() -> Config {
         yields: 4,
         retains: 4,
         early_tries: 2,
-        echoes: 4,
         mixed: true,
         block: 4,
         pace: 4,
@@ -120,7 +119,7 @@ fn a_step_shows_what_was_done_in_it() {
                         let first = then.flights.first().copied();
                         assert_eq!(step.answered.map(|request| (request, true)), first, "{told}");
                     }
-                    Action::Push(_, push) | Action::Echo(_, push) => {
+                    Action::Push(_, push) => {
                         assert_eq!(step.push, Some(then.pushes[push]))
                     }
                     Action::Reconnect(_) => assert!(step.sent.starts_with(&then.unsent), "{told}"),

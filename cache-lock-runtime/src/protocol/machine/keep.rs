@@ -28,7 +28,7 @@ impl Machine<'_> {
             let expire = front.settings.expire;
             let due = self.queue.backoff.listed(self.env.now, Some(until - self.env.now));
             let (token, kind) = (self.new_token(), RequestKind::New);
-            self.queue.phase = Phase::Registered(Registered::new(token, kind, expire, due));
+            self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
         }
     }
 }

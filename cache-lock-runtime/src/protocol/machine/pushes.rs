@@ -2,14 +2,12 @@
 
 use super::Machine;
 use crate::{
-    fence::Numbers,
     options::MAX_EXPIRE,
-    owner::{Commitment, OwnerToken},
+    owner::OwnerToken,
     protocol::{
         effects::LeaseEvent,
         messages::{ReleaseRequest, RequestKind},
         phase::{Phase, Registered},
-        tenure::Tenure,
     },
 };
 
@@ -32,33 +30,12 @@ impl Machine<'_> {
         }
     }
 
-    /// A push told that the server has carried out the token's standing request. Any other push about the token, and
-    /// any other request under it, has ended the standing: then the transfer counts as a grant.
-    pub(crate) fn transferred(&mut self, token: OwnerToken, secret: u64, numbers: Numbers) {
-        match &self.queue.phase {
-            Phase::Registered(Registered {
-                token: own, expire, standing: Some(standing), ..
-            }) if *own == token
-                && self.env.now < standing.until
-                && Commitment::to(secret) == standing.request.holder =>
-            {
-                let cohort = self.cohort(standing.request.sent_at, false, false);
-                let tenure = Tenure::new(token, *expire, numbers, cohort);
-                self.queue.phase = Phase::Idle;
-                // The lock was another holder's when the request was sent, so `hold_at_least` counts from now.
-                self.got(tenure, self.env.now);
-            }
-            _ => self.granted(token),
-        }
-    }
-
     /// A push told that the holder yields, and that the token's turn is next.
     pub(crate) fn yielded(&mut self, token: OwnerToken) {
         match &mut self.queue.phase {
             Phase::Registered(registered) if registered.token == token => {
                 let due = self.queue.backoff.in_yield(self.env.now);
                 registered.due = registered.due.min(due);
-                registered.standing = None;
             }
             // The answer that is on its way may be older, and the pause is short enough.
             _ => self.granted(token),
@@ -71,9 +48,6 @@ impl Machine<'_> {
             Phase::Holding(tenure) if tenure.token == token => tenure.cohort.others = true,
             Phase::Retaining(retained) if retained.tenure.token == token => {
                 self.stop_retaining();
-                if let Some(release) = &mut self.effects.release {
-                    release.transfers = true;
-                }
                 self.effects.lease_event = Some(LeaseEvent::Demanded);
             }
             Phase::Asking(pending) | Phase::Passing(pending)
@@ -87,9 +61,7 @@ impl Machine<'_> {
             }
             // A grant whose push was lost. The next request is under this token, so it must not be
             // released: the release could be carried out after that request, and free what it got.
-            Phase::Registered(registered) if registered.token == token => {
-                registered.standing = None
-            }
+            Phase::Registered(registered) if registered.token == token => {}
             Phase::Keeping(kept, _) if *kept == token => {}
             _ => self.forget(token),
         }
@@ -101,10 +73,9 @@ impl Machine<'_> {
             Phase::Registered(Registered {
                 kind: RequestKind::Again | RequestKind::Claim,
                 due,
-                standing,
                 ..
             }) => {
-                (*due, *standing) = (self.env.now, None);
+                *due = self.env.now;
             }
             // The first of the waiting list may not have been told of the yield.
             Phase::Releasing(releasing) => releasing.yields = false,

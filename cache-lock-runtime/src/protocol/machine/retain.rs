@@ -88,19 +88,14 @@ impl Machine<'_> {
         }
         let Pending { token, expire, .. } = pending;
         let (token, expire, kind) = (token.clone(), *expire, RequestKind::Demanded);
-        self.queue.phase = Phase::Registered(Registered::new(token, kind, expire, due));
+        self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
         true
     }
 
     /// A new token, which says whether its lease may be retained.
     pub(super) fn new_token(&self) -> OwnerToken {
-        self.new_token_with(Retention::UntilTransfer)
-    }
-
-    /// `retention` applies if the leader retains.
-    pub(super) fn new_token_with(&self, retention: Retention) -> OwnerToken {
-        let retention = if self.leader_retains() { retention } else { Retention::Never };
-        self.env.tokens.next_with(retention, self.queue.waiters.has_one())
+        let retention = if self.leader_retains() { Retention::Allowed } else { Retention::Never };
+        self.env.tokens.next_with(retention)
     }
 
     /// How many fencing numbers are reserved: one for each waiter that needs one, and more where others may come

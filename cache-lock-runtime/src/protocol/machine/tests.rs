@@ -5,16 +5,11 @@ use crate::{
     error::LostReason,
     fence::Numbers,
     key::LockKey,
-    lease::{Lease, valid_until},
+    lease::Lease,
     options::{OnLost, Settings},
-    owner::{Commitment, TokenSource},
-    protocol::{
-        cohort::YieldTimes, effects::LeaseEvent, messages::StandingRequest,
-        waiter_queue::WaiterQueue,
-    },
+    owner::TokenSource,
+    protocol::{cohort::YieldTimes, effects::LeaseEvent, waiter_queue::WaiterQueue},
 };
-
-mod echo;
 
 const EXPIRE: Duration = Duration::from_secs(10);
 const START: Instant = Instant::from_nanos(1_000_000_000);
@@ -67,7 +62,6 @@ impl Key {
             demandable: true,
             yield_times: YieldTimes::new(1),
             largest_block: 1000,
-            contended: false,
             now,
         };
         event(&mut Machine { queue, env: &env, effects })
@@ -87,8 +81,6 @@ fn busy(listed: bool) -> Result<AcquireResponse, AcquireError> {
         remaining: Some(EXPIRE),
         holder: Some("host.1".into()),
         listed,
-        standing: None,
-        echo: None,
         retains: false,
         kept: false,
     })
@@ -285,48 +277,19 @@ fn retained_lease_is_released_when_another_manager_may_wait() {
     assert_eq!(key.effects.release.map(|release| release.token), Some(token));
 }
 
-const SECRET: u64 = 42;
-
-/// A key whose request has stood since the start.
-fn standing(waiter: &Arc<Waiter>) -> (Key, OwnerToken) {
-    let mut key = Key::new();
-    key.at(START, |machine| machine.join(waiter));
-    let (token, mut answer) = (key.request().token, busy(true));
-    if let Ok(AcquireResponse::Busy { standing, .. }) = &mut answer {
-        *standing = Some(StandingRequest { sent_at: START, holder: Commitment::to(SECRET) });
-    }
-    key.at(START, |machine| machine.answered(&token, answer));
-    (key, token)
-}
-
 #[test]
-fn transferred_lease_counts_from_the_standing_request() {
-    let waiter = waiter(EXPIRE);
-    let (mut key, token) = standing(&waiter);
-    key.at(START + EXPIRE / 200, |machine| machine.transferred(token, SECRET, Numbers::new(7, 7)));
-    let lease = waiter.take_handed().expect("it needs no claim");
-    assert_eq!((lease.deadline(), lease.fence()), (valid_until(START, EXPIRE), Some(7)));
-    assert_eq!(lease.acquired(), START + EXPIRE / 200);
-    assert!(key.effects.acquire.is_none());
-}
+fn section_begins_with_the_reply_to_the_claim() {
+    let (mut key, waiter) = (Key::new(), waiter(EXPIRE));
+    key.at(START, |machine| machine.join(&waiter));
+    let token = key.request().token;
+    key.at(START, |machine| machine.answered(&token, busy(true)));
+    key.at(START, |machine| machine.granted(token.clone()));
+    assert!(waiter.take_handed().is_none());
+    assert!(matches!(key.request().kind, RequestKind::Claim));
 
-#[test]
-fn transfer_is_claimed_once_the_standing_has_ended() {
-    type Event = fn(&mut Machine<'_>, OwnerToken);
-    let ends: [(Instant, Event); 4] = [
-        (START + Duration::from_millis(100), |_, _| ()),
-        (START, |machine, token| machine.demanded(token)),
-        (START, |machine, token| machine.yielded(token)),
-        (START, |machine, _| machine.missed_pushes()),
-    ];
-    for (now, event) in ends {
-        let waiter = waiter(EXPIRE);
-        let (mut key, token) = standing(&waiter);
-        key.at(now, |machine| event(machine, token.clone()));
-        key.at(now, |machine| machine.transferred(token, SECRET, Numbers::new(7, 7)));
-        assert!(waiter.take_handed().is_none());
-        assert!(matches!(key.request().kind, RequestKind::Claim));
-    }
+    let got = AcquireResponse::Got { numbers: Numbers::new(7, 7), sent_at: START, others: false };
+    key.at(START, |machine| machine.answered(&token, Ok(got)));
+    assert_eq!(lease_of(&waiter).fence(), Some(7));
 }
 
 #[test]
@@ -369,15 +332,7 @@ fn holder_that_may_retain_the_lock_is_asked_twice() {
     let token = key.request().token;
     let busy = || {
         let (remaining, holder) = (Some(EXPIRE), Some("host.1".into()));
-        Ok(AcquireResponse::Busy {
-            remaining,
-            holder,
-            listed: false,
-            standing: None,
-            echo: None,
-            retains: true,
-            kept: false,
-        })
+        Ok(AcquireResponse::Busy { remaining, holder, listed: false, retains: true, kept: false })
     };
     let later = START + EXPIRE / 1000;
     key.at(later, |machine| machine.answered(&token, busy()));
@@ -390,6 +345,33 @@ fn holder_that_may_retain_the_lock_is_asked_twice() {
     assert!(key.queue.is_idle() && key.effects.release.is_none(), "its token is on no list");
 }
 
+/// The pause between the two requests of a caller that does not wait, and whose time ends after a second. `None` if it
+/// is refused at once.
+fn pause_after_demand(trip: Duration) -> Option<Duration> {
+    let mut key = Key::new();
+    let once = Waiter::new(waiter(Duration::ZERO).settings, None, START, START + EXPIRE / 10);
+    key.at(START, |machine| machine.join(&Arc::new(once)));
+    let (token, mut reply) = (key.request().token, busy(false));
+    if let Ok(AcquireResponse::Busy { retains, .. }) = &mut reply {
+        *retains = true;
+    }
+    key.at(START + trip, |machine| machine.answered(&token, reply));
+    Some(key.at(START, |machine| machine.due())? - (START + trip))
+}
+
+#[test]
+fn holder_has_two_round_trips_and_10_ms_to_release() {
+    let ms = Duration::from_millis;
+    assert_eq!([0, 1, 100].map(ms).map(pause_after_demand), [10, 12, 210].map(ms).map(Some));
+}
+
+#[test]
+fn pause_after_a_demand_leaves_time_for_the_second_reply() {
+    let ms = Duration::from_millis;
+    let pauses = [200, 300, 400].map(ms).map(pause_after_demand);
+    assert_eq!(pauses, [Some(ms(400)), Some(ms(300)), None]);
+}
+
 /// Its first request has put the token on the list.
 #[test]
 fn caller_whose_time_ends_on_the_way_leaves_the_list() {
@@ -398,15 +380,8 @@ fn caller_whose_time_ends_on_the_way_leaves_the_list() {
     let request = key.request();
     assert!(request.wait, "{request:?}");
     let (remaining, holder) = (Some(EXPIRE), Some("host.1".into()));
-    let busy = AcquireResponse::Busy {
-        remaining,
-        holder,
-        listed: true,
-        standing: None,
-        echo: None,
-        retains: true,
-        kept: false,
-    };
+    let busy =
+        AcquireResponse::Busy { remaining, holder, listed: true, retains: true, kept: false };
     key.at(START + EXPIRE / 500, |machine| machine.answered(&request.token, Ok(busy)));
     assert_eq!(key.effects.release.map(|release| release.token), Some(request.token));
 }
@@ -419,15 +394,8 @@ fn caller_that_does_not_wait_is_told_that_the_lock_is_taken() {
     key.at(START, |machine| machine.join(&once));
     let token = key.request().token;
     let (remaining, holder) = (Some(EXPIRE), Some("host.1".into()));
-    let busy = AcquireResponse::Busy {
-        remaining,
-        holder,
-        listed: false,
-        standing: None,
-        echo: None,
-        retains: true,
-        kept: false,
-    };
+    let busy =
+        AcquireResponse::Busy { remaining, holder, listed: false, retains: true, kept: false };
     key.at(START, |machine| machine.answered(&token, Ok(busy)));
     let due = key.due();
     key.at(due, |machine| machine.on_timer());

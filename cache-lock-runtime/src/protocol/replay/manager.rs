@@ -104,7 +104,6 @@ impl ReplayedManager {
             demandable: true,
             yield_times: YieldTimes::new(1),
             largest_block: *largest_block,
-            contended: false,
             now,
         };
         let result = event(&mut Machine { queue, env: &env, effects });
@@ -246,10 +245,8 @@ impl ReplayedManager {
     }
 
     pub(super) fn pushed(&mut self, push: &Push) -> Result<(), String> {
-        let (Push::Grant { token, .. }
-        | Push::Demand { token, .. }
-        | Push::Yielded { token, .. }
-        | Push::Transfer { token, .. }) = push
+        let (Push::Grant { token, .. } | Push::Demand { token, .. } | Push::Yielded { token, .. }) =
+            push
         else {
             return Err(format!("{push:?} came"));
         };
@@ -257,7 +254,6 @@ impl ReplayedManager {
         self.at(self.now, |machine| match push {
             Push::Grant { .. } => machine.granted(token),
             Push::Yielded { .. } => machine.yielded(token),
-            Push::Transfer { secret, numbers, .. } => machine.transferred(token, *secret, *numbers),
             _ => machine.demanded(token),
         });
         Ok(())

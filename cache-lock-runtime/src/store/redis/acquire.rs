@@ -338,9 +338,6 @@ impl PendingAcquire<'_> {
         attempt: Duration,
     ) -> Result<AcquireResponse, AcquireError> {
         let mailbox = &self.store.connections().mailbox;
-        let listener = mailbox.listener();
-        // Read before the request is sent: a later subscriber could miss a transfer, and receive a forged copy.
-        let source = connection.echo_source(listener);
         // Its manager may get pushes only since it made the token. The next request is under another one.
         let wait =
             self.request.wait && self.request.token.can_be_granted() && mailbox.receives_pushes();
@@ -363,22 +360,7 @@ impl PendingAcquire<'_> {
         let requests = std::slice::from_ref(self.request);
         let answer =
             self.store.confirm_grants(requests, answer, &connection, sent_at, give_up).await;
-        let mut response = self.read(answer, sent_at);
-        if let Ok(AcquireResponse::Busy { listed: true, standing, echo, .. }) = &mut response {
-            standing.take_if(|_| !self.accepts_transfer(listener));
-            *echo = source.filter(|_| self.request.token.is_echoed());
-            if source.is_none() {
-                self.store.connections().want_echoes(&connection);
-            }
-        }
-        response
-    }
-
-    /// Whether a transfer may begin a section; otherwise the manager claims it. No replica has confirmed a transfer. And
-    /// if the inbox has changed, a push that the manager missed may have shown the holder's secret to other subscribers.
-    fn accepts_transfer(&self, listener: u64) -> bool {
-        self.store.inner.replicas.is_none()
-            && self.store.connections().mailbox.listener() == listener
+        self.read(answer, sent_at)
     }
 
     fn read(

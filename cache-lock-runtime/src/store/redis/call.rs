@@ -12,10 +12,9 @@ use crate::{
     clock::Instant,
     fence::Numbers,
     key::{LockKey, RecordName},
-    owner::{Commitment, OwnerToken, is_kept, is_retainable, process_of},
+    owner::{OwnerToken, is_kept, is_retainable, process_of},
     protocol::messages::{
         AcquireRequest, AcquireResponse, Extended, Extension, ReleaseRequest, RequestKind,
-        StandingRequest,
     },
 };
 
@@ -172,16 +171,9 @@ impl<'a> Call<'a> {
     ) -> Self {
         // A try that comes late keeps the lock for the rest of its time.
         let kept = request.keeps.map(|until| until - Instant::now()).filter(|rest| !rest.is_zero());
-        // Without a count of subscribers a dead waiter may look alive, and would get a whole lease.
-        let secret = request.token.secret().filter(|_| request.transfers && rights.counts);
-        let (script, fence) = match kept {
-            Some(_) => (&scripts.keep, None),
-            None if secret.is_some() => (&scripts.transfer, Some(key.fence_key())),
-            None => (&scripts.release, None),
-        };
-        let beside = 1 + usize::from(fence.is_some());
-        let mut call = Self::new(script, 1 + beside, 4, room(key, beside) + TOKEN);
-        call.arg(key.as_str()).record_names([key.waiting_key()].into_iter().chain(fence));
+        let script = if kept.is_some() { &scripts.keep } else { &scripts.release };
+        let mut call = Self::new(script, 2, 3, room(key, 1) + TOKEN);
+        call.arg(key.as_str()).record_names([key.waiting_key()]);
         call.arg(request.token.as_str());
         if let Some((rest, until)) = kept.zip(request.keeps) {
             call.arg(milliseconds(rest)).arg(request.token.kept(key, until));
@@ -190,9 +182,6 @@ impl<'a> Call<'a> {
         let claim = claim(request);
         if claim != milliseconds(CLAIM) || !rights.counts {
             call.arg(claim).uncounted(rights);
-        }
-        if let Some(secret) = secret {
-            call.arg(secret);
         }
         call
     }
@@ -278,18 +267,7 @@ pub(super) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
             };
             let (retains, kept) = (token.is_some_and(is_retainable), token.is_some_and(is_kept));
             let holder = token.map(|token| process_of(token).into());
-            let behind = token.filter(|_| *listed == 2).and_then(Commitment::in_token);
-            let standing = behind.map(|holder| StandingRequest { sent_at, holder });
-            let listed = *listed > 0;
-            Some(AcquireResponse::Busy {
-                remaining,
-                holder,
-                listed,
-                standing,
-                echo: None,
-                retains,
-                kept,
-            })
+            Some(AcquireResponse::Busy { remaining, holder, listed: *listed == 1, retains, kept })
         }
         [Value::Int(2), Value::Int(listed), Value::Int(_)] => {
             Some(AcquireResponse::Free { listed: *listed == 1 })
@@ -311,7 +289,7 @@ pub(super) fn count_granted(value: &Value, locks: usize, sent_at: Instant) -> us
 }
 
 /// The numbers that a script has reserved: the highest as text, and their count.
-pub(super) fn read_numbers(high: &[u8], count: i64) -> Option<Numbers> {
+fn read_numbers(high: &[u8], count: i64) -> Option<Numbers> {
     let high: i64 = str::from_utf8(high).ok()?.parse().ok()?;
     (0 < count && count <= high && high < 1 << 53).then(|| Numbers::new(high - count + 1, high))
 }

@@ -21,7 +21,6 @@ use tokio::{
     sync::Notify,
 };
 
-use self::echo::{Echoes, subscribe_to_echoes};
 use self::slot::{OpeningSlot, RuntimeEntry};
 use self::{authentication::authenticate, connection::Destination};
 pub(super) use self::{confirming::ConfirmingConnection, connection::Connection};
@@ -51,7 +50,6 @@ use crate::{
 mod authentication;
 mod confirming;
 mod connection;
-mod echo;
 mod slot;
 
 /// The first and the longest pause before a server is asked again for pushes that it did not refuse.
@@ -71,7 +69,6 @@ pub(in crate::store) struct Connections {
     known: AtomicBool,
     pub(super) driver: Arc<Driver>,
     pub(super) mailbox: Mailbox,
-    echoes: Echoes,
     slots: Mutex<HashMap<Id, Arc<OpeningSlot>, BuildNumberHasher>>,
     pub(super) backoff: ReconnectBackoff,
     /// The server takes no other commands on a connection that is subscribed.
@@ -112,7 +109,6 @@ impl Connections {
             driver,
             backoff: ReconnectBackoff::new(TokenSource::number()),
             mailbox,
-            echoes: Echoes::default(),
             slots: Mutex::default(),
             apart: AtomicBool::new(false),
             broken: AtomicBool::new(false),
@@ -217,14 +213,10 @@ impl Connections {
         if broken || self.listens(id) && self.driver_broken.swap(false, Ordering::Relaxed) {
             self.replaced.notify_one();
         }
-        let (driver, listens) = (Arc::clone(&self.driver), self.listens(id));
+        let driver = Arc::clone(&self.driver);
         drop(self);
         let listening = async {
-            if listens {
-                listen_later(&entry.connections, &connection, &driver).await;
-            } else {
-                subscribe_to_echoes(&entry.connections, &connection).await;
-            }
+            listen_later(&entry.connections, &connection, &driver).await;
             std::future::pending::<()>().await
         };
         race(listening, authenticate(&entry.connections, &connection, &driver)).await;
@@ -475,10 +467,7 @@ impl Connections {
     /// Handles a message that the server has sent unasked. It runs where the connection is read, so it must not block.
     fn receive(&self, number: u64, runtime: Id, info: &PushInfo) {
         if info.kind != PushKind::Disconnection {
-            return match self.listens(runtime) {
-                true => self.mailbox.receive(info),
-                false => self.echoes.receive(number, info),
-            };
+            return self.mailbox.receive(info);
         }
         let current = self.slots.lock().get(&runtime).and_then(|slot| slot.open().cloned());
         match current {

@@ -12,12 +12,10 @@ use redis::{
 use tokio::sync::mpsc;
 
 use super::{
-    call::read_numbers,
     failure::{NO_TIME, is_over},
     sharding::Sharding,
 };
 use crate::{
-    fence::Numbers,
     key::LockKey,
     log,
     owner::{Mute, TokenSource},
@@ -25,14 +23,14 @@ use crate::{
 };
 
 /// The number of no connection.
-pub(super) const NONE: u64 = 0;
+const NONE: u64 = 0;
 
 /// The sending end of a manager's inbox, and the channel by which others reach it.
 pub(super) struct Mailbox {
     /// The server's address, for the log.
     server: String,
     /// The manager. What its tokens begin with is the channel.
-    pub(super) tokens: Arc<TokenSource>,
+    tokens: Arc<TokenSource>,
     sender: mpsc::UnboundedSender<Push>,
     /// The number of the connection on which pushes are heard.
     live: AtomicU64,
@@ -75,12 +73,7 @@ impl Mailbox {
 
     /// Pushes arrive now.
     pub(super) fn receives_pushes(&self) -> bool {
-        self.listener() != NONE && !self.tokens.is_mute()
-    }
-
-    /// The number of the connection on which pushes arrive now.
-    pub(super) fn listener(&self) -> u64 {
-        self.live.load(Ordering::Acquire)
+        self.live.load(Ordering::Acquire) != NONE && !self.tokens.is_mute()
     }
 
     /// False if it is known that no pushes arrive. Until the manager has tried to listen, they may.
@@ -96,12 +89,6 @@ impl Mailbox {
     pub(super) fn rights(&self) -> Rights {
         let counts = self.may_count.load(Ordering::Relaxed);
         Rights { counts, reads: !self.may_not_read.load(Ordering::Relaxed) }
-    }
-
-    /// The channel of the grants and transfers that have an echo; tell.lua and transfer.lua name it as well. Other pushes
-    /// would wake the caller's runtime in vain, and pile up on the server while that runtime is idle.
-    pub(super) fn echo_channel(&self) -> String {
-        self.tokens.channel() + ":echoes"
     }
 
     /// A connection is to be opened that listens.
@@ -175,12 +162,7 @@ impl Mailbox {
     ) -> Result<bool, RedisError> {
         let server = &*self.server;
         let is_beside = apart.is_none();
-        let listener = apart.unwrap_or(&mut *connection);
-        let listening = async {
-            // The scripts count the subscribers of the inbox, so it comes last.
-            listener.subscribe(self.echo_channel()).await?;
-            listener.subscribe(self.tokens.channel()).await
-        };
+        let listening = apart.unwrap_or(&mut *connection).subscribe(self.tokens.channel());
         let may_not_listen = refused(listening.await)?;
         // A user that may listen but not publish could not hand a lock on.
         let may_not_tell = refused(self.look(connection, sharding).await)?;
@@ -321,7 +303,7 @@ fn is_refused_beside(error: &RedisError) -> bool {
 }
 
 /// The push in a message of the server.
-pub(super) fn read_push(info: &PushInfo) -> Option<Push> {
+fn read_push(info: &PushInfo) -> Option<Push> {
     match (&info.kind, info.data.get(1)) {
         (PushKind::Message, Some(Value::BulkString(text))) => read(str::from_utf8(text).ok()?),
         _ => None,
@@ -337,14 +319,6 @@ fn read(text: &str) -> Option<Push> {
         "grant" => Some(Push::Grant { key, token }),
         "demand" => Some(Push::Demand { key, token }),
         "yielded" => Some(Push::Yielded { key, token }),
-        _ => {
-            let mut parts = what.strip_prefix("transfer:")?.split(':');
-            let secret = parts.next()?.parse().ok()?;
-            let numbers = match parts.next() {
-                Some(high) => read_numbers(high.as_bytes(), parts.next()?.parse().ok()?)?,
-                None => Numbers::NONE,
-            };
-            Some(Push::Transfer { key, token, secret, numbers })
-        }
+        _ => None,
     }
 }

@@ -26,7 +26,6 @@ impl RedisStore {
         aged: bool,
         give_up: Instant,
     ) -> Result<Option<StoredValue>, BackendError> {
-        self.connections().note_record_read();
         let call = match aged {
             true => Call::recorded(&self.inner.scripts, name),
             false => Call::get(&name.in_redis()),

@@ -324,12 +324,11 @@ impl ReplayServer {
                 let looks = !matches!(value, Value::Okay) && !matches!(asked, Asked::OfSet(_));
                 self.reserved(block, *numbers)? && (others == *told || !looks && !told)
             }
-            (Answer::Busy { ttl, foreign, stands }, Answered::Acquired(AcquireResponse::Busy { remaining, holder, listed, standing, kept, .. })) => {
+            (Answer::Busy { ttl, foreign }, Answered::Acquired(AcquireResponse::Busy { remaining, holder, listed, kept, .. })) => {
                 let waits = matches!(asked, Asked::Acquire { heard: true, .. });
                 remaining.is_some_and(|left| in_ticks(left) == u128::from(ttl))
                     && foreign == (holder.is_none() || *kept)
                     && *listed == (waits && !foreign)
-                    && stands == standing.is_some()
             }
             (Answer::Taken, Answered::Acquired(AcquireResponse::Taken))
             | (Answer::Free, Answered::Acquired(AcquireResponse::Free { .. }))
@@ -373,7 +372,7 @@ impl ReplayServer {
     /// Whether the pushes that came are those that the model's server has published. Managers that
     /// do not listen any more have got some all the same.
     pub(crate) fn check_pushes(
-        &mut self,
+        &self,
         pushes: &[Vec<Push>],
         served: &ServedView,
         after: &View,
@@ -390,12 +389,6 @@ impl ReplayServer {
             if !agrees {
                 return Err(format!("{real:?} came instead of {expected:?}"));
             }
-            if let ([ModelPush::Transfer { block, .. }], [Push::Transfer { numbers, .. }]) =
-                (&expected[..], &real[..])
-                && !self.reserved(*block, *numbers)?
-            {
-                return Err(format!("{numbers:?} were transferred instead of {block:?}"));
-            }
         }
         Ok(())
     }
@@ -410,14 +403,6 @@ impl ReplayServer {
                 ModelPush::Grant(_) => Push::Grant { key, token },
                 ModelPush::Demand(_) => Push::Demand { key, token },
                 ModelPush::Yielded(_) => Push::Yielded { key, token },
-                ModelPush::Transfer { from, .. } => {
-                    let Some(secret) = tokens.get(&from).and_then(OwnerToken::secret) else {
-                        return false;
-                    };
-                    // `check_pushes` compares the numbers.
-                    let Push::Transfer { numbers, .. } = *real else { return false };
-                    Push::Transfer { key, token, secret, numbers }
-                }
             }
     }
 

@@ -16,7 +16,7 @@ pub const SCRIPTS: Counted = &["eval", "evalsha"];
 
 /// What clients of `cache-lock` send besides opening connections.
 /// (Of an opening one EVAL counts, which looks what scripts may do.)
-/// Locks are taken, passed on, extended and released by scripts. A process that has to wait subscribes to its channels.
+/// Locks are taken, passed on, extended and released by scripts. A process that has to wait subscribes to its channel.
 pub const SENT_FOR_LOCKS: Counted = &["eval", "evalsha", "subscribe"];
 
 /// Reads the server's statistics. Those of other users of the server are among them, so the

@@ -13,7 +13,7 @@ use std::{
 use redis::{Cmd, RedisError, Value, aio::MultiplexedConnection};
 use tokio::runtime::Handle;
 
-use super::{Connections, echo::EchoSubscription};
+use super::Connections;
 use crate::{
     clock::Instant,
     error::BackendErrorKind,
@@ -49,7 +49,6 @@ pub(in crate::store::redis) struct Connection {
     pub(in crate::store::redis) number: u64,
     /// The connection on which the server is listened to, if it takes no other commands there.
     pub(super) apart: Option<MultiplexedConnection>,
-    pub(super) echoes: EchoSubscription,
     pub(super) destination: Destination,
     /// The time after which it needs new credentials.
     pub(super) renewal: Option<Duration>,
@@ -77,7 +76,6 @@ impl Connection {
             window,
             number,
             apart,
-            echoes: EchoSubscription::default(),
             destination,
             renewal,
             proven: AtomicBool::new(false),

@@ -71,9 +71,8 @@ fn replay(
         let many = |block: u16| u32::from(if block > 1 { block * scale } else { block });
         let mut real = |token: Token| {
             let sources = &sources[usize::from(token.manager)];
-            let retention =
-                if config.retains > 0 { Retention::UntilTransfer } else { Retention::Never };
-            tokens.entry(token).or_insert_with(|| sources.next_with(retention, false)).clone()
+            let retention = if config.retains > 0 { Retention::Allowed } else { Retention::Never };
+            tokens.entry(token).or_insert_with(|| sources.next_with(retention)).clone()
         };
         let asked = match served.request {
             Request::Set { token, expire, block } => {
@@ -123,7 +122,6 @@ fn replay(
                 expire: TICK * u32::from(expire),
             }),
             Request::Release { token, .. }
-            | Request::Transfer { token }
             | Request::Keep { token }
             | Request::Forget { token } => {
                 let yields = matches!(served.request, Request::Release { yields: true, .. });
@@ -131,8 +129,7 @@ fn replay(
                     .then(|| Instant::now() + TICK * u32::from(TIMES.keep));
                 let expire = TICK * u32::from(TIMES.expire);
                 let release = ReleaseRequest::new(real(token), expire, Instant::FAR);
-                let transfers = matches!(served.request, Request::Transfer { .. });
-                Asked::Release(ReleaseRequest { yields, keeps, transfers, ..release })
+                Asked::Release(ReleaseRequest { yields, keeps, ..release })
             }
         };
         let (value, pushes) = server.serve(&asked)?;
