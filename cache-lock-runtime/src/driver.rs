@@ -21,11 +21,13 @@ use std::{
 use tokio::{runtime, sync::Notify};
 
 use crate::{
-    clock::Instant,
-    error::{BackendError, BackendErrorKind},
-    mutex::Mutex,
-    signal::{Signal, wake_all},
-    timer_queue::{TimerId, TimerQueue},
+    types::error::{BackendError, BackendErrorKind},
+    util::{
+        clock::Instant,
+        mutex::Mutex,
+        signal::{Signal, wake_all},
+        timer_queue::{TimerId, TimerQueue},
+    },
 };
 
 /// How long a driver goes on after its manager was dropped, to send what is still to be sent.

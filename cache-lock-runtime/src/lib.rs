@@ -4,63 +4,46 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-mod acquire;
-mod blocking;
-mod clock;
-mod counts;
-mod deprecated;
+mod api;
 mod driver;
-mod error;
-mod fence;
+mod engine;
 mod fenced;
-mod flights;
-mod guard;
-mod key;
-mod key_queues;
-mod lease;
-mod lock_order;
-mod lock_set;
-mod log;
-mod manager;
-mod manager_core;
-mod metrics;
-mod mutex;
-mod number_hasher;
-mod options;
-mod owner;
 #[doc(hidden)]
 pub mod private;
 mod protocol;
-mod renew;
-mod scope;
-mod signal;
+#[cfg(feature = "redis")]
+mod redis;
 pub mod single_flight;
 mod store;
-mod ticket;
-mod timer_queue;
-mod unharmed;
+mod telemetry;
+mod types;
+mod util;
 
 #[doc(hidden)]
-pub use crate::deprecated::Released;
+pub use crate::api::deprecated::Released;
 #[cfg(feature = "mongodb")]
 pub use crate::fenced::FencedCollection;
-pub use crate::single_flight::{SingleFlight, SingleFlightError};
 #[cfg(feature = "redis")]
-pub use crate::store::redis::Credentials;
+pub use crate::redis::Credentials;
 #[cfg(feature = "tls")]
-pub use crate::store::redis::TlsConfig;
+pub use crate::redis::TlsConfig;
 pub use crate::{
-    blocking::{BlockingGuard, BlockingLockManager},
-    counts::LockStats,
-    error::{BackendError, BackendErrorKind, LockError, LostReason},
-    fence::FencingToken,
+    api::{
+        blocking::{BlockingGuard, BlockingLockManager},
+        guard::{LockGuard, UnfencedGuard},
+        lock_set::LockSet,
+        manager::{Holder, InHand, LockManager, LockManagerBuilder},
+        ticket::LockTicket,
+    },
     fenced::FenceError,
-    guard::{LockGuard, UnfencedGuard},
-    key::{KeyProblem, LockKey, LockKeyPart, PartWriter},
-    lock_set::LockSet,
-    manager::{Holder, InHand, LockManager, LockManagerBuilder},
-    options::{LockOptions, OnLost},
     protocol::messages::ReleaseOutcome,
+    single_flight::{SingleFlight, SingleFlightError},
     store::memory::MemoryStore,
-    ticket::LockTicket,
+    telemetry::counts::LockStats,
+    types::{
+        error::{BackendError, BackendErrorKind, LockError, LostReason},
+        fence::FencingToken,
+        key::{KeyProblem, LockKey, LockKeyPart, PartWriter},
+        options::{LockOptions, OnLost},
+    },
 };

@@ -3,13 +3,17 @@
 use std::pin::Pin;
 
 use crate::{
-    acquire,
-    error::LockError,
-    guard::{LockGuard, UnfencedGuard},
-    key::{LockKey, LockKeyPart},
-    lock_set::LockSet,
-    manager::LockManager,
-    options::LockOptions,
+    api::{
+        acquire,
+        guard::{LockGuard, UnfencedGuard},
+        lock_set::LockSet,
+        manager::LockManager,
+    },
+    types::{
+        error::LockError,
+        key::{LockKey, LockKeyPart},
+        options::LockOptions,
+    },
 };
 
 pub mod blocking;
@@ -20,7 +24,7 @@ pub mod records;
 mod report;
 
 pub use self::{check::*, names::*, report::*};
-pub use crate::key::KeyBuilder;
+pub use crate::types::key::KeyBuilder;
 
 /// The manager of the scope, else the installed one.
 ///

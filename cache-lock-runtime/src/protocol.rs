@@ -17,5 +17,4 @@ mod replay;
 mod tenure;
 #[cfg(all(test, feature = "redis"))]
 mod view;
-pub(crate) mod waiter;
 mod waiter_queue;

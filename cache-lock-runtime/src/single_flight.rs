@@ -16,15 +16,14 @@ use std::{any::TypeId, sync::Arc, time::Duration};
 
 use self::lead::FlightCall;
 use crate::{
-    clock::Instant,
-    error::LockError,
-    fence::FencingToken,
-    flights::{FlightId, Position},
-    key::LockKey,
-    log,
-    manager::LockManager,
-    manager_core::Core,
-    scope,
+    api::manager::LockManager,
+    engine::{
+        flights::{FlightId, Position},
+        manager_core::Core,
+        scope,
+    },
+    types::{error::LockError, fence::FencingToken, key::LockKey},
+    util::{clock::Instant, log},
 };
 
 mod error;

@@ -5,20 +5,16 @@ use std::{fmt::Debug, time::Duration};
 use tokio::runtime::Handle;
 
 use crate::{
-    clock::Instant,
-    error::BackendError,
-    fence::FencingToken,
-    key::LockKey,
-    manager::FoundRecord,
+    api::manager::FoundRecord,
     protocol::messages::{
         AcquireError, AcquireRequest, AcquireResponse, Adoption, Extended, Extension, Fate,
         Progress, ReleaseOutcome, ReleaseRequest,
     },
+    types::{error::BackendError, fence::FencingToken, key::LockKey},
+    util::clock::Instant,
 };
 
 pub(crate) mod memory;
-#[cfg(feature = "redis")]
-pub(crate) mod redis;
 #[cfg(feature = "serde")]
 pub(crate) mod values;
 
@@ -30,7 +26,7 @@ pub(crate) mod values;
 pub(crate) enum Store {
     Memory(memory::MemoryStore),
     #[cfg(feature = "redis")]
-    Redis(redis::RedisStore),
+    Redis(crate::redis::RedisStore),
 }
 
 #[cfg_attr(

@@ -12,7 +12,7 @@ use mongodb::{
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::FenceError;
-use crate::guard::LockGuard;
+use crate::api::guard::LockGuard;
 
 const DUPLICATE_KEY: i32 = 11000;
 

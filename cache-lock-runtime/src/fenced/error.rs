@@ -1,6 +1,9 @@
 //! Why a fenced write failed.
 
-use crate::{fence::FencingToken, guard::LockGuard, key::LockKey};
+use crate::{
+    api::guard::LockGuard,
+    types::{fence::FencingToken, key::LockKey},
+};
 
 /// The reason why a fenced write failed.
 ///

@@ -3,8 +3,8 @@
 use std::borrow::Borrow;
 
 use crate::{
-    blocking::BlockingGuard, error::LockError, guard::UnfencedGuard, key::LockKey,
-    manager::LockManager, options::LockOptions,
+    api::{blocking::BlockingGuard, guard::UnfencedGuard, manager::LockManager},
+    types::{error::LockError, key::LockKey, options::LockOptions},
 };
 
 /// # Errors

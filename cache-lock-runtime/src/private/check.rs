@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::options::{MAX_EXPIRE, MAX_RETAIN, MIN_EXPIRE};
+use crate::types::options::{MAX_EXPIRE, MAX_RETAIN, MIN_EXPIRE};
 
 /// `expire = PATH`
 ///

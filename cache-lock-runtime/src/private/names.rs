@@ -13,7 +13,7 @@ pub use core::{
     result::Result::{Err, Ok},
 };
 
-use crate::{error::LockError, manager::LockManager};
+use crate::{api::manager::LockManager, types::error::LockError};
 
 /// The manager that `with` names. The type of the parameter makes a reference, a `Box` or an `Arc` do as
 /// well.

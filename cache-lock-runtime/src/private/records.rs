@@ -1,6 +1,6 @@
 //! How the `cache-lock` command finds the records of a lock and reads owner tokens.
 
-use crate::{
+use crate::types::{
     error::LockError,
     key::LockKey,
     owner::{is_kept, is_retainable, process_in},

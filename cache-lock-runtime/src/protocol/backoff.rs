@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use crate::clock::Instant;
+use crate::util::clock::Instant;
 
 /// The pauses at first: critical sections are mostly short.
 const SHORTEST: Duration = Duration::from_micros(400);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use crate::clock::Instant;
+use crate::util::clock::Instant;
 
 /// Hand-overs while another manager is known to wait.
 const HAND_OVERS: u32 = 128;

@@ -5,9 +5,11 @@ use std::{sync::Arc, task::Waker, time::Duration};
 use super::{
     cohort::YieldTimes,
     messages::{AcquireRequest, ReleaseRequest},
-    waiter::Waiter,
 };
-use crate::{clock::Instant, key::LockKey, lease::attempt, owner::TokenSource};
+use crate::{
+    types::{key::LockKey, lease::attempt, owner::TokenSource, waiter::Waiter},
+    util::clock::Instant,
+};
 
 /// A waiter that is not polled within this time, or within a tenth of its lease, loses its turn.
 const POLLED_WITHIN: Duration = Duration::from_millis(100);

@@ -1,9 +1,7 @@
 //! The state of one key: its local waiters, and how far their manager has come with it.
 
-use super::{
-    backoff::Backoff, phase::Phase, tenure::Tenure, waiter::Refusal, waiter_queue::WaiterQueue,
-};
-use crate::clock::Instant;
+use super::{backoff::Backoff, phase::Phase, tenure::Tenure, waiter_queue::WaiterQueue};
+use crate::{types::waiter::Refusal, util::clock::Instant};
 
 #[derive(Debug)]
 pub(crate) struct KeyQueue {

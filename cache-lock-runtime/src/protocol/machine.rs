@@ -9,13 +9,15 @@ use super::{
     messages::{AcquireError, AcquireRequest, AcquireResponse, Fate, ReleaseRequest, RequestKind},
     phase::{Pending, Phase, Registered, Releasing},
     tenure::Tenure,
-    waiter::{Refusal, Waiter},
 };
 use crate::{
-    clock::Instant,
-    error::{BackendError, BackendErrorKind},
-    options::MIN_EXPIRE,
-    owner::OwnerToken,
+    types::{
+        error::{BackendError, BackendErrorKind},
+        options::MIN_EXPIRE,
+        owner::OwnerToken,
+        waiter::{Refusal, Waiter},
+    },
+    util::clock::Instant,
 };
 
 mod adopt;

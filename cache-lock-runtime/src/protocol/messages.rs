@@ -4,7 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::sync::mpsc;
 
-use crate::{clock::Instant, error::BackendError, fence::Numbers, key::LockKey, owner::OwnerToken};
+use crate::{
+    types::{error::BackendError, fence::Numbers, key::LockKey, owner::OwnerToken},
+    util::clock::Instant,
+};
 
 /// A request for a lock.
 #[derive(Clone, Debug)]

@@ -6,9 +6,11 @@ use super::{
     effects::{Env, TakeOver},
     messages::RequestKind,
     tenure::Tenure,
-    waiter::Waiter,
 };
-use crate::{clock::Instant, owner::OwnerToken};
+use crate::{
+    types::{owner::OwnerToken, waiter::Waiter},
+    util::clock::Instant,
+};
 
 #[derive(Debug)]
 pub(super) enum Phase {

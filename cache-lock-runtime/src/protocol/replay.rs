@@ -30,8 +30,8 @@ use super::{
     view::Seen,
 };
 use crate::{
-    owner::{OwnerToken, TokenSource},
-    store::redis::replay::{Asked, ReplayServer, TICK, TIMES, Tokens},
+    redis::replay::{Asked, ReplayServer, TICK, TIMES, Tokens},
+    types::owner::{OwnerToken, TokenSource},
 };
 
 mod manager;
@@ -303,11 +303,12 @@ impl Replay<'_> {
                     }
                     let yields = matches!(request, Request::Release { yields: true, .. });
                     // What is sent again, or by the store.
-                    let again = ReleaseRequest::new(token, TICK * 4, crate::clock::Instant::FAR);
+                    let again =
+                        ReleaseRequest::new(token, TICK * 4, crate::util::clock::Instant::FAR);
                     let released = own.unwrap_or(ReleaseRequest { yields, ..again });
                     // In the model the lock is kept for a time that begins here.
-                    let keeps =
-                        keeps.then(|| crate::clock::Instant::now() + TICK * u32::from(TIMES.keep));
+                    let keeps = keeps
+                        .then(|| crate::util::clock::Instant::now() + TICK * u32::from(TIMES.keep));
                     Asked::Release(ReleaseRequest { keeps, ..released })
                 }
                 Request::Extend { token, expire } => {

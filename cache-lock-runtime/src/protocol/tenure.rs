@@ -4,13 +4,16 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{cohort::Cohort, effects::Env, waiter::Waiter};
+use super::{cohort::Cohort, effects::Env};
 use crate::{
-    clock::Instant,
-    fence::Numbers,
-    lease::{Lease, LeaseTerms, valid_until},
-    options::Settings,
-    owner::OwnerToken,
+    types::{
+        fence::Numbers,
+        lease::{Lease, LeaseTerms, valid_until},
+        options::Settings,
+        owner::OwnerToken,
+        waiter::Waiter,
+    },
+    util::clock::Instant,
 };
 
 /// Lasts from the response that grants a lock to the request that ends its token.

@@ -7,9 +7,11 @@ use super::{
     key_queue::KeyQueue,
     phase::{Pending, Phase, Registered, Retained},
     tenure::Tenure,
-    waiter::Waiter,
 };
-use crate::{clock::Instant, fence::Numbers, lease::Lease, options::Settings, owner::OwnerToken};
+use crate::{
+    types::{fence::Numbers, lease::Lease, options::Settings, owner::OwnerToken, waiter::Waiter},
+    util::clock::Instant,
+};
 
 /// How far the manager has come.
 #[derive(Debug)]

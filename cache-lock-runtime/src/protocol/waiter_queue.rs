@@ -5,8 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::waiter::Waiter;
-use crate::clock::Instant;
+use crate::{types::waiter::Waiter, util::clock::Instant};
 
 /// Each step costs a logarithm of the number of waiters: all waiters of a key may leave in the same moment,
 /// each under the lock of the key.

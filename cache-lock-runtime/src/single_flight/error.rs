@@ -1,6 +1,6 @@
 //! What can go wrong with a flight.
 
-use crate::error::LockError;
+use crate::types::error::LockError;
 
 /// The reason why a single flight returned no value.
 ///

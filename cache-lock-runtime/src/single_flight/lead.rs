@@ -15,14 +15,17 @@ use super::{
     within,
 };
 use crate::{
-    acquire,
-    clock::Instant,
-    error::LockError,
-    fence::FencingToken,
-    flights::{FlightId, FlightOutcome, Leader},
-    guard::UnfencedGuard,
-    manager_core::Core,
-    options::{OnLost, Settings},
+    api::{acquire, guard::UnfencedGuard},
+    engine::{
+        flights::{FlightId, FlightOutcome, Leader},
+        manager_core::Core,
+    },
+    types::{
+        error::LockError,
+        fence::FencingToken,
+        options::{OnLost, Settings},
+    },
+    util::clock::Instant,
 };
 
 #[cfg(feature = "serde")]

@@ -4,8 +4,10 @@ use std::{marker::PhantomData, sync::Arc, time::Duration};
 
 #[cfg(feature = "serde")]
 use super::record::ValueRecord;
-use crate::flights::SharedValue;
-use crate::{error::LockError, options::LockOptions};
+use crate::{
+    engine::flights::SharedValue,
+    types::{error::LockError, options::LockOptions},
+};
 
 /// The longest time for which a value is recorded.
 #[cfg(feature = "serde")]

@@ -6,13 +6,11 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::fingerprint::fingerprint;
 use crate::{
-    clock::Instant,
-    error::LockError,
-    guard::UnfencedGuard,
-    key::LockKey,
-    log,
-    manager_core::Core,
+    api::guard::UnfencedGuard,
+    engine::manager_core::Core,
     store::values::{StoredValue, ValueName},
+    types::{error::LockError, key::LockKey},
+    util::{clock::Instant, log},
 };
 
 /// How values `T` are recorded.

@@ -1,6 +1,6 @@
 //! Which local flights a piece of code is computed in.
 //!
-//! A flight under a lock is known by its lease; see [`scope`](crate::scope).
+//! A flight under a lock is known by its lease; see [`scope`](crate::engine::scope).
 
 use std::{
     cell::RefCell,
@@ -8,7 +8,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use crate::flights::FlightId;
+use crate::engine::flights::FlightId;
 
 thread_local! {
     static WITHIN: RefCell<Vec<(u64, FlightId)>> = const { RefCell::new(Vec::new()) };

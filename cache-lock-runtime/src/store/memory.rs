@@ -11,16 +11,17 @@ use tokio::sync::Notify;
 
 use super::Store;
 use crate::{
-    clock::Instant,
-    fence::{FencingToken, Numbers},
-    key::LockKey,
-    manager::FoundRecord,
-    mutex::Mutex,
-    owner::{OwnerToken, kept_in_memory},
+    api::manager::FoundRecord,
     protocol::messages::{
         AcquireRequest, AcquireResponse, Adoption, Extended, Extension, ReleaseOutcome,
         ReleaseRequest, RequestKind,
     },
+    types::{
+        fence::{FencingToken, Numbers},
+        key::LockKey,
+        owner::{OwnerToken, kept_in_memory},
+    },
+    util::{clock::Instant, mutex::Mutex},
 };
 
 mod faults;

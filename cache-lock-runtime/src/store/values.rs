@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use super::Store;
-use crate::{clock::Instant, error::BackendError, key::LockKey, owner::OwnerToken};
+use crate::{
+    types::{error::BackendError, key::LockKey, owner::OwnerToken},
+    util::clock::Instant,
+};
 
 /// The record of a single flight's value: each version of a key's values has its own.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -5,11 +5,9 @@ use std::sync::Arc;
 
 use super::Machine;
 use crate::{
-    clock::Instant,
-    fence::Numbers,
-    lease::Lease,
-    owner::OwnerToken,
-    protocol::{cohort::Cohort, messages::ReleaseRequest, tenure::Tenure, waiter::Waiter},
+    protocol::{cohort::Cohort, messages::ReleaseRequest, tenure::Tenure},
+    types::{fence::Numbers, lease::Lease, owner::OwnerToken, waiter::Waiter},
+    util::clock::Instant,
 };
 
 impl Machine<'_> {

@@ -1,7 +1,7 @@
 //! A request that its connection has no room for yet.
 
 use super::Machine;
-use crate::owner::OwnerToken;
+use crate::types::owner::OwnerToken;
 
 impl Machine<'_> {
     /// The asker does not drive its request any longer. A request that was not sent is dropped if no waiter needs

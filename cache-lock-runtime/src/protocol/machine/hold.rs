@@ -4,16 +4,13 @@ use std::{mem, sync::Arc};
 
 use super::Machine;
 use crate::{
-    clock::Instant,
-    lease::Lease,
-    owner::OwnerToken,
-    protocol::{
-        cohort::Succession,
-        effects::LeaseEvent,
-        phase::Phase,
-        tenure::Tenure,
+    protocol::{cohort::Succession, effects::LeaseEvent, phase::Phase, tenure::Tenure},
+    types::{
+        lease::Lease,
+        owner::OwnerToken,
         waiter::{Refusal, Waiter},
     },
+    util::clock::Instant,
 };
 
 impl Machine<'_> {

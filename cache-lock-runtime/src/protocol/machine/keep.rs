@@ -2,13 +2,13 @@
 
 use super::Machine;
 use crate::{
-    clock::Instant,
     protocol::{
         messages::{ReleaseRequest, RequestKind},
         phase::{Phase, Registered},
         tenure::Tenure,
-        waiter::Refusal,
     },
+    types::waiter::Refusal,
+    util::clock::Instant,
 };
 
 impl Machine<'_> {

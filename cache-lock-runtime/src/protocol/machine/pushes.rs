@@ -2,13 +2,12 @@
 
 use super::Machine;
 use crate::{
-    options::MAX_EXPIRE,
-    owner::OwnerToken,
     protocol::{
         effects::LeaseEvent,
         messages::{ReleaseRequest, RequestKind},
         phase::{Phase, Registered},
     },
+    types::{options::MAX_EXPIRE, owner::OwnerToken},
 };
 
 impl Machine<'_> {

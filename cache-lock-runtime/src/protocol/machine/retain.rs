@@ -7,14 +7,16 @@ use std::{mem, sync::Arc, time::Duration};
 
 use super::Machine;
 use crate::{
-    lease::Lease,
-    owner::{OwnerToken, Retention},
     protocol::{
         cohort::Succession,
         effects::LeaseEvent,
         messages::RequestKind,
         phase::{Pending, Phase, Registered, Retained},
         tenure::Tenure,
+    },
+    types::{
+        lease::Lease,
+        owner::{OwnerToken, Retention},
         waiter::Waiter,
     },
 };

@@ -2,13 +2,15 @@ use std::time::Duration;
 
 use super::*;
 use crate::{
-    error::LostReason,
-    fence::Numbers,
-    key::LockKey,
-    lease::Lease,
-    options::{OnLost, Settings},
-    owner::TokenSource,
     protocol::{cohort::YieldTimes, effects::LeaseEvent, waiter_queue::WaiterQueue},
+    types::{
+        error::LostReason,
+        fence::Numbers,
+        key::LockKey,
+        lease::Lease,
+        options::{OnLost, Settings},
+        owner::TokenSource,
+    },
 };
 
 const EXPIRE: Duration = Duration::from_secs(10);

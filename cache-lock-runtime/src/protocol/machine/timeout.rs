@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use super::Machine;
 use crate::{
-    clock::Instant,
-    error::{BackendError, BackendErrorKind},
-    protocol::{
-        phase::{Pending, Phase},
+    protocol::phase::{Pending, Phase},
+    types::{
+        error::{BackendError, BackendErrorKind},
         waiter::{Refusal, Waiter},
     },
+    util::clock::Instant,
 };
 
 impl Machine<'_> {

@@ -12,13 +12,6 @@ use redis::Value;
 
 use super::is_being_released;
 use crate::{
-    clock::Instant,
-    error::{BackendError, BackendErrorKind, LostReason},
-    fence::FencingToken,
-    key::LockKey,
-    lease::{Lease, drift},
-    options::{MAX_EXPIRE, OnLost, Settings},
-    owner::{OwnerToken, TokenSource},
     protocol::{
         cohort::{Succession, YieldTimes},
         effects::{Effects, Env, LeaseEvent},
@@ -26,9 +19,18 @@ use crate::{
         machine::Machine,
         messages::{AcquireError, AcquireRequest, AcquireResponse, Extended, Fate, Push},
         view::Seen,
+    },
+    redis::replay::{Answered, Asked, TICK, Tokens},
+    types::{
+        error::{BackendError, BackendErrorKind, LostReason},
+        fence::FencingToken,
+        key::LockKey,
+        lease::{Lease, drift},
+        options::{MAX_EXPIRE, OnLost, Settings},
+        owner::{OwnerToken, TokenSource},
         waiter::Waiter,
     },
-    store::redis::replay::{Answered, Asked, TICK, Tokens},
+    util::clock::Instant,
 };
 
 /// The longest time that a request may take.

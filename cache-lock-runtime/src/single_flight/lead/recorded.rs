@@ -4,19 +4,16 @@ use std::{pin::pin, time::Duration};
 
 use super::FlightCall;
 use crate::{
-    acquire,
-    clock::Instant,
-    error::LockError,
-    fence::FencingToken,
-    flights::{Leader, Position},
-    guard::UnfencedGuard,
-    log,
+    api::{acquire, guard::UnfencedGuard},
+    engine::flights::{Leader, Position},
     single_flight::{
         error::SingleFlightError,
         options::Failures,
         record::{Destination, Lookup, ValueRecord},
     },
     store::values::ValueName,
+    types::{error::LockError, fence::FencingToken},
+    util::{clock::Instant, log},
 };
 
 impl<T, K, P> FlightCall<'_, T, K, P>

@@ -6,9 +6,11 @@ use tokio::sync::Notify;
 
 use super::MemoryStore;
 use crate::{
-    error::{BackendError, BackendErrorKind},
-    key::LockKey,
     protocol::messages::ReleaseRequest,
+    types::{
+        error::{BackendError, BackendErrorKind},
+        key::LockKey,
+    },
 };
 
 #[derive(Default)]

@@ -8,9 +8,9 @@ use std::{
 
 use super::MemoryStore;
 use crate::{
-    clock::Instant,
-    owner::OwnerToken,
     store::values::{StoredValue, ValueName},
+    types::owner::OwnerToken,
+    util::clock::Instant,
 };
 
 /// The values of single flights. Values that are over are removed when the next one is read, and each is read before it is
@@ -23,7 +23,7 @@ pub(super) struct Values {
 }
 
 impl MemoryStore {
-    pub(in crate::store) fn recorded(&self, name: &ValueName) -> Option<StoredValue> {
+    pub(crate) fn recorded(&self, name: &ValueName) -> Option<StoredValue> {
         let now = Instant::now();
         let mut records = self.records.lock();
         records.values.remove_ended(now);
@@ -31,7 +31,7 @@ impl MemoryStore {
         Some(StoredValue { text: text.as_bytes().to_vec(), remaining: *ends - now })
     }
 
-    pub(in crate::store) fn record(
+    pub(crate) fn record(
         &self,
         name: &ValueName,
         token: &OwnerToken,

@@ -1,0 +1,9 @@
+//! What users call: managers, guards, sets and tickets.
+
+pub(crate) mod acquire;
+pub(crate) mod blocking;
+pub(crate) mod deprecated;
+pub(crate) mod guard;
+pub(crate) mod lock_set;
+pub(crate) mod manager;
+pub(crate) mod ticket;

@@ -1,0 +1,207 @@
+//! An acquisition from the call to the guard.
+
+use std::{pin::pin, slice, sync::Arc, time::Duration};
+
+use tracing::field::Empty;
+
+use super::guard::UnfencedGuard;
+use crate::{
+    driver::Running,
+    engine::{key_queues::Acquire, manager_core::Core, scope},
+    types::{
+        error::{BackendError, BackendErrorKind, LockError},
+        key::LockKey,
+        lease::Lease,
+        options::{LockOptions, Settings},
+        waiter::{Refusal, Waiter},
+    },
+    util::{
+        clock::Instant,
+        log::{self, Span},
+    },
+};
+
+/// Acquires `key`, or says why not. All of it ends by `timeout`, or by the bound of one attempt if
+/// that is longer. `fenced`: the grant has a number.
+pub(crate) async fn acquire(
+    manager: &Arc<Core>,
+    key: LockKey,
+    options: &LockOptions,
+    fenced: bool,
+) -> Result<UnfencedGuard, LockError> {
+    let started = Instant::now();
+    let settings = settings(manager, &key, options, fenced)?;
+    let enclosing = enclosing(manager, slice::from_ref(&key), settings.timeout)?;
+    let guard = wait(manager, key, settings, enclosing, started).await?;
+    // The task may have yielded since the grant, for so long that a shutdown has released the lock.
+    if manager.is_closed() {
+        return Err(LockError::ShutDown);
+    }
+    guard.lease().begin();
+    Ok(guard)
+}
+
+/// The settings for a lock, if the manager is open. Starts its thread.
+pub(crate) fn settings(
+    manager: &Core,
+    key: &LockKey,
+    options: &LockOptions,
+    fenced: bool,
+) -> Result<Settings, LockError> {
+    if manager.is_closed() {
+        return Err(LockError::ShutDown);
+    }
+    let settings = manager.prefixes.refined(key, options).resolve(&manager.defaults, fenced)?;
+    manager.start().map_err(|error| LockError::backend(key, Duration::ZERO, error))?;
+    Ok(settings)
+}
+
+/// The lease whose body asks for locks, if the keys are valid and no enclosing body holds one of them. The keys are sorted.
+pub(crate) fn enclosing(
+    manager: &Core,
+    keys: &[LockKey],
+    timeout: Duration,
+) -> Result<Option<Arc<Lease>>, LockError> {
+    for key in keys {
+        key.validate().map_err(|problem| LockError::InvalidKey { key: key.clone(), problem })?;
+    }
+    let enclosing = scope::enclosing();
+    let outer = enclosing.iter().flat_map(|lease| scope::enclosing_of(lease, manager.id));
+    let mut held: Vec<_> = outer.map(|lease| lease.key.clone()).collect();
+    held.reverse();
+    if let Some(key) = held.iter().find(|key| keys.binary_search(key).is_ok()) {
+        return Err(LockError::Nested { key: key.clone() });
+    }
+    // A caller that does not wait blocks no other.
+    if !timeout.is_zero() && held.len() + keys.len() > 1 {
+        manager.order.check(&held, keys);
+    }
+    Ok(enclosing)
+}
+
+/// Waits for a lock, from `started` on.
+pub(crate) async fn wait(
+    manager: &Arc<Core>,
+    key: LockKey,
+    settings: Settings,
+    enclosing: Option<Arc<Lease>>,
+    started: Instant,
+) -> Result<UnfencedGuard, LockError> {
+    // A shutdown waits for it, and so for what it takes back.
+    let running = manager.driver.running();
+    let call = Acquisition { manager, key, settings, enclosing, started, _running: running };
+    let mut acquire = call.begin();
+    if let Some(acquired) = acquire.at_once() {
+        let guard = UnfencedGuard::new(Arc::clone(manager), acquired, Duration::ZERO);
+        log::debug!(
+            key = %call.key, fence = guard.fence(), waited = ?guard.waited(), "lock acquired"
+        );
+        drop(acquire);
+        drop(call);
+        // Otherwise a loop of calls that need not wait keeps its thread from all other tasks.
+        tokio::task::coop::consume_budget().await;
+        return Ok(guard);
+    }
+    // Boxed, since a lock must not make its user's own future large.
+    Box::pin(call.wait(acquire)).await
+}
+
+/// One call of `acquire`.
+struct Acquisition<'a> {
+    manager: &'a Arc<Core>,
+    key: LockKey,
+    settings: Settings,
+    enclosing: Option<Arc<Lease>>,
+    started: Instant,
+    _running: Running,
+}
+
+impl<'a> Acquisition<'a> {
+    /// Waiting for another holder ends then.
+    fn patience(&self) -> Instant {
+        self.started + self.settings.timeout
+    }
+
+    /// All waiting ends then.
+    fn end(&self) -> Instant {
+        self.patience().max(self.started + self.manager.attempt(self.settings.expire))
+    }
+
+    fn begin(&self) -> Acquire<'a> {
+        let enclosing = self.enclosing.clone();
+        let waiter = Waiter::new(self.settings, enclosing, self.patience(), self.end());
+        self.manager.queues.acquire(&self.key, waiter)
+    }
+
+    async fn wait(self, acquire: Acquire<'a>) -> Result<UnfencedGuard, LockError> {
+        let key = &self.key;
+        let _waiter = self.manager.counts.waiter(key);
+        let span = Span::new(
+            || tracing::debug_span!("cache_lock.acquire", %key, waited = Empty, outcome = Empty),
+        );
+        let acquired = span.around(pin!(self.guard(acquire))).await;
+        let waited = self.started.elapsed();
+        let outcome = match &acquired {
+            Ok(_) => "acquired",
+            Err(Refusal::Busy { .. }) => "contended",
+            Err(Refusal::Backend(_)) => "failed",
+            Err(Refusal::ShutDown) => "shut down",
+        };
+        span.record(waited, outcome);
+        let _entered = span.enter();
+        let Self { manager, key, .. } = &self;
+        match acquired {
+            Ok(guard) => {
+                log::debug!(%key, fence = guard.fence(), ?waited, "lock acquired");
+                Ok(guard)
+            }
+            // Asking again has no use, whatever the server said in the end.
+            Err(_) if manager.is_closed() => Err(LockError::ShutDown),
+            Err(Refusal::Busy { no_expiry, holder }) => {
+                manager.counts.contended(key, self.settings.timeout);
+                log::debug!(%key, ?waited, "lock contended");
+                Err(LockError::Contended { key: key.clone(), waited, no_expiry, holder })
+            }
+            Err(Refusal::Backend(error)) => {
+                manager.counts.failed(key);
+                log::debug!(%key, ?waited, %error, "lock not acquired");
+                Err(LockError::backend(key, waited, error))
+            }
+            Err(Refusal::ShutDown) => Err(LockError::ShutDown),
+        }
+    }
+
+    /// Waits for a guard.
+    async fn guard(&self, mut acquire: Acquire<'a>) -> Result<UnfencedGuard, Refusal> {
+        let manager = self.manager;
+        loop {
+            let acquired = match acquire.await {
+                Some(acquired) => acquired?,
+                // The caller was not polled for a while, and is now. It waits on as the last of the queue.
+                None if Instant::now() < self.end() => {
+                    acquire = self.begin();
+                    continue;
+                }
+                None => {
+                    let message = "the lock was granted, but the caller was not polled in time, so \
+                                   the next waiter got it; check whether the caller's runtime is \
+                                   blocked or overloaded";
+                    let error = BackendError::new(BackendErrorKind::Stalled, message);
+                    return Err(Refusal::Backend(error));
+                }
+            };
+            let now = Instant::now();
+            // The process may have been stopped since the answer, so the clock counts.
+            if manager.is_closed() || !acquired.lease.is_valid(now) {
+                manager.give_back(&acquired);
+                if manager.is_closed() {
+                    return Err(Refusal::ShutDown);
+                }
+                acquire = self.begin();
+                continue;
+            }
+            // The guard is made before anything is logged: a subscriber may panic.
+            return Ok(UnfencedGuard::new(Arc::clone(manager), acquired, now - self.started));
+        }
+    }
+}

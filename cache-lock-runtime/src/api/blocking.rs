@@ -1,0 +1,265 @@
+//! Locks for threads that run no async code.
+
+mod park;
+mod polled;
+
+use std::{borrow::Borrow, fmt, ops::Deref, pin::pin, sync::Arc, time::Duration};
+
+use super::{
+    acquire,
+    guard::{LockGuard, UnfencedGuard},
+    manager::LockManager,
+    ticket::LockTicket,
+};
+use crate::{
+    engine::manager_core::Core,
+    protocol::messages::ReleaseOutcome,
+    types::{error::LockError, key::LockKey, options::LockOptions},
+};
+
+/// A [`LockManager`] with blocking methods, returned by [`LockManager::blocking`].
+///
+/// Use it in a synchronous `main`, `std::thread`, rayon or `tokio::task::spawn_blocking`. It needs
+/// no runtime, because the manager's own thread sends the requests and renews the leases.
+///
+/// In a tokio task, a blocking call would block the runtime's thread, so it fails with
+/// [`LockError::InAsyncCode`]. The check does not detect a task under `tokio::task::unconstrained`
+/// or a task of another async runtime. There the call blocks the thread.
+///
+/// ```
+/// use cache_lock::{LockManager, LockOptions};
+///
+/// // Over Redis: `LockManager::builder().connect_lazy("redis://..")?`
+/// let locks = LockManager::in_memory().blocking();
+/// let guard = locks.acquire("job", &LockOptions::new())?;
+/// assert!(guard.token().as_i64() > 0);
+/// guard.release()?;
+/// locks.shutdown()?;
+/// # Ok::<(), cache_lock::LockError>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct BlockingLockManager {
+    manager: LockManager,
+}
+
+impl BlockingLockManager {
+    pub(crate) fn new(manager: LockManager) -> Self {
+        Self { manager }
+    }
+
+    /// Acquires a lock with the manager's default options, as [`LockManager::lock`] does.
+    ///
+    /// # Errors
+    /// The same as [`acquire`](Self::acquire).
+    pub fn lock(&self, key: impl Into<LockKey>) -> Result<BlockingGuard, LockError> {
+        self.acquire(key, &LockOptions::new())
+    }
+
+    /// Acquires a lock with the manager's default options, or returns `None` if it is held.
+    ///
+    /// # Errors
+    /// The same as [`try_acquire`](Self::try_acquire).
+    pub fn try_lock(&self, key: impl Into<LockKey>) -> Result<Option<BlockingGuard>, LockError> {
+        self.try_acquire(key, &LockOptions::new())
+    }
+
+    /// Acquires a lock, blocking the thread up to the `timeout` of the options if it is held.
+    ///
+    /// The time limits are those of [`LockManager::acquire`].
+    ///
+    /// # Errors
+    /// The same as [`LockManager::acquire`], and [`LockError::InAsyncCode`].
+    pub fn acquire(
+        &self,
+        key: impl Into<LockKey>,
+        options: &LockOptions,
+    ) -> Result<BlockingGuard, LockError> {
+        let guard = wait(self.manager.core(), self.manager.acquire(key, options))?;
+        Ok(BlockingGuard { guard })
+    }
+
+    /// Acquires a lock without a fencing token, like [`LockManager::acquire_unfenced`].
+    ///
+    /// # Errors
+    /// The same as [`acquire`](Self::acquire).
+    pub fn acquire_unfenced(
+        &self,
+        key: impl Into<LockKey>,
+        options: &LockOptions,
+    ) -> Result<BlockingGuard<UnfencedGuard>, LockError> {
+        let core = self.manager.core();
+        let guard = wait(core, acquire::acquire(core, key.into(), options, false))?;
+        Ok(BlockingGuard { guard })
+    }
+
+    /// Acquires a lock without waiting, or returns `None` if it is held.
+    ///
+    /// # Errors
+    /// The same as [`acquire`](Self::acquire), except for [`LockError::Contended`].
+    pub fn try_acquire(
+        &self,
+        key: impl Into<LockKey>,
+        options: &LockOptions,
+    ) -> Result<Option<BlockingGuard>, LockError> {
+        let guard = wait(self.manager.core(), self.manager.try_acquire(key, options))?;
+        Ok(guard.map(|guard| BlockingGuard { guard }))
+    }
+
+    /// Takes over a lock from another process, like [`LockManager::adopt`].
+    ///
+    /// # Errors
+    /// The same as [`LockManager::adopt`], and [`LockError::InAsyncCode`], which leaves the ticket
+    /// valid.
+    pub fn adopt(
+        &self,
+        ticket: &LockTicket,
+        options: &LockOptions,
+    ) -> Result<BlockingGuard, LockError> {
+        let guard = wait(self.manager.core(), self.manager.adopt(ticket, options))?;
+        Ok(BlockingGuard { guard })
+    }
+
+    /// Runs a body while holding a lock.
+    ///
+    /// If the body returns a `Result`, it is nested in the `Result` of this call.
+    ///
+    /// A synchronous body cannot be cancelled. If its lease is lost, it keeps running and its value
+    /// is returned, regardless of [`LockOptions::on_lost`]. Check
+    /// [`is_lost`](UnfencedGuard::is_lost) between steps, and fence writes with
+    /// [`token`](LockGuard::token).
+    ///
+    /// ```
+    /// use cache_lock::{LockManager, LockOptions};
+    ///
+    /// let locks = LockManager::in_memory().blocking();
+    /// let done = locks.run("job", &LockOptions::new(), |lock| {
+    ///     (0..10).take_while(|_step| !lock.is_lost()).count()
+    /// })?;
+    /// assert_eq!(done, 10);
+    /// # Ok::<(), cache_lock::LockError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// The same as [`acquire`](Self::acquire), in which case the body did not run. A failed release
+    /// never replaces the body's value.
+    pub fn run<T>(
+        &self,
+        key: impl Into<LockKey>,
+        options: &LockOptions,
+        body: impl FnOnce(&BlockingGuard) -> T,
+    ) -> Result<T, LockError> {
+        let guard = self.acquire(key, options)?;
+        let value = guard.hold_to_end(|| body(&guard));
+        guard.finish();
+        Ok(value)
+    }
+
+    /// Runs a closure in which the attribute uses this manager instead of the installed one.
+    ///
+    /// Other threads do not inherit the scope. See [`LockManager::scope`].
+    pub fn scope<T>(&self, body: impl FnOnce() -> T) -> T {
+        park::block_on(self.manager.scope(async { body() }))
+    }
+
+    /// Shuts the manager down for all of its handles, like [`LockManager::shutdown`].
+    ///
+    /// # Errors
+    /// [`LockError::InAsyncCode`], which leaves the manager running.
+    pub fn shutdown(&self) -> Result<(), LockError> {
+        wait(self.manager.core(), async {
+            self.manager.shutdown().await;
+            Ok(())
+        })
+    }
+}
+
+/// A held lock with blocking methods. Dropping the guard releases the lock without waiting for the
+/// server.
+///
+/// It dereferences to a [`LockGuard`], or to an [`UnfencedGuard`] if it came from
+/// [`acquire_unfenced`](BlockingLockManager::acquire_unfenced).
+#[must_use = "the lock is released when the guard is dropped"]
+pub struct BlockingGuard<G = LockGuard> {
+    guard: G,
+}
+
+impl<G: Borrow<UnfencedGuard> + Into<UnfencedGuard>> BlockingGuard<G> {
+    /// Extends the lease, like [`UnfencedGuard::extend`].
+    ///
+    /// # Errors
+    /// The same as [`UnfencedGuard::extend`], and [`LockError::InAsyncCode`], which leaves the
+    /// lease unchanged.
+    pub fn extend(&self, duration: Duration) -> Result<(), LockError> {
+        let guard = self.guard.borrow();
+        wait(guard.manager(), guard.extend(duration))
+    }
+
+    /// Releases the lock and waits for the server's response, like [`UnfencedGuard::release`].
+    ///
+    /// # Errors
+    /// The same as [`UnfencedGuard::release`], and [`LockError::InAsyncCode`], in which case the
+    /// lock is released in the background.
+    pub fn release(self) -> Result<ReleaseOutcome, LockError> {
+        let guard = self.guard.into();
+        let core = Arc::clone(guard.manager());
+        wait(&core, guard.release())
+    }
+
+    /// Runs a body inside of the lease, whatever becomes of that.
+    pub(crate) fn hold_to_end<T>(&self, body: impl FnOnce() -> T) -> T {
+        park::block_on(self.guard.borrow().hold_to_end(pin!(async { body() })))
+    }
+
+    /// Releases as the options or the manager say, after a body has ended.
+    pub(crate) fn finish(self) {
+        let guard = self.guard.into();
+        let core = Arc::clone(guard.manager());
+        // The outcome is the body's; a failure is logged, and the release tried again.
+        let _ = wait(&core, async {
+            guard.finish().await;
+            Ok(())
+        });
+    }
+}
+
+impl BlockingGuard {
+    /// Converts the guard into a ticket for another process, like [`LockGuard::into_ticket`].
+    ///
+    /// # Errors
+    /// The same as [`LockGuard::into_ticket`], and [`LockError::InAsyncCode`], in which case the
+    /// lock is released in the background.
+    pub fn into_ticket(self) -> Result<LockTicket, LockError> {
+        let core = Arc::clone(self.guard.manager());
+        wait(&core, self.guard.into_ticket())
+    }
+}
+
+impl<G> Deref for BlockingGuard<G> {
+    type Target = G;
+
+    fn deref(&self) -> &G {
+        &self.guard
+    }
+}
+
+impl<G: fmt::Debug> fmt::Debug for BlockingGuard<G> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.guard.fmt(f)
+    }
+}
+
+/// Blocks the thread until `future` is ready.
+fn wait<T>(
+    core: &Core,
+    future: impl Future<Output = Result<T, LockError>>,
+) -> Result<T, LockError> {
+    if polled::is_polled() {
+        return Err(LockError::InAsyncCode);
+    }
+    // `future` starts it as well, and returns the error.
+    let _ = core.start();
+    // Requests go over the connection of the manager's thread. The thread may have entered a runtime that nothing
+    // drives, or that waits for this call.
+    let _entered = core.driver.handle().map(|runtime| runtime.enter());
+    park::block_on(future)
+}

@@ -1,0 +1,576 @@
+//! The guard: a lock while it is held.
+
+use std::{
+    borrow::Borrow,
+    fmt, mem,
+    ops::Deref,
+    panic::{RefUnwindSafe, UnwindSafe},
+    pin::{Pin, pin},
+    sync::Arc,
+    time::Duration,
+};
+
+use tracing::field::Empty;
+
+#[cfg(feature = "serde")]
+use crate::types::owner::OwnerToken;
+use crate::{
+    driver::Running,
+    engine::{
+        key_queues::{Acquired, Ending},
+        manager_core::Core,
+        scope,
+    },
+    protocol::messages::{Extended, Extension, ReleaseOutcome, ReleaseRequest},
+    telemetry::metrics::Prefix,
+    types::{
+        error::{BackendError, BackendErrorKind, LockError, LostReason},
+        fence::FencingToken,
+        key::LockKey,
+        lease::Lease,
+        options::{OnLost, check_lease},
+    },
+    util::{
+        clock::Instant,
+        log::{self, Span},
+    },
+};
+
+/// A held lock with a fencing token. Dropping the guard releases the lock.
+///
+/// It adds [`token`](Self::token) to [`UnfencedGuard`], to which it dereferences. That type
+/// documents renewal, loss and release.
+///
+/// Bind the guard to a name: `let _ = locks.acquire(..)` drops it and releases the lock
+/// immediately.
+#[must_use = "the lock is released when the guard is dropped"]
+pub struct LockGuard {
+    guard: UnfencedGuard,
+    token: FencingToken,
+}
+
+impl LockGuard {
+    /// # Errors
+    /// The guard again, if its grant has no number.
+    pub(crate) fn new(guard: UnfencedGuard) -> Result<Self, LockError> {
+        match guard.acquired.lease.fence {
+            Some(token) => Ok(Self { guard, token }),
+            None => {
+                let message = "the lock was granted without a fencing token";
+                let error = BackendError::new(BackendErrorKind::Server, message);
+                Err(LockError::backend(guard.key(), guard.waited, error))
+            }
+        }
+    }
+
+    /// Returns the fencing token of this acquisition. Pass it with the writes that the lock
+    /// protects.
+    #[must_use]
+    pub fn token(&self) -> FencingToken {
+        self.token
+    }
+
+    /// Returns the key of the lock.
+    #[must_use]
+    pub fn key(&self) -> &LockKey {
+        self.guard.key()
+    }
+
+    /// Returns how long the caller waited for the lock.
+    #[must_use]
+    pub fn waited(&self) -> Duration {
+        self.guard.waited()
+    }
+
+    /// Returns the time until the lease expires unless it is extended, or zero if the lock is lost.
+    #[must_use]
+    pub fn remaining(&self) -> Duration {
+        self.guard.remaining()
+    }
+
+    /// Returns `true` if the lock is lost, or may be lost.
+    #[must_use]
+    pub fn is_lost(&self) -> bool {
+        self.guard.is_lost()
+    }
+
+    /// Waits until the lease is lost, and returns the reason.
+    ///
+    /// It stays pending while the lock is held. See [`UnfencedGuard::lost`] for an example.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. A later call reports a loss that happened in between.
+    pub async fn lost(&self) -> LostReason {
+        self.guard.lost().await
+    }
+
+    /// Extends the lease to end `duration` from now, unless it already ends later.
+    ///
+    /// Range: 100 ms to 24 h.
+    ///
+    /// # Errors
+    /// The same as [`UnfencedGuard::extend`].
+    ///
+    /// # Cancel safety
+    /// After a cancelled call, the lease is either unchanged or extended.
+    pub async fn extend(&self, duration: Duration) -> Result<(), LockError> {
+        self.guard.extend(duration).await
+    }
+
+    /// Releases the lock, like [`UnfencedGuard::release`].
+    ///
+    /// # Errors
+    /// The same as [`UnfencedGuard::release`].
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the lock is released in the background.
+    pub async fn release(self) -> Result<ReleaseOutcome, LockError> {
+        self.guard.release().await
+    }
+}
+
+impl Deref for LockGuard {
+    type Target = UnfencedGuard;
+
+    fn deref(&self) -> &UnfencedGuard {
+        &self.guard
+    }
+}
+
+impl Borrow<UnfencedGuard> for LockGuard {
+    fn borrow(&self) -> &UnfencedGuard {
+        &self.guard
+    }
+}
+
+/// Discards the fencing token and keeps the lock.
+impl From<LockGuard> for UnfencedGuard {
+    fn from(guard: LockGuard) -> Self {
+        guard.guard
+    }
+}
+
+impl fmt::Debug for LockGuard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.guard.fmt(f)
+    }
+}
+
+/// A held lock without a fencing token. Dropping the guard releases the lock.
+///
+/// Without a token, acquiring a free lock takes one plain command. Bind the guard to a name:
+/// `let _ = locks.acquire_unfenced(..)` drops it and releases the lock immediately.
+///
+/// The manager renews the lease in the background while the guard lives, unless
+/// [`LockOptions::renew`](crate::LockOptions::renew) is off. The lock can still be lost: see
+/// [`lost`](Self::lost).
+///
+/// Dropping the guard does not wait for the server, and works outside a runtime and during a panic.
+/// If the server is unreachable, the manager retries the release in the background. If that fails
+/// too, the lock becomes free when its lease expires. Use [`release`](Self::release) to wait for
+/// the outcome.
+///
+/// With [`hold_at_least`](crate::LockOptions::hold_at_least), call `release` or
+/// [`shutdown`](crate::LockManager::shutdown) before the program exits. Otherwise the request that
+/// makes the server keep the lock may never be sent.
+#[must_use = "the lock is released when the guard is dropped"]
+pub struct UnfencedGuard {
+    manager: Arc<Core>,
+    acquired: Acquired,
+    /// How long it was waited for.
+    waited: Duration,
+    /// The prefix under which it counts.
+    prefix: Prefix,
+    state: GuardState,
+}
+
+// A panic in the user's code cannot leave a lease half changed: that code never runs under the lease's mutex.
+impl UnwindSafe for UnfencedGuard {}
+impl RefUnwindSafe for UnfencedGuard {}
+
+#[derive(Debug)]
+enum GuardState {
+    Held,
+    /// The lease has ended on this side, and the server is to be told.
+    Releasing(ReleaseRequest),
+    Done,
+}
+
+impl UnfencedGuard {
+    pub(crate) fn new(manager: Arc<Core>, acquired: Acquired, waited: Duration) -> Self {
+        let prefix = manager.counts.acquired(&acquired.lease.key, waited);
+        manager.renewer.enter(&acquired.lease);
+        Self { manager, acquired, waited, prefix, state: GuardState::Held }
+    }
+
+    pub(crate) fn manager(&self) -> &Arc<Core> {
+        &self.manager
+    }
+
+    /// The number of this grant, if its caller needs one.
+    pub(crate) fn fencing_token(&self) -> Option<FencingToken> {
+        self.acquired.lease.fence
+    }
+
+    /// The number of this grant, for the log.
+    pub(crate) fn fence(&self) -> Option<i64> {
+        self.acquired.lease.fence()
+    }
+
+    /// Under which token the store knows the lock, and how long it does.
+    #[cfg(feature = "serde")]
+    pub(crate) fn owner(&self) -> (&OwnerToken, Duration) {
+        (&self.acquired.lease.owner, self.acquired.lease.settings.expire)
+    }
+
+    /// Returns the key of the lock.
+    #[must_use]
+    pub fn key(&self) -> &LockKey {
+        &self.acquired.lease.key
+    }
+
+    /// Returns how long the caller waited for the lock.
+    #[must_use]
+    pub fn waited(&self) -> Duration {
+        self.waited
+    }
+
+    /// Returns the time until the lease expires unless it is extended, or zero if the lock is lost.
+    #[must_use]
+    pub fn remaining(&self) -> Duration {
+        match self.acquired.lease.lost_reason() {
+            Some(_) => Duration::ZERO,
+            None => self.acquired.lease.deadline() - Instant::now(),
+        }
+    }
+
+    /// Returns `true` if the lock is lost, or may be lost.
+    #[must_use]
+    pub fn is_lost(&self) -> bool {
+        self.acquired.lease.lost_reason().is_some()
+    }
+
+    /// Waits until the lease is lost, and returns the reason.
+    ///
+    /// It stays pending while the lock is held.
+    ///
+    /// ```
+    /// # use cache_lock::{LockManager, LockOptions};
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// # let locks = LockManager::in_memory();
+    /// # async fn work() {}
+    /// # mod tokio { pub use ::tokio::select; }
+    /// let guard = locks.acquire("job", &LockOptions::new()).await?;
+    /// tokio::select! {
+    ///     () = work() => {}
+    ///     reason = guard.lost() => eprintln!("stopped: {reason}"),
+    /// }
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. A later call reports a loss that happened in between.
+    pub async fn lost(&self) -> LostReason {
+        loop {
+            let loss = self.acquired.lease.loss();
+            if let Some(reason) = self.acquired.lease.lost_reason() {
+                return reason;
+            }
+            loss.await;
+        }
+    }
+
+    /// Extends the lease to end `duration` from now, unless it already ends later.
+    ///
+    /// Range: 100 ms to 24 h.
+    ///
+    /// # Errors
+    /// - [`LockError::Lost`] if the lease has already ended.
+    /// - [`LockError::Backend`] if the request failed, or in a forked process. The lease is then
+    ///   either unchanged or extended.
+    /// - [`LockError::InvalidOption`] if `duration` is out of range or would exceed `max_hold`.
+    ///
+    /// # Cancel safety
+    /// After a cancelled call, the lease is either unchanged or extended.
+    pub async fn extend(&self, duration: Duration) -> Result<(), LockError> {
+        check_lease("extend", duration)?;
+        let lease = &self.acquired.lease;
+        let check = || lease.check(Instant::now());
+        check()?;
+        self.check_process()?;
+        let started = Instant::now();
+        if started + duration > lease.last_end() {
+            let limit = "it would exceed `max_hold`";
+            return Err(LockError::InvalidOption { option: "extend", value: duration, limit });
+        }
+        let give_up = self.manager.attempt_end(started, lease.settings.expire);
+        let (key, token) = (lease.key.clone(), lease.owner.clone());
+        // It may be sent as late as that.
+        lease.extends(give_up, duration);
+        let extension = [Extension { key, token, expire: duration }];
+        let extended = self.manager.store.extend(&extension, give_up, |_| (), give_up).await;
+        let (sent_at, kept) =
+            extended.map_err(|source| LockError::backend(&lease.key, started.elapsed(), source))?;
+        if kept == [Extended::Kept] {
+            lease.extended(Instant::now(), sent_at, duration);
+        } else {
+            self.manager.queues.gone(lease);
+        }
+        check()
+    }
+
+    /// Releases the lock and waits for the server's response.
+    ///
+    /// No request is sent if the lock passes to a waiter of this manager, or if the lease is
+    /// [retained](crate::LockOptions::retain).
+    ///
+    /// If the server is unresponsive, the call returns within two attempts (1 s each by default).
+    /// If the server responds but is overloaded, the release waits in the queue until its lease
+    /// expires.
+    ///
+    /// # Errors
+    /// [`LockError::Backend`] if the request failed. The manager then retries the release in the
+    /// background until the lease expires. In a forked process, the lease belongs to the parent, so
+    /// the call fails with [`BackendErrorKind::Forked`](crate::BackendErrorKind::Forked) and
+    /// releases nothing.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the lock is released in the background.
+    pub async fn release(self) -> Result<ReleaseOutcome, LockError> {
+        self.release_in_time().await.map(|(released, _)| released)
+    }
+
+    /// Releases the lock, and says whether its lease had not ended before.
+    pub(crate) async fn release_in_time(mut self) -> Result<(ReleaseOutcome, bool), LockError> {
+        self.check_process()?;
+        let running = self.manager.driver.running();
+        let (over, in_time) = match self.state {
+            GuardState::Held => self.let_go(Instant::now()),
+            GuardState::Releasing(_) | GuardState::Done => (None, true),
+        };
+        let released = match over {
+            Some(released) => released,
+            // Boxed, since a lock must not make its user's own future large.
+            None => Box::pin(Self::tell_server(running, self, in_time)).await?,
+        };
+        Ok((released, in_time))
+    }
+
+    /// Releases the lock on the server. `in_time`: its lease had not ended before.
+    async fn tell_server(
+        // Dropped last: a shutdown waits for what the drop of the guard begins.
+        _running: Running,
+        mut guard: Self,
+        in_time: bool,
+    ) -> Result<ReleaseOutcome, LockError> {
+        let GuardState::Releasing(request) = &guard.state else {
+            return Ok(ReleaseOutcome::Released);
+        };
+        let started = Instant::now();
+        let (store, key) = (&guard.manager.store, &guard.acquired.lease.key);
+        // However short the lease was, it is good to know what became of it.
+        let give_up = started + guard.manager.attempt_timeout;
+        let span = Span::new(
+            || tracing::debug_span!("cache_lock.release", %key, waited = Empty, outcome = Empty),
+        );
+        let mut released = span.around(pin!(store.release(key, request, give_up))).await;
+        let waited = started.elapsed();
+        if let Ok(released) = &mut released {
+            *released =
+                answered(&guard.manager, &guard.acquired, *released, in_time, started + waited);
+            guard.state = GuardState::Done;
+        }
+        let outcome = match &released {
+            Ok(ReleaseOutcome::Released) => "released",
+            Ok(ReleaseOutcome::AlreadyExpired) => "already expired",
+            Ok(ReleaseOutcome::Unknown) => "unknown",
+            Err(_) => "failed",
+        };
+        span.record(waited, outcome);
+        let _entered = span.enter();
+        match released {
+            Ok(released) => {
+                let held = started - guard.acquired.lease.acquired();
+                log::debug!(%key, ?released, ?waited, ?held, "lock released");
+                Ok(released)
+            }
+            Err(source) => {
+                // The next try, in the background, warns if it fails as well.
+                log::debug!(%key, error = %source, "lock not released yet");
+                Err(LockError::backend(key, waited, source))
+            }
+        }
+    }
+
+    /// Ends the lease on this side. Returns the request that the server is still to be sent and whether the lease had
+    /// not ended before, or the outcome.
+    pub(crate) fn begin_release(
+        &mut self,
+        now: Instant,
+    ) -> Result<(ReleaseRequest, bool), ReleaseOutcome> {
+        let (outcome, in_time) = match self.state {
+            GuardState::Held => self.let_go(now),
+            GuardState::Releasing(_) | GuardState::Done => (None, true),
+        };
+        match &self.state {
+            GuardState::Releasing(request) => Ok((request.clone(), in_time)),
+            GuardState::Held | GuardState::Done => Err(outcome.unwrap_or(ReleaseOutcome::Released)),
+        }
+    }
+
+    /// The server has answered the release. Returns the outcome for the caller.
+    pub(crate) fn end_release(
+        &mut self,
+        found: ReleaseOutcome,
+        in_time: bool,
+        now: Instant,
+    ) -> ReleaseOutcome {
+        self.state = GuardState::Done;
+        answered(&self.manager, &self.acquired, found, in_time, now)
+    }
+
+    /// The lease is the process's that acquired it.
+    pub(crate) fn check_process(&self) -> Result<(), LockError> {
+        let checked = self.manager.driver.check_process();
+        checked.map_err(|source| LockError::backend(self.key(), Duration::ZERO, source))
+    }
+
+    /// Ends the lease on this side. Returns what came of it, unless the server is still to be told,
+    /// and whether it had not ended before.
+    fn let_go(&mut self, now: Instant) -> (Option<ReleaseOutcome>, bool) {
+        let (ending, in_time) = self.manager.end(&self.acquired, now);
+        let lease = &self.acquired.lease;
+        // A lease that drained during a shutdown is released in time, but its holder has seen it as lost.
+        let in_time = in_time && !lease.is_known_as_lost();
+        self.manager.counts.let_go(self.prefix, lease, now, in_time);
+        let released = match ending {
+            Ending::Release(_) if lease.lost_reason_by(now) == Some(LostReason::Gone) => {
+                self.manager.queues.released(&self.acquired, now);
+                ReleaseOutcome::AlreadyExpired
+            }
+            Ending::Release(request) => {
+                self.state = GuardState::Releasing(request);
+                return (None, in_time);
+            }
+            Ending::Released(released) => released,
+            Ending::Over if in_time => ReleaseOutcome::Released,
+            Ending::Over => ReleaseOutcome::AlreadyExpired,
+        };
+        self.state = GuardState::Done;
+        let held = now - self.acquired.lease.acquired();
+        log::debug!(key = %self.acquired.lease.key, ?released, ?held, "lock released");
+        (Some(released), in_time)
+    }
+
+    /// Polls a body for as long as the lease lasts.
+    ///
+    /// With [`OnLost::Cancel`] the clock is looked at before each poll, and a body whose lease is
+    /// over is not polled again. A body that is ready in a poll that began in time has won.
+    pub(crate) async fn hold<F: Future>(
+        &self,
+        mut body: Pin<&mut F>,
+    ) -> Result<F::Output, LockError> {
+        let lease = &self.acquired.lease;
+        if lease.settings.on_lost == OnLost::Finish {
+            return Ok(self.hold_to_end(body).await);
+        }
+        let mut loss = None;
+        std::future::poll_fn(|context| {
+            let _busy = lease.busy();
+            let now = Instant::now();
+            lease.check(now)?;
+            let polled = scope::poll_in(lease, body.as_mut(), context);
+            if polled.is_pending() {
+                lease.watch(&mut loss, now, context)?;
+            }
+            polled.map(Ok)
+        })
+        .await
+    }
+
+    pub(crate) fn lease(&self) -> &Arc<Lease> {
+        &self.acquired.lease
+    }
+
+    /// Polls a body to its end, whatever becomes of the lease.
+    pub(crate) async fn hold_to_end<F: Future>(&self, mut body: Pin<&mut F>) -> F::Output {
+        let _busy = self.acquired.lease.busy();
+        std::future::poll_fn(|context| scope::poll_in(&self.acquired.lease, body.as_mut(), context))
+            .await
+    }
+
+    /// Releases as the options or the manager say, after a body has ended, as far as that goes without
+    /// waiting. Returns the guard if it has to be [released](Self::finish).
+    pub(crate) fn finish_at_once(mut self) -> Option<Self> {
+        let lease = &self.acquired.lease;
+        // A retained lock is not free when the call returns, so there is no answer to wait for.
+        let background = lease.settings.background_release || lease.owner.is_retainable();
+        // The program may end when the call returns, and a lock that the server does not keep yet is free after its lease.
+        let background = background && lease.settings.hold_at_least.is_zero();
+        if !background && !self.manager.queues.ends_at_once(&self.acquired) {
+            return Some(self);
+        }
+        // A shutdown waits for this thread, though the lease has left the renewer.
+        let _running = self.manager.driver.running();
+        if self.let_go(Instant::now()).0.is_some() {
+            return None;
+        }
+        // Otherwise the waiter has gone meanwhile.
+        if background
+            && let GuardState::Releasing(request) = mem::replace(&mut self.state, GuardState::Done)
+        {
+            self.manager.queues.release_nearby(&self.acquired.entry, request);
+            return None;
+        }
+        Some(self)
+    }
+
+    /// Releases after a body has ended. The outcome of the release never takes the place of the
+    /// body's: failures are logged, and tried again in the background.
+    pub(crate) async fn finish(self) {
+        if let Some(guard) = self.finish_at_once() {
+            let _ = guard.release().await;
+        }
+    }
+}
+
+/// Takes note of the answer to a release, and returns the outcome for the caller. `in_time`: the lease had not ended before.
+fn answered(
+    manager: &Core,
+    acquired: &Acquired,
+    found: ReleaseOutcome,
+    in_time: bool,
+    now: Instant,
+) -> ReleaseOutcome {
+    let passed_on = !manager.queues.released(acquired, now);
+    match found {
+        // The pass of a caller that came meanwhile was faster.
+        ReleaseOutcome::AlreadyExpired if passed_on && in_time => ReleaseOutcome::Released,
+        found => found,
+    }
+}
+
+impl Drop for UnfencedGuard {
+    fn drop(&mut self) {
+        if matches!(self.state, GuardState::Done) {
+            return;
+        }
+        let _running = self.manager.driver.running();
+        if matches!(self.state, GuardState::Held) {
+            let _ = self.let_go(Instant::now());
+        }
+        if let GuardState::Releasing(request) = mem::replace(&mut self.state, GuardState::Done) {
+            self.manager.queues.release_detached(&self.acquired.entry, request);
+        }
+    }
+}
+
+impl fmt::Debug for UnfencedGuard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LockGuard")
+            .field("key", &self.acquired.lease.key)
+            .field("token", &self.acquired.lease.fence())
+            .field("lost", &self.acquired.lease.lost_reason())
+            .finish_non_exhaustive()
+    }
+}

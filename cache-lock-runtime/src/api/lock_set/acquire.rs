@@ -1,0 +1,156 @@
+//! The acquisition of a set.
+
+use std::sync::Arc;
+
+use super::{LockSet, all, check};
+use crate::{
+    api::{
+        acquire,
+        guard::{LockGuard, UnfencedGuard},
+    },
+    engine::{manager_core::Core, scope},
+    types::{
+        error::{BackendError, BackendErrorKind, LockError},
+        key::LockKey,
+        lease::drift,
+        options::{LockOptions, Settings},
+        waiter::{Refusal, Waiter},
+    },
+    util::clock::Instant,
+};
+
+/// The most locks of a set: a script that asks for more would hold up the server's other clients.
+const MAX_LOCKS: usize = 1000;
+
+/// Acquires locks in the order of their keys, so that two callers never wait for each other. All that are free are
+/// requested at once, up to the first that is taken; that one is waited for as a single lock is, and so on.
+pub(crate) async fn acquire_all(
+    manager: &Arc<Core>,
+    mut keys: Vec<LockKey>,
+    options: &LockOptions,
+) -> Result<LockSet, LockError> {
+    let started = Instant::now();
+    keys.sort_unstable();
+    keys.dedup();
+    let Some(first) = keys.first().filter(|_| keys.len() <= MAX_LOCKS) else {
+        return Err(LockError::InvalidSet { locks: keys.len() });
+    };
+    // One lease is as long as the other, so the options of the first key are those of all.
+    let settings = acquire::settings(manager, first, options, true)?;
+    acquire::enclosing(manager, &keys, settings.timeout)?;
+    let attempt = manager.attempt(settings.expire);
+    let end = started + settings.timeout.max(attempt);
+    // Free locks are still requested for one attempt after the wait has ended.
+    let last_request = end + attempt;
+    let mut guards = Vec::with_capacity(keys.len());
+    loop {
+        let rest = &keys[guards.len()..];
+        if rest.len() > 1 && manager.store.supports_set(rest.iter()) {
+            acquire_free(manager, rest, settings, started, end, &mut guards).await?;
+        }
+        if let Some(next) = keys.get(guards.len()) {
+            if Instant::now() >= last_request {
+                manager.counts.failed(next);
+                let error = out_of_time(guards.len(), keys.len());
+                return Err(LockError::backend(next, started.elapsed(), error));
+            }
+            let enclosing = scope::enclosing();
+            let guard = acquire::wait(manager, next.clone(), settings, enclosing, started).await?;
+            guards.push(LockGuard::new(guard)?);
+        }
+        if guards.len() < keys.len() {
+            continue;
+        }
+        // Otherwise a loop of calls that need not wait keeps its thread from all other tasks.
+        tokio::task::coop::consume_budget().await;
+        let give_up = Instant::now().min(last_request) + attempt;
+        let aligned = align(manager, &guards, give_up).await;
+        if manager.is_closed() {
+            return Err(LockError::ShutDown);
+        }
+        let now = Instant::now();
+        let aligned = aligned.map_err(|error| LockError::backend(first, now - started, error));
+        match aligned.and_then(|()| check(&guards, now)) {
+            Ok(()) => break,
+            Err(error) if now >= end => return Err(error),
+            // One was lost while another one was waited for, or could not be extended.
+            Err(_) => guards.clear(),
+        }
+    }
+    // After the last await: a set that its caller never receives must not be kept for `hold_at_least`.
+    guards.iter().for_each(|guard| guard.lease().begin());
+    Ok(LockSet { guards })
+}
+
+fn out_of_time(acquired: usize, locks: usize) -> BackendError {
+    let message = format!(
+        "only {acquired} of {locks} locks were acquired within the timeout; raise `timeout`, or lock fewer keys at once (behind a \
+         proxy each lock takes a round trip, unless the URL has `sharded=false`)"
+    );
+    BackendError::new(BackendErrorKind::Timeout, message)
+}
+
+/// Makes the times of all leases count from the last grant, and extends the leases that end earlier than the last one. A
+/// set that one request has granted needs neither.
+async fn align(manager: &Core, guards: &[LockGuard], give_up: Instant) -> Result<(), BackendError> {
+    let leases = guards.iter().map(|guard| guard.lease());
+    let Some(last) = leases.clone().max_by_key(|lease| lease.acquired()) else { return Ok(()) };
+    let mut behind = Vec::new();
+    for lease in leases {
+        if !lease.count_from(last.acquired()) {
+            continue;
+        }
+        // Its timer may be set for the end of `max_hold`, which has moved.
+        manager.renewer.enter(lease);
+        // A difference within the allowance for clock drift is not worth a round trip.
+        if lease.deadline() + drift(lease.settings.expire) < last.deadline() {
+            behind.push(lease);
+        }
+    }
+    let batches = behind.chunks(manager.store.leases_per_request());
+    let requests = batches.map(|batch| Box::pin(manager.renewer.refresh(batch, give_up)));
+    all(requests.collect()).await.into_iter().collect()
+}
+
+/// Acquires the locks before the first that is taken, for a call that has `started` before.
+async fn acquire_free(
+    manager: &Arc<Core>,
+    keys: &[LockKey],
+    settings: Settings,
+    started: Instant,
+    end: Instant,
+    guards: &mut Vec<LockGuard>,
+) -> Result<(), LockError> {
+    let _running = manager.driver.running();
+    // These waiters time out at once: each gets its lock or a refusal with the response.
+    let asked = Instant::now();
+    let waiter = || Waiter::new(settings, scope::enclosing(), asked, end);
+    let (mut waits, request) = manager.queues.acquire_all(keys, asked, waiter);
+    if let Some(request) = request {
+        request.await;
+    }
+    let mut now = Instant::now();
+    for (wait, key) in waits.iter_mut().zip(keys) {
+        let mut outcome = wait.at_once().map(Ok);
+        if outcome.is_none() {
+            outcome = wait.await;
+            now = Instant::now();
+        }
+        let acquired = match outcome {
+            Some(Ok(acquired)) => acquired,
+            // Another request would take the time of another attempt.
+            Some(Err(Refusal::Backend(error))) if now >= end => {
+                manager.counts.failed(key);
+                return Err(LockError::backend(key, started.elapsed(), error));
+            }
+            _ => break,
+        };
+        if !acquired.lease.is_valid(now) {
+            manager.give_back(&acquired);
+            break;
+        }
+        let guard = UnfencedGuard::new(Arc::clone(manager), acquired, now - started);
+        guards.push(LockGuard::new(guard)?);
+    }
+    Ok(())
+}

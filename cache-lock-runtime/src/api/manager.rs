@@ -1,0 +1,488 @@
+//! The lock manager: what a program has one of.
+
+use std::{
+    fmt,
+    panic::{RefUnwindSafe, UnwindSafe},
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
+
+use super::{
+    acquire,
+    blocking::BlockingLockManager,
+    guard::{LockGuard, UnfencedGuard},
+    lock_set::{self, LockSet},
+};
+use crate::{
+    engine::{manager_core::Core, scope},
+    store::memory::MemoryStore,
+    telemetry::counts::LockStats,
+    types::{error::LockError, key::LockKey, options::LockOptions},
+    util::clock::Instant,
+};
+
+pub(crate) use self::operator::FoundRecord;
+pub use self::{builder::LockManagerBuilder, operator::Holder, stats::InHand};
+
+mod builder;
+mod leadership;
+mod operator;
+mod stats;
+
+/// Acquires locks, renews them while they are held, and releases them.
+///
+/// Create one manager when the program starts, and [install](Self::install) it so that the
+/// attribute finds it. Clones are handles to the same manager. A manager works with any number of
+/// runtimes. It renews leases on its own thread, so a body that blocks does not delay renewal.
+///
+/// ```no_run
+/// # async fn main_() -> Result<(), cache_lock::LockError> {
+/// use cache_lock::LockManager;
+///
+/// let locks = LockManager::connect("redis://127.0.0.1/").await?;
+/// locks.install()?;
+/// // .. run the program ..
+/// locks.shutdown().await;
+/// # Ok(()) }
+/// ```
+///
+/// When the last handle and the last guard are dropped, the manager finishes its pending releases
+/// and its thread exits.
+#[derive(Clone)]
+pub struct LockManager {
+    core: Arc<Core>,
+}
+
+// A panic of the user's code never leaves a manager half changed: that code runs outside of its locks, or its panic is caught.
+impl UnwindSafe for LockManager {}
+impl RefUnwindSafe for LockManager {}
+
+impl LockManager {
+    /// Returns a builder for a manager with custom settings.
+    pub fn builder() -> LockManagerBuilder {
+        LockManagerBuilder::default()
+    }
+
+    /// Connects to a Redis server.
+    ///
+    /// | connection | URL |
+    /// |---|---|
+    /// | TCP | `redis://[user[:password]@]host[:port][/database]` |
+    /// | TLS (feature `tls`) | the same with `rediss://` |
+    /// | Unix socket | `unix:///path` |
+    /// | Sentinel | `redis-sentinel://[user[:password]@]host[:port][/database]?sentinelServiceName=NAME&node=host:port` |
+    ///
+    /// With Sentinel, add one `node` for each sentinel after the first. The manager connects to the
+    /// primary that the sentinels report.
+    ///
+    /// Without an async runtime, use `LockManager::builder().connect_lazy(url)?` and
+    /// [`blocking`](Self::blocking).
+    ///
+    /// # Errors
+    /// [`LockError::Connect`] if the URL is invalid, or if no usable server is reached within 5 s.
+    ///
+    /// # Cancel safety
+    /// Cancelling leaves nothing behind.
+    #[cfg(feature = "redis")]
+    pub async fn connect(url: &str) -> Result<Self, LockError> {
+        Self::builder().connect(url).await
+    }
+
+    /// Creates a manager whose locks are in memory, and so exclude only tasks of this process.
+    ///
+    /// Use it in tests, and in programs that can run without a server.
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// use cache_lock::{LockKey, LockManager, LockOptions};
+    ///
+    /// let locks = LockManager::in_memory();
+    /// let guard = locks.acquire(LockKey::new("room").part(42), &LockOptions::new()).await?;
+    /// assert_eq!(guard.key().as_str(), "room:42");
+    /// guard.release().await?;
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    #[must_use]
+    pub fn in_memory() -> Self {
+        LockManagerBuilder::default().build_in_memory(MemoryStore::new()).into()
+    }
+
+    /// Makes this the manager that the attribute uses, for the rest of the process.
+    ///
+    /// # Errors
+    /// [`LockError::AlreadyInstalled`] if a manager is already installed.
+    pub fn install(&self) -> Result<(), LockError> {
+        scope::install(&self.core)
+    }
+
+    /// Returns the manager that the attribute would use here: the manager of the innermost
+    /// [scope](Self::scope), or else the [installed](Self::install) one.
+    ///
+    /// # Errors
+    /// [`LockError::NoManager`] if there is neither.
+    pub fn current() -> Result<Self, LockError> {
+        scope::core().map(Self::from)
+    }
+
+    /// Runs a future in which the attribute uses this manager instead of the installed one.
+    ///
+    /// A spawned task does not inherit the scope, so give it its own: `spawn(locks.scope(future))`.
+    /// A server spawns a task for its requests, so a scope around the server does not cover them.
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// use cache_lock::LockManager;
+    ///
+    /// # async fn reserve() {}
+    /// LockManager::in_memory().scope(async { reserve().await }).await;
+    /// # });
+    /// ```
+    ///
+    /// # Cancel safety
+    /// The same as `future`.
+    pub fn scope<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
+        scope::with_core(Arc::clone(&self.core), future)
+    }
+
+    /// Acquires a lock with the manager's default options. Dropping the guard releases the lock.
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// let locks = cache_lock::LockManager::in_memory();
+    /// let guard = locks.lock("report").await?;
+    /// assert!(locks.try_lock("report").await?.is_none());
+    /// guard.release().await?;
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    ///
+    /// # Errors
+    /// The same as [`acquire`](Self::acquire). Unlike a mutex, it does not wait forever: it returns
+    /// [`LockError::Contended`] after the manager's [`timeout`](LockManagerBuilder::timeout).
+    ///
+    /// # Cancel safety
+    /// The same as [`acquire`](Self::acquire).
+    pub async fn lock(&self, key: impl Into<LockKey>) -> Result<LockGuard, LockError> {
+        self.acquire(key, &LockOptions::new()).await
+    }
+
+    /// Acquires a lock with the manager's default options, or returns `None` if it is held.
+    ///
+    /// # Errors
+    /// The same as [`try_acquire`](Self::try_acquire).
+    ///
+    /// # Cancel safety
+    /// The same as [`acquire`](Self::acquire).
+    pub async fn try_lock(&self, key: impl Into<LockKey>) -> Result<Option<LockGuard>, LockError> {
+        self.try_acquire(key, &LockOptions::new()).await
+    }
+
+    /// Acquires a lock, waiting up to the `timeout` of the options if it is held.
+    ///
+    /// The call returns within `timeout`, even if the server is down or unresponsive. If one
+    /// attempt is longer than `timeout`, it returns within that attempt:
+    /// [`attempt_timeout`](LockManagerBuilder::attempt_timeout), 1 s by default and at most half of
+    /// the lease.
+    ///
+    /// # Errors
+    /// - [`LockError::Contended`] if the lock was held until the timeout.
+    /// - [`LockError::Backend`] if the request to the server failed.
+    /// - [`LockError::Nested`] if an enclosing body of this task holds the lock.
+    /// - [`LockError::InvalidOption`], [`LockError::InvalidKey`] and [`LockError::ShutDown`].
+    ///
+    /// # Cancel safety
+    /// Cancelling at any point leaves no lock behind. If a request in flight acquires the lock, the
+    /// manager releases it in the background.
+    pub async fn acquire(
+        &self,
+        key: impl Into<LockKey>,
+        options: &LockOptions,
+    ) -> Result<LockGuard, LockError> {
+        LockGuard::new(acquire::acquire(&self.core, key.into(), options, true).await?)
+    }
+
+    /// Acquires a lock without a fencing token.
+    ///
+    /// A free lock then takes one plain command, like `SET key token NX PX`. Use it when nothing
+    /// that you write to checks fencing tokens.
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// use cache_lock::{LockManager, LockOptions};
+    ///
+    /// let locks = LockManager::in_memory();
+    /// let guard = locks.acquire_unfenced("report", &LockOptions::new()).await?;
+    /// guard.release().await?;
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    ///
+    /// # Errors
+    /// The same as [`acquire`](Self::acquire).
+    ///
+    /// # Cancel safety
+    /// The same as [`acquire`](Self::acquire).
+    pub async fn acquire_unfenced(
+        &self,
+        key: impl Into<LockKey>,
+        options: &LockOptions,
+    ) -> Result<UnfencedGuard, LockError> {
+        acquire::acquire(&self.core, key.into(), options, false).await
+    }
+
+    /// Acquires a lock without waiting, or returns `None` if it is held.
+    ///
+    /// # Errors
+    /// The same as [`acquire`](Self::acquire), except for [`LockError::Contended`].
+    ///
+    /// # Cancel safety
+    /// The same as [`acquire`](Self::acquire).
+    pub async fn try_acquire(
+        &self,
+        key: impl Into<LockKey>,
+        options: &LockOptions,
+    ) -> Result<Option<LockGuard>, LockError> {
+        match self.acquire(key, &options.timeout(Duration::ZERO)).await {
+            Ok(guard) => Ok(Some(guard)),
+            Err(error) if error.is_contended() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Acquires several locks, either all of them or none.
+    ///
+    /// Use it for work that changes several things at once, such as a transfer between two
+    /// accounts. Calls with overlapping keys take turns and never deadlock, in whatever order they
+    /// list their keys.
+    ///
+    /// If all locks are free, the call takes one round trip. Each lock that is held adds a round
+    /// trip and the wait. While it waits for a lock, the call holds the locks whose keys sort
+    /// before it, so keep sets small and timeouts short. Behind a sharding proxy, or on a cluster
+    /// if the keys do not share a hash tag, each lock takes a round trip.
+    ///
+    /// All locks use the same options, with the [prefix options](LockManagerBuilder::options_for)
+    /// of the key that sorts first as a string. `timeout` limits the total wait, and the last
+    /// requests may add two attempts (1 s each by default). `expire`, `max_hold` and
+    /// `hold_at_least` count from the moment when the set is complete: after a wait, one more round
+    /// trip extends the earlier leases.
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// use cache_lock::{LockKey, LockManager, LockOptions};
+    ///
+    /// let locks = LockManager::in_memory();
+    /// let accounts = [9, 4].map(|id| LockKey::new("account").part(id));
+    /// let held = locks.acquire_all(accounts, &LockOptions::new()).await?;
+    /// assert!(held.guard("account:4").is_some());
+    /// held.release().await?;
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    ///
+    /// # Errors
+    /// The same as [`acquire`](Self::acquire), and [`LockError::InvalidSet`] unless there are 1 to
+    /// 1,000 distinct keys.
+    ///
+    /// # Cancel safety
+    /// The same as [`acquire`](Self::acquire), for each lock.
+    pub async fn acquire_all<K: Into<LockKey>>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+        options: &LockOptions,
+    ) -> Result<LockSet, LockError> {
+        let keys = keys.into_iter().map(Into::into).collect();
+        // Boxed, since a lock must not make its user's own future large.
+        Box::pin(lock_set::acquire_all(&self.core, keys, options)).await
+    }
+
+    /// Runs a body while holding a lock, as the attribute does.
+    ///
+    /// If the body returns a `Result`, it is nested in the `Result` of this call.
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// use cache_lock::{LockGuard, LockManager, LockOptions};
+    ///
+    /// let locks = LockManager::in_memory();
+    /// let body = async |lock: &LockGuard| lock.token();
+    /// let token = locks.run("job", &LockOptions::new(), body).await?;
+    /// assert!(token.as_i64() > 0);
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    ///
+    /// # Errors
+    /// The same as [`acquire`](Self::acquire), and [`LockError::Lost`] if the lease is lost while
+    /// the body runs (except with [`OnLost::Finish`](crate::OnLost::Finish)). A failed release
+    /// never replaces the body's value.
+    ///
+    /// # Cancel safety
+    /// Cancelling drops the body first, and then releases the lock in the background.
+    pub async fn run<T>(
+        &self,
+        key: impl Into<LockKey>,
+        options: &LockOptions,
+        body: impl AsyncFnOnce(&LockGuard) -> T,
+    ) -> Result<T, LockError> {
+        let guard = self.acquire(key, options).await?;
+        let outcome = guard.hold(pin!(body(&guard))).await;
+        UnfencedGuard::from(guard).finish().await;
+        outcome
+    }
+
+    /// Returns a [`BlockingLockManager`], a handle to this manager for synchronous code.
+    ///
+    /// ```
+    /// use cache_lock::{LockManager, LockOptions};
+    ///
+    /// let locks = LockManager::in_memory().blocking();
+    /// let value = locks.run("job", &LockOptions::new(), |_| 7)?;
+    /// assert_eq!(value, 7);
+    /// # Ok::<(), cache_lock::LockError>(())
+    /// ```
+    #[must_use]
+    pub fn blocking(&self) -> BlockingLockManager {
+        BlockingLockManager::new(self.clone())
+    }
+
+    /// Asserts that the caller runs inside a body that holds the lock.
+    ///
+    /// Use it in functions that rely on their caller's lock. The body must run in the same task,
+    /// under the attribute or [`run`](Self::run); holding a guard is not enough. Under the
+    /// attribute, get the manager from [`LockManager::current`].
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// use cache_lock::{LockManager, LockOptions};
+    ///
+    /// async fn move_stock(locks: &LockManager, item: u64) {
+    ///     locks.assert_held(format!("item:{item}"));
+    ///     // ..
+    /// }
+    ///
+    /// let locks = LockManager::in_memory();
+    /// locks.run("item:7", &LockOptions::new(), async |_| move_stock(&locks, 7).await).await?;
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    ///
+    /// # Panics
+    /// Panics if no enclosing body holds the lock, or if its lease has ended.
+    #[track_caller]
+    pub fn assert_held(&self, key: impl Into<LockKey>) {
+        let key = key.into();
+        let enclosing = scope::enclosing();
+        let held = scope::enclosing_on(enclosing.as_ref(), self.core.id, &key);
+        let is_held = held.is_some_and(|lease| lease.is_valid(Instant::now()));
+        assert!(
+            is_held,
+            "lock `{key}` is not held by an enclosing body of this task; call this function inside \
+             `LockManager::run` or a function under `#[cache_lock]`"
+        );
+    }
+
+    /// Checks that the server responds, for use in health checks.
+    ///
+    /// It takes one round trip on the connection that the caller's locks use, touches no key, and
+    /// times out after one attempt (1 s by default). Success does not prove that a lock can be
+    /// acquired: a replica and a server that is out of memory also respond.
+    ///
+    /// # Errors
+    /// [`LockError::Ping`] if the request fails, and [`LockError::ShutDown`].
+    ///
+    /// # Cancel safety
+    /// Cancelling leaves nothing behind.
+    pub async fn ping(&self) -> Result<(), LockError> {
+        let Core { store, attempt_timeout, .. } = &*self.core;
+        if self.core.is_closed() {
+            return Err(LockError::ShutDown);
+        }
+        let error = |source| LockError::ping(store.server(), source);
+        self.core.start().map_err(error)?;
+        let give_up = Instant::now() + *attempt_timeout;
+        // The extension of no lease at all: a script that every user of locks may run.
+        store.extend(&[], give_up, |_| (), give_up).await.map(drop).map_err(error)
+    }
+
+    /// Shuts the manager down and releases its locks.
+    ///
+    /// Call it before the program exits. Otherwise the last locks stay held until their leases
+    /// expire.
+    ///
+    /// Later acquisitions fail with [`LockError::ShutDown`], `local` single flights end, and each
+    /// holder loses its lease with [`LostReason::ShutDown`](crate::LostReason::ShutDown). Holders
+    /// have one attempt (1 s by default) to drop their guards, and then the manager releases the
+    /// remaining locks. The call waits for acquisitions and releases in flight, and returns within
+    /// three attempts even if the server is unresponsive.
+    ///
+    /// A body that cannot be cancelled keeps its lock, with renewal, until it finishes, even after
+    /// this call returns. That applies to a body with [`OnLost::Finish`](crate::OnLost::Finish), a
+    /// plain `fn`, and a body that blocks its thread. Wait for such bodies before the program
+    /// exits. [`hold_at_least`](LockOptions::hold_at_least) applies as it does to any other
+    /// release.
+    ///
+    /// # Cancel safety
+    /// Steps that have started continue in the background. Call it again to wait for them.
+    pub async fn shutdown(&self) {
+        let Core { renewer, queues, driver, attempt_timeout, .. } = &*self.core;
+        self.core.close();
+        if driver.check_process().is_err() {
+            return; // What is held is the parent's.
+        }
+        queues.close();
+        renewer.close();
+        self.core.flights.close();
+        // On the driver, as this future may be dropped: a guard would be renewed for ever.
+        let core = Arc::clone(&self.core);
+        driver.spawn(async move { core.release_stopped().await });
+        driver.within(Instant::now() + *attempt_timeout * 3, driver.idle()).await;
+    }
+
+    /// Returns counters of the manager's activity since it was created.
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// use cache_lock::{LockManager, LockOptions};
+    ///
+    /// let locks = LockManager::in_memory();
+    /// locks.run("job", &LockOptions::new(), async |_| ()).await?;
+    /// assert_eq!(locks.stats().acquired, 1);
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    #[must_use]
+    pub fn stats(&self) -> LockStats {
+        self.core.counts.stats()
+    }
+
+    /// What the manager has in hand; all zero but the connections when nothing is held or waited
+    /// for. For tests of this project.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_hand(&self) -> InHand {
+        let Core { queues, renewer, driver, .. } = &*self.core;
+        InHand {
+            keys: queues.len(),
+            leases: renewer.len(),
+            flights: self.core.flights.len(),
+            tasks: driver.tasks(),
+            timers: driver.timers(),
+            connections: self.core.store.connections(),
+        }
+    }
+
+    pub(crate) fn core(&self) -> &Arc<Core> {
+        &self.core
+    }
+}
+
+impl From<Arc<Core>> for LockManager {
+    fn from(core: Arc<Core>) -> Self {
+        Self { core }
+    }
+}
+
+impl fmt::Debug for LockManager {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LockManager")
+            .field("store", &self.core.store)
+            .field("timeout", &self.core.defaults.timeout)
+            .field("expire", &self.core.defaults.expire)
+            .finish_non_exhaustive()
+    }
+}

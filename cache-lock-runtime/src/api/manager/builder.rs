@@ -1,0 +1,379 @@
+//! How a lock manager is made.
+
+#[cfg(feature = "redis")]
+use std::error::Error;
+use std::{
+    panic::{RefUnwindSafe, UnwindSafe},
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
+
+use super::LockManager;
+#[cfg(feature = "tls")]
+use crate::redis::TlsConfig;
+use crate::{
+    driver::Driver,
+    engine::{key_queues::KeyQueues, lock_order::LockOrder, manager_core::Core, renewer::Renewer},
+    protocol::messages::Inbox,
+    store::{Store, memory::MemoryStore},
+    telemetry::counts::Counts,
+    types::{
+        error::LockError,
+        options::{Defaults, LockOptions, PrefixOptions, check_lease, check_retain},
+        owner::TokenSource,
+    },
+    util::mutex::Mutex,
+};
+#[cfg(feature = "redis")]
+use crate::{
+    redis::{Credentials, CredentialsProvider, RedisSettings, RedisStore},
+    util::clock::Instant,
+};
+
+/// Builds a [`LockManager`]; see [`LockManager::builder`].
+///
+/// ```
+/// use std::time::Duration;
+/// use cache_lock::{LockManager, MemoryStore};
+///
+/// let locks = LockManager::builder()
+///     .timeout(Duration::from_secs(5))
+///     .expire(Duration::from_secs(30))
+///     .in_memory(MemoryStore::new())?;
+/// # Ok::<(), cache_lock::LockError>(())
+/// ```
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct LockManagerBuilder {
+    timeout: Duration,
+    expire: Duration,
+    attempt_timeout: Duration,
+    background_release: bool,
+    retain: Duration,
+    prefixes: PrefixOptions,
+    strict: bool,
+    #[cfg(feature = "redis")]
+    redis: RedisSettings,
+}
+
+// It only stores the provider of credentials, and never calls it.
+impl UnwindSafe for LockManagerBuilder {}
+impl RefUnwindSafe for LockManagerBuilder {}
+
+impl Default for LockManagerBuilder {
+    fn default() -> Self {
+        Self {
+            timeout: Duration::from_secs(2),
+            expire: Duration::from_secs(10),
+            attempt_timeout: Duration::from_secs(1),
+            background_release: false,
+            retain: Duration::ZERO,
+            prefixes: PrefixOptions::default(),
+            strict: false,
+            #[cfg(feature = "redis")]
+            redis: RedisSettings::default(),
+        }
+    }
+}
+
+impl LockManagerBuilder {
+    /// Sets how long to wait for a held lock, unless a call or attribute overrides it.
+    ///
+    /// Default: 2 s.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Sets the lease length, unless a call or attribute overrides it.
+    ///
+    /// A crashed holder blocks the key for up to this long. Default: 10 s. Range: 100 ms to 24 h.
+    pub fn expire(mut self, expire: Duration) -> Self {
+        self.expire = expire;
+        self
+    }
+
+    /// Sets the timeout of one request to the server.
+    ///
+    /// It is capped at half of the lease. Default: 1 s. Range: 10 ms to 1 min.
+    pub fn attempt_timeout(mut self, attempt_timeout: Duration) -> Self {
+        self.attempt_timeout = attempt_timeout;
+        self
+    }
+
+    /// Sets whether the attribute and [`LockManager::run`] return without waiting for the release.
+    ///
+    /// A background release that fails is logged and retried. Default: `false`, so the lock is free
+    /// when the call returns, unless it is [retained](Self::retain).
+    pub fn background_release(mut self, background_release: bool) -> Self {
+        self.background_release = background_release;
+        self
+    }
+
+    /// Sets how long a lease is retained after its release, unless a call or attribute overrides
+    /// it.
+    ///
+    /// See [`LockOptions::retain`](crate::LockOptions::retain). This value is capped at half of
+    /// each lock's `expire`, and does not apply to a lock whose `timeout` is zero. Default: 0
+    /// (off). Range: up to 1 s, and at most half of the manager's `expire`.
+    pub fn retain(mut self, retain: Duration) -> Self {
+        self.retain = retain;
+        self
+    }
+
+    /// Sets the options for the lock `prefix` and for all locks below it (`prefix:..`).
+    ///
+    /// Use it for settings that the program reads at startup. An attribute or a call can override
+    /// each option. Only the longest matching prefix applies; the options of shorter prefixes are
+    /// not merged in. A value that is out of range causes an error when the manager is built.
+    ///
+    /// ```
+    /// use std::{collections::HashMap, time::Duration};
+    /// use cache_lock::{LockManager, LockOptions, MemoryStore};
+    ///
+    /// // As read from a file.
+    /// let seconds = HashMap::from([("room", 30), ("report", 300)]);
+    ///
+    /// let mut locks = LockManager::builder();
+    /// for (prefix, expire) in seconds {
+    ///     locks = locks.options_for(prefix, LockOptions::new().expire(Duration::from_secs(expire)));
+    /// }
+    /// let locks = locks.in_memory(MemoryStore::new())?;
+    /// # Ok::<(), cache_lock::LockError>(())
+    /// ```
+    pub fn options_for(mut self, prefix: impl AsRef<str>, options: LockOptions) -> Self {
+        self.prefixes.insert(prefix.as_ref(), options);
+        self
+    }
+
+    /// Makes inconsistent lock ordering panic, for use in tests.
+    ///
+    /// Two bodies can deadlock if they nest locks of the same two groups in opposite orders. Keys
+    /// that differ only in their last part form a group. If keys of a prefix are also locked as a
+    /// set, bodies must nest them in string order, as sets do: `account:10` before `account:9`.
+    ///
+    /// By default, the manager logs one warning for each pair of groups.
+    pub fn strict(mut self) -> Self {
+        self.strict = true;
+        self
+    }
+
+    /// Sets the timeout for opening a connection, which also limits [`connect`](Self::connect).
+    ///
+    /// Default: 5 s. Range: 10 ms to 1 min.
+    #[cfg(feature = "redis")]
+    pub fn connect_timeout(mut self, connect_timeout: Duration) -> Self {
+        self.redis.opening = connect_timeout;
+        self
+    }
+
+    /// Sets how long a connection is idle before TCP keepalive probes start.
+    ///
+    /// Default: 10 s. Range: 1 s to 1 h.
+    #[cfg(feature = "redis")]
+    pub fn keepalive(mut self, keepalive: Duration) -> Self {
+        self.redis.keepalive = keepalive;
+        self
+    }
+
+    /// Sets the name that `CLIENT LIST` shows for the manager's connections.
+    ///
+    /// Spaces and characters other than printable ASCII become `-`. Default: no name.
+    #[cfg(feature = "redis")]
+    pub fn client_name(mut self, name: impl Into<String>) -> Self {
+        // The server takes no others.
+        let printable = |c: char| if c.is_ascii_graphic() { c } else { '-' };
+        self.redis.client_name = Some(name.into().chars().map(printable).collect());
+        self
+    }
+
+    /// Sets how many replicas must acknowledge each acquisition and each renewal.
+    ///
+    /// The lock then survives a failover to one of those replicas. Each acquisition takes another
+    /// round trip, plus the replication delay. If too few replicas acknowledge in time, the call
+    /// releases the lock and retries until its timeout, and held locks are lost when their leases
+    /// expire. Choose fewer than all replicas, so that one can be down. See
+    /// `docs/redis.md#failover` for the limits. Default: 0.
+    #[cfg(feature = "redis")]
+    pub fn replicas(mut self, replicas: u32) -> Self {
+        self.redis.replicas = replicas;
+        self
+    }
+
+    /// Selects the database, overriding the one in the URL.
+    #[cfg(feature = "redis")]
+    pub fn database(mut self, database: u32) -> Self {
+        self.redis.database = Some(database);
+        self
+    }
+
+    /// Sets a provider of credentials for each new connection, overriding those in the URL.
+    ///
+    /// Use it for tokens that expire and passwords that rotate. If the credentials have a
+    /// [lifetime](Credentials::valid_for), the manager calls the provider again before they expire
+    /// and reauthenticates its open connections.
+    ///
+    /// The provider runs on the manager's thread and must not block. If it fails or exceeds
+    /// [`connect_timeout`](Self::connect_timeout), acquisitions fail with
+    /// [`BackendErrorKind::Credentials`](crate::BackendErrorKind::Credentials), which is retryable.
+    ///
+    /// ```no_run
+    /// # async fn main_() -> Result<(), cache_lock::LockError> {
+    /// use cache_lock::{Credentials, LockManager};
+    ///
+    /// let locks = LockManager::builder()
+    ///     .credentials(async || {
+    ///         // The platform rotates this small in-memory file, so a blocking read is fine.
+    ///         let password = std::fs::read_to_string("/run/secrets/redis")?;
+    ///         Ok::<_, std::io::Error>(Credentials::new("locks", password.trim()))
+    ///     })
+    ///     .connect("redis://redis.internal")
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
+    #[cfg(feature = "redis")]
+    pub fn credentials<F, E>(mut self, provider: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Credentials, E>> + Send + 'static,
+        E: Into<Box<dyn Error + Send + Sync>>,
+    {
+        self.redis.credentials = Some(CredentialsProvider::new(provider));
+        self
+    }
+
+    /// Sets the certificates for `rediss://` and `rediss-sentinel://` URLs.
+    #[cfg(feature = "tls")]
+    pub fn tls(mut self, tls: TlsConfig) -> Self {
+        self.redis.tls = Some(tls);
+        self
+    }
+
+    /// Builds a manager on an in-memory store.
+    ///
+    /// # Errors
+    /// [`LockError::InvalidOption`] if a setting is out of range.
+    pub fn in_memory(self, store: MemoryStore) -> Result<LockManager, LockError> {
+        self.check()?;
+        Ok(self.build_in_memory(store).into())
+    }
+
+    /// Builds a manager and connects to a Redis server, like [`LockManager::connect`].
+    ///
+    /// # Errors
+    /// The same as [`LockManager::connect`], and [`LockError::InvalidOption`] if a setting is out
+    /// of range.
+    ///
+    /// # Cancel safety
+    /// Cancelling leaves nothing behind.
+    #[cfg(feature = "redis")]
+    pub async fn connect(self, url: &str) -> Result<LockManager, LockError> {
+        let connect_timeout = self.redis.opening;
+        let (core, store) = self.redis(url)?;
+        let error = |error| LockError::connect(store.server(), error);
+        core.start().map_err(error)?;
+        store.check(Instant::now() + connect_timeout).await.map_err(error)?;
+        Ok(core.into())
+    }
+
+    /// Builds a manager that connects on its first acquisition.
+    ///
+    /// Use it in programs that may start before their server.
+    ///
+    /// # Errors
+    /// [`LockError::Connect`] if the URL is invalid, and [`LockError::InvalidOption`] if a setting
+    /// is out of range.
+    #[cfg(feature = "redis")]
+    pub fn connect_lazy(self, url: &str) -> Result<LockManager, LockError> {
+        Ok(self.redis(url)?.0.into())
+    }
+
+    #[cfg(feature = "redis")]
+    fn redis(self, url: &str) -> Result<(Arc<Core>, RedisStore), LockError> {
+        self.check()?;
+        let (driver, tokens) = (Arc::new(Driver::new()), Arc::new(TokenSource::new()));
+        let settings = RedisSettings { attempt: self.attempt_timeout, ..self.redis.clone() };
+        let (store, inbox) =
+            RedisStore::new(url, settings, Arc::clone(&driver), Arc::clone(&tokens))
+                .map_err(|error| LockError::connect("Redis", error))?;
+        Ok((self.build(store.clone().into(), driver, tokens, Some(inbox)), store))
+    }
+
+    fn check(&self) -> Result<(), LockError> {
+        check_lease("expire", self.expire)?;
+        check_retain(self.retain, self.expire)?;
+        self.prefixes.check(&self.defaults())?;
+        let between = |option, value, least, most, limit| {
+            let fits = (least..=most).contains(&value);
+            if fits { Ok(()) } else { Err(LockError::InvalidOption { option, value, limit }) }
+        };
+        let (least, minute) = (Duration::from_millis(10), Duration::from_secs(60));
+        let limit = "it must be from 10ms to 1min";
+        between("attempt_timeout", self.attempt_timeout, least, minute, limit)?;
+        #[cfg(feature = "redis")]
+        {
+            between("connect_timeout", self.redis.opening, least, minute, limit)?;
+            let (second, hour) = (Duration::from_secs(1), Duration::from_secs(3600));
+            between("keepalive", self.redis.keepalive, second, hour, "it must be from 1s to 1h")?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn build_in_memory(self, store: MemoryStore) -> Arc<Core> {
+        self.build(
+            store.of_manager().into(),
+            Arc::new(Driver::new()),
+            Arc::new(TokenSource::local()),
+            None,
+        )
+    }
+
+    fn defaults(&self) -> Defaults {
+        Defaults {
+            timeout: self.timeout,
+            expire: self.expire,
+            background_release: self.background_release,
+            retain: self.retain,
+        }
+    }
+
+    fn build(
+        self,
+        store: Store,
+        driver: Arc<Driver>,
+        tokens: Arc<TokenSource>,
+        inbox: Option<Inbox>,
+    ) -> Arc<Core> {
+        let (id, attempt_timeout) = (TokenSource::number(), self.attempt_timeout);
+        let counts = Arc::new(Counts::new());
+        let queues = Arc::new(KeyQueues::new(
+            id,
+            store.clone(),
+            Arc::clone(&driver),
+            tokens,
+            Arc::clone(&counts),
+            attempt_timeout,
+        ));
+        let renewer = Renewer::new(
+            store.clone(),
+            Arc::clone(&driver),
+            Arc::clone(&queues),
+            Arc::clone(&counts),
+            attempt_timeout,
+        );
+        Arc::new(Core {
+            id,
+            store,
+            driver,
+            queues,
+            renewer: Arc::new(renewer),
+            flights: Arc::default(),
+            inbox: Mutex::new(inbox),
+            defaults: self.defaults(),
+            prefixes: self.prefixes,
+            order: LockOrder::new(self.strict),
+            attempt_timeout,
+            counts,
+            closed: AtomicBool::new(false),
+        })
+    }
+}

@@ -1,0 +1,77 @@
+//! Leadership: one process of the fleet at a time does some work, and another takes over when it ends.
+
+use std::{ops::ControlFlow, time::Duration};
+
+use super::LockManager;
+use crate::{
+    api::guard::LockGuard,
+    types::{error::LockError, key::LockKey, options::LockOptions},
+    util::{clock::Instant, log},
+};
+
+/// The longest pause after a loss. It is drawn at random, so that candidates fall out of step.
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+
+impl LockManager {
+    /// Campaigns for leadership, and runs `term` each time this process becomes the leader.
+    ///
+    /// The leader is the process that holds the lock. If `term` returns [`ControlFlow::Continue`],
+    /// or the lock is lost, this process becomes a candidate again. If `term` returns
+    /// [`ControlFlow::Break`], the call returns its value. To stop campaigning, drop the future.
+    ///
+    /// The next leader takes over immediately if the leader stops cleanly, and after `expire` if it
+    /// crashes. `options.timeout` is ignored: candidates keep waiting, even while the server is
+    /// unreachable. Each candidate sends one request per second.
+    ///
+    /// In a spawned task, the closure must own what it uses: clone the values and write
+    /// `async move`. Otherwise rustc reports that the implementation of `Send` or `AsyncFnMut` "is
+    /// not general enough".
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_multi_thread().build().unwrap().block_on(async {
+    /// use std::ops::ControlFlow;
+    /// use cache_lock::{LockGuard, LockManager, LockOptions};
+    ///
+    /// let locks = LockManager::in_memory();
+    /// let scheduler = tokio::spawn(async move {
+    ///     let mut terms = 0;
+    ///     let term = async move |lock: &LockGuard| {
+    ///         // Dispatches jobs; its writes carry `lock.token()`.
+    ///         terms += 1;
+    ///         if terms < 3 { ControlFlow::Continue(()) } else { ControlFlow::Break(terms) }
+    ///     };
+    ///     locks.lead("scheduler", &LockOptions::new(), term).await
+    /// });
+    /// assert_eq!(scheduler.await.expect("no panic")?, 3);
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    ///
+    /// # Errors
+    /// The errors of [`acquire`](Self::acquire) that are not [retryable](LockError::is_retryable).
+    /// After contention, a lost lock or a transient server failure, the call keeps campaigning.
+    ///
+    /// # Cancel safety
+    /// The same as [`run`](Self::run).
+    pub async fn lead<T>(
+        &self,
+        key: impl Into<LockKey>,
+        options: &LockOptions,
+        mut term: impl AsyncFnMut(&LockGuard) -> ControlFlow<T>,
+    ) -> Result<T, LockError> {
+        let (key, options) = (key.into(), options.timeout(Duration::MAX));
+        loop {
+            match self.run(key.clone(), &options, &mut term).await {
+                Ok(ControlFlow::Break(value)) => return Ok(value),
+                Ok(ControlFlow::Continue(())) => {}
+                Err(error)
+                    if (error.is_lost() || error.is_retryable()) && !self.core.is_closed() =>
+                {
+                    log::debug!(%key, %error, "no longer the leader");
+                    let pause = LONGEST_PAUSE.mul_f64(fastrand::f64());
+                    self.core.driver.sleep_until(Instant::now() + pause).await;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! Who has a lock, and what an operator can do about it.
+
+use std::time::Duration;
+
+use super::LockManager;
+use crate::{
+    types::{
+        error::{BackendError, LockError},
+        fence::FencingToken,
+        key::LockKey,
+    },
+    util::clock::Instant,
+};
+
+/// The holder of a lock, as returned by [`LockManager::holder`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Holder {
+    /// The host and process ID, such as `app-7.4242`. `None` if the holder uses another library, or
+    /// the store is in memory. While [`hold_at_least`](crate::LockOptions::hold_at_least) keeps a
+    /// released lock, this is the process that released it.
+    pub process: Option<String>,
+    /// The time until the lease expires, unless it is extended. `None` if the key has no expiry.
+    pub remaining: Option<Duration>,
+    /// Whether a caller of this manager holds the lock.
+    pub is_here: bool,
+}
+
+/// The record of a lock.
+#[derive(Clone, Debug)]
+pub(crate) struct FoundRecord {
+    /// What [`Store::force_release`](crate::store::Store::force_release) compares.
+    pub(crate) token: Vec<u8>,
+    pub(crate) process: Option<String>,
+    pub(crate) remaining: Option<Duration>,
+}
+
+impl LockManager {
+    /// Returns the holder of a lock, or `None` if the lock is free.
+    ///
+    /// It takes one round trip. The result may already be out of date when it arrives, so use
+    /// [`try_acquire`](Self::try_acquire) if you need the lock to be free.
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// use cache_lock::{LockManager, LockOptions};
+    ///
+    /// let locks = LockManager::in_memory();
+    /// let guard = locks.acquire("job", &LockOptions::new()).await?;
+    /// assert!(locks.holder("job").await?.is_some_and(|holder| holder.is_here));
+    /// guard.release().await?;
+    /// assert_eq!(locks.holder("job").await?, None);
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    ///
+    /// # Errors
+    /// [`LockError::Backend`], [`LockError::InvalidKey`] and [`LockError::ShutDown`].
+    ///
+    /// # Cancel safety
+    /// Cancelling leaves nothing behind.
+    pub async fn holder(&self, key: impl Into<LockKey>) -> Result<Option<Holder>, LockError> {
+        let key = key.into();
+        let found = self.find(&key).await?;
+        let is_here = self.core.queues.holds(&key);
+        Ok(found.map(|FoundRecord { process, remaining, .. }| Holder {
+            process,
+            remaining,
+            is_here,
+        }))
+    }
+
+    /// Takes a lock away from its holder, for use by an operator.
+    ///
+    /// The lock goes to the next waiter, or becomes free. The call returns a fencing token greater
+    /// than the holder's, or `None` if the lock was free or changed holders during the call.
+    ///
+    /// **The holder keeps running** and may write until its next renewal (within a third of
+    /// `expire`), or until its lease expires if renewal is off. To reject its writes, raise the
+    /// fence of the protected resource to the returned token. See `docs/fencing.md`.
+    ///
+    /// # Errors
+    /// The same as [`holder`](Self::holder).
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still have released the lock.
+    pub async fn force_release(
+        &self,
+        key: impl Into<LockKey>,
+    ) -> Result<Option<FencingToken>, LockError> {
+        let key = key.into();
+        match self.find(&key).await? {
+            Some(FoundRecord { token, .. }) => self.force_release_of(&key, &token).await,
+            None => Ok(None),
+        }
+    }
+
+    /// The same, if the lock still has the holder of this owner token.
+    ///
+    /// # Errors
+    /// Those of [`holder`](Self::holder).
+    #[doc(hidden)]
+    pub async fn force_release_of(
+        &self,
+        key: &LockKey,
+        token: &[u8],
+    ) -> Result<Option<FencingToken>, LockError> {
+        let forced = self.core.store.force_release(key, token, self.answer_by()).await;
+        forced.map_err(|error| self.unanswered(key, error))
+    }
+
+    /// Sends any command to the server that keeps the locks, for the `cache-lock` command. It may be carried out
+    /// twice. `None` without a server.
+    #[cfg(feature = "redis")]
+    #[doc(hidden)]
+    pub async fn command(&self, command: redis::Cmd) -> Option<Result<redis::Value, BackendError>> {
+        let crate::store::Store::Redis(store) = &self.core.store else { return None };
+        if let Err(error) = self.core.start() {
+            return Some(Err(error));
+        }
+        Some(store.command(command, self.answer_by()).await)
+    }
+
+    /// What each sentinel of the URL answers to `SENTINEL <question> <service>`, by their addresses.
+    #[cfg(feature = "redis")]
+    #[doc(hidden)]
+    pub async fn ask_sentinels(
+        &self,
+        question: &str,
+    ) -> Vec<(String, Result<redis::Value, BackendError>)> {
+        let crate::store::Store::Redis(store) = &self.core.store else { return Vec::new() };
+        store.ask_sentinels(question).await
+    }
+
+    /// Whether the server's pushes reach this manager: without them its waiters ask again and again.
+    ///
+    /// # Errors
+    /// There is no connection.
+    #[cfg(feature = "redis")]
+    #[doc(hidden)]
+    pub async fn receives_pushes(&self) -> Result<bool, BackendError> {
+        let crate::store::Store::Redis(store) = &self.core.store else { return Ok(false) };
+        self.core.start()?;
+        store.receives_pushes(self.answer_by()).await
+    }
+
+    /// The address of the server or the sentinels, without a password.
+    #[cfg(feature = "redis")]
+    #[doc(hidden)]
+    #[must_use]
+    pub fn server(&self) -> Option<&str> {
+        let crate::store::Store::Redis(store) = &self.core.store else { return None };
+        Some(store.server())
+    }
+
+    async fn find(&self, key: &LockKey) -> Result<Option<FoundRecord>, LockError> {
+        if self.core.is_closed() {
+            return Err(LockError::ShutDown);
+        }
+        if let Err(problem) = key.validate() {
+            return Err(LockError::InvalidKey { key: key.clone(), problem });
+        }
+        self.core.start().map_err(|error| self.unanswered(key, error))?;
+        let found = self.core.store.find(key, self.answer_by()).await;
+        found.map_err(|error| self.unanswered(key, error))
+    }
+
+    fn answer_by(&self) -> Instant {
+        Instant::now() + self.core.attempt_timeout
+    }
+
+    fn unanswered(&self, key: &LockKey, error: BackendError) -> LockError {
+        LockError::backend(key, Duration::ZERO, error)
+    }
+}

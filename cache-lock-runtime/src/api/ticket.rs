@@ -1,0 +1,184 @@
+//! Locks that go from one process to another: a ticket names the lock, and the process that gets it adopts the lock.
+
+use std::{fmt, slice, str::FromStr, sync::Arc, time::Duration};
+
+use super::{
+    acquire,
+    guard::{LockGuard, UnfencedGuard},
+    manager::LockManager,
+};
+use crate::{
+    protocol::messages::{Adoption, ReleaseOutcome},
+    types::{
+        error::{LockError, LostReason},
+        fence::Numbers,
+        key::LockKey,
+        options::LockOptions,
+        owner::may_have_ticket,
+        waiter::Waiter,
+    },
+    util::clock::Instant,
+};
+
+/// A ticket that transfers a held lock to another process.
+///
+/// [`LockGuard::into_ticket`] creates it, and [`LockManager::adopt`] turns it back into a guard.
+/// Convert it with `to_string` and `parse` to send it, for example in a queued job. With the
+/// `serde` feature it also serializes as a string.
+///
+/// The first process that adopts the ticket gets the lock, so keep the ticket as secret as the job.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct LockTicket {
+    key: LockKey,
+    /// The record that keeps the lock.
+    record: Arc<str>,
+}
+
+impl LockTicket {
+    /// Returns the key of the lock.
+    #[must_use]
+    pub fn key(&self) -> &LockKey {
+        &self.key
+    }
+}
+
+impl fmt::Display for LockTicket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // A record has no space.
+        write!(f, "{} {}", self.record, self.key)
+    }
+}
+
+impl FromStr for LockTicket {
+    type Err = LockError;
+
+    /// # Errors
+    /// [`LockError::InvalidTicket`] if the string is not a ticket.
+    fn from_str(text: &str) -> Result<Self, LockError> {
+        let (record, key) = text.split_once(' ').ok_or(LockError::InvalidTicket)?;
+        let key = LockKey::new(key);
+        if !may_have_ticket(record) || key.validate().is_err() {
+            return Err(LockError::InvalidTicket);
+        }
+        Ok(Self { key, record: record.into() })
+    }
+}
+
+#[cfg(feature = "serde")]
+impl serde::Serialize for LockTicket {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<'de> serde::Deserialize<'de> for LockTicket {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = <std::borrow::Cow<'de, str>>::deserialize(deserializer)?;
+        text.parse().map_err(serde::de::Error::custom)
+    }
+}
+
+impl LockGuard {
+    /// Converts the guard into a ticket, and keeps the lock held for the process that
+    /// [adopts](LockManager::adopt) it.
+    ///
+    /// The lease is not renewed in between, so the lock becomes free unless the ticket is adopted
+    /// within `expire`. `hold_at_least` has no effect on a lock that is transferred.
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// use cache_lock::{LockManager, LockOptions, LockTicket};
+    ///
+    /// # let store = cache_lock::MemoryStore::new();
+    /// # let web = LockManager::builder().in_memory(store.clone())?;
+    /// # let worker = LockManager::builder().in_memory(store)?;
+    /// let options = LockOptions::new();
+    /// // The request checks and locks the order, and leaves the rest to a job.
+    /// let guard = web.acquire("order:7", &options).await?;
+    /// let job: String = guard.into_ticket().await?.to_string();
+    ///
+    /// // The worker continues under the same lock.
+    /// let ticket: LockTicket = job.parse()?;
+    /// let guard = worker.adopt(&ticket, &options).await?;
+    /// guard.release().await?;
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    ///
+    /// # Errors
+    /// [`LockError::Lost`] if the lease has already ended. [`LockError::Backend`] if the request
+    /// failed, in which case the lock may stay held for `expire`.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the lock stays held for `expire`.
+    pub async fn into_ticket(self) -> Result<LockTicket, LockError> {
+        let lease = Arc::clone(self.lease());
+        let until = Instant::now() + lease.settings.expire;
+        if !self.is_lost() {
+            lease.write_ticket(until);
+        }
+        match UnfencedGuard::from(self).release_in_time().await? {
+            // After a broken connection the adoption finds out.
+            (ReleaseOutcome::Released | ReleaseOutcome::Unknown, true) => Ok(LockTicket {
+                key: lease.key.clone(),
+                record: lease.owner.kept(&lease.key, until).into(),
+            }),
+            (_, in_time) => {
+                let reason = if in_time { LostReason::Gone } else { LostReason::Expired };
+                Err(lease.lost_error(lease.lost_reason().unwrap_or(reason)))
+            }
+        }
+    }
+}
+
+impl LockManager {
+    /// Takes over a lock that another process has [converted into a
+    /// ticket](LockGuard::into_ticket).
+    ///
+    /// The guard has a new, greater fencing token. The options `timeout`, `retain` and
+    /// `hold_at_least` have no effect.
+    ///
+    /// # Errors
+    /// [`LockError::Lost`] with [`LostReason::TicketOver`] if the ticket was already adopted, or
+    /// was not adopted within the `expire` of its guard. [`LockError::Backend`] if the request
+    /// failed, in which case the ticket may no longer be valid.
+    ///
+    /// # Cancel safety
+    /// A cancelled call may have used up the ticket. The lock is then released in the background.
+    pub async fn adopt(
+        &self,
+        ticket: &LockTicket,
+        options: &LockOptions,
+    ) -> Result<LockGuard, LockError> {
+        let (core, LockTicket { key, record }) = (self.core(), ticket);
+        let mut settings = acquire::settings(core, key, options, true)?;
+        (settings.retain, settings.hold_at_least) = (Duration::ZERO, Duration::ZERO);
+        let enclosing = acquire::enclosing(core, slice::from_ref(key), Duration::ZERO)?;
+        // A shutdown waits for it, and so for what it takes back.
+        let _running = core.driver.running();
+        let (started, expire) = (Instant::now(), settings.expire);
+        let token = core.queues.token_to_adopt();
+        let adoption = Adoption { key: key.clone(), ticket: Arc::clone(record), token, expire };
+        let adopted = core.store.adopt(&adoption, core.attempt_end(started, expire)).await;
+        let adopted = adopted.map_err(|error| {
+            core.counts.failed(key);
+            LockError::backend(key, started.elapsed(), error)
+        })?;
+        let lost = |reason| LockError::Lost { key: key.clone(), reason };
+        let (number, sent_at) = adopted.ok_or_else(|| lost(LostReason::TicketOver))?;
+        let adopter = Waiter::new(settings, enclosing, started, started);
+        let numbers = Numbers::new(number.as_i64(), number.as_i64());
+        let acquired = core.queues.adopt(adopter, adoption, numbers, sent_at);
+        // The process may have been stopped since the answer, so the clock counts.
+        if !acquired.lease.is_valid(Instant::now()) {
+            core.give_back(&acquired);
+            return Err(lost(LostReason::Expired));
+        }
+        let guard = UnfencedGuard::new(Arc::clone(core), acquired, started.elapsed());
+        // After the renewer has the lease: a shutdown that begins later finds it there.
+        if core.is_closed() {
+            return Err(LockError::ShutDown);
+        }
+        LockGuard::new(guard)
+    }
+}

@@ -1,0 +1,8 @@
+//! Executes the protocol's decisions, and keeps leases alive. It reaches the locks only through a [`Store`](crate::store::Store).
+
+pub(crate) mod flights;
+pub(crate) mod key_queues;
+pub(crate) mod lock_order;
+pub(crate) mod manager_core;
+pub(crate) mod renewer;
+pub(crate) mod scope;

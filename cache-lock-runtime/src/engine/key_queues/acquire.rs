@@ -1,0 +1,117 @@
+//! The wait for a lock, as a future: it drives the request that its waiter sends directly, and keeps the
+//! waiter's time.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use super::{Acquired, KeyEntry, KeyQueues};
+use crate::{
+    driver::Sleep,
+    types::waiter::{Refusal, WaitOutcome, Waiter},
+    util::{clock::Instant, unharmed::unharmed},
+};
+
+/// A wait for a lock.
+#[must_use]
+pub(crate) struct Acquire<'a> {
+    queues: &'a Arc<KeyQueues>,
+    entry: Arc<KeyEntry>,
+    /// Until the outcome is known.
+    waiter: Option<Arc<Waiter>>,
+    sleep: Option<(Sleep<'a>, Instant)>,
+}
+
+impl<'a> Acquire<'a> {
+    pub(super) fn new(
+        queues: &'a Arc<KeyQueues>,
+        entry: Arc<KeyEntry>,
+        waiter: Arc<Waiter>,
+    ) -> Self {
+        Self { queues, entry, waiter: Some(waiter), sleep: None }
+    }
+
+    /// The lock, if the caller has it without waiting.
+    #[inline]
+    pub(crate) fn at_once(&mut self) -> Option<Acquired> {
+        let lease = self.waiter.as_ref()?.take_handed()?;
+        self.waiter = None;
+        Some(Acquired { lease, entry: Arc::clone(&self.entry) })
+    }
+}
+
+impl Future for Acquire<'_> {
+    type Output = WaitOutcome<Acquired>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<WaitOutcome<Acquired>> {
+        let Self { queues, entry, waiter, sleep } = self.get_mut();
+        let Some(waiting) = waiter.as_ref() else { return Poll::Ready(None) };
+        if let Poll::Ready((token, answer)) = waiting.poll_request(context) {
+            // It is polled, and so need not be woken by what comes of the answer.
+            drop(waiting.take_waker());
+            queues.at(entry, |machine| {
+                machine.answered(&token, answer);
+                machine.polled(waiting);
+            });
+        }
+        let outcome = match waiting.poll_outcome(context) {
+            Poll::Ready(outcome) => outcome,
+            // The task that takes its request over wakes it, but not before it has left its waker.
+            Poll::Pending if waiting.asks_directly() => return Poll::Pending,
+            Poll::Pending => match poll_patience(queues, entry, waiting, sleep, context) {
+                // It may have been handed the lock since the last look. It is in no queue any more, so
+                // nothing comes after this look.
+                Poll::Ready(refusal) => match waiting.poll_outcome(context) {
+                    Poll::Ready(outcome) => outcome,
+                    Poll::Pending => Some(Err(refusal)),
+                },
+                Poll::Pending => return Poll::Pending,
+            },
+        };
+        *waiter = None;
+        let acquired = |lease| Acquired { lease, entry: Arc::clone(entry) };
+        Poll::Ready(outcome.map(|outcome| outcome.map(acquired)))
+    }
+}
+
+/// Ready when the waiter's time is over.
+fn poll_patience<'a>(
+    queues: &'a Arc<KeyQueues>,
+    entry: &Arc<KeyEntry>,
+    waiter: &Arc<Waiter>,
+    sleep: &mut Option<(Sleep<'a>, Instant)>,
+    context: &mut Context<'_>,
+) -> Poll<Refusal> {
+    loop {
+        let now = Instant::now();
+        let times = [waiter.last_try(), waiter.patience];
+        let due = times.into_iter().find(|time| now < *time).unwrap_or(waiter.end);
+        if (waiter.last_try()..waiter.end).contains(&now) {
+            queues.at(entry, |machine| machine.try_once_more(waiter));
+        }
+        if now >= waiter.patience
+            && let Some(refusal) = queues.at(entry, |machine| machine.give_up(waiter))
+        {
+            return Poll::Ready(refusal);
+        }
+        let (timer, _) = match sleep {
+            Some(sleep) if sleep.1 == due => sleep,
+            _ => sleep.insert((queues.driver.sleep_until(due), due)),
+        };
+        if Pin::new(timer).poll(context).is_pending() {
+            return Poll::Pending;
+        }
+    }
+}
+
+impl Drop for Acquire<'_> {
+    fn drop(&mut self) {
+        if let Some(waiter) = self.waiter.take() {
+            // Before the lock of the key is taken: the drop of a waker is the caller's code.
+            unharmed(|| drop(waiter.take_waker()));
+            self.queues.at(&self.entry, |machine| machine.leave(&waiter));
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! The map of the keys that callers hold or wait for.
+//!
+//! Waiters, requests and guards keep the entry of their key. So a look into the map is needed only when a
+//! caller comes and when a key is idle again, and events of different keys do not wait for each other.
+
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    fmt,
+    hash::{BuildHasher, Hash, Hasher, RandomState},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use crate::{
+    protocol::key_queue::KeyQueue,
+    types::key::LockKey,
+    util::{
+        clock::Instant,
+        mutex::{Mutex, MutexGuard},
+        number_hasher::BuildNumberHasher,
+        timer_queue::TimerId,
+    },
+};
+
+/// The number of shards, with a lock each.
+const SHARDS: usize = 16;
+
+/// A shard with more capacity than this shrinks when it is less than an eighth full.
+const ROOM: usize = 128;
+
+/// The entry of a key.
+pub(crate) struct KeyEntry {
+    pub(super) key: LockKey,
+    hash: u64,
+    /// It is in the map no longer: the next caller gets another entry. Written under the lock.
+    gone: AtomicBool,
+    state: Mutex<EntryState>,
+}
+
+/// What the lock of an entry guards.
+pub(super) struct EntryState {
+    pub(super) queue: KeyQueue,
+    /// The timer that is set for it.
+    pub(super) timer: Option<TimerId>,
+    /// The time of its last event.
+    pub(super) time: Instant,
+}
+
+impl KeyEntry {
+    fn new(HashedKey { hash, key }: HashedKey) -> Self {
+        let time = Instant::now();
+        let queue = KeyQueue::new(hash ^ time.as_nanos());
+        let state = Mutex::new(EntryState { queue, timer: None, time });
+        Self { key, hash, gone: AtomicBool::new(false), state }
+    }
+
+    /// Resets an entry that has left the map, and so is idle, for another key.
+    fn reset(&mut self, HashedKey { hash, key }: HashedKey) {
+        (self.key, self.hash) = (key, hash);
+        self.state.get_mut().queue.reset();
+        *self.gone.get_mut() = false;
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, EntryState> {
+        // A queue is whole between any two events, and no event runs code of a user.
+        self.state.lock()
+    }
+
+    pub(super) fn is_gone(&self) -> bool {
+        self.gone.load(Ordering::Acquire)
+    }
+
+    /// Says that it is gone. False if it was before.
+    pub(super) fn go(&self) -> bool {
+        !self.gone.swap(true, Ordering::AcqRel)
+    }
+}
+
+impl fmt::Debug for KeyEntry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KeyEntry").field("key", &self.key).finish_non_exhaustive()
+    }
+}
+
+/// A key, and its hash: it is computed once from a caller's coming to the key's going.
+#[derive(Clone, PartialEq, Eq)]
+struct HashedKey {
+    hash: u64,
+    key: LockKey,
+}
+
+impl Hash for HashedKey {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u64(self.hash);
+    }
+}
+
+#[derive(Default)]
+struct Shard {
+    entries: HashMap<HashedKey, Arc<KeyEntry>, BuildNumberHasher>,
+    /// The last entry that is gone, for the next key: a key without contention comes and goes with each
+    /// lock.
+    spare: Option<Arc<KeyEntry>>,
+}
+
+/// An entry for a key: the spare one, unless a task or a guard still keeps that for its earlier key.
+fn new_entry(spare: Option<Arc<KeyEntry>>, key: HashedKey) -> Arc<KeyEntry> {
+    if let Some(mut spare) = spare
+        && let Some(free) = Arc::get_mut(&mut spare)
+    {
+        free.reset(key);
+        return spare;
+    }
+    Arc::new(KeyEntry::new(key))
+}
+
+/// The entries of a manager, by key.
+#[derive(Default)]
+pub(super) struct KeyMap {
+    hasher: RandomState,
+    shards: [Mutex<Shard>; SHARDS],
+}
+
+impl KeyMap {
+    pub(super) fn get(&self, key: &LockKey) -> Option<Arc<KeyEntry>> {
+        let key = self.hashed(key);
+        self.shard(key.hash).entries.get(&key).cloned()
+    }
+
+    /// By the time that the entry is locked it may be gone.
+    pub(super) fn get_or_insert(&self, key: &LockKey) -> Arc<KeyEntry> {
+        let key = self.hashed(key);
+        let Shard { entries, spare } = &mut *self.shard(key.hash);
+        match entries.entry(key) {
+            Entry::Occupied(place) if !place.get().is_gone() => Arc::clone(place.get()),
+            place => {
+                let entry = new_entry(spare.take(), place.key().clone());
+                Arc::clone(place.insert_entry(entry).get())
+            }
+        }
+    }
+
+    /// Takes out an entry that is gone.
+    pub(super) fn remove(&self, gone: &Arc<KeyEntry>) {
+        let key = HashedKey { hash: gone.hash, key: gone.key.clone() };
+        let mut shard = self.shard(gone.hash);
+        // A caller that came meanwhile has inserted another one.
+        if let Entry::Occupied(place) = shard.entries.entry(key)
+            && Arc::ptr_eq(place.get(), gone)
+        {
+            shard.spare = Some(place.remove());
+        }
+        let (room, len) = (shard.entries.capacity(), shard.entries.len());
+        if room > ROOM && room / 8 > len {
+            shard.entries.shrink_to(len * 2);
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.shards.iter().map(|shard| shard.lock().entries.len()).sum()
+    }
+
+    /// All entries at some moment of the call; one that comes meanwhile may be missing.
+    pub(super) fn all(&self) -> Vec<Arc<KeyEntry>> {
+        let entries =
+            |shard: &Mutex<Shard>| shard.lock().entries.values().cloned().collect::<Vec<_>>();
+        self.shards.iter().flat_map(entries).collect()
+    }
+
+    fn hashed(&self, key: &LockKey) -> HashedKey {
+        HashedKey { hash: self.hasher.hash_one(key), key: key.clone() }
+    }
+
+    fn shard(&self, hash: u64) -> MutexGuard<'_, Shard> {
+        // The map inside of the shard takes the lowest bits and the highest.
+        self.shards[(hash >> 32) as usize % SHARDS].lock()
+    }
+}

@@ -1,0 +1,53 @@
+//! Pushes on their way from the inbox to the machine.
+
+use std::sync::Arc;
+
+use super::KeyQueues;
+use crate::{
+    protocol::{
+        machine::Machine,
+        messages::{Inbox, Push},
+    },
+    types::{key::LockKey, owner::OwnerToken},
+    util::{clock::Instant, unharmed::unharmed},
+};
+
+impl KeyQueues {
+    /// Reads the pushes until the store ends. For the driver.
+    pub(crate) async fn read_pushes(self: Arc<Self>, mut inbox: Inbox) {
+        while let Some(push) = inbox.recv().await {
+            unharmed(|| self.pushed(push));
+        }
+    }
+
+    fn pushed(self: &Arc<Self>, push: Push) {
+        match push {
+            Push::Grant { key, token } => {
+                self.at_token(&key, &token, |machine, token| machine.granted(token));
+            }
+            Push::Demand { key, token } => {
+                self.at_token(&key, &token, |machine, token| machine.demanded(token));
+            }
+            Push::Yielded { key, token } => {
+                self.at_token(&key, &token, |machine, token| machine.yielded(token));
+            }
+            Push::Missed => {
+                for entry in self.keys.all() {
+                    self.at(&entry, |machine| machine.missed_pushes());
+                }
+            }
+        }
+    }
+
+    /// An event about a token of this manager.
+    fn at_token(
+        self: &Arc<Self>,
+        key: &LockKey,
+        token: &str,
+        event: impl FnOnce(&mut Machine<'_>, OwnerToken),
+    ) {
+        if let Some(token) = self.tokens.read(token) {
+            self.at_key(key, Instant::now(), |_, machine| event(machine, token));
+        }
+    }
+}

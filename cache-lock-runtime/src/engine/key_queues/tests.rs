@@ -1,0 +1,108 @@
+use std::{
+    pin::Pin,
+    task::{Context, Poll, Waker},
+    thread,
+    time::Duration,
+};
+
+use super::*;
+use crate::{
+    store::memory::MemoryStore,
+    telemetry::counts::Counts,
+    types::options::{OnLost, Settings},
+};
+
+fn key() -> LockKey {
+    LockKey::from("job")
+}
+
+fn waiter() -> Waiter {
+    let settings = Settings {
+        timeout: Duration::from_secs(50),
+        expire: Duration::from_secs(3600),
+        renew: false,
+        max_hold: None,
+        on_lost: OnLost::Cancel,
+        background_release: false,
+        retain: Duration::ZERO,
+        hold_at_least: Duration::ZERO,
+        fenced: true,
+    };
+    let end = Instant::now() + settings.timeout;
+    Waiter::new(settings, None, end, end)
+}
+
+fn queues() -> Arc<KeyQueues> {
+    let (store, tokens) = (MemoryStore::new().into(), Arc::new(TokenSource::local()));
+    let counts = Arc::new(Counts::new());
+    let attempt = Duration::from_secs(1);
+    Arc::new(KeyQueues::new(1, store, Arc::new(Driver::new()), tokens, counts, attempt))
+}
+
+#[test]
+fn entry_that_is_gone_is_not_handed_out() {
+    let keys = KeyMap::default();
+    let gone = keys.get_or_insert(&key());
+    assert!(Arc::ptr_eq(&gone, &keys.get_or_insert(&key())));
+    assert!(gone.go());
+    assert!(!Arc::ptr_eq(&gone, &keys.get_or_insert(&key())));
+}
+
+#[test]
+fn removal_leaves_the_entry_of_a_later_caller() {
+    let keys = KeyMap::default();
+    let gone = keys.get_or_insert(&key());
+    assert!(gone.go());
+    let later = keys.get_or_insert(&key());
+    keys.remove(&gone);
+    assert!(keys.get(&key()).is_some_and(|entry| Arc::ptr_eq(&entry, &later)));
+    assert!(later.go());
+    keys.remove(&later);
+    assert_eq!(keys.len(), 0);
+}
+
+/// The entry goes after the caller has found it, and before the caller has its lock.
+#[test]
+fn caller_whose_entry_goes_gets_another() {
+    let queues = queues();
+    let gone = queues.keys.get_or_insert(&key());
+    let locked = gone.lock();
+    let caller = thread::spawn({
+        let queues = Arc::clone(&queues);
+        move || {
+            let acquired = queues.acquire(&key(), waiter()).at_once().expect("it is free");
+            queues.end(&acquired, true, Instant::now());
+            acquired.entry
+        }
+    });
+    // It waits for the lock of the entry; if it has not come so far, the test proves nothing.
+    thread::sleep(Duration::from_millis(100));
+    assert!(gone.go());
+    drop(locked);
+    queues.keys.remove(&gone);
+    assert!(!Arc::ptr_eq(&caller.join().expect("no panic"), &gone));
+    assert_eq!(queues.len(), 0);
+}
+
+/// Its thread was held up between the clock and the lock of the key.
+#[test]
+fn late_event_does_not_turn_time_of_key_back() {
+    let queues = queues();
+    let _held = queues.acquire(&key(), waiter()).at_once().expect("it is free");
+    let time = |now| queues.at_key(&key(), now, |_, machine| machine.env.now);
+    let now = Instant::now();
+    assert_eq!([time(now), time(now - Duration::from_secs(1))], [now, now]);
+}
+
+/// A caller may look whether the manager is closed before it closes, and join after that.
+#[test]
+fn caller_that_joins_closed_queues_is_refused() {
+    let queues = queues();
+    queues.close();
+    let mut context = Context::from_waker(Waker::noop());
+    let mut acquire = queues.acquire(&key(), waiter());
+    assert!(acquire.at_once().is_none());
+    let outcome = Pin::new(&mut acquire).poll(&mut context);
+    assert!(matches!(outcome, Poll::Ready(Some(Err(Refusal::ShutDown)))), "{outcome:?}");
+    assert_eq!(queues.len(), 0);
+}

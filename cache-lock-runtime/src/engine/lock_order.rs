@@ -1,0 +1,215 @@
+//! Finds callers that acquire two locks in opposite orders: each may hold the lock that the other one waits for.
+//!
+//! Keys that differ in their last part alone are a group. Two nestings conflict if they take the same two groups in
+//! opposite orders; inside a group, integers are compared by value, as programs sort them. A set takes its locks in text
+//! order, in which `account:10` comes before `account:9`. So once two prefixes were locked as a set, their nestings are
+//! compared in text order, too.
+
+use std::{
+    cmp::Ordering,
+    collections::HashMap,
+    sync::atomic::{self, AtomicBool},
+};
+
+use crate::{
+    types::key::LockKey,
+    util::{log, mutex::Mutex},
+};
+
+/// Pairs beyond this number are not remembered, as keys with many parts make many groups.
+const MAX_PAIRS: usize = 1024;
+/// The most keys that stand for a set in the check: the first and the last of each prefix.
+const MAX_SAMPLES: usize = 16;
+/// Of the locks around a nesting, only so many outermost and innermost ones are compared.
+const MAX_AROUND: usize = 8;
+
+const ADVICE: &str = "two callers may wait for each other until their timeouts; acquire both locks \
+                      at once with `keys` or `acquire_all`, or nest them in the same order \
+                      everywhere. Sets lock in string order (`a:10` before `a:9`), so use that \
+                      order for keys that are also locked as a set";
+
+/// The orders that a manager has seen.
+#[derive(Debug)]
+pub(crate) struct LockOrder {
+    /// Panics instead of warning.
+    strict: bool,
+    tables: Mutex<Tables>,
+    warned_of_full_table: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct Tables {
+    /// By groups, in numeric order.
+    groups: Table,
+    /// By prefixes, in text order. The first ascending sighting of a pair is that of a set.
+    prefixes: Table,
+}
+
+#[derive(Debug, Default)]
+struct Table(HashMap<Pair, Sightings>);
+
+/// Two groups or prefixes, the lesser one first.
+type Pair = (Box<str>, Box<str>);
+
+#[derive(Debug, Default)]
+struct Sightings {
+    ascending: Option<Sighting>,
+    descending: Option<Sighting>,
+    is_reported: bool,
+}
+
+/// A caller that holds `outer` and waits for `inner`.
+#[derive(Clone, Copy)]
+struct Nesting<'a> {
+    outer: &'a LockKey,
+    inner: &'a LockKey,
+    /// The locks that enclose both, the outermost first.
+    around: &'a [LockKey],
+}
+
+/// A nesting as the tables remember it.
+#[derive(Debug)]
+struct Sighting {
+    outer: LockKey,
+    inner: LockKey,
+    around: Box<[LockKey]>,
+}
+
+/// A nesting, and the outer and inner lock of an earlier one in the opposite order.
+type Conflict<'a> = (Nesting<'a>, LockKey, LockKey);
+
+impl LockOrder {
+    pub(crate) fn new(strict: bool) -> Self {
+        Self { strict, tables: Mutex::default(), warned_of_full_table: AtomicBool::new(false) }
+    }
+
+    /// A caller that holds `held`, the outermost first, waits for the sorted `keys`. Takes time in proportion to the number
+    /// of locks.
+    ///
+    /// # Panics
+    /// If it is strict, and another caller takes two of the locks in the opposite order.
+    pub(crate) fn check(&self, held: &[LockKey], keys: &[LockKey]) {
+        let (conflicts, is_full) = self.record(held, keys);
+        if is_full && !self.warned_of_full_table.swap(true, atomic::Ordering::Relaxed) {
+            log::warn!(
+                pairs = MAX_PAIRS,
+                "the lock order table is full, so possible deadlocks between further keys are not reported"
+            );
+        }
+        for (Nesting { outer, inner, .. }, first, then) in conflicts {
+            assert!(
+                !self.strict,
+                "lock `{inner}` is acquired inside `{outer}`, and `{then}` inside `{first}`: {ADVICE}"
+            );
+            log::warn!(%outer, %inner, %first, %then, "locks are acquired in two orders: {ADVICE}");
+        }
+    }
+
+    /// Returns the conflicts that are to be reported, and whether a table is full.
+    fn record<'a>(&self, held: &'a [LockKey], keys: &'a [LockKey]) -> (Vec<Conflict<'a>>, bool) {
+        let (samples, mut conflicts) = (samples(keys), Vec::new());
+        let Tables { groups, prefixes } = &mut *self.tables.lock();
+        let mut add = |table: &mut Table, pair, is_ascending, nesting| {
+            let earlier = table.add(pair, is_ascending, nesting, self.strict);
+            conflicts.extend(earlier.map(|(outer, inner)| (nesting, outer, inner)));
+        };
+        for (place, &inner) in samples.iter().enumerate() {
+            for &outer in &samples[..place] {
+                let nesting = Nesting { outer, inner, around: held };
+                add(prefixes, nesting.pair(prefix), true, nesting);
+            }
+            for (depth, outer) in held.iter().enumerate() {
+                let nesting = Nesting { outer, inner, around: &held[..depth] };
+                let pair = nesting.pair(prefix);
+                let has_set = prefixes.0.get(&pair).is_some_and(|seen| seen.ascending.is_some());
+                // A set that comes later conflicts with a descending nesting.
+                if has_set || outer > inner {
+                    add(prefixes, pair, outer < inner, nesting);
+                }
+                if !has_set {
+                    let is_ascending = compare_numerically(outer, inner).is_lt();
+                    add(groups, nesting.pair(LockKey::group), is_ascending, nesting);
+                }
+            }
+        }
+        (conflicts, groups.is_full() || prefixes.is_full())
+    }
+}
+
+impl Table {
+    fn is_full(&self) -> bool {
+        self.0.len() >= MAX_PAIRS
+    }
+
+    /// Remembers a nesting. Returns the locks of an earlier one that it conflicts with, for each pair once unless `repeats`.
+    fn add(
+        &mut self,
+        pair: Pair,
+        is_ascending: bool,
+        nesting: Nesting<'_>,
+        repeats: bool,
+    ) -> Option<(LockKey, LockKey)> {
+        let seen =
+            if self.is_full() { self.0.get_mut(&pair)? } else { self.0.entry(pair).or_default() };
+        let (same, opposite) = match is_ascending {
+            true => (&mut seen.ascending, &seen.descending),
+            false => (&mut seen.descending, &seen.ascending),
+        };
+        // The fewer locks enclose a nesting, the more others it conflicts with.
+        if same.as_ref().is_none_or(|same| nesting.around.len() < same.around.len()) {
+            let (outer, inner) = (nesting.outer.clone(), nesting.inner.clone());
+            *same = Some(Sighting { outer, inner, around: nesting.gates().cloned().collect() });
+        }
+        let opposite = opposite.as_ref().filter(|_| repeats || !seen.is_reported)?;
+        // A lock around both lets one caller in at a time.
+        if nesting.gates().any(|gate| opposite.around.contains(gate)) {
+            return None;
+        }
+        seen.is_reported = true;
+        Some((opposite.outer.clone(), opposite.inner.clone()))
+    }
+}
+
+impl<'a> Nesting<'a> {
+    fn pair(&self, name: fn(&LockKey) -> &str) -> Pair {
+        let (outer, inner) = (name(self.outer), name(self.inner));
+        (outer.min(inner).into(), outer.max(inner).into())
+    }
+
+    /// The enclosing locks that are compared.
+    fn gates(&self) -> impl Iterator<Item = &'a LockKey> {
+        let (outermost, rest) = self.around.split_at(self.around.len().min(MAX_AROUND));
+        outermost.iter().chain(rest.iter().rev().take(MAX_AROUND))
+    }
+}
+
+fn samples(keys: &[LockKey]) -> Vec<&LockKey> {
+    let runs = keys.chunk_by(|one, next| prefix(one) == prefix(next));
+    let ends = runs.flat_map(|run| run.iter().take(1).chain(run.iter().skip(1).next_back()));
+    ends.take(MAX_SAMPLES).collect()
+}
+
+/// A key that came as one text declares no prefix. Its prefix ends before the first later part with a digit, which is likely an
+/// id, or else before the last part.
+fn prefix(key: &LockKey) -> &str {
+    key.declared_prefix().unwrap_or_else(|| {
+        let group = key.group();
+        let digit = group
+            .find(':')
+            .and_then(|start| Some(start + group[start..].find(|c: char| c.is_ascii_digit())?));
+        digit.and_then(|digit| group[..digit].rsplit_once(':')).map_or(group, |(prefix, _)| prefix)
+    })
+}
+
+fn compare_numerically(one: &LockKey, other: &LockKey) -> Ordering {
+    let number = |key: &LockKey| {
+        key.as_str()[key.group().len()..].trim_start_matches(':').parse::<u128>().ok()
+    };
+    one.group().cmp(other.group()).then_with(|| match (number(one), number(other)) {
+        (Some(one), Some(other)) => one.cmp(&other),
+        _ => one.cmp(other),
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,134 @@
+//! What a manager is made of: the state that its handles, guards and scopes share.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use super::{
+    flights::Flights,
+    key_queues::{Acquired, Ending, KeyQueues},
+    lock_order::LockOrder,
+    renewer::Renewer,
+};
+use crate::{
+    driver::Driver,
+    protocol::messages::Inbox,
+    store::Store,
+    telemetry::counts::Counts,
+    types::{
+        error::BackendError,
+        lease::{Lease, attempt},
+        options::{Defaults, PrefixOptions},
+    },
+    util::{clock::Instant, log, mutex::Mutex},
+};
+
+pub(crate) struct Core {
+    /// Tells managers apart.
+    pub(crate) id: u64,
+    pub(crate) store: Store,
+    pub(crate) driver: Arc<Driver>,
+    pub(crate) queues: Arc<KeyQueues>,
+    pub(crate) renewer: Arc<Renewer>,
+    pub(crate) flights: Arc<Flights>,
+    pub(crate) defaults: Defaults,
+    pub(crate) prefixes: PrefixOptions,
+    pub(crate) order: LockOrder,
+    pub(crate) attempt_timeout: Duration,
+    /// What the store tells unasked, until the thread reads it.
+    pub(crate) inbox: Mutex<Option<Inbox>>,
+    pub(crate) counts: Arc<Counts>,
+    pub(crate) closed: AtomicBool,
+}
+
+impl Core {
+    /// Starts the thread, if it does not run yet.
+    pub(crate) fn start(&self) -> Result<(), BackendError> {
+        self.driver.start(|| {
+            let inbox = self.inbox.lock().take();
+            let pushes = inbox.map(|inbox| Arc::clone(&self.queues).read_pushes(inbox));
+            let timers = Arc::clone(&self.queues).keep_timers();
+            let renewer = Arc::clone(&self.renewer).run();
+            async move {
+                if let Some(pushes) = pushes {
+                    tokio::spawn(pushes);
+                }
+                tokio::spawn(timers);
+                renewer.await;
+            }
+        })
+    }
+
+    /// Ends a lease on this side `now`. Returns what is left to do on the server's, and whether the lease
+    /// had not ended before.
+    pub(crate) fn end(&self, acquired: &Acquired, now: Instant) -> (Ending, bool) {
+        let in_time = self.end_lease(&acquired.lease, now);
+        (self.queues.end(acquired, in_time, now), in_time)
+    }
+
+    /// Ends a lease, and has it released in the background.
+    pub(crate) fn give_back(&self, acquired: &Acquired) {
+        if let (Ending::Release(request), _) = self.end(acquired, Instant::now()) {
+            self.queues.release_detached(&acquired.entry, request);
+        }
+    }
+
+    /// Gives the holders one attempt to let go after a shutdown. Then it releases the locks under which no body runs.
+    pub(crate) async fn release_stopped(&self) {
+        self.driver.within(Instant::now() + self.attempt_timeout, self.renewer.all_left()).await;
+        let (busy, stopped): (Vec<_>, Vec<_>) =
+            self.renewer.still_held().into_iter().partition(|lease| lease.is_busy());
+        for lease in stopped {
+            match self.queues.acquired(&lease) {
+                Some(acquired) => self.give_back(&acquired),
+                None => drop(self.end_lease(&lease, Instant::now())),
+            }
+        }
+        if !busy.is_empty() {
+            let locks = busy.len();
+            log::warn!(
+                locks,
+                "some bodies are still running after the shutdown, and keep their locks until they finish"
+            );
+        }
+    }
+
+    /// False if the lease had ended before.
+    fn end_lease(&self, lease: &Lease, now: Instant) -> bool {
+        // It comes first: no answer of the server makes the lock ours again.
+        let in_time = lease.release(now);
+        self.renewer.leave(lease);
+        in_time
+    }
+
+    pub(crate) fn close(&self) {
+        self.closed.store(true, Ordering::SeqCst);
+    }
+
+    /// The longest time that one request for a lease of this length may take.
+    pub(crate) fn attempt(&self, expire: Duration) -> Duration {
+        attempt(self.attempt_timeout, expire)
+    }
+
+    pub(crate) fn attempt_end(&self, start: Instant, expire: Duration) -> Instant {
+        start + self.attempt(expire)
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::SeqCst)
+    }
+}
+
+impl Drop for Core {
+    fn drop(&mut self) {
+        // Releases retained leases. In a forked process they belong to the parent.
+        if self.driver.check_process().is_ok() {
+            self.queues.close();
+        }
+        self.driver.stop();
+    }
+}

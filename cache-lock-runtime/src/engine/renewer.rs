@@ -1,0 +1,326 @@
+//! The renewer: extends the leases of one manager for as long as they are held, and notices when
+//! one is over.
+
+use std::{
+    mem,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use super::key_queues::KeyQueues;
+use crate::{
+    driver::Driver,
+    protocol::messages::{Extended, Extension},
+    store::Store,
+    telemetry::counts::Counts,
+    types::{
+        error::{BackendError, BackendErrorKind, LostReason},
+        lease::{Lease, Schedule, attempt, drift},
+    },
+    util::{
+        clock::Instant, log, mutex::Mutex, signal::Signal, timer_queue::TimerQueue,
+        unharmed::unharmed,
+    },
+};
+
+/// A lock that is held for so many of its leases is worth a line in the log.
+const LONG_HOLD: u32 = 10;
+
+/// All leases of a manager, each with the time at which something has to be done about it.
+#[derive(Debug)]
+pub(crate) struct Renewer {
+    timers: TimerQueue<Arc<Lease>>,
+    store: Store,
+    driver: Arc<Driver>,
+    queues: Arc<KeyQueues>,
+    counts: Arc<Counts>,
+    /// The longest time that one request may take.
+    attempt: Duration,
+    closed: AtomicBool,
+    /// Leases whose holders were notified of the shutdown, and have not let go.
+    draining: Mutex<Vec<Arc<Lease>>>,
+    left: Signal,
+}
+
+impl Renewer {
+    pub(crate) fn new(
+        store: Store,
+        driver: Arc<Driver>,
+        queues: Arc<KeyQueues>,
+        counts: Arc<Counts>,
+        attempt: Duration,
+    ) -> Self {
+        Self {
+            timers: TimerQueue::new(),
+            store,
+            driver,
+            queues,
+            counts,
+            attempt,
+            closed: AtomicBool::new(false),
+            draining: Mutex::default(),
+            left: Signal::default(),
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.timers.len()
+    }
+
+    /// Looks after a lease from now on, until it is over.
+    pub(crate) fn enter(&self, lease: &Arc<Lease>) {
+        self.enter_for(lease, next_look(lease));
+    }
+
+    /// Enters a lease for a time, in place of the one that it was entered for.
+    fn enter_for(&self, lease: &Arc<Lease>, due: Instant) {
+        let mut schedule = lease.schedule();
+        if let Schedule::In(slot) = *schedule {
+            self.timers.remove(slot);
+        }
+        if !matches!(*schedule, Schedule::Over) {
+            *schedule = Schedule::In(self.timers.insert(due, Arc::clone(lease)));
+        }
+        drop(schedule);
+        // Read after the timer is set: `close` reads the timers after it has set this.
+        if self.closed.load(Ordering::SeqCst) {
+            self.drain(lease);
+        }
+    }
+
+    /// Its holder has let it go.
+    pub(crate) fn leave(&self, lease: &Lease) {
+        let before = mem::replace(&mut *lease.schedule(), Schedule::Over);
+        if let Schedule::In(slot) = before {
+            self.timers.remove(slot);
+        }
+        if self.closed.load(Ordering::SeqCst) {
+            self.left.give();
+        }
+    }
+
+    /// Does what is due, for ever. For the driver.
+    pub(crate) async fn run(self: Arc<Self>) {
+        tokio::spawn(Arc::clone(&self).follow_reconnects());
+        loop {
+            let mut leases = self.timers.due().await;
+            leases.retain(|lease| self.look_after(lease));
+            self.send(&leases);
+        }
+    }
+
+    /// Looks at all leases when a connection was lost, and when one is there again, for ever: the
+    /// server may have been restarted without its data.
+    async fn follow_reconnects(self: Arc<Self>) {
+        loop {
+            self.store.reconnected().await;
+            let mut leases = self.timers.take_all();
+            leases.retain(|lease| {
+                lease.set_doubtful(true);
+                // They stay on the timers, for their ends.
+                self.enter_for(lease, lease.deadline());
+                !lease.end_if_expired(Instant::now())
+            });
+            self.send(&leases);
+            // The next try of an extension may be far: until then no other request opens a connection.
+            if let Some(last) = leases.iter().map(|lease| lease.deadline()).max() {
+                let store = self.store.clone();
+                tokio::spawn(async move { store.reconnect(last).await });
+            }
+        }
+    }
+
+    /// Looks at a lease whose time on the timers has come. True if it is to be extended.
+    fn look_after(&self, lease: &Arc<Lease>) -> bool {
+        if lease.end_if_expired(Instant::now()) {
+            if lease.is_known_as_lost() {
+                // The waiters of this process do not wait for the end of the body.
+                unharmed(|| self.queues.lost(lease));
+            }
+            return false;
+        }
+        if Instant::now() < next_look(lease) && !lease.is_doubtful() {
+            // It was extended by its holder.
+            self.enter(lease);
+            return false;
+        }
+        // It keeps a timer, for its end, and for a `close` meanwhile.
+        self.enter_for(lease, lease.deadline());
+        true
+    }
+
+    fn send(self: &Arc<Self>, leases: &[Arc<Lease>]) {
+        for batch in leases.chunks(self.store.leases_per_request()) {
+            let (renewer, batch) = (Arc::clone(self), batch.to_vec());
+            self.driver.spawn(async move { renewer.extend(&batch).await });
+        }
+    }
+
+    /// Extends leases by one request. Without an answer in time they are on the timers again soon; an
+    /// answer that comes later still counts, since the leases count from when it was sent.
+    async fn extend(&self, leases: &[Arc<Lease>]) {
+        let now = Instant::now();
+        let extensions: Vec<_> = leases.iter().map(|lease| extension(lease, now)).collect();
+        let (mut soonest, mut latest) = (self.attempt, now);
+        for (lease, extension) in leases.iter().zip(&extensions) {
+            soonest = attempt(soonest, lease.settings.expire);
+            latest = latest.max(lease.deadline());
+            // It may be sent as late as that.
+            lease.extends(now + soonest, extension.expire);
+        }
+        let on_overdue = |error: &BackendError| self.try_again(leases, error);
+        let overdue = now + soonest;
+        match self.store.extend(&extensions, overdue, on_overdue, latest).await {
+            Ok((sent_at, kept)) => {
+                for ((lease, extension), kept) in leases.iter().zip(&extensions).zip(kept) {
+                    self.extended(lease, extension, sent_at, kept);
+                }
+            }
+            Err(error) => self.try_again(leases, &error),
+        }
+    }
+
+    /// Extends leases to their full length by one request, also those without renewal. It is the caller's future that
+    /// waits for the response.
+    pub(crate) async fn refresh(
+        &self,
+        leases: &[&Arc<Lease>],
+        give_up: Instant,
+    ) -> Result<(), BackendError> {
+        let now = Instant::now();
+        let extensions: Vec<_> = leases.iter().map(|lease| full_extension(lease, now)).collect();
+        for (lease, extension) in leases.iter().zip(&extensions) {
+            // It may be sent as late as that.
+            lease.extends(give_up, extension.expire);
+        }
+        let (sent_at, kept) = self.store.extend(&extensions, give_up, |_| (), give_up).await?;
+        for ((lease, extension), kept) in leases.iter().zip(&extensions).zip(kept) {
+            self.extended(lease, extension, sent_at, kept);
+        }
+        Ok(())
+    }
+
+    fn extended(
+        &self,
+        lease: &Arc<Lease>,
+        extension: &Extension,
+        sent_at: Instant,
+        kept: Extended,
+    ) {
+        match kept {
+            Extended::Kept => {
+                lease.extended(Instant::now(), sent_at, extension.expire);
+                if lease.settings.renew {
+                    self.counts.renewed(&lease.key, true);
+                }
+                lease.renewal_failed(false);
+                lease.set_doubtful(false);
+                warn_of_long_hold(lease, sent_at);
+                if !lease.is_over() {
+                    self.enter(lease);
+                }
+            }
+            Extended::Unconfirmed => {
+                let message = "too few replicas have the lock";
+                let error = BackendError::new(BackendErrorKind::Unavailable, message);
+                self.try_again(std::slice::from_ref(lease), &error);
+            }
+            Extended::Gone => self.queues.gone(lease),
+        }
+    }
+
+    fn try_again(&self, leases: &[Arc<Lease>], error: &BackendError) {
+        let now = Instant::now();
+        for lease in leases {
+            if lease.end_if_expired(now) {
+                continue;
+            }
+            let expire = lease.settings.expire;
+            let pause = (expire / 20).clamp(Duration::from_millis(5), Duration::from_millis(250));
+            self.enter_for(lease, (now + pause).min(lease.deadline()));
+            if !lease.settings.renew {
+                continue;
+            }
+            self.counts.renewed(&lease.key, false);
+            if lease.renewal_failed(true) {
+                let left = lease.deadline() - now;
+                log::warn!(
+                    key = %lease.key, %error, ?left, "lock not renewed yet; trying again"
+                );
+            }
+        }
+    }
+
+    /// Notifies all holders of the shutdown, also those whose leases are entered later. Renewal goes on.
+    pub(crate) fn close(&self) {
+        self.closed.store(true, Ordering::SeqCst);
+        let leases = self.timers.take_all();
+        let lost = leases.iter().filter(|lease| self.drain(lease)).count();
+        leases.iter().for_each(|lease| self.enter(lease));
+        if lost > 0 {
+            log::warn!(lost, "locks lost: {}", LostReason::ShutDown);
+        }
+    }
+
+    /// Returns whether the holder learns of a loss by this call.
+    fn drain(&self, lease: &Arc<Lease>) -> bool {
+        let Some(is_notified) = lease.drain() else { return false };
+        self.draining.lock().push(Arc::clone(lease));
+        is_notified
+    }
+
+    /// Waits until every holder that [`close`](Self::close) has notified has let go.
+    pub(crate) async fn all_left(&self) {
+        loop {
+            let left = self.left.given();
+            self.draining.lock().retain(|lease| !matches!(*lease.schedule(), Schedule::Over));
+            if self.draining.lock().is_empty() {
+                return;
+            }
+            left.await;
+        }
+    }
+
+    /// The leases whose holders were notified and have not let go.
+    pub(crate) fn still_held(&self) -> Vec<Arc<Lease>> {
+        self.draining.lock().clone()
+    }
+}
+
+/// When something has to be done next: a renewal as soon as a third of the lease is used up, so
+/// that there is time for several more tries; else its end.
+fn next_look(lease: &Lease) -> Instant {
+    let (deadline, expire) = (lease.deadline(), lease.settings.expire);
+    if !lease.settings.renew || lease.reaches_last_end() {
+        return deadline;
+    }
+    deadline - (expire / 3 * 2).saturating_sub(drift(expire))
+}
+
+fn full_extension(lease: &Lease, now: Instant) -> Extension {
+    let expire = lease.settings.expire.min(lease.last_end() - now);
+    Extension { key: lease.key.clone(), token: lease.owner.clone(), expire }
+}
+
+fn extension(lease: &Lease, now: Instant) -> Extension {
+    let mut extension = full_extension(lease, now);
+    // After a reconnect a lease without renewal is looked at, too. It lasts no longer for that.
+    if !lease.settings.renew {
+        extension.expire = extension.expire.min(lease.deadline() - now);
+    }
+    extension
+}
+
+fn warn_of_long_hold(lease: &Lease, now: Instant) {
+    let (held, span) = (now - lease.acquired(), lease.settings.expire.saturating_mul(LONG_HOLD));
+    let spans = u32::try_from(held.as_nanos() / span.as_nanos().max(1)).unwrap_or(u32::MAX);
+    if lease.settings.max_hold.is_none() && lease.is_news(spans) {
+        log::warn!(
+            key = %lease.key, fence = lease.fence(), ?held,
+            "lock held for a long time and still being renewed; set `max_hold` to limit this"
+        );
+    }
+}

@@ -1,0 +1,118 @@
+//! The one place that counts what a manager does: for `LockStats`, and for the recorder of the program.
+
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+
+use super::metrics::{Counted, LockMetrics, Prefix};
+use crate::{
+    protocol::effects::LeaseEvent,
+    types::{key::LockKey, lease::Lease},
+    util::clock::Instant,
+};
+
+/// Counters of a manager's activity, returned by [`LockManager::stats`](crate::LockManager::stats).
+/// They never decrease.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LockStats {
+    /// How many locks were acquired.
+    pub acquired: u64,
+    /// How many calls gave up because the lock was held, including calls that did not wait.
+    pub contended: u64,
+    /// How many acquisitions failed because of a server failure.
+    pub failed: u64,
+    /// How many leases ended before their body finished or their guard was released.
+    pub lost: u64,
+    /// How often a lock passed from one caller of this manager to the next without a request.
+    pub handed_over: u64,
+    /// How often a lease was retained after its release.
+    pub retained: u64,
+    /// How often a caller reused a retained lease without a request.
+    pub reused: u64,
+    /// How often a retained lease was released because another process requested the lock.
+    pub demanded: u64,
+}
+
+/// The numbers of a manager.
+#[derive(Debug)]
+pub(crate) struct Counts {
+    acquired: AtomicU64,
+    contended: AtomicU64,
+    failed: AtomicU64,
+    lost: AtomicU64,
+    lease_events: [AtomicU64; LeaseEvent::COUNT],
+    metrics: LockMetrics,
+}
+
+impl Counts {
+    pub(crate) fn new() -> Self {
+        Self {
+            acquired: AtomicU64::new(0),
+            contended: AtomicU64::new(0),
+            failed: AtomicU64::new(0),
+            lost: AtomicU64::new(0),
+            lease_events: Default::default(),
+            metrics: LockMetrics::new(),
+        }
+    }
+
+    /// A caller waits for as long as the value lives.
+    pub(crate) fn waiter(&self, key: &LockKey) -> Counted {
+        self.metrics.waiter(self.metrics.prefix(key))
+    }
+
+    /// A caller has a lock. Returns the prefix under which its release counts.
+    pub(crate) fn acquired(&self, key: &LockKey, waited: Duration) -> Prefix {
+        self.acquired.fetch_add(1, Ordering::Relaxed);
+        let prefix = self.metrics.prefix(key);
+        self.metrics.acquired(prefix, waited);
+        prefix
+    }
+
+    /// A caller has given up while another holder had the lock, or has not waited.
+    pub(crate) fn contended(&self, key: &LockKey, timeout: Duration) {
+        self.contended.fetch_add(1, Ordering::Relaxed);
+        self.metrics.contended(self.metrics.prefix(key), timeout);
+    }
+
+    /// A caller got no lock since the server could not be asked.
+    pub(crate) fn failed(&self, key: &LockKey) {
+        self.failed.fetch_add(1, Ordering::Relaxed);
+        self.metrics.failed(self.metrics.prefix(key));
+    }
+
+    /// A holder lets go of its lock `now`. `in_time`: the lease had not ended before.
+    pub(crate) fn let_go(&self, prefix: Prefix, lease: &Lease, now: Instant, in_time: bool) {
+        self.metrics.held(prefix, now - lease.acquired());
+        if !in_time {
+            self.lost.fetch_add(1, Ordering::Relaxed);
+            self.metrics.lost(prefix, lease.how_lost());
+        }
+    }
+
+    /// A renewal was answered, or failed.
+    pub(crate) fn renewed(&self, key: &LockKey, renewed: bool) {
+        self.metrics.renewed(self.metrics.prefix(key), renewed);
+    }
+
+    pub(crate) fn lease_event(&self, key: &LockKey, event: LeaseEvent) {
+        self.lease_events[event as usize].fetch_add(1, Ordering::Relaxed);
+        self.metrics.lease_event(self.metrics.prefix(key), event);
+    }
+
+    pub(crate) fn stats(&self) -> LockStats {
+        let event = |event| self.lease_events[event as usize].load(Ordering::Relaxed);
+        LockStats {
+            acquired: self.acquired.load(Ordering::Relaxed),
+            contended: self.contended.load(Ordering::Relaxed),
+            failed: self.failed.load(Ordering::Relaxed),
+            lost: self.lost.load(Ordering::Relaxed),
+            handed_over: event(LeaseEvent::HandedOver),
+            retained: event(LeaseEvent::Retained),
+            reused: event(LeaseEvent::Reused),
+            demanded: event(LeaseEvent::Demanded),
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! What stands in for the metrics without the feature `metrics`: types without data, functions without a body.
+
+use std::time::Duration;
+
+use crate::{
+    protocol::effects::LeaseEvent,
+    types::{error::LostReason, key::LockKey},
+};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Prefix;
+
+#[derive(Debug)]
+pub(crate) struct Counted;
+
+#[derive(Debug)]
+pub(crate) struct LockMetrics;
+
+impl LockMetrics {
+    pub(crate) fn new() -> Self {
+        Self
+    }
+
+    pub(crate) fn prefix(&self, _: &LockKey) -> Prefix {
+        Prefix
+    }
+
+    pub(crate) fn waiter(&self, _: Prefix) -> Counted {
+        Counted
+    }
+
+    pub(crate) fn acquired(&self, _: Prefix, _: Duration) {}
+
+    pub(crate) fn contended(&self, _: Prefix, _: Duration) {}
+
+    pub(crate) fn failed(&self, _: Prefix) {}
+
+    pub(crate) fn held(&self, _: Prefix, _: Duration) {}
+
+    pub(crate) fn lost(&self, _: Prefix, _: LostReason) {}
+
+    pub(crate) fn renewed(&self, _: Prefix, _: bool) {}
+
+    pub(crate) fn lease_event(&self, _: Prefix, _: LeaseEvent) {}
+}
+
+#[cfg(feature = "redis")]
+#[derive(Clone, Debug)]
+pub(crate) struct ConnectionMetrics;
+
+#[cfg(feature = "redis")]
+impl ConnectionMetrics {
+    pub(crate) fn new() -> Self {
+        Self
+    }
+
+    pub(crate) fn connection(&self) -> Counted {
+        Counted
+    }
+
+    pub(crate) fn request_in_flight(&self) -> Counted {
+        Counted
+    }
+
+    pub(crate) fn request_in_backlog(&self) -> Counted {
+        Counted
+    }
+}

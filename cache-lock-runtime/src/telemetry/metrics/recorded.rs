@@ -1,0 +1,255 @@
+//! The metrics by their names. Their handles are made once, so that a lock costs no look-up in the recorder.
+//!
+//! A recorder is code of the user's: if it panics, only its number is lost.
+
+use std::time::Duration;
+
+use ::metrics::{
+    Counter, Gauge, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram,
+    gauge, histogram,
+};
+
+use super::prefixes::{Prefix, Prefixes};
+use crate::{
+    protocol::effects::LeaseEvent,
+    types::{error::LostReason, key::LockKey},
+    util::unharmed::unharmed,
+};
+
+/// The metrics of a manager's locks, by the prefixes of their keys.
+#[derive(Debug)]
+pub(crate) struct LockMetrics {
+    prefixes: Prefixes<Option<PrefixMetrics>>,
+}
+
+/// The metrics of one prefix. All are there from the first lock on, so that the first loss is an increase.
+struct PrefixMetrics {
+    acquired: Counter,
+    contended: Counter,
+    skipped: Counter,
+    failed: Counter,
+    waited: Histogram,
+    held: Histogram,
+    waiters: Gauge,
+    lost: [Counter; 4],
+    renewed: Counter,
+    not_renewed: Counter,
+    lease_events: [Counter; LeaseEvent::COUNT],
+}
+
+impl LockMetrics {
+    pub(crate) fn new() -> Self {
+        unharmed(describe);
+        Self { prefixes: Prefixes::new() }
+    }
+
+    pub(crate) fn prefix(&self, key: &LockKey) -> Prefix {
+        self.prefixes.place(key.prefix(), PrefixMetrics::new)
+    }
+
+    pub(crate) fn waiter(&self, prefix: Prefix) -> Counted {
+        Counted::new(self.of(prefix).map(|metrics| &metrics.waiters))
+    }
+
+    pub(crate) fn acquired(&self, prefix: Prefix, waited: Duration) {
+        self.record(prefix, |metrics| {
+            metrics.acquired.increment(1);
+            metrics.waited.record(waited);
+        });
+    }
+
+    /// A caller that does not wait expects to find the lock taken, as a job does that runs elsewhere.
+    pub(crate) fn contended(&self, prefix: Prefix, timeout: Duration) {
+        self.record(prefix, |metrics| {
+            let counter = if timeout.is_zero() { &metrics.skipped } else { &metrics.contended };
+            counter.increment(1);
+        });
+    }
+
+    pub(crate) fn failed(&self, prefix: Prefix) {
+        self.record(prefix, |metrics| metrics.failed.increment(1));
+    }
+
+    pub(crate) fn held(&self, prefix: Prefix, held: Duration) {
+        self.record(prefix, |metrics| metrics.held.record(held));
+    }
+
+    pub(crate) fn lost(&self, prefix: Prefix, reason: LostReason) {
+        self.record(prefix, |metrics| metrics.lost[reason as usize].increment(1));
+    }
+
+    pub(crate) fn renewed(&self, prefix: Prefix, renewed: bool) {
+        self.record(prefix, |metrics| {
+            let counter = if renewed { &metrics.renewed } else { &metrics.not_renewed };
+            counter.increment(1);
+        });
+    }
+
+    pub(crate) fn lease_event(&self, prefix: Prefix, event: LeaseEvent) {
+        self.record(prefix, |metrics| metrics.lease_events[event as usize].increment(1));
+    }
+
+    fn of(&self, prefix: Prefix) -> Option<&PrefixMetrics> {
+        self.prefixes.get(prefix)?.as_ref()
+    }
+
+    fn record(&self, prefix: Prefix, record: impl FnOnce(&PrefixMetrics)) {
+        if let Some(metrics) = self.of(prefix) {
+            unharmed(|| record(metrics));
+        }
+    }
+}
+
+impl PrefixMetrics {
+    /// `None` if the recorder panics.
+    fn new(prefix: &str) -> Option<Self> {
+        let mut metrics = None;
+        unharmed(|| metrics = Some(Self::register(prefix)));
+        metrics
+    }
+
+    fn register(prefix: &str) -> Self {
+        let prefix = || prefix.to_owned();
+        let acquisitions = |outcome: &'static str| counter!("cache_lock_acquisitions_total", "prefix" => prefix(), "outcome" => outcome);
+        let renewals = |outcome: &'static str| counter!("cache_lock_renewals_total", "prefix" => prefix(), "outcome" => outcome);
+        // In the order of `LostReason`. Its last one, a ticket that is over, ends no lease.
+        let lost = ["expired", "gone", "max_hold", "shut_down"].map(
+            |reason| counter!("cache_lock_lost_total", "prefix" => prefix(), "reason" => reason),
+        );
+        Self {
+            acquired: acquisitions("acquired"),
+            contended: acquisitions("contended"),
+            skipped: acquisitions("skipped"),
+            failed: acquisitions("failed"),
+            waited: histogram!("cache_lock_wait_seconds", "prefix" => prefix()),
+            held: histogram!("cache_lock_hold_seconds", "prefix" => prefix()),
+            waiters: gauge!("cache_lock_waiters", "prefix" => prefix()),
+            lost,
+            renewed: renewals("renewed"),
+            not_renewed: renewals("failed"),
+            // In the order of `LeaseEvent`.
+            lease_events: [
+                counter!("cache_lock_handed_over_total", "prefix" => prefix()),
+                counter!("cache_lock_retained_total", "prefix" => prefix()),
+                counter!("cache_lock_reused_total", "prefix" => prefix()),
+                counter!("cache_lock_demanded_total", "prefix" => prefix()),
+            ],
+        }
+    }
+}
+
+/// The metrics of a manager's connections to its server.
+#[cfg(feature = "redis")]
+#[derive(Clone)]
+pub(crate) struct ConnectionMetrics {
+    connections: Gauge,
+    in_flight: Gauge,
+    in_backlog: Gauge,
+}
+
+#[cfg(feature = "redis")]
+impl ConnectionMetrics {
+    pub(crate) fn new() -> Self {
+        let mut metrics = Self {
+            connections: Gauge::noop(),
+            in_flight: Gauge::noop(),
+            in_backlog: Gauge::noop(),
+        };
+        unharmed(|| {
+            metrics = Self {
+                connections: gauge!("cache_lock_connections"),
+                in_flight: gauge!("cache_lock_requests_in_flight"),
+                in_backlog: gauge!("cache_lock_requests_in_backlog"),
+            };
+        });
+        metrics
+    }
+
+    pub(crate) fn connection(&self) -> Counted {
+        Counted::new(Some(&self.connections))
+    }
+
+    pub(crate) fn request_in_flight(&self) -> Counted {
+        Counted::new(Some(&self.in_flight))
+    }
+
+    pub(crate) fn request_in_backlog(&self) -> Counted {
+        Counted::new(Some(&self.in_backlog))
+    }
+}
+
+/// Counts for one in a gauge for as long as it lives. So the gauge is right after an error, a cancellation and a
+/// shutdown.
+pub(crate) struct Counted(Option<Gauge>);
+
+impl Counted {
+    fn new(gauge: Option<&Gauge>) -> Self {
+        let mut counted = Self(None);
+        unharmed(|| {
+            counted.0 = gauge.cloned();
+            if let Some(gauge) = gauge {
+                gauge.increment(1.0);
+            }
+        });
+        counted
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        if let Some(gauge) = self.0.take() {
+            unharmed(|| gauge.decrement(1.0));
+        }
+    }
+}
+
+fn describe() {
+    describe_counter!(
+        "cache_lock_acquisitions_total",
+        "Acquisitions by outcome: acquired, contended (the lock was held until the timeout), skipped (the lock was held, and the caller did not wait), failed (server failure)"
+    );
+    describe_histogram!(
+        "cache_lock_wait_seconds",
+        Unit::Seconds,
+        "Time from the call until the caller has the lock"
+    );
+    describe_histogram!(
+        "cache_lock_hold_seconds",
+        Unit::Seconds,
+        "Time from the granted request to the end of the critical section"
+    );
+    describe_gauge!("cache_lock_waiters", "Callers that are waiting for a lock");
+    describe_counter!(
+        "cache_lock_lost_total",
+        "Leases that ended before their critical sections: expired, gone (the server no longer has the lease), max_hold, shut_down"
+    );
+    describe_counter!(
+        "cache_lock_renewals_total",
+        "Lease renewals: renewed, or failed (retried while the lease lasts)"
+    );
+    describe_counter!(
+        "cache_lock_handed_over_total",
+        "Locks that passed from one caller in the process to the next without a request"
+    );
+    describe_counter!(
+        "cache_lock_retained_total",
+        "Leases that were retained after a critical section"
+    );
+    describe_counter!(
+        "cache_lock_reused_total",
+        "Retained leases that a caller got without a request"
+    );
+    describe_counter!(
+        "cache_lock_demanded_total",
+        "Retained leases that were released because another process wanted the lock"
+    );
+    describe_gauge!("cache_lock_connections", "Open connections to the server");
+    describe_gauge!(
+        "cache_lock_requests_in_flight",
+        "Acquisitions and releases that are waiting for the server's response"
+    );
+    describe_gauge!(
+        "cache_lock_requests_in_backlog",
+        "Acquisitions and releases that are queued until the server responds to earlier requests"
+    );
+}

@@ -1,0 +1,282 @@
+//! What can go wrong.
+
+mod backend;
+mod shown;
+
+use std::{fmt, sync::Arc, time::Duration};
+
+pub use self::backend::{BackendError, BackendErrorKind};
+#[cfg(all(test, feature = "redis"))]
+pub(crate) use self::shown::tests::says_nothing_twice;
+use super::key::{KeyProblem, LockKey};
+
+/// The reason why a lock was not acquired, or was lost.
+///
+/// There are three main cases:
+///
+/// - [`Contended`](Self::Contended): another holder has the lock. Retry later, or report "busy".
+/// - [`Backend`](Self::Backend): the request to the server failed, so the state of the lock is
+///   unknown.
+/// - [`Lost`](Self::Lost): the lock was acquired, but its lease ended before the body finished.
+///
+/// `docs/errors.md` lists which errors to retry.
+///
+/// The `Display` text includes the cause. For a server failure,
+/// [`source`](std::error::Error::source) also returns that cause, as an `Arc<BackendError>`.
+///
+/// The error is small (at most 64 bytes) and cheap to clone, so you can store it, send it, or
+/// convert it into your own error type:
+///
+/// ```
+/// use cache_lock::LockError;
+///
+/// #[derive(Debug)]
+/// enum ReserveError {
+///     Busy,
+///     Unavailable(LockError),
+/// }
+///
+/// impl From<LockError> for ReserveError {
+///     fn from(error: LockError) -> Self {
+///         if error.is_contended() { Self::Busy } else { Self::Unavailable(error) }
+///     }
+/// }
+/// ```
+#[derive(Clone)]
+#[non_exhaustive]
+pub enum LockError {
+    /// Another holder had the lock until the timeout. The body did not start.
+    #[non_exhaustive]
+    Contended {
+        /// The key of the lock.
+        key: LockKey,
+        /// How long the caller waited.
+        waited: Duration,
+        /// Whether the holder's Redis key has no expiry, which suggests that no lock library set
+        /// it.
+        no_expiry: bool,
+        /// The host and process ID of the holder, such as `app-7.4242`. `None` if the holder uses
+        /// this manager or another library.
+        holder: Option<Arc<str>>,
+    },
+
+    /// A request to the server failed or timed out.
+    ///
+    /// If an acquisition returns this error, the body did not start. Extending or releasing a guard
+    /// can also return it.
+    #[non_exhaustive]
+    Backend {
+        /// The key of the lock.
+        key: LockKey,
+        /// How long the call kept trying.
+        waited: Duration,
+        /// The last error from the server or the connection.
+        source: Arc<BackendError>,
+    },
+
+    /// The lease ended before the body finished.
+    ///
+    /// The body may have taken effect in part, or in full if it had already sent its last request.
+    /// Retry it only if it is idempotent or its writes are fenced.
+    #[non_exhaustive]
+    Lost {
+        /// The key of the lock.
+        key: LockKey,
+        /// Why the lock was lost.
+        reason: LostReason,
+    },
+
+    /// An enclosing body in the same task already holds this lock, so waiting would deadlock.
+    #[non_exhaustive]
+    Nested {
+        /// The key of the lock.
+        key: LockKey,
+    },
+
+    /// Async code made a [blocking](crate::LockManager::blocking) call, or called a plain `fn`
+    /// under the attribute, which would block the runtime's thread.
+    ///
+    /// Use `locks.acquire(..).await`, make the function an `async fn`, or call it in
+    /// `spawn_blocking`.
+    InAsyncCode,
+
+    /// An option is out of range, or conflicts with another option.
+    #[non_exhaustive]
+    InvalidOption {
+        /// The name of the option.
+        option: &'static str,
+        /// The rejected value.
+        value: Duration,
+        /// The rule that the value breaks.
+        limit: &'static str,
+    },
+
+    /// The key is invalid.
+    #[non_exhaustive]
+    InvalidKey {
+        /// The rejected key.
+        key: LockKey,
+        /// What is wrong with the key.
+        problem: KeyProblem,
+    },
+
+    /// A string could not be parsed as a [ticket](crate::LockTicket).
+    InvalidTicket,
+
+    /// A lock set is empty, or has more than 1,000 distinct keys.
+    #[non_exhaustive]
+    InvalidSet {
+        /// The number of distinct keys in the set.
+        locks: usize,
+    },
+
+    /// No manager is installed, and the code does not run in a manager's
+    /// [scope](crate::LockManager::scope). A spawned task does not inherit the scope of its parent.
+    NoManager,
+
+    /// A manager is already installed, and cannot be replaced.
+    AlreadyInstalled,
+
+    /// The manager was shut down.
+    ShutDown,
+
+    /// The URL is invalid, or the initial connection to the server failed.
+    #[non_exhaustive]
+    Connect {
+        /// The server's address, without a password.
+        server: Box<str>,
+        /// The cause.
+        source: Arc<BackendError>,
+    },
+
+    /// A [`ping`](crate::LockManager::ping) failed.
+    #[non_exhaustive]
+    Ping {
+        /// The server's address, without a password.
+        server: Box<str>,
+        /// The cause.
+        source: Arc<BackendError>,
+    },
+}
+
+impl LockError {
+    pub(crate) fn backend(key: &LockKey, waited: Duration, source: BackendError) -> Self {
+        Self::Backend { key: key.clone(), waited, source: source.into() }
+    }
+
+    #[cfg(any(test, feature = "redis"))]
+    pub(crate) fn connect(server: &str, source: BackendError) -> Self {
+        Self::Connect { server: server.into(), source: source.into() }
+    }
+
+    pub(crate) fn ping(server: &str, source: BackendError) -> Self {
+        Self::Ping { server: server.into(), source: source.into() }
+    }
+
+    /// Returns `true` if another holder has the lock.
+    #[must_use]
+    pub const fn is_contended(&self) -> bool {
+        matches!(self, Self::Contended { .. })
+    }
+
+    /// Returns `true` if the lock was acquired and then lost. The body may have taken effect.
+    #[must_use]
+    pub const fn is_lost(&self) -> bool {
+        matches!(self, Self::Lost { .. })
+    }
+
+    /// Returns `true` if the same call may succeed later.
+    ///
+    /// This is the case for contention and for [transient](BackendError::is_transient) server
+    /// failures. If an acquisition returned the error, the body did not start.
+    #[must_use]
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Self::Contended { .. } => true,
+            Self::Backend { source, .. }
+            | Self::Connect { source, .. }
+            | Self::Ping { source, .. } => source.is_transient(),
+            _ => false,
+        }
+    }
+
+    /// Returns the key of the lock, if the error concerns one.
+    #[must_use]
+    pub const fn key(&self) -> Option<&LockKey> {
+        match self {
+            Self::Contended { key, .. }
+            | Self::Backend { key, .. }
+            | Self::Lost { key, .. }
+            | Self::Nested { key }
+            | Self::InvalidKey { key, .. } => Some(key),
+            _ => None,
+        }
+    }
+}
+
+/// The reason why a lease ended before its holder released it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum LostReason {
+    /// The lease expired by this process's clock, because renewal was off or did not succeed in
+    /// time. Another holder may have the lock now.
+    Expired,
+    /// The server reported that the lock no longer exists or belongs to another holder.
+    Gone,
+    /// The lock was held for `max_hold`.
+    MaxHold,
+    /// The manager was shut down.
+    ShutDown,
+    /// The [ticket](crate::LockTicket) was already adopted, or has expired.
+    TicketOver,
+}
+
+impl fmt::Display for LostReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Expired => "the lease expired before it was renewed",
+            Self::Gone => {
+                "the server no longer has the lease: it was taken away, or the server lost its data"
+            }
+            Self::MaxHold => "it was held for as long as `max_hold` allows",
+            Self::ShutDown => "the lock manager was shut down",
+            Self::TicketOver => "its ticket was already adopted, or has expired",
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_are_small_and_go_everywhere() {
+        fn anywhere<T: Clone + Send + Sync + 'static>() {}
+        anywhere::<LockError>();
+        assert!(size_of::<LockError>() <= 64, "{}", size_of::<LockError>());
+    }
+
+    #[test]
+    fn reactions_are_told_apart() {
+        let key = LockKey::new("room").part(1);
+        let waited = Duration::from_secs(2);
+        let contended =
+            LockError::Contended { key: key.clone(), waited, no_expiry: false, holder: None };
+        assert!(contended.is_contended() && contended.is_retryable() && !contended.is_lost());
+        let backend = |kind| LockError::Backend {
+            key: key.clone(),
+            waited,
+            source: Arc::new(BackendError::new(kind, "no answer")),
+        };
+        assert!(backend(BackendErrorKind::Timeout).is_retryable());
+        assert!(!backend(BackendErrorKind::Denied).is_retryable());
+        assert!(!backend(BackendErrorKind::Timeout).is_contended());
+        let lost = LockError::Lost { key: key.clone(), reason: LostReason::Expired };
+        assert!(lost.is_lost() && !lost.is_retryable());
+        assert_eq!(lost.key(), Some(&key));
+        assert_eq!(
+            lost.to_string(),
+            "lock `room:1` was lost: the lease expired before it was renewed"
+        );
+    }
+}

@@ -1,0 +1,446 @@
+//! How one lock is taken and held.
+
+#[cfg(feature = "serde")]
+mod configured;
+
+use std::{collections::HashMap, iter, time::Duration};
+
+use super::{error::LockError, key::LockKey};
+
+/// The shortest lease. A shorter one would not outlive a round trip to a busy server.
+pub(crate) const MIN_EXPIRE: Duration = Duration::from_millis(100);
+/// The longest lease. A longer one would have to be removed by hand after a crash.
+pub(crate) const MAX_EXPIRE: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The longest time for which a lease is retained. If a demand is lost, others wait for all of it.
+pub(crate) const MAX_RETAIN: Duration = Duration::from_secs(1);
+
+/// Options for acquiring, holding and releasing one lock.
+///
+/// Options that you leave out come from the [manager](crate::LockManagerBuilder), whose defaults
+/// are a `timeout` of 2 s and an `expire` of 10 s.
+///
+/// ```
+/// use std::time::Duration;
+/// use cache_lock::{LockOptions, OnLost};
+///
+/// const PATIENT: LockOptions = LockOptions::new()
+///     .timeout(Duration::from_secs(30))
+///     .expire(Duration::from_secs(5))
+///     .on_lost(OnLost::Finish);
+/// ```
+///
+/// With the `serde` feature, options can be deserialized from a configuration such as
+/// `{ "timeout": "30s", "expire": "5s", "on_lost": "finish" }`.
+///
+/// The values are checked when a lock is acquired, which fails with
+/// [`LockError::InvalidOption`](crate::LockError::InvalidOption) if one is invalid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub struct LockOptions {
+    timeout: Option<Duration>,
+    expire: Option<Duration>,
+    renew: Option<bool>,
+    max_hold: Option<Duration>,
+    on_lost: Option<OnLost>,
+    background_release: Option<bool>,
+    retain: Option<Duration>,
+    hold_at_least: Option<Duration>,
+}
+
+impl LockOptions {
+    /// Creates options with nothing set: the manager's defaults, renewal, and [`OnLost::Cancel`].
+    pub const fn new() -> Self {
+        Self {
+            timeout: None,
+            expire: None,
+            renew: None,
+            max_hold: None,
+            on_lost: None,
+            background_release: None,
+            retain: None,
+            hold_at_least: None,
+        }
+    }
+
+    /// Sets how long to wait for a held lock. Zero tries once.
+    pub const fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = Some(timeout);
+        self
+    }
+
+    /// Sets the lease length.
+    ///
+    /// A crashed holder blocks the key for up to this long. Range: 100 ms to 24 h.
+    pub const fn expire(mut self, expire: Duration) -> Self {
+        self.expire = Some(expire);
+        self
+    }
+
+    /// Sets whether the lease is renewed in the background while the lock is held.
+    ///
+    /// Default: `true`.
+    pub const fn renew(mut self, renew: bool) -> Self {
+        self.renew = Some(renew);
+        self
+    }
+
+    /// Limits how long renewal keeps the lock, counted from the acquisition.
+    ///
+    /// After this time the lock is lost with [`LostReason::MaxHold`](crate::LostReason::MaxHold).
+    /// The value must be at least `expire`. By default there is no limit: a body that hangs holds
+    /// the lock forever, and a warning is logged every 10 × `expire`.
+    pub const fn max_hold(mut self, max_hold: Duration) -> Self {
+        self.max_hold = Some(max_hold);
+        self
+    }
+
+    /// Sets what happens to a body whose lease is lost.
+    ///
+    /// It applies to the attribute and [`LockManager::run`](crate::LockManager::run). If you hold a
+    /// guard, check `is_lost` instead. Default: [`OnLost::Cancel`].
+    pub const fn on_lost(mut self, on_lost: OnLost) -> Self {
+        self.on_lost = Some(on_lost);
+        self
+    }
+
+    /// Sets whether the attribute and [`LockManager::run`](crate::LockManager::run) return without
+    /// waiting for the release.
+    ///
+    /// A background release that fails is logged and retried. The option has no effect with
+    /// [`hold_at_least`](Self::hold_at_least), or on a guard, which you drop or release yourself.
+    /// Default: the manager's
+    /// [`background_release`](crate::LockManagerBuilder::background_release).
+    pub const fn background_release(mut self, background_release: bool) -> Self {
+        self.background_release = Some(background_release);
+        self
+    }
+
+    /// Keeps the lease for this long after the release, unless another process requests the lock.
+    ///
+    /// The next caller in this process then gets the lock without a request. Use it for work that
+    /// returns to the same keys, such as shards, sessions or devices. Another process needs two
+    /// more round trips than for a free lock, and if this process crashes, it waits for the rest of
+    /// `expire`. The attribute and [`LockManager::run`](crate::LockManager::run) do not wait for
+    /// the release of such a lock.
+    ///
+    /// Default: the manager's setting. Range: 0 (off) to 1 s, and at most half of `expire`.
+    ///
+    /// The option has no effect on an in-memory store, without push notifications, in single
+    /// flights, or if the lock is released 100 ms or more after it was last requested from the
+    /// server.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use cache_lock::LockOptions;
+    ///
+    /// const OWN_SHARD: LockOptions = LockOptions::new().retain(Duration::from_millis(50));
+    /// ```
+    pub const fn retain(mut self, retain: Duration) -> Self {
+        self.retain = Some(retain);
+        self
+    }
+
+    /// Keeps the lock for at least this long after its acquisition, even if it is released sooner.
+    ///
+    /// Use it for a job that must run once per period on machines whose clocks differ: a process
+    /// that starts late by less than this time finds the lock held. The lock also stays held if the
+    /// job fails, so retry inside the job.
+    ///
+    /// Callers in the same process also find the lock held, and a shutdown does not free it. If the
+    /// holder crashes or loses its lease, the lock becomes free when the lease expires, so the job
+    /// may run twice.
+    ///
+    /// Default: 0. Range: up to 24 h. It cannot be combined with `retain`, and has no effect in
+    /// single flights.
+    ///
+    /// The release request is what makes the server keep the lock, so the attribute and
+    /// [`LockManager::run`](crate::LockManager::run) wait for it even with `background_release`. A
+    /// dropped guard or a cancelled call releases in the background, so call
+    /// [`shutdown`](crate::LockManager::shutdown) before the program exits.
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// use std::time::Duration;
+    /// use cache_lock::{LockManager, LockOptions};
+    ///
+    /// const ONCE_A_MINUTE: LockOptions =
+    ///     LockOptions::new().timeout(Duration::ZERO).hold_at_least(Duration::from_secs(50));
+    ///
+    /// let locks = LockManager::in_memory();
+    /// locks.acquire("report", &ONCE_A_MINUTE).await?.release().await?;
+    /// assert!(locks.try_acquire("report", &ONCE_A_MINUTE).await?.is_none());
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    pub const fn hold_at_least(mut self, hold_at_least: Duration) -> Self {
+        self.hold_at_least = Some(hold_at_least);
+        self
+    }
+
+    /// These options, with the others' where these leave one out. `hold_at_least` turns the others' `retain` off. The
+    /// reverse would drop a guarantee for speed, so [`resolve`](Self::resolve) refuses that pair.
+    pub(crate) fn or(&self, others: &Self) -> Self {
+        let holds = self.hold_at_least.is_some();
+        Self {
+            timeout: self.timeout.or(others.timeout),
+            expire: self.expire.or(others.expire),
+            renew: self.renew.or(others.renew),
+            max_hold: self.max_hold.or(others.max_hold),
+            on_lost: self.on_lost.or(others.on_lost),
+            background_release: self.background_release.or(others.background_release),
+            retain: self.retain.or(others.retain.filter(|_| !holds)),
+            hold_at_least: self.hold_at_least.or(others.hold_at_least),
+        }
+    }
+
+    /// Fills in the manager's settings, and checks all.
+    pub(crate) fn resolve(&self, defaults: &Defaults, fenced: bool) -> Result<Settings, LockError> {
+        let timeout = self.timeout.unwrap_or(defaults.timeout);
+        let expire = self.expire.unwrap_or(defaults.expire);
+        let hold_at_least = self.hold_at_least.unwrap_or_default();
+        check_hold_at_least(hold_at_least, self.retain)?;
+        let retain = match self.retain {
+            Some(retain) => check_retain(retain, expire)?,
+            None if !hold_at_least.is_zero() => Duration::ZERO,
+            // Others are likely to only try it as well, and would need a second request each.
+            None if timeout.is_zero() => Duration::ZERO,
+            None => defaults.retain.min(expire / 2),
+        };
+        let settings = Settings {
+            timeout,
+            expire,
+            renew: self.renew.unwrap_or(true),
+            max_hold: self.max_hold,
+            on_lost: self.on_lost.unwrap_or_default(),
+            background_release: self.background_release.unwrap_or(defaults.background_release),
+            retain,
+            hold_at_least,
+            fenced,
+        };
+        check_lease("expire", settings.expire)?;
+        if let Some(max_hold) = settings.max_hold {
+            let limit = if !settings.renew {
+                "it limits renewal, so it needs `renew = true`"
+            } else if max_hold < settings.expire {
+                "it must be at least `expire`"
+            } else {
+                return Ok(settings);
+            };
+            return Err(LockError::InvalidOption { option: "max_hold", value: max_hold, limit });
+        }
+        Ok(settings)
+    }
+}
+
+impl Default for LockOptions {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+pub(crate) fn check_lease(option: &'static str, value: Duration) -> Result<(), LockError> {
+    let limit = if value < MIN_EXPIRE {
+        "it must be at least 100ms so that the lock outlives a Redis round trip"
+    } else if value > MAX_EXPIRE {
+        "it must be at most 24h, since a crashed holder blocks the key that long"
+    } else {
+        return Ok(());
+    };
+    Err(LockError::InvalidOption { option, value, limit })
+}
+
+/// Whether a lease of this length may be retained for this time.
+pub(crate) fn check_retain(value: Duration, expire: Duration) -> Result<Duration, LockError> {
+    let limit = if value > MAX_RETAIN {
+        "it must be at most 1s, since other processes may have to wait that long"
+    } else if value > expire / 2 {
+        "it must be at most half of `expire`"
+    } else {
+        return Ok(value);
+    };
+    Err(LockError::InvalidOption { option: "retain", value, limit })
+}
+
+/// Whether a lock may be kept for this time.
+fn check_hold_at_least(value: Duration, retain: Option<Duration>) -> Result<(), LockError> {
+    let limit = if value > MAX_EXPIRE {
+        "it must be at most 24h, since only `force_release` frees the lock sooner"
+    } else if !value.is_zero() && retain.is_some_and(|retain| !retain.is_zero()) {
+        "it cannot be combined with `retain`, which gives the lock to the next caller in this process"
+    } else {
+        return Ok(());
+    };
+    Err(LockError::InvalidOption { option: "hold_at_least", value, limit })
+}
+
+/// What happens to a body whose lease is lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
+pub enum OnLost {
+    /// The body's future is dropped at its current await point, and the caller gets
+    /// [`LockError::Lost`](crate::LockError::Lost).
+    #[default]
+    Cancel,
+    /// The body runs to completion, and its value is returned. It can check
+    /// [`UnfencedGuard::is_lost`](crate::UnfencedGuard::is_lost).
+    Finish,
+}
+
+/// The options of all locks of a prefix, which those of a lock refine.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PrefixOptions(HashMap<String, LockOptions>);
+
+impl PrefixOptions {
+    /// `room:` is written for `room` as well.
+    pub(crate) fn insert(&mut self, prefix: &str, options: LockOptions) {
+        self.0.insert(prefix.trim_end_matches(':').to_owned(), options);
+    }
+
+    pub(crate) fn check(&self, defaults: &Defaults) -> Result<(), LockError> {
+        for (prefix, options) in &self.0 {
+            let key = LockKey::from(prefix.as_str());
+            if let Err(problem) = key.validate() {
+                return Err(LockError::InvalidKey { key, problem });
+            }
+            options.resolve(defaults, true)?;
+        }
+        Ok(())
+    }
+
+    /// The options for a lock. Of several prefixes that its key begins with, the longest counts.
+    pub(crate) fn refined(&self, key: &LockKey, options: &LockOptions) -> LockOptions {
+        if self.0.is_empty() {
+            return *options;
+        }
+        let text = key.as_str();
+        let ends = text.rmatch_indices(':').map(|(end, _)| end);
+        let mut prefixes = iter::once(text.len()).chain(ends).map(|end| &text[..end]);
+        prefixes.find_map(|prefix| self.0.get(prefix)).map_or(*options, |more| options.or(more))
+    }
+}
+
+/// What a manager says where the options do not.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Defaults {
+    pub(crate) timeout: Duration,
+    pub(crate) expire: Duration,
+    pub(crate) background_release: bool,
+    pub(crate) retain: Duration,
+}
+
+/// Options that are complete and checked.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Settings {
+    pub(crate) timeout: Duration,
+    pub(crate) expire: Duration,
+    pub(crate) renew: bool,
+    pub(crate) max_hold: Option<Duration>,
+    pub(crate) on_lost: OnLost,
+    pub(crate) background_release: bool,
+    /// How long the lease is retained after the section; zero if it is not.
+    pub(crate) retain: Duration,
+    /// How long the lock is taken, from the acquisition on; zero if it is free after the section.
+    pub(crate) hold_at_least: Duration,
+    /// The caller needs a fencing number.
+    pub(crate) fenced: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DEFAULTS: Defaults = Defaults {
+        timeout: Duration::from_secs(2),
+        expire: Duration::from_secs(10),
+        background_release: false,
+        retain: Duration::from_secs(1),
+    };
+
+    fn refusal(options: LockOptions) -> Option<String> {
+        options.resolve(&DEFAULTS, true).err().map(|error| error.to_string())
+    }
+
+    #[test]
+    fn limits() {
+        let of = |ms| LockOptions::new().expire(Duration::from_millis(ms));
+        assert_eq!(refusal(of(100)), None);
+        assert_eq!(refusal(of(24 * 3_600_000)), None);
+        let short = refusal(of(99)).expect("too short");
+        assert!(short.starts_with("`expire` is 99ms; it must be at least 100ms"), "{short}");
+        assert!(refusal(of(0)).is_some());
+        assert!(refusal(of(24 * 3_600_000 + 1)).expect("too long").contains("at most 24h"));
+        assert!(refusal(LockOptions::new().expire(Duration::MAX)).is_some());
+        assert_eq!(refusal(LockOptions::new().timeout(Duration::MAX)), None);
+    }
+
+    #[test]
+    fn retention_fits_the_lease() {
+        let of = |ms| LockOptions::new().retain(Duration::from_millis(ms));
+        for ms in [0, 1, 50, 1000] {
+            assert_eq!(refusal(of(ms)), None);
+        }
+        assert!(refusal(of(1001)).expect("too long").contains("at most 1s"));
+        let short = Duration::from_millis(100);
+        assert!(refusal(of(51).expire(short)).expect("too long").contains("half of `expire`"));
+        // What the manager says for all locks fits each.
+        let retain = |options: LockOptions| options.resolve(&DEFAULTS, true).map(|all| all.retain);
+        assert!(
+            matches!(retain(LockOptions::new().expire(short)), Ok(retain) if retain == short / 2)
+        );
+        let tried = LockOptions::new().timeout(Duration::ZERO);
+        assert!(matches!(retain(tried), Ok(Duration::ZERO)));
+    }
+
+    #[test]
+    fn a_lock_is_held_at_least_for_a_day_at_most_and_not_retained() {
+        let of = |secs| LockOptions::new().hold_at_least(Duration::from_secs(secs));
+        assert_eq!(refusal(of(24 * 3600)), None);
+        assert!(refusal(of(24 * 3600 + 1)).expect("too long").contains("at most 24h"));
+        let retained = refusal(of(1).retain(Duration::from_millis(1))).expect("both");
+        assert!(retained.contains("cannot be combined with `retain`"), "{retained}");
+        let resolved = of(1).resolve(&DEFAULTS, true);
+        assert!(matches!(resolved, Ok(Settings { retain: Duration::ZERO, .. })));
+    }
+
+    #[test]
+    fn the_longest_prefix_counts_and_the_lock_refines_it() {
+        let seconds = Duration::from_secs;
+        let mut prefixes = PrefixOptions::default();
+        prefixes.insert("shop:", LockOptions::new().expire(seconds(1)).renew(false));
+        prefixes.insert("shop:eu", LockOptions::new().expire(seconds(2)));
+        let of = |key: &str, options: LockOptions| prefixes.refined(&LockKey::from(key), &options);
+        let none = LockOptions::new();
+        assert_eq!(of("shop", none), none.expire(seconds(1)).renew(false));
+        assert_eq!(of("shop:us:7", none), none.expire(seconds(1)).renew(false));
+        assert_eq!(of("shop:eu:7", none), none.expire(seconds(2)));
+        assert_eq!(of("shop:7", none.renew(true)), none.expire(seconds(1)).renew(true));
+        assert_eq!(of("shops:7", none), none);
+        assert!(prefixes.check(&DEFAULTS).is_ok());
+        prefixes.insert("", none);
+        assert!(matches!(prefixes.check(&DEFAULTS), Err(LockError::InvalidKey { .. })));
+    }
+
+    #[test]
+    fn retain_never_cancels_an_inherited_hold_at_least() {
+        let (none, second) = (LockOptions::new(), Duration::from_secs(1));
+        let (held, retained) = (none.hold_at_least(second), none.retain(second));
+        assert_eq!(held.or(&retained), held);
+        assert!(
+            refusal(retained.or(&held))
+                .expect("they conflict")
+                .contains("cannot be combined with `retain`")
+        );
+        let unretained = none.retain(Duration::ZERO).or(&held).resolve(&DEFAULTS, true);
+        assert_eq!(unretained.expect("they agree").hold_at_least, second);
+    }
+
+    #[test]
+    fn max_hold_fits_the_lease() {
+        let of = |secs| of_renewed(secs, true);
+        fn of_renewed(secs: u64, renew: bool) -> LockOptions {
+            LockOptions::new().max_hold(Duration::from_secs(secs)).renew(renew)
+        }
+        assert_eq!(refusal(of(10)), None);
+        assert!(refusal(of(9)).expect("too short").contains("at least `expire`"));
+        assert!(refusal(of_renewed(60, false)).expect("no renewal").contains("renew"));
+    }
+}

@@ -1,0 +1,479 @@
+//! Owner tokens: the values of lock records, which name their holders.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    fmt,
+    hash::{BuildHasher, RandomState},
+    process,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU8, AtomicU64, Ordering},
+    },
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use super::key::LockKey;
+use crate::util::{clock::Instant, mutex::Mutex, number_hasher::BuildNumberHasher};
+
+#[cfg(test)]
+mod tests;
+
+/// Token prefix of managers that grant the lock to other managers; the scripts match on it. It contains the version
+/// of the records: to a manager of another version the holder is a foreign one.
+const TOLD: &str = "cl2";
+/// The same for a manager that cannot.
+const MUTE: &str = "cl0";
+/// Last character of the token of a lease that may be retained; `ask.lua` looks for it. No hexadecimal digit.
+const RETAINABLE: &str = "r";
+/// Prefix of the record that keeps a lock in a store of this process.
+const KEPT_IN_MEMORY: &str = "kept:";
+/// A map with more capacity than this shrinks when it is less than an eighth full.
+const ROOM: usize = 1024;
+
+/// So many tokens that are over are known: a request that comes late may take a lock under one.
+const OVER: usize = 1 << 16;
+
+/// Makes the owner tokens of one manager.
+#[derive(Debug)]
+pub(crate) struct TokenSource {
+    serial: AtomicU64,
+    /// Why the manager cannot hand a lock on to other managers, in bits of [`Mute`]. Its tokens say so, and
+    /// their waiters poll.
+    mute: AtomicU8,
+    /// Other managers use the store, so tokens are written.
+    shared: bool,
+    issued: Mutex<Issued>,
+    /// Hashes keys into the records of kept locks.
+    kept_hasher: RandomState,
+}
+
+/// A reason for which a manager cannot hand a lock on.
+#[cfg(feature = "redis")]
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Mute {
+    /// The user may not publish.
+    Publish = 1,
+    /// The user may not use the waiting lists.
+    Lists = 2,
+}
+
+/// Whether a token's lease may be retained.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Retention {
+    Never,
+    Allowed,
+}
+
+#[derive(Debug, Default)]
+struct Issued {
+    /// Drawn when it is first needed, by the process that asks: a process that forks before that has
+    /// children that differ.
+    identity: Option<Arc<Identity>>,
+    /// The written tokens that something in this process refers to, by their serial numbers.
+    alive: HashMap<u64, Weak<Written>, BuildNumberHasher>,
+    /// The last tokens of this name that are over, by their serial numbers and random parts.
+    over: VecDeque<(u64, u64)>,
+    /// The connection that listened to the name has ended, and no other was begun.
+    unheard: bool,
+}
+
+impl Issued {
+    fn identity(&mut self) -> &Arc<Identity> {
+        self.identity.get_or_insert_with(|| Arc::new(Identity::draw()))
+    }
+
+    /// Has another name drawn if no token is in use: its holder is told by the name that it has.
+    fn leave_name(&mut self) {
+        self.unheard = false;
+        if self.alive.is_empty() {
+            self.identity = None;
+            self.over.clear();
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Identity {
+    /// Names the manager, for an operator that reads a record: host, process, and a random
+    /// number that tells apart managers of one process and processes of one number.
+    manager: String,
+    random: RandomState,
+    /// The system's random numbers. The keys of the hash do not suffice: a thread draws them once, and
+    /// its copy in a forked process goes on with the same.
+    seed: u128,
+}
+
+impl Identity {
+    fn draw() -> Self {
+        let seed = random().unwrap_or_else(seed_of_a_thread);
+        let mut identity = Self { manager: String::new(), random: RandomState::new(), seed };
+        // No token has this serial number.
+        let nonce = identity.fresh(&Drawn::new(), u64::MAX);
+        identity.manager = format!("{}.{}.{nonce:016x}", host(), process::id());
+        identity
+    }
+
+    /// An unguessable number. `serial` differs for each call.
+    fn fresh(&self, drawn: &Drawn, serial: u64) -> u64 {
+        // One array, so one call of the hasher: each call costs as much as 16 bytes.
+        self.random.hash_one([self.seed, drawn.random, drawn.time, u128::from(serial)])
+    }
+}
+
+/// What a copy of the machine, with the same memory, draws differently: the random numbers of its kernel,
+/// and the nanosecond of its wall clock where the kernel does not notice that it was copied.
+struct Drawn {
+    random: u128,
+    /// In nanoseconds.
+    time: u128,
+}
+
+impl Drawn {
+    fn new() -> Self {
+        // Without random numbers the seed and the clock are there.
+        let random = random().unwrap_or_default();
+        let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+        Self { random, time }
+    }
+}
+
+impl TokenSource {
+    /// The tokens of a store that other managers use.
+    #[cfg(any(test, feature = "redis"))]
+    pub(crate) fn new() -> Self {
+        Self { shared: true, ..Self::local() }
+    }
+
+    /// The tokens of a store in this process's memory.
+    pub(crate) fn local() -> Self {
+        let (serial, mute) = (AtomicU64::new(0), AtomicU8::new(0));
+        Self {
+            serial,
+            mute,
+            shared: false,
+            issued: Mutex::default(),
+            kept_hasher: RandomState::new(),
+        }
+    }
+
+    /// Tells managers of one process apart. It is no part of a token: nothing is drawn for those yet, as
+    /// the process may fork.
+    pub(crate) fn number() -> u64 {
+        RandomState::new().hash_one("manager")
+    }
+
+    #[cfg(test)]
+    pub(crate) fn next(self: &Arc<Self>) -> OwnerToken {
+        self.next_with(Retention::Never)
+    }
+
+    /// A new token of a lease that is not handed over.
+    pub(crate) fn next_mute(self: &Arc<Self>) -> OwnerToken {
+        self.make_in(MUTE, Retention::Never)
+    }
+
+    /// A token that no tenure and no wait has had.
+    pub(crate) fn next_with(self: &Arc<Self>, retention: Retention) -> OwnerToken {
+        let is_mute = self.mute.load(Ordering::Relaxed) != 0;
+        self.make_in(if is_mute { MUTE } else { TOLD }, retention)
+    }
+
+    fn make_in(self: &Arc<Self>, form: &str, retention: Retention) -> OwnerToken {
+        /// Counts for all managers, as two of them may share a store.
+        static LOCAL: AtomicU64 = AtomicU64::new(0);
+        if !self.shared {
+            return OwnerToken(TokenForm::Local(LOCAL.fetch_add(1, Ordering::Relaxed)));
+        }
+        let serial = self.serial.fetch_add(1, Ordering::Relaxed);
+        OwnerToken(TokenForm::Written(self.write(serial, form, retention)))
+    }
+
+    fn write(self: &Arc<Self>, serial: u64, form: &str, retention: Retention) -> Arc<Written> {
+        // A call of the system, so before others are kept waiting.
+        let drawn = Drawn::new();
+        let mut issued = self.issued.lock();
+        if issued.unheard && issued.alive.is_empty() {
+            issued.leave_name();
+        }
+        let identity = issued.identity();
+        // The serial number makes it unique in this process, the rest among all.
+        let random = identity.fresh(&drawn, serial);
+        let mut text = String::with_capacity(form.len() + identity.manager.len() + 36);
+        for part in [form, ":", &identity.manager, ":"] {
+            text.push_str(part);
+        }
+        push_hexadecimal(&mut text, random, 16);
+        push_hexadecimal(&mut text, serial, 1);
+        if retention == Retention::Allowed {
+            text.push_str(RETAINABLE);
+        }
+        let written = Arc::new(Written { source: Arc::clone(self), serial, random, text });
+        issued.alive.insert(serial, Arc::downgrade(&written));
+        written
+    }
+
+    /// A connection is begun that will listen to the name, which is another one if no token is in use: a
+    /// copy of this machine has to open a connection as well, and so gets a name of its own.
+    #[cfg(feature = "redis")]
+    pub(crate) fn begin_to_listen(&self) {
+        self.issued.lock().leave_name();
+    }
+
+    /// The connection that listened to the name has ended, if `ended` says so. Other
+    /// callers wait until it has said so.
+    #[cfg(feature = "redis")]
+    pub(crate) fn end_listening(&self, ended: impl FnOnce() -> bool) -> bool {
+        let mut issued = self.issued.lock();
+        let ended = ended();
+        issued.unheard |= ended;
+        ended
+    }
+
+    /// Says of all tokens from now on whether there is this reason for which no lock is handed on.
+    #[cfg(feature = "redis")]
+    pub(crate) fn set_mute(&self, reason: Mute, mute: bool) {
+        // In one step: each connection has its own thread that learns of one reason.
+        let _ = match mute {
+            true => self.mute.fetch_or(reason as u8, Ordering::Relaxed),
+            false => self.mute.fetch_and(!(reason as u8), Ordering::Relaxed),
+        };
+    }
+
+    #[cfg(feature = "redis")]
+    pub(crate) fn is_mute(&self) -> bool {
+        self.mute.load(Ordering::Relaxed) != 0
+    }
+
+    /// The channel by which a script reaches the manager that a token names: what stands before the
+    /// token's last `:`.
+    #[cfg(feature = "redis")]
+    pub(crate) fn channel(&self) -> String {
+        format!("{TOLD}:{}", self.issued.lock().identity().manager)
+    }
+
+    /// Reads a token that this manager has made. A copy of this machine may listen to the same channel;
+    /// its tokens are not read.
+    pub(crate) fn read(self: &Arc<Self>, token: &str) -> Option<OwnerToken> {
+        let (name, number) = token.rsplit_once(':')?;
+        let (random, serial) = (number.get(..16)?, number.get(16..)?);
+        let serial = serial.strip_suffix(RETAINABLE).unwrap_or(serial);
+        let random = u64::from_str_radix(random, 16).ok()?;
+        let serial = u64::from_str_radix(serial, 16).ok()?;
+        let mut issued = self.issued.lock();
+        let written = match issued.alive.get(&serial).and_then(Weak::upgrade) {
+            Some(written) => written,
+            None => {
+                let manager = &issued.identity().manager;
+                let is_ours = [TOLD, MUTE].iter().any(|form| name == format!("{form}:{manager}"));
+                if !is_ours || !issued.over.contains(&(serial, random)) {
+                    return None;
+                }
+                let (source, text) = (Arc::clone(self), token.to_owned());
+                let written = Arc::new(Written { source, serial, random, text });
+                issued.alive.insert(serial, Arc::downgrade(&written));
+                written
+            }
+        };
+        // A token that ends takes the lock.
+        drop(issued);
+        let same = written.text == token;
+        same.then_some(OwnerToken(TokenForm::Written(written)))
+    }
+}
+
+/// Appends `number` in hexadecimal, with at least `min_digits` digits. `write!` would cost each token several times
+/// as much.
+fn push_hexadecimal(text: &mut String, number: u64, min_digits: usize) {
+    let digit = |place| b"0123456789abcdef"[(number >> (60 - 4 * place)) as usize % 16];
+    let digits: [u8; 16] = std::array::from_fn(digit);
+    let zeros = (number.leading_zeros() as usize / 4).min(digits.len() - min_digits);
+    text.push_str(str::from_utf8(&digits[zeros..]).unwrap_or_default());
+}
+
+/// The token of a tenure: its record in the store holds it, and each extension and release shows it. The locks that
+/// one request asks for share a token.
+#[derive(Clone, PartialEq)]
+pub(crate) struct OwnerToken(TokenForm);
+
+#[derive(Clone, PartialEq)]
+enum TokenForm {
+    /// In a store of this process a number suffices.
+    Local(u64),
+    Written(Arc<Written>),
+}
+
+struct Written {
+    source: Arc<TokenSource>,
+    serial: u64,
+    random: u64,
+    text: String,
+}
+
+impl Drop for Written {
+    fn drop(&mut self) {
+        let mut issued = self.source.issued.lock();
+        // It may have been read again meanwhile.
+        if issued.alive.get(&self.serial).is_some_and(|known| known.strong_count() == 0) {
+            issued.alive.remove(&self.serial);
+        }
+        if issued.over.len() == OVER {
+            issued.over.pop_front();
+        }
+        issued.over.push_back((self.serial, self.random));
+        let (room, alive) = (issued.alive.capacity(), issued.alive.len());
+        if room > ROOM && room / 8 > alive {
+            issued.alive.shrink_to(alive * 2);
+        }
+    }
+}
+
+impl OwnerToken {
+    fn written(&self) -> Option<&Written> {
+        match &self.0 {
+            TokenForm::Local(_) => None,
+            TokenForm::Written(written) => Some(written),
+        }
+    }
+
+    /// Its text; empty in a store of this process.
+    #[cfg(feature = "redis")]
+    pub(crate) fn as_str(&self) -> &str {
+        debug_assert!(self.written().is_some(), "other managers use the store");
+        self.written().map_or("", |written| &written.text)
+    }
+
+    /// Other managers can grant the lock to it.
+    #[cfg(feature = "redis")]
+    pub(crate) fn can_be_granted(&self) -> bool {
+        self.as_str().starts_with(TOLD)
+    }
+
+    /// It says that no manager can grant the lock to it, and those that are made now do not.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.written().is_some_and(|written| {
+            written.text.starts_with(MUTE) && written.source.mute.load(Ordering::Relaxed) == 0
+        })
+    }
+
+    /// The record that keeps its lock until then, when its section is over. A ticket consists of it, so it differs
+    /// between the locks of a set, which share a token.
+    pub(crate) fn kept(&self, key: &LockKey, until: Instant) -> String {
+        match self.written() {
+            Some(written) => {
+                let of_key = written.source.kept_hasher.hash_one((written.random, key));
+                format!("{MUTE}{}{of_key:016x}k", &written.text[MUTE.len()..])
+            }
+            None => kept_in_memory(until),
+        }
+    }
+
+    /// Its lease may be retained: other managers know from the token that they can demand the lock.
+    pub(crate) fn is_retainable(&self) -> bool {
+        self.written().is_some_and(|written| is_retainable(&written.text))
+    }
+}
+
+/// Whether a record keeps a lock after a section; `keep.lua` writes it.
+pub(crate) fn is_kept(record: &str) -> bool {
+    record.starts_with(MUTE) && record.ends_with('k')
+}
+
+/// The record that keeps a lock until then in a store of this process.
+pub(crate) fn kept_in_memory(until: Instant) -> String {
+    format!("{KEPT_IN_MEMORY}{:x}", until.as_nanos())
+}
+
+/// Whether a ticket may have this record. It does not tell the kind of its store.
+pub(crate) fn may_have_ticket(record: &str) -> bool {
+    is_kept(record) || record.starts_with(KEPT_IN_MEMORY)
+}
+
+/// Whether the lease of a token may be retained.
+pub(crate) fn is_retainable(token: &str) -> bool {
+    token.ends_with(RETAINABLE)
+}
+
+impl PartialEq for Written {
+    fn eq(&self, other: &Self) -> bool {
+        self.serial == other.serial && Arc::ptr_eq(&self.source, &other.source)
+    }
+}
+
+impl fmt::Display for OwnerToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            TokenForm::Local(number) => write!(f, "memory:{number:x}"),
+            TokenForm::Written(written) => f.write_str(&written.text),
+        }
+    }
+}
+
+impl fmt::Debug for OwnerToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "OwnerToken({self})")
+    }
+}
+
+impl fmt::Debug for Written {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+/// The host and process that a token names, as `host.4242`.
+#[cfg(feature = "redis")]
+pub(crate) fn process_of(token: &str) -> &str {
+    let manager = token.split(':').nth(1).unwrap_or(token);
+    manager.rsplit_once('.').map_or(manager, |(process, _)| process)
+}
+
+/// The same for any record; `None` if it is another library's.
+#[cfg(feature = "redis")]
+pub(crate) fn process_in(record: &str) -> Option<&str> {
+    let is_ours = record.starts_with("cl") && record.split(':').count() == 3;
+    is_ours.then(|| process_of(record))
+}
+
+/// The kernel's random numbers; `None` where they are not at hand.
+#[cfg(target_os = "linux")]
+fn random() -> Option<u128> {
+    use rustix::rand::{GetRandomFlags, getrandom};
+
+    let mut random = [0; 16];
+    // It fails where the system call is forbidden.
+    let len = getrandom(&mut random, GetRandomFlags::empty()).ok()?;
+    (len == random.len()).then(|| u128::from_ne_bytes(random))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn random() -> Option<u128> {
+    None
+}
+
+/// A new thread draws keys of its own.
+fn seed_of_a_thread() -> u128 {
+    let draw = || {
+        let random = RandomState::new();
+        u128::from(random.hash_one(0)) << 64 | u128::from(random.hash_one(1))
+    };
+    let drawn = std::thread::Builder::new().spawn(draw).ok().and_then(|thread| thread.join().ok());
+    drawn.unwrap_or_else(draw)
+}
+
+/// The host's name, in characters that cannot be taken for a part of the token's form.
+fn host() -> String {
+    let name = host_name();
+    let readable = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '-' };
+    let name: String = name.chars().take(40).map(readable).collect();
+    if name.is_empty() { "host".to_owned() } else { name }
+}
+
+#[cfg(target_os = "linux")]
+fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn host_name() -> String {
+    std::env::var("HOSTNAME").or_else(|_| std::env::var("COMPUTERNAME")).unwrap_or_default()
+}

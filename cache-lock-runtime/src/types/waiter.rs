@@ -1,0 +1,187 @@
+//! A caller that waits for a lock.
+
+use std::{
+    fmt, mem,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    task::{Context, Poll, Waker},
+    time::Duration,
+};
+
+use tokio::runtime::Handle;
+
+use super::{error::BackendError, lease::Lease, options::Settings, owner::OwnerToken};
+use crate::{
+    protocol::messages::{AcquireError, AcquireResponse},
+    util::{clock::Instant, mutex::Mutex},
+};
+
+/// A request on its way, and its answer.
+pub(crate) type ResponseFuture =
+    Pin<Box<dyn Future<Output = Result<AcquireResponse, AcquireError>> + Send>>;
+
+/// A request for a connection, and the future of its response.
+pub(crate) struct RequestFuture {
+    pub(crate) token: OwnerToken,
+    pub(crate) answer: ResponseFuture,
+    pub(crate) runtime: Option<Handle>,
+}
+
+/// Why a waiter did not get the lock.
+#[derive(Clone, Debug)]
+pub(crate) enum Refusal {
+    /// Another caller holds it; of another process, if that is known.
+    Busy { no_expiry: bool, holder: Option<Arc<str>> },
+    /// The server could not be asked.
+    Backend(BackendError),
+    /// The manager has ended.
+    ShutDown,
+}
+
+impl Refusal {
+    /// A caller holds it of which nothing is known.
+    pub(crate) const BUSY: Self = Self::Busy { no_expiry: false, holder: None };
+}
+
+/// The outcome of a wait. `None`: the waiter was not polled in time, and has lost its turn.
+pub(crate) type WaitOutcome<T> = Option<Result<T, Refusal>>;
+
+pub(crate) struct Waiter {
+    pub(crate) settings: Settings,
+    /// The lease whose body, in the same task, asks.
+    pub(crate) enclosing: Option<Arc<Lease>>,
+    /// Until when it waits for another holder.
+    pub(crate) patience: Instant,
+    /// Until when it waits for the first answer of the server.
+    pub(crate) end: Instant,
+    /// Where it stands in its line. Read and written under the lock of its key.
+    serial: AtomicU64,
+    state: Mutex<WaiterState>,
+    /// A request that the waiter's own future drives, until another waiter depends on it.
+    request: Mutex<Option<RequestFuture>>,
+}
+
+enum WaiterState {
+    Waiting(Option<Waker>),
+    /// `None` as soon as its future knows the outcome, or is gone, or was not polled in time.
+    Over(WaitOutcome<Arc<Lease>>),
+}
+
+impl Waiter {
+    pub(crate) fn new(
+        settings: Settings,
+        enclosing: Option<Arc<Lease>>,
+        patience: Instant,
+        end: Instant,
+    ) -> Self {
+        let state = Mutex::new(WaiterState::Waiting(None));
+        let (serial, request) = (AtomicU64::new(0), Mutex::default());
+        Self { settings, enclosing, patience, end, serial, state, request }
+    }
+
+    /// The age up to which a response is recent enough to report contention: a tenth of the timeout, from 10 to 100 ms.
+    pub(crate) fn slack(&self) -> Duration {
+        (self.settings.timeout / 10).clamp(Duration::from_millis(10), Duration::from_millis(100))
+    }
+
+    /// When it [tries once more](super::machine::Machine::try_once_more): at its timeout, or earlier if the response
+    /// could not arrive before all waiting ends.
+    pub(crate) fn last_try(&self) -> Instant {
+        self.patience.min(self.end - self.slack())
+    }
+
+    pub(crate) fn serial(&self) -> u64 {
+        self.serial.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_serial(&self, serial: u64) {
+        self.serial.store(serial, Ordering::Relaxed);
+    }
+
+    /// Hands it the lock, or refuses it. Returns the waker to be woken.
+    pub(crate) fn resolve(&self, outcome: Result<Arc<Lease>, Refusal>) -> Option<Waker> {
+        match mem::replace(&mut *self.state.lock(), WaiterState::Over(Some(outcome))) {
+            WaiterState::Waiting(waker) => waker,
+            WaiterState::Over(_) => None,
+        }
+    }
+
+    /// Its future is gone. Returns the lease that it was handed and did not take.
+    pub(crate) fn leave(&self) -> Option<Arc<Lease>> {
+        match mem::replace(&mut *self.state.lock(), WaiterState::Over(None)) {
+            WaiterState::Over(outcome) => outcome?.ok(),
+            WaiterState::Waiting(_) => None,
+        }
+    }
+
+    /// Takes the lease that it was handed, if its future has not taken it yet.
+    pub(crate) fn take_handed(&self) -> Option<Arc<Lease>> {
+        match &mut *self.state.lock() {
+            WaiterState::Over(outcome) => outcome.take_if(|outcome| outcome.is_ok())?.ok(),
+            WaiterState::Waiting(_) => None,
+        }
+    }
+
+    /// It is known not to get the lock.
+    pub(crate) fn is_refused(&self) -> bool {
+        matches!(&*self.state.lock(), WaiterState::Over(Some(Err(_))))
+    }
+
+    /// The waker that it has left. When it is polled it leaves another one.
+    pub(crate) fn take_waker(&self) -> Option<Waker> {
+        match &mut *self.state.lock() {
+            WaiterState::Waiting(waker) => waker.take(),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn ask_directly(&self, request: RequestFuture) {
+        *self.request.lock() = Some(request);
+    }
+
+    pub(crate) fn asks_directly(&self) -> bool {
+        self.request.lock().is_some()
+    }
+
+    /// The request that its future drives, for another task to drive.
+    pub(crate) fn take_over(&self) -> Option<RequestFuture> {
+        self.request.lock().take()
+    }
+
+    /// Drives its request, if it has one.
+    pub(crate) fn poll_request(
+        &self,
+        context: &mut Context<'_>,
+    ) -> Poll<(OwnerToken, Result<AcquireResponse, AcquireError>)> {
+        let mut request = self.request.lock();
+        if let Some(direct) = &mut *request
+            && let Poll::Ready(answer) = direct.answer.as_mut().poll(context)
+            && let Some(direct) = request.take()
+        {
+            return Poll::Ready((direct.token, answer));
+        }
+        Poll::Pending
+    }
+
+    pub(crate) fn poll_outcome(&self, context: &mut Context<'_>) -> Poll<WaitOutcome<Arc<Lease>>> {
+        // Cloned and dropped outside of the lock, as both run code of the caller's.
+        let mut waker = Some(context.waker().clone());
+        let mut state = self.state.lock();
+        match &mut *state {
+            WaiterState::Waiting(before) => {
+                mem::swap(before, &mut waker);
+                Poll::Pending
+            }
+            WaiterState::Over(outcome) => Poll::Ready(outcome.take()),
+        }
+    }
+}
+
+impl fmt::Debug for Waiter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Waiter").field("patience", &self.patience).finish_non_exhaustive()
+    }
+}

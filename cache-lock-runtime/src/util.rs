@@ -1,0 +1,9 @@
+//! Small tools that know nothing about locks.
+
+pub(crate) mod clock;
+pub(crate) mod log;
+pub(crate) mod mutex;
+pub(crate) mod number_hasher;
+pub(crate) mod signal;
+pub(crate) mod timer_queue;
+pub(crate) mod unharmed;
