@@ -1,10 +1,10 @@
 //! The command line.
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 
 use crate::{
     command::{completions, doctor, exec, ls, man, release, show},
-    error::Error,
+    server::Server,
 };
 
 /// Runs commands under a distributed lock, and inspects and checks locks on Redis.
@@ -26,25 +26,6 @@ Exit codes:
   64   the command line is wrong
   69   the server cannot be reached, or refuses a request
   `cache-lock exec --help` lists the exit codes of exec.";
-
-/// What all commands have in common.
-#[derive(Debug, Args)]
-#[command(next_help_heading = "Global options")]
-pub(crate) struct Server {
-    /// The server that stores the locks: redis://, rediss://, unix:// or redis-sentinel://
-    #[arg(long, global = true, env = "REDIS_URL", hide_env_values = true, value_name = "URL")]
-    pub(crate) redis: Option<String>,
-    /// Prints JSON, including errors
-    #[arg(long, global = true)]
-    pub(crate) json: bool,
-}
-
-impl Server {
-    /// An empty variable is none: so a shell unsets one for a single command.
-    pub(crate) fn url(&self) -> Result<&str, Error> {
-        self.redis.as_deref().filter(|url| !url.is_empty()).ok_or(Error::NoServer)
-    }
-}
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {

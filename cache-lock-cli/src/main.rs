@@ -4,10 +4,11 @@ mod cli;
 mod command;
 mod duration;
 mod error;
+mod server;
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 
 use crate::{
     cli::{Command, Options},
@@ -39,7 +40,9 @@ async fn run() -> ExitCode {
         Command::Show(show) => command::show::run(&options.server, show).await,
         Command::Doctor(doctor) => command::doctor::run(&options.server, doctor).await,
         Command::Release(release) => command::release::run(&options.server, release).await,
-        Command::Completions(completions) => command::completions::run(&completions),
-        Command::Man(man) => command::man::run(&man),
+        Command::Completions(completions) => {
+            command::completions::run(Options::command(), &completions)
+        }
+        Command::Man(man) => command::man::run(Options::command(), &man),
     }
 }

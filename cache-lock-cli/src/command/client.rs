@@ -5,7 +5,7 @@ use std::time::Duration;
 use cache_lock::LockManager;
 use redis::{Cmd, FromRedisValue};
 
-use crate::{cli::Server, error::Error};
+use crate::{error::Error, server::Server};
 
 /// A script may read the records of hundreds of locks, on a server that has other work.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);

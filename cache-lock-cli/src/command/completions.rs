@@ -5,7 +5,6 @@ use std::{
     process::ExitCode,
 };
 
-use clap::CommandFactory;
 use clap_complete::Shell;
 
 /// Prints a shell completion script
@@ -16,9 +15,8 @@ pub(crate) struct Options {
     shell: Shell,
 }
 
-pub(crate) fn run(options: &Options) -> ExitCode {
+pub(crate) fn run(mut command: clap::Command, options: &Options) -> ExitCode {
     let mut script = Vec::new();
-    let mut command = crate::cli::Options::command();
     clap_complete::generate(options.shell, &mut command, "cache-lock", &mut script);
     // clap_complete 4.6 has two spellings of a name with a hyphen, and bash completes no command then
     // (github.com/clap-rs/clap/issues/6421).

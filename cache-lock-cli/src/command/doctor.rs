@@ -19,7 +19,7 @@ use super::{
     client::connect,
     text::{json, print},
 };
-use crate::{cli::Server, error::Error};
+use crate::{error::Error, server::Server};
 
 const AFTER_HELP: &str = "\
 It acquires and releases a test lock, and leaves nothing behind. The report lists the checks that \

@@ -6,9 +6,9 @@ use cache_lock::{LockManager, LockOptions, private::mark_unused};
 
 use self::{channel::Setup, deadline::Timing, ended::Ended, job::Job, signals::Signals};
 use crate::{
-    cli::Server,
     duration::duration,
     error::{Error, Warning},
+    server::Server,
 };
 
 mod channel;

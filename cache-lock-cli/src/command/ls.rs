@@ -7,7 +7,7 @@ use super::{
     records::{LockRecords, Search},
     text::{Shown, aligned, json, print},
 };
-use crate::{cli::Server, error::Error};
+use crate::{error::Error, server::Server};
 
 const AFTER_HELP: &str = "\
 With --json, each lock is one line: {\"key\", \"lease\": {\"holder\": {\"host\", \"process\"}, \

@@ -5,7 +5,6 @@ use std::{
     process::ExitCode,
 };
 
-use clap::CommandFactory;
 use clap_mangen::Man;
 
 use crate::error::Error;
@@ -19,8 +18,8 @@ pub(crate) struct Options {
     command: Option<String>,
 }
 
-pub(crate) fn run(options: &Options) -> ExitCode {
-    match page(options) {
+pub(crate) fn run(program: clap::Command, options: &Options) -> ExitCode {
+    match page(program, options) {
         Ok(page) => {
             // A reader that closes the pipe early has read enough.
             let _ = io::stdout().write_all(&page);
@@ -30,8 +29,8 @@ pub(crate) fn run(options: &Options) -> ExitCode {
     }
 }
 
-fn page(options: &Options) -> Result<Vec<u8>, Error> {
-    let mut program = crate::cli::Options::command().disable_help_subcommand(true);
+fn page(program: clap::Command, options: &Options) -> Result<Vec<u8>, Error> {
+    let mut program = program.disable_help_subcommand(true);
     // Gives the commands their full names, and the options of all.
     program.build();
     let command = match &options.command {

@@ -13,7 +13,7 @@ use super::{
     records::{Lease, Process, read},
     text::{Shown, json, print},
 };
-use crate::{cli::Server, error::Error};
+use crate::{error::Error, server::Server};
 
 const AFTER_HELP: &str = "\
 The holder is not stopped. It keeps running and may write until its next renewal (within a third \

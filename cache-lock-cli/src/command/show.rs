@@ -9,7 +9,7 @@ use super::{
     records::{Lease, LockRecords, read},
     text::{Shown, aligned, json, print},
 };
-use crate::{cli::Server, error::Error};
+use crate::{error::Error, server::Server};
 
 const AFTER_HELP: &str = "\
 With --json, the output has the same format as `cache-lock ls`; `lease` is null if the lock is free.

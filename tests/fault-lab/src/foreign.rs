@@ -17,10 +17,9 @@ use redis::{Client, Connection, RedisResult};
 
 use crate::{
     clock::{self, millis},
-    history::Stats,
     key::{Group, Key},
     link::{Link, Running},
-    wire::{Assignment, Begun, Kind, Order, Report},
+    wire::{Assignment, Begun, Kind, Order, Report, Stats},
 };
 
 const LEASE: u64 = 400;

@@ -5,12 +5,12 @@ use std::{
     ops::Deref,
 };
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::{
     key::Key,
     schedule::Fault,
-    wire::{Begun, Value},
+    wire::{Begun, Stats, Value},
 };
 
 /// Times are nanoseconds of CLOCK_MONOTONIC.
@@ -132,28 +132,4 @@ pub(crate) struct LostUpdate {
     pub(crate) writer: usize,
     pub(crate) overwritten: usize,
     pub(crate) at: u64,
-}
-
-/// The sums over the managers of what they count.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Stats {
-    pub(crate) acquired: u64,
-    pub(crate) contended: u64,
-    pub(crate) failed: u64,
-    pub(crate) lost: u64,
-    pub(crate) handed_over: u64,
-    pub(crate) reused: u64,
-    pub(crate) demanded: u64,
-}
-
-impl Stats {
-    pub(crate) fn add(&mut self, other: &Self) {
-        self.acquired += other.acquired;
-        self.contended += other.contended;
-        self.failed += other.failed;
-        self.lost += other.lost;
-        self.handed_over += other.handed_over;
-        self.reused += other.reused;
-        self.demanded += other.demanded;
-    }
 }

@@ -5,6 +5,8 @@ use rand::{Rng, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
+use crate::wire::Work;
+
 /// Before the first fault: what the throughput is without any.
 pub(crate) const LEAD_IN: u64 = 2_000;
 /// After the last fault.
@@ -27,24 +29,6 @@ pub(crate) struct Schedule {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) beside: Option<String>,
     pub(crate) faults: Vec<Planned>,
-}
-
-/// How many of what there are.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Work {
-    pub(crate) processes: u16,
-    /// Callers of each process.
-    pub(crate) callers: u16,
-    /// Processes that lock by `SET NX PX`.
-    pub(crate) foreigners: u16,
-    pub(crate) hot: u32,
-    pub(crate) slow: u32,
-    pub(crate) many: u32,
-    pub(crate) long: u32,
-    pub(crate) flights: u32,
-    /// The kinds of the short sections; empty for all.
-    #[serde(default)]
-    pub(crate) sections: Vec<crate::wire::Kind>,
 }
 
 /// A fault and its time, in milliseconds since the begin of the run.

@@ -41,7 +41,10 @@ fn cut(schedule: &mut Schedule) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::schedule::{Fault, Planned, Work};
+    use crate::{
+        schedule::{Fault, Planned},
+        wire::Work,
+    };
 
     fn schedule(faults: u64) -> Schedule {
         let planned = |at| Planned { at: LEAD_IN + at, lasts: 1, fault: Fault::Spin };

@@ -1,19 +1,21 @@
 //! The stores that the lab runs on. A store joins by an entry in [`STORES`].
 
-use std::collections::HashSet;
+use std::{collections::HashSet, time::Duration};
 
 use cache_lock::{LockError, LockManager, LockManagerBuilder, MemoryStore};
 
 use crate::{
     history::Loss,
     schedule::{Fault, Kind, Planned},
-    worker::ATTEMPT,
 };
 
 mod memory;
 mod records;
 mod redis;
 mod sentinel;
+
+/// The longest time of a request, by the managers' settings.
+pub(crate) const ATTEMPT: Duration = Duration::from_millis(300);
 
 /// A store that locks are kept in.
 #[derive(Clone, Copy)]

@@ -4,10 +4,52 @@ use std::io::{self, Read, Write};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{history::Stats, key::Key, schedule::Work};
+use crate::key::Key;
 
 /// No message is longer.
 const LONGEST: u32 = 64 * 1024;
+
+/// The sums over the managers of what they count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Stats {
+    pub(crate) acquired: u64,
+    pub(crate) contended: u64,
+    pub(crate) failed: u64,
+    pub(crate) lost: u64,
+    pub(crate) handed_over: u64,
+    pub(crate) reused: u64,
+    pub(crate) demanded: u64,
+}
+
+impl Stats {
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.acquired += other.acquired;
+        self.contended += other.contended;
+        self.failed += other.failed;
+        self.lost += other.lost;
+        self.handed_over += other.handed_over;
+        self.reused += other.reused;
+        self.demanded += other.demanded;
+    }
+}
+
+/// The numbers of processes, callers and keys.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Work {
+    pub(crate) processes: u16,
+    /// Callers of each process.
+    pub(crate) callers: u16,
+    /// Processes that lock by `SET NX PX`.
+    pub(crate) foreigners: u16,
+    pub(crate) hot: u32,
+    pub(crate) slow: u32,
+    pub(crate) many: u32,
+    pub(crate) long: u32,
+    pub(crate) flights: u32,
+    /// The kinds of the short sections; empty for all.
+    #[serde(default)]
+    pub(crate) sections: Vec<Kind>,
+}
 
 /// What a process is started for.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -16,16 +16,13 @@ use tokio::{
 
 use crate::{
     clock::{self, nanos},
-    history::Stats,
     key::{Group, Key, PAIRED},
     link::{Link, Running},
     schedule::LONG_LEASE,
-    store::{self, Managers},
-    wire::{Assignment, Begun, Kind, Order, Report, Value},
+    store::{self, ATTEMPT, Managers},
+    wire::{Assignment, Begun, Kind, Order, Report, Stats, Value},
 };
 
-/// The longest time of a request, by the managers' settings.
-pub(crate) const ATTEMPT: Duration = Duration::from_millis(300);
 /// How long the value of a flight is recorded.
 const TTL: Duration = Duration::from_millis(400);
 /// Each of so many processes has keys that are mostly its own.

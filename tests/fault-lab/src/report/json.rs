@@ -6,9 +6,10 @@ use serde::Serialize;
 
 use crate::{
     checks::Violation,
-    history::{Loss, RegisterCounts, Span, Stats},
+    history::{Loss, RegisterCounts, Span},
     lab::Outcome,
     schedule::Schedule,
+    wire::Stats,
 };
 
 #[derive(Serialize)]
