@@ -67,7 +67,8 @@ impl Runs {
         };
         let locks = match self.options.servers.redis() {
             Some(url) => format!("Redis at {url}"),
-            None => "in the memory of this process; --redis URL for those of a fleet".to_owned(),
+            None => "in the memory of this process; --redis URL shares them between processes"
+                .to_owned(),
         };
         let documents = match (self.options.servers.mongodb(), &self.mongodb) {
             (Some(url), Some(mongodb)) => {

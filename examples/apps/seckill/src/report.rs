@@ -216,8 +216,8 @@ impl ModeReport {
                 )
             }
             (_, Mode::Naive) => format!(
-                "{name}: {} of {} orders have no piece behind them; without a lock, buyers read \
-                 the same stock and write over each other",
+                "{name}: {} of {} orders did not reduce the stock; without a lock, buyers overwrite \
+                 each other's updates",
                 self.audit.oversold, self.audit.sold
             ),
             (_, Mode::Atomic) => format!(
@@ -363,9 +363,7 @@ impl Report {
             "wall",
             "buyers/s",
             "p50",
-            "p95",
             "p99",
-            "max",
             "Redis/buyer",
             "local",
         ];
@@ -384,9 +382,7 @@ impl Report {
                 human(mode.wall.as_micros().try_into().unwrap_or(u64::MAX)),
                 format!("{:.0}", mode.throughput),
                 quantile(0.50),
-                quantile(0.95),
                 quantile(0.99),
-                human(mode.waits.max_us()),
                 or_dash(mode.redis_commands.map(|number| format!("{number:.2}"))),
                 or_dash(mode.locks.local_share().map(percent)),
             ]

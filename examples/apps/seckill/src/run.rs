@@ -70,7 +70,8 @@ impl Run {
                 let version = self.redis_version.as_deref().unwrap_or("(version not told)");
                 format!("Redis {version} at {url}")
             }
-            None => "in the memory of this process; --redis URL for those of a fleet".to_owned(),
+            None => "in the memory of this process; --redis URL shares them between processes"
+                .to_owned(),
         };
         let inventory = match (self.options.servers.mongodb(), &self.mongodb) {
             (Some(url), Some(mongodb)) => {
