@@ -61,6 +61,7 @@ product() {
 lints() {
     step "Format" cargo fmt --all --check
     step "Shell scripts" shellcheck --external-sources .ci/run scripts/*.sh
+    step "Imports" scripts/check-imports.py
     step "Deliberate errors apply" breaks_apply
     step "Clippy" clippy
     step "Benchmark, not run" benchmark
@@ -90,6 +91,8 @@ benchmark() {
 other_builds() {
     step "Documentation's tests" tests --doc
     step "TLS without other features" cargo test -p cache-lock --features tls --test tls_versions
+    step "TLS with the program's provider" cargo test -p cache-lock --features tls-no-provider --test tls_provider
+    step "No clear text without TLS" cargo test -p cache-lock-runtime --features redis --lib address::
     step "Applications, each alone" applications_alone
     step "Packages" scripts/check-packages.sh
     step "The README's install lines" scripts/check-install.sh

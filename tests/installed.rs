@@ -3,7 +3,7 @@
 use std::{thread, time::Duration};
 
 use cache_lock::{LockError, LockKey, LockManager, LockOptions, private};
-use test_support::{RedisServer, wait_until};
+use test_support::RedisServer;
 use tokio::runtime::{Builder, Runtime};
 
 const PATIENT: LockOptions = LockOptions::new().timeout(Duration::from_secs(60));
@@ -41,5 +41,5 @@ fn installed_manager_serves_all() {
         }
     });
     let installed = private::manager().expect("it stays");
-    wait_until("the connections are gone", || installed.in_hand().connections == 0);
+    assert_eq!(installed.in_hand().connections, 1, "all runtimes share one connection");
 }

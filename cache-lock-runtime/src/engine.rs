@@ -1,4 +1,4 @@
-//! Executes the protocol's decisions, and keeps leases alive. It reaches the locks only through a [`Store`](crate::store::Store).
+//! Executes the protocol's decisions, and keeps leases alive. It sends its requests to a [`Store`](crate::store::Store).
 
 pub(crate) mod flights;
 pub(crate) mod key_queues;

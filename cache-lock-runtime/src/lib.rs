@@ -25,7 +25,7 @@ pub use crate::api::deprecated::Released;
 pub use crate::fenced::FencedCollection;
 #[cfg(feature = "redis")]
 pub use crate::redis::Credentials;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 pub use crate::redis::TlsConfig;
 pub use crate::{
     api::{

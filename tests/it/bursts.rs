@@ -71,8 +71,7 @@ async fn free_keys_of_burst_cost_one_request_each() {
     drop(guards);
     wait_until_idle(&locks);
     wait_until_clean(&server);
-    // On a machine that gives this process no time for 100 ms, some are asked for over the driver's
-    // connection as well, and what they had asked for before is released.
+    // On a busy machine, a caller that is not polled for 100 ms loses its lock and requests it again.
     let (twice, few) = (2 * KEYS as u64, KEYS as u64 / 10);
     let [asked_now, released_now, forgotten] = asked_released_forgotten(&server);
     let (asked, released) = (asked_now - asked, released_now - released);
@@ -80,6 +79,47 @@ async fn free_keys_of_burst_cost_one_request_each() {
         asked < twice && released < twice && forgotten < few,
         "{asked} asked, {released} released, {forgotten} forgotten"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_sets_at_once_are_all_acquired() {
+    const SETS: usize = 100;
+    const KEYS: usize = 1_000;
+    let server = RedisServer::start();
+    let locks = LockManager::connect(&server.url()).await.expect("it runs");
+    let acquire = |set| {
+        let (locks, keys) = (locks.clone(), (set * KEYS..(set + 1) * KEYS).map(key));
+        tokio::spawn(async move { locks.acquire_all(keys, &PATIENT).await })
+    };
+    let mut sets = Vec::new();
+    for task in (0..SETS).map(acquire).collect::<Vec<_>>() {
+        sets.push(guarded(task).await.expect("no panic").expect("all locks are free"));
+    }
+    // On a busy machine, a set that is not polled in time loses its locks and requests them again.
+    assert!(scripts(&server) < (SETS * KEYS / 20) as u64, "{} scripts", scripts(&server));
+    for set in sets {
+        guarded(set.release()).await.expect("the server replies");
+    }
+    wait_until_idle(&locks);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn set_whose_reply_is_lost_is_taken_back_by_one_request() {
+    let server = RedisServer::start();
+    let proxy = Proxy::start(server.port());
+    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let once = PATIENT.timeout(Duration::ZERO).expire(Duration::from_secs(3600));
+    let set = guarded(locks.acquire_all([1, 2].map(key), &PATIENT)).await.expect("they are free");
+    set.release().await.expect("the server replies");
+    let monitor = Monitor::of(&server);
+    proxy.set(Direction::Replies, Fault::Hold);
+    guarded(locks.acquire_all((0..100).map(key), &once)).await.expect_err("there is no reply");
+    wait_until("they are taken back", || server.cli(&["EXISTS", "burst:0", "burst:99"]) == "0");
+    proxy.pass();
+    wait_until_idle(&locks);
+    wait_until_clean(&server);
+    let calls = monitor.calls(&server);
+    assert!(calls.iter().all(|call| call.keys == 0 || call.keys >= 100), "{calls:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -296,7 +336,7 @@ async fn slow_server_gets_one_background_release() {
 }
 
 #[tokio::test]
-async fn background_release_that_has_begun_on_blocked_runtime_is_sent_again() {
+async fn background_release_on_blocked_runtime_is_sent() {
     const ATTEMPT: Duration = Duration::from_secs(60);
     let server = RedisServer::builder().config("repl-diskless-sync-delay", "0").start();
     // A grant may wait half an attempt for its replica; a release may not.
@@ -306,7 +346,6 @@ async fn background_release_that_has_begun_on_blocked_runtime_is_sent_again() {
     let locks = patient.connect(&server.url()).await.expect("it runs");
     let options = PATIENT.expire(Duration::from_secs(3600)).background_release(true);
     guarded(locks.run("room", &options, async |_| ())).await.expect("it is free");
-    // It runs after the task of the release, and before that of the connection.
     let blocking = async move {
         let start = Instant::now();
         while server.cli(&["EXISTS", "room"]) == "1" {
@@ -336,7 +375,6 @@ async fn waiters_of_slow_server_ask_no_more_than_others() {
     let proxy = Proxy::start(server.port());
     let patient = LockManager::builder().attempt_timeout(Duration::from_secs(30));
     let locks = patient.connect(&server.url_through(proxy.port())).await.expect("it runs");
-    // Two callers of one key: the driver takes the request over.
     let both = async || {
         let (first, second) = guarded(async {
             tokio::join!(
@@ -385,4 +423,22 @@ async fn future_is_dropped_at_any_point_of_backlog() {
     }
     proxy.pass();
     wait_until_clean(&server);
+}
+
+/// Releases that have queued share a script, which an ACL refuses as a whole.
+#[tokio::test(flavor = "multi_thread")]
+async fn forbidden_key_holds_up_no_other_release() {
+    const HELD: usize = 1_000;
+    let server = RedisServer::builder().user("app", "word", "~* &* +@all").start();
+    let patient = LockManager::builder().attempt_timeout(Duration::from_secs(30));
+    let locks = patient.connect(&server.url_of_user("app")).await.expect("it runs");
+    let hour = PATIENT.expire(Duration::from_secs(3600));
+    let mut guards = outcomes(burst(&locks, HELD, hour)).await;
+    guards.insert(HELD - 10, locks.acquire("forbidden", &hour).await);
+    server.cli(&["ACL", "SETUSER", "app", "resetkeys", "~burst:*"]);
+    server.stop();
+    drop(guards);
+    server.cont();
+    wait_until("the others are released", || locks.in_hand().keys == 1);
+    assert_eq!(server.cli(&["EXISTS", "burst:0", "burst:999", "forbidden"]), "1");
 }

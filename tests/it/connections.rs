@@ -255,7 +255,7 @@ async fn manager_is_idle_while_full_server_refuses_to_subscribe() {
 
 /// Some servers take no other commands on a connection that is subscribed, as in RESP2.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn pushes_have_connection_of_their_own_where_they_must() {
+async fn pushes_have_a_connection_of_their_own() {
     let log = Log::record();
     let server = RedisServer::start();
     let front = Front::start(server.port(), |parts, subscribed| match parts.first() {
@@ -278,7 +278,6 @@ async fn pushes_have_connection_of_their_own_where_they_must() {
     assert!(!guard.is_lost());
     assert_eq!(guarded(guard.release()).await.ok(), Some(ReleaseOutcome::Released));
     guarded(waiter).await.expect("no panic").expect("it is told");
-    assert_eq!(log.count(front.port(), "use a separate connection"), 2, "one for each manager");
     assert_eq!(log.count(front.port(), "no push notifications"), 0);
 }
 
@@ -475,4 +474,48 @@ async fn full_server_says_so_and_is_waited_for() {
     assert!(!waiter.is_finished(), "it waits for its turn");
     only.write_all(b"CONFIG SET maxclients 100\r\n").expect("it is let in");
     guarded(waiter).await.expect("no panic").expect("there is room");
+}
+
+/// A login service that is down refuses `HELLO`, which says nothing about the server's protocols.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transient_refusal_of_hello_does_not_end_pushes() {
+    let server = RedisServer::start();
+    let is_first = AtomicBool::new(true);
+    let front = Front::start(server.port(), move |parts, _| match parts.first() {
+        Some(name) if name == "HELLO" && is_first.swap(false, Ordering::SeqCst) => {
+            Verdict::Refuse("ERR IAM Authentication service is not available")
+        }
+        _ => Verdict::Pass,
+    });
+    let (holder, locks) = (connect(server.port()).await, connect(front.port()).await);
+    let guard = holder.acquire("room", &LONG).await.expect("it is free");
+    let waiter = tokio::spawn(async move { locks.run("room", &LONG, async |_| ()).await });
+    // Only a manager that receives pushes joins the waiting list.
+    wait_until_listed(&server, 1);
+    guard.release().await.expect("the server replies");
+    guarded(waiter).await.expect("no panic").expect("it is notified");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn busy_server_is_not_reported_as_a_missing_database() {
+    let server = RedisServer::start();
+    let is_busy = Arc::new(AtomicBool::new(true));
+    let front = Front::start(server.port(), {
+        let is_busy = Arc::clone(&is_busy);
+        move |parts, _| match parts.first() {
+            Some(name) if name == "SELECT" && is_busy.load(Ordering::SeqCst) => Verdict::Refuse(
+                "BUSY Redis is busy running a script. You can only call SCRIPT KILL.",
+            ),
+            _ => Verdict::Pass,
+        }
+    });
+    let url = format!("redis://127.0.0.1:{}/3", front.port());
+    let error = LockManager::connect(&url).await.expect_err("the server is busy");
+    assert!(error.is_retryable() && !error.to_string().contains("database"), "{error}");
+
+    let locks = LockManager::builder().connect_lazy(&url).expect("a URL");
+    let waiter = tokio::spawn(async move { locks.run("room", &LONG, async |_| ()).await });
+    wait_until("it retries", || front.accepted() > 3 || waiter.is_finished());
+    is_busy.store(false, Ordering::SeqCst);
+    guarded(waiter).await.expect("no panic").expect("the script has ended");
 }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use cache_lock::{BackendErrorKind, Credentials, LockError, LockManager, LockOptions};
-use test_support::{RedisServer, wait_until};
+use test_support::{Front, RedisServer, Verdict, wait_until};
 
 use crate::common::fleet::{PATIENT, guarded, release};
 
@@ -83,6 +83,34 @@ async fn open_connections_get_new_credentials() {
     });
     assert!(asked.load(Ordering::Relaxed) >= 4 * connections);
     assert_eq!(locks.in_hand().connections, connections);
+}
+
+/// Some servers accept no `AUTH` after `SUBSCRIBE`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn subscribed_connection_that_refuses_new_credentials_is_replaced() {
+    let server = RedisServer::builder().user("app", "word", EVERYTHING).start();
+    let refusals = Arc::new(AtomicUsize::new(0));
+    let front = Front::start(server.port(), {
+        let refusals = Arc::clone(&refusals);
+        move |parts, is_subscribed| match parts.first() {
+            Some(name) if name == "AUTH" && is_subscribed => {
+                refusals.fetch_add(1, Ordering::SeqCst);
+                Verdict::Refuse(
+                    "ERR Can't execute 'auth': only SUBSCRIBE is allowed in this context",
+                )
+            }
+            _ => Verdict::Pass,
+        }
+    });
+    let credentials = Credentials::new("app", "word").valid_for(Duration::from_millis(200));
+    let provider = move || std::future::ready(Ok::<_, io::Error>(credentials.clone()));
+    let builder = LockManager::builder().credentials(provider);
+    let locks = builder.connect(&server.url_through(front.port())).await.expect("it is let in");
+    let retained = PATIENT.retain(Duration::from_millis(1));
+    release(locks.acquire("room", &retained).await.expect("it is free")).await;
+
+    wait_until("three are refused", || refusals.load(Ordering::SeqCst) >= 3);
+    assert!(server.calls("subscribe") >= 3, "a connection was refused twice");
 }
 
 /// The credentials are not there in time.

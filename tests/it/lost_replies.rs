@@ -272,11 +272,10 @@ fn outlive_runtime(asked: Asked) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unanswered_request_for_several_is_taken_back() {
-    let network = Network::new(Duration::from_secs(30)).await;
+    let network = Network::new(Duration::from_secs(2)).await;
     let Network { server, proxy, locks, .. } = &network;
     let both = || locks.acquire_all(["hall", "room"], &OPTIONS);
     both().await.expect("free").release().await.expect("no failure");
-    // The driver's own connection answers, so the driver gives the request up.
     proxy.set(Direction::Replies, Fault::Swallow);
     let mut set = Box::pin(both());
     assert!(poll_fn(|context| Poll::Ready(set.as_mut().poll(context))).await.is_pending());

@@ -122,3 +122,15 @@ async fn sentinel_and_its_primary_have_certificates() {
     let locks = LockManager::builder().tls(tls).connect(&url).await.expect("both are trusted");
     locks.run("room", &ONCE, async |_| ()).await.expect("it works");
 }
+
+#[tokio::test]
+async fn clear_text_url_of_a_tls_port_suggests_rediss() {
+    let server = RedisServer::builder().tls().start();
+    let url = server.tls_url().replace("rediss://", "redis://");
+    let eager = LockManager::connect(&url).await.expect_err("the port expects TLS");
+    let locks = LockManager::builder().connect_lazy(&url).expect("a URL");
+    let lazy = locks.try_lock("room").await.expect_err("the port expects TLS");
+    for message in [eager, lazy].map(|error| error.to_string()) {
+        assert!(message.contains("`rediss://`") && !message.contains("proxy"), "{message}");
+    }
+}

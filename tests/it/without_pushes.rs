@@ -297,10 +297,10 @@ async fn waiter_gets_lock_though_its_pass_was_never_sent() {
     let connections = |number| locks.in_hand().connections == number;
     // A connection that is not set up yet is opened again, which the manager does not notice.
     let is_set_up = || warnings(&log, proxy.port()) == 1;
-    wait_until("it waits", || connections(2) && proxy.open() == 2 && is_set_up());
+    wait_until("it waits", || is_set_up() && connections(1) && proxy.open() == 1);
     proxy.swallow();
     proxy.cut();
-    wait_until("the manager has noticed", || connections(1));
+    wait_until("the manager has noticed", || connections(0));
     drop(guard);
     let overdue = async {
         loop {

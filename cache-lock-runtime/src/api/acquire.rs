@@ -90,7 +90,9 @@ pub(crate) async fn wait(
     // A shutdown waits for it, and so for what it takes back.
     let running = manager.driver.running();
     let call = Acquisition { manager, key, settings, enclosing, started, _running: running };
-    let mut acquire = call.begin();
+    // A lock of a set may be requested late, and still gets one attempt.
+    let now = Instant::now();
+    let mut acquire = call.begin(now, call.end().max(now + manager.attempt(settings.expire)));
     if let Some(acquired) = acquire.at_once() {
         let guard = UnfencedGuard::new(Arc::clone(manager), acquired, Duration::ZERO);
         log::debug!(
@@ -127,10 +129,10 @@ impl<'a> Acquisition<'a> {
         self.patience().max(self.started + self.manager.attempt(self.settings.expire))
     }
 
-    fn begin(&self) -> Acquire<'a> {
+    fn begin(&self, now: Instant, end: Instant) -> Acquire<'a> {
         let enclosing = self.enclosing.clone();
-        let waiter = Waiter::new(self.settings, enclosing, self.patience(), self.end());
-        self.manager.queues.acquire(&self.key, waiter)
+        let waiter = Waiter::new(self.settings, enclosing, self.patience(), end);
+        self.manager.queues.acquire(&self.key, waiter, now)
     }
 
     async fn wait(self, acquire: Acquire<'a>) -> Result<UnfencedGuard, LockError> {
@@ -179,7 +181,7 @@ impl<'a> Acquisition<'a> {
                 Some(acquired) => acquired?,
                 // The caller was not polled for a while, and is now. It waits on as the last of the queue.
                 None if Instant::now() < self.end() => {
-                    acquire = self.begin();
+                    acquire = self.begin(Instant::now(), self.end());
                     continue;
                 }
                 None => {
@@ -197,7 +199,7 @@ impl<'a> Acquisition<'a> {
                 if manager.is_closed() {
                     return Err(Refusal::ShutDown);
                 }
-                acquire = self.begin();
+                acquire = self.begin(now, self.end());
                 continue;
             }
             // The guard is made before anything is logged: a subscriber may panic.

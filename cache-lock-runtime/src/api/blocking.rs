@@ -42,11 +42,24 @@ pub struct BlockingLockManager {
     manager: LockManager,
 }
 
-impl BlockingLockManager {
-    pub(crate) fn new(manager: LockManager) -> Self {
-        Self { manager }
+impl LockManager {
+    /// Returns a [`BlockingLockManager`], a handle to this manager for synchronous code.
+    ///
+    /// ```
+    /// use cache_lock::{LockManager, LockOptions};
+    ///
+    /// let locks = LockManager::in_memory().blocking();
+    /// let value = locks.run("job", &LockOptions::new(), |_| 7)?;
+    /// assert_eq!(value, 7);
+    /// # Ok::<(), cache_lock::LockError>(())
+    /// ```
+    #[must_use]
+    pub fn blocking(&self) -> BlockingLockManager {
+        BlockingLockManager { manager: self.clone() }
     }
+}
 
+impl BlockingLockManager {
     /// Acquires a lock with the manager's default options, as [`LockManager::lock`] does.
     ///
     /// # Errors

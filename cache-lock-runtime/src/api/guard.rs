@@ -15,13 +15,13 @@ use tracing::field::Empty;
 #[cfg(feature = "serde")]
 use crate::types::owner::OwnerToken;
 use crate::{
-    driver::Running,
     engine::{
-        key_queues::{Acquired, Ending},
+        key_queues::{Acquired, Ending, ReleaseSlot},
         manager_core::Core,
         scope,
     },
     protocol::messages::{Extended, Extension, ReleaseOutcome, ReleaseRequest},
+    store::{Deadline, Release},
     telemetry::metrics::Prefix,
     types::{
         error::{BackendError, BackendErrorKind, LockError, LostReason},
@@ -308,7 +308,7 @@ impl UnfencedGuard {
         // It may be sent as late as that.
         lease.extends(give_up, duration);
         let extension = [Extension { key, token, expire: duration }];
-        let extended = self.manager.store.extend(&extension, give_up, |_| (), give_up).await;
+        let extended = self.manager.store.extend(&extension, Deadline::at(give_up)).await;
         let (sent_at, kept) =
             extended.map_err(|source| LockError::backend(&lease.key, started.elapsed(), source))?;
         if kept == [Extended::Kept] {
@@ -340,46 +340,32 @@ impl UnfencedGuard {
         self.release_in_time().await.map(|(released, _)| released)
     }
 
-    /// Releases the lock, and says whether its lease had not ended before.
+    /// Releases the lock. Also returns whether its lease had not ended before.
     pub(crate) async fn release_in_time(mut self) -> Result<(ReleaseOutcome, bool), LockError> {
         self.check_process()?;
-        let running = self.manager.driver.running();
-        let (over, in_time) = match self.state {
-            GuardState::Held => self.let_go(Instant::now()),
-            GuardState::Releasing(_) | GuardState::Done => (None, true),
-        };
-        let released = match over {
-            Some(released) => released,
+        let (releasing, in_time) = self.begin_release(Instant::now());
+        let released = match releasing {
+            Releasing::Done(released) => released,
             // Boxed, since a lock must not make its user's own future large.
-            None => Box::pin(Self::tell_server(running, self, in_time)).await?,
+            Releasing::Pending(release, reply) => {
+                Box::pin(self.send_release(release, reply)).await?
+            }
         };
         Ok((released, in_time))
     }
 
-    /// Releases the lock on the server. `in_time`: its lease had not ended before.
-    async fn tell_server(
-        // Dropped last: a shutdown waits for what the drop of the guard begins.
-        _running: Running,
-        mut guard: Self,
-        in_time: bool,
+    async fn send_release(
+        &self,
+        release: Arc<dyn Release>,
+        reply: Arc<ReleaseSlot>,
     ) -> Result<ReleaseOutcome, LockError> {
-        let GuardState::Releasing(request) = &guard.state else {
-            return Ok(ReleaseOutcome::Released);
-        };
-        let started = Instant::now();
-        let (store, key) = (&guard.manager.store, &guard.acquired.lease.key);
-        // However short the lease was, it is good to know what became of it.
-        let give_up = started + guard.manager.attempt_timeout;
+        let (started, key) = (Instant::now(), self.key());
         let span = Span::new(
             || tracing::debug_span!("cache_lock.release", %key, waited = Empty, outcome = Empty),
         );
-        let mut released = span.around(pin!(store.release(key, request, give_up))).await;
+        self.manager.store.release(&[release]);
+        let released = span.around(pin!(reply.take())).await;
         let waited = started.elapsed();
-        if let Ok(released) = &mut released {
-            *released =
-                answered(&guard.manager, &guard.acquired, *released, in_time, started + waited);
-            guard.state = GuardState::Done;
-        }
         let outcome = match &released {
             Ok(ReleaseOutcome::Released) => "released",
             Ok(ReleaseOutcome::AlreadyExpired) => "already expired",
@@ -388,45 +374,31 @@ impl UnfencedGuard {
         };
         span.record(waited, outcome);
         let _entered = span.enter();
-        match released {
-            Ok(released) => {
-                let held = started - guard.acquired.lease.acquired();
-                log::debug!(%key, ?released, ?waited, ?held, "lock released");
-                Ok(released)
-            }
-            Err(source) => {
-                // The next try, in the background, warns if it fails as well.
-                log::debug!(%key, error = %source, "lock not released yet");
-                Err(LockError::backend(key, waited, source))
-            }
-        }
+        let released = released.map_err(|source| {
+            // The next attempt, in the background, warns if it fails as well.
+            log::debug!(%key, error = %source, "lock not released yet");
+            LockError::backend(key, waited, source)
+        })?;
+        let held = started - self.acquired.lease.acquired();
+        log::debug!(%key, ?released, ?waited, ?held, "lock released");
+        Ok(released)
     }
 
-    /// Ends the lease on this side. Returns the request that the server is still to be sent and whether the lease had
-    /// not ended before, or the outcome.
-    pub(crate) fn begin_release(
-        &mut self,
-        now: Instant,
-    ) -> Result<(ReleaseRequest, bool), ReleaseOutcome> {
+    /// Ends the lease in this process. Also returns whether it had not ended before.
+    pub(crate) fn begin_release(&mut self, now: Instant) -> (Releasing, bool) {
+        // A shutdown waits for this thread, though the lease has left the renewer.
+        let _running = self.manager.driver.running();
         let (outcome, in_time) = match self.state {
             GuardState::Held => self.let_go(now),
             GuardState::Releasing(_) | GuardState::Done => (None, true),
         };
-        match &self.state {
-            GuardState::Releasing(request) => Ok((request.clone(), in_time)),
-            GuardState::Held | GuardState::Done => Err(outcome.unwrap_or(ReleaseOutcome::Released)),
-        }
-    }
-
-    /// The server has answered the release. Returns the outcome for the caller.
-    pub(crate) fn end_release(
-        &mut self,
-        found: ReleaseOutcome,
-        in_time: bool,
-        now: Instant,
-    ) -> ReleaseOutcome {
-        self.state = GuardState::Done;
-        answered(&self.manager, &self.acquired, found, in_time, now)
+        let GuardState::Releasing(request) = mem::replace(&mut self.state, GuardState::Done) else {
+            return (Releasing::Done(outcome.unwrap_or(ReleaseOutcome::Released)), in_time);
+        };
+        let (queues, reply) = (&self.manager.queues, Arc::new(ReleaseSlot::default()));
+        let release =
+            queues.new_release(&self.acquired.entry, request, Some(Arc::clone(&reply)), in_time);
+        (Releasing::Pending(release, reply), in_time)
     }
 
     /// The lease is the process's that acquired it.
@@ -519,7 +491,7 @@ impl UnfencedGuard {
         if background
             && let GuardState::Releasing(request) = mem::replace(&mut self.state, GuardState::Done)
         {
-            self.manager.queues.release_nearby(&self.acquired.entry, request);
+            self.manager.queues.release_in_background(&self.acquired.entry, request);
             return None;
         }
         Some(self)
@@ -534,20 +506,11 @@ impl UnfencedGuard {
     }
 }
 
-/// Takes note of the answer to a release, and returns the outcome for the caller. `in_time`: the lease had not ended before.
-fn answered(
-    manager: &Core,
-    acquired: &Acquired,
-    found: ReleaseOutcome,
-    in_time: bool,
-    now: Instant,
-) -> ReleaseOutcome {
-    let passed_on = !manager.queues.released(acquired, now);
-    match found {
-        // The pass of a caller that came meanwhile was faster.
-        ReleaseOutcome::AlreadyExpired if passed_on && in_time => ReleaseOutcome::Released,
-        found => found,
-    }
+/// A lease that has ended in this process.
+pub(crate) enum Releasing {
+    Done(ReleaseOutcome),
+    /// The release has to be submitted to the store. The slot receives its outcome.
+    Pending(Arc<dyn Release>, Arc<ReleaseSlot>),
 }
 
 impl Drop for UnfencedGuard {
@@ -560,7 +523,7 @@ impl Drop for UnfencedGuard {
             let _ = self.let_go(Instant::now());
         }
         if let GuardState::Releasing(request) = mem::replace(&mut self.state, GuardState::Done) {
-            self.manager.queues.release_detached(&self.acquired.entry, request);
+            self.manager.queues.release_in_background(&self.acquired.entry, request);
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Several locks at once: all of them or none.
 
-use std::{fmt, ops::Deref, pin::Pin, sync::Arc, task::Poll};
+use std::{fmt, ops::Deref, pin::Pin, sync::Arc};
 
 pub(crate) use self::acquire::acquire_all;
-use super::guard::{LockGuard, UnfencedGuard};
+use super::guard::{LockGuard, Releasing, UnfencedGuard};
 use crate::{
     engine::scope,
     protocol::messages::ReleaseOutcome,
@@ -131,40 +131,32 @@ async fn release_all(guards: Vec<UnfencedGuard>) -> Result<ReleaseOutcome, LockE
     let Some(first) = guards.first() else { return Ok(outcome) };
     first.check_process()?;
     let (manager, key) = (Arc::clone(first.manager()), first.key().clone());
-    // A shutdown waits for what the drop of a guard begins.
-    let _running = manager.driver.running();
     let started = Instant::now();
-    let is_one_request = manager.store.supports_set(guards.iter().map(UnfencedGuard::key));
-    let (mut together, mut alone) = (Vec::with_capacity(guards.len()), Vec::new());
-    let mut requests = Vec::with_capacity(guards.len());
+    let (mut releases, mut replies) =
+        (Vec::with_capacity(guards.len()), Vec::with_capacity(guards.len()));
     for mut guard in guards {
-        match guard.begin_release(started) {
-            Ok((request, in_time)) if is_one_request && request.is_plain() => {
-                requests.push((guard.key().clone(), request));
-                together.push((guard, in_time));
+        match guard.begin_release(started).0 {
+            Releasing::Done(released) => outcome = worse(outcome, released),
+            Releasing::Pending(release, reply) => {
+                releases.push(release);
+                replies.push(reply);
             }
-            Ok(_) => alone.push(guard),
-            Err(released) => outcome = worse(outcome, released),
         }
     }
+    manager.store.release(&releases);
+    // A shutdown waits for a release as long as it exists, and this future may go unpolled.
+    drop(releases);
     let mut failed = Ok(());
-    if !together.is_empty() {
-        let give_up = started + manager.attempt_timeout;
-        match manager.store.release_all(&requests, give_up).await {
-            Ok(released) => {
-                let now = Instant::now();
-                for ((guard, in_time), found) in together.iter_mut().zip(released) {
-                    outcome = worse(outcome, guard.end_release(found, *in_time, now));
-                }
-            }
-            Err(error) => failed = Err(LockError::backend(&key, started.elapsed(), error)),
-        }
-    }
-    // At the same time, or a silent server would cost the time of an attempt for each.
-    for released in all(alone.into_iter().map(|guard| Box::pin(guard.release())).collect()).await {
+    for reply in replies {
+        let released = match reply.try_take() {
+            Some(released) => released,
+            None => reply.take().await,
+        };
         match released {
             Ok(released) => outcome = worse(outcome, released),
-            Err(error) => failed = failed.and(Err(error)),
+            Err(error) => {
+                failed = failed.and(Err(LockError::backend(&key, started.elapsed(), error)))
+            }
         }
     }
     failed.map(|()| outcome)
@@ -176,21 +168,4 @@ fn worse(one: ReleaseOutcome, other: ReleaseOutcome) -> ReleaseOutcome {
     } else {
         one
     }
-}
-
-/// Waits for all futures at the same time.
-async fn all<F: Future + Unpin>(mut futures: Vec<F>) -> Vec<F::Output> {
-    let mut outputs: Vec<_> = futures.iter().map(|_| None).collect();
-    std::future::poll_fn(|context| {
-        for (future, output) in futures.iter_mut().zip(&mut outputs) {
-            if output.is_none()
-                && let Poll::Ready(value) = Pin::new(future).poll(context)
-            {
-                *output = Some(value);
-            }
-        }
-        if outputs.iter().all(Option::is_some) { Poll::Ready(()) } else { Poll::Pending }
-    })
-    .await;
-    outputs.into_iter().flatten().collect()
 }

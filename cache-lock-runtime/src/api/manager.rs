@@ -10,19 +10,17 @@ use std::{
 
 use super::{
     acquire,
-    blocking::BlockingLockManager,
     guard::{LockGuard, UnfencedGuard},
     lock_set::{self, LockSet},
 };
 use crate::{
     engine::{manager_core::Core, scope},
-    store::memory::MemoryStore,
+    store::{Deadline, memory::MemoryStore},
     telemetry::counts::LockStats,
     types::{error::LockError, key::LockKey, options::LockOptions},
     util::clock::Instant,
 };
 
-pub(crate) use self::operator::FoundRecord;
 pub use self::{builder::LockManagerBuilder, operator::Holder, stats::InHand};
 
 mod builder;
@@ -327,21 +325,6 @@ impl LockManager {
         outcome
     }
 
-    /// Returns a [`BlockingLockManager`], a handle to this manager for synchronous code.
-    ///
-    /// ```
-    /// use cache_lock::{LockManager, LockOptions};
-    ///
-    /// let locks = LockManager::in_memory().blocking();
-    /// let value = locks.run("job", &LockOptions::new(), |_| 7)?;
-    /// assert_eq!(value, 7);
-    /// # Ok::<(), cache_lock::LockError>(())
-    /// ```
-    #[must_use]
-    pub fn blocking(&self) -> BlockingLockManager {
-        BlockingLockManager::new(self.clone())
-    }
-
     /// Asserts that the caller runs inside a body that holds the lock.
     ///
     /// Use it in functions that rely on their caller's lock. The body must run in the same task,
@@ -397,7 +380,7 @@ impl LockManager {
         self.core.start().map_err(error)?;
         let give_up = Instant::now() + *attempt_timeout;
         // The extension of no lease at all: a script that every user of locks may run.
-        store.extend(&[], give_up, |_| (), give_up).await.map(drop).map_err(error)
+        store.extend(&[], Deadline::at(give_up)).await.map(drop).map_err(error)
     }
 
     /// Shuts the manager down and releases its locks.

@@ -1,8 +1,7 @@
-//! The keys that callers of a manager hold or wait for, and what carries out the protocol's effects:
-//! requests are sent, tokens released, timers kept, pushes read.
+//! The keys that a manager's callers hold or wait for. It applies each event to the key's [`Machine`], and executes the
+//! effects: it submits requests, sets timers and wakes waiters.
 //!
-//! Of all callers that wait for a key, one at most asks the server, and a lock that is released goes to the
-//! next of them without any command, within bounds. [`protocol`](crate::protocol) decides.
+//! A key has at most one acquisition in flight, however many callers wait for it.
 
 use std::{
     fmt,
@@ -13,23 +12,20 @@ use std::{
     time::Duration,
 };
 
-use tokio::runtime::Handle;
-
-pub(crate) use self::{acquire::Acquire, key_map::KeyEntry};
+pub(crate) use self::{acquire::Acquire, key_map::KeyEntry, requests::ReleaseSlot};
 use self::{
-    background_release::SharedRelease,
     key_map::{EntryState, KeyMap},
-    lock_set::SharedRequest,
+    requests::KeyAcquisition,
 };
 use crate::{
     driver::Driver,
     protocol::{
         cohort::YieldTimes,
-        effects::{Effects, Env, LeaseEvent, TakeOver},
+        effects::{Effects, Env, LeaseEvent},
         machine::Machine,
         messages::{Adoption, ReleaseOutcome, ReleaseRequest},
     },
-    store::Store,
+    store::{Acquisition, Progress, Pushes, Store},
     telemetry::counts::Counts,
     types::{
         error::LostReason,
@@ -48,7 +44,6 @@ use crate::{
 };
 
 mod acquire;
-mod background_release;
 mod key_map;
 mod lock_set;
 mod pushes;
@@ -56,7 +51,7 @@ mod requests;
 #[cfg(test)]
 mod tests;
 
-/// The most fencing numbers that are reserved at a time.
+/// The most fencing tokens that are reserved at a time.
 const LARGEST_BLOCK: u32 = 1000;
 
 /// The timer of a retention may be this early, so that short sections share one. An earlier timer would go off while
@@ -67,25 +62,16 @@ const EARLY: Duration = Duration::from_millis(1);
 pub(crate) struct KeyQueues {
     /// The manager's number.
     manager: u64,
-    store: Store,
+    store: Arc<dyn Store>,
     driver: Arc<Driver>,
     tokens: Arc<TokenSource>,
     /// The longest time that one request may take.
     attempt: Duration,
     keys: KeyMap,
     yield_times: YieldTimes,
-    timers: TimerQueue<Timer>,
+    timers: TimerQueue<Arc<KeyEntry>>,
     counts: Arc<Counts>,
     closed: AtomicBool,
-}
-
-enum Timer {
-    /// A key has something due.
-    Key(Arc<KeyEntry>),
-    /// The runtime that releases has not done so in time.
-    Release(Arc<SharedRelease>),
-    /// The caller that asks for several locks may not be polled.
-    Set(Arc<SharedRequest>),
 }
 
 /// A lock that a caller has acquired.
@@ -100,16 +86,16 @@ pub(crate) struct Acquired {
 pub(crate) enum Ending {
     /// The lock is the next caller's, or asked for on its behalf, or was lost before.
     Over,
-    /// The server has to be told.
+    /// The lock has to be released on the server.
     Release(ReleaseRequest),
-    /// The store has been told.
+    /// The store in memory has released it.
     Released(ReleaseOutcome),
 }
 
 impl KeyQueues {
     pub(crate) fn new(
         manager: u64,
-        store: Store,
+        store: Arc<dyn Store>,
         driver: Arc<Driver>,
         tokens: Arc<TokenSource>,
         counts: Arc<Counts>,
@@ -138,27 +124,32 @@ impl KeyQueues {
     ///
     /// # Cancel safety
     /// Dropped at any point, the turn passes on, and what was asked for is given back.
-    pub(crate) fn acquire(self: &Arc<Self>, key: &LockKey, waiter: Waiter) -> Acquire<'_> {
+    pub(crate) fn acquire(
+        self: &Arc<Self>,
+        key: &LockKey,
+        waiter: Waiter,
+        now: Instant,
+    ) -> Acquire<'_> {
         let waiter = Arc::new(waiter);
         let retains = !waiter.settings.retain.is_zero();
-        let (entry, contended) = self.at_key(key, Instant::now(), |entry, machine| {
+        let (entry, contended, waits) = self.at_key(key, now, |entry, machine| {
             // Looked at under the lock of the key: a shutdown that comes later finds the waiter.
             if self.closed.load(Ordering::SeqCst) {
                 machine.effects.wake.extend(waiter.resolve(Err(Refusal::ShutDown)));
-                return (Arc::clone(entry), false);
+                return (Arc::clone(entry), false, false);
             }
             let contended = !machine.queue.is_idle();
             machine.join(&waiter);
             // The caller runs, so it takes at once what it has at once.
             self.answer_now(machine);
             machine.polled(&waiter);
-            (Arc::clone(entry), contended)
+            (Arc::clone(entry), contended, !waiter.is_resolved())
         });
         if contended || retains {
             // A push tells whether other managers wait.
-            self.store.attend();
+            self.store.watch();
         }
-        Acquire::new(self, entry, waiter)
+        Acquire::new(self, entry, waiter, waits)
     }
 
     /// A section has ended. `in_time`: its lease had not ended before.
@@ -169,14 +160,14 @@ impl KeyQueues {
         now: Instant,
     ) -> Ending {
         let Acquired { lease, entry } = acquired;
-        self.happens(entry, entry.lock(), now, |machine| {
+        self.apply_event(entry, entry.lock(), now, |machine| {
             let request = machine.end_adopted(lease, in_time).or_else(|| {
                 machine.end(lease, in_time);
                 let is_releasing = machine.queue.is_releasing();
                 if is_releasing { machine.effects.release.take() } else { None }
             });
             let Some(request) = request else { return Ending::Over };
-            match self.store.release_now(&lease.key, &request) {
+            match self.store.local().map(|store| store.release_now(&lease.key, &request)) {
                 Some(outcome) => {
                     machine.released(&request.token);
                     Ending::Released(outcome)
@@ -205,15 +196,15 @@ impl KeyQueues {
         })
     }
 
-    /// Whether the end of a section needs no word to a server.
+    /// Whether the end of a section needs no request.
     pub(crate) fn ends_at_once(&self, acquired: &Acquired) -> bool {
-        self.store.answers_at_once() || acquired.entry.lock().queue.has_waiters()
+        self.store.local().is_some() || acquired.entry.lock().queue.has_waiters()
     }
 
     /// A release was answered. False if the lock was passed on before.
     pub(crate) fn released(self: &Arc<Self>, acquired: &Acquired, now: Instant) -> bool {
         let Acquired { lease, entry } = acquired;
-        self.happens(entry, entry.lock(), now, |machine| machine.released(&lease.owner))
+        self.apply_event(entry, entry.lock(), now, |machine| machine.released(&lease.owner))
     }
 
     /// The lease of a section may have been lost. The waiters do not wait for the end of the section.
@@ -256,18 +247,10 @@ impl KeyQueues {
     /// Keeps the timers, for ever. For the driver.
     pub(crate) async fn keep_timers(self: Arc<Self>) {
         loop {
-            for timer in self.timers.due().await {
-                // A waker that panics must not cost all waiters their timers.
-                unharmed(|| self.on_timer(timer));
+            for entry in self.timers.due().await {
+                // A waker that panics must not affect the timers of other waiters.
+                unharmed(|| self.at(&entry, |machine| machine.on_timer()));
             }
-        }
-    }
-
-    fn on_timer(self: &Arc<Self>, timer: Timer) {
-        match timer {
-            Timer::Key(entry) => self.at(&entry, |machine| machine.on_timer()),
-            Timer::Release(release) => self.take_over_release(&release),
-            Timer::Set(request) => self.take_over(&request),
         }
     }
 
@@ -278,11 +261,22 @@ impl KeyQueues {
         now: Instant,
         event: impl FnOnce(&Arc<KeyEntry>, &mut Machine<'_>) -> R,
     ) -> R {
+        self.with_entry(key, |entry, state| {
+            self.apply_event(entry, state, now, |machine| event(entry, machine))
+        })
+    }
+
+    /// Locks the entry of a key, and creates it if necessary.
+    fn with_entry<R>(
+        &self,
+        key: &LockKey,
+        then: impl FnOnce(&Arc<KeyEntry>, MutexGuard<'_, EntryState>) -> R,
+    ) -> R {
         loop {
             let entry = self.keys.get_or_insert(key);
             let state = entry.lock();
-            if !entry.is_gone() {
-                return self.happens(&entry, state, now, |machine| event(&entry, machine));
+            if !entry.is_removed() {
+                return then(&entry, state);
             }
         }
     }
@@ -293,78 +287,100 @@ impl KeyQueues {
         entry: &Arc<KeyEntry>,
         event: impl FnOnce(&mut Machine<'_>) -> R,
     ) -> R {
-        self.happens(entry, entry.lock(), Instant::now(), event)
+        self.apply_event(entry, entry.lock(), Instant::now(), event)
     }
 
-    /// An event, and what follows from it.
-    fn happens<R>(
+    /// Applies an event, and sends the request that follows from it.
+    fn apply_event<R>(
+        self: &Arc<Self>,
+        entry: &Arc<KeyEntry>,
+        state: MutexGuard<'_, EntryState>,
+        now: Instant,
+        event: impl FnOnce(&mut Machine<'_>) -> R,
+    ) -> R {
+        let (result, acquisition) = self.decide(entry, state, now, event);
+        if let Some(acquisition) = acquisition {
+            self.store.acquire(&[acquisition]);
+        }
+        result
+    }
+
+    /// Runs the machine under the key's mutex, and executes the effects outside of it. The caller has to submit the
+    /// acquisition, if there is one.
+    fn decide<R>(
         self: &Arc<Self>,
         entry: &Arc<KeyEntry>,
         mut state: MutexGuard<'_, EntryState>,
         now: Instant,
         event: impl FnOnce(&mut Machine<'_>) -> R,
-    ) -> R {
-        let mut effects = Effects::default();
+    ) -> (R, Option<Arc<dyn Acquisition>>) {
+        let EntryState { queue, timer, time, request } = &mut *state;
         // Another event may have come first since the clock was read. The time of a key never goes back.
-        state.time = state.time.max(now);
-        let now = state.time;
+        *time = now.max(*time);
+        let pushes = self.store.pushes();
         let env = Env {
             key: &entry.key,
             manager: self.manager,
             tokens: &self.tokens,
             attempt: self.attempt,
-            may_receive_pushes: self.store.may_receive_pushes(),
-            demandable: self.store.receives_pushes() && !self.closed.load(Ordering::SeqCst),
+            may_receive_pushes: pushes != Pushes::Unavailable,
+            demandable: pushes == Pushes::Live && !self.closed.load(Ordering::SeqCst),
             yield_times: self.yield_times,
             largest_block: LARGEST_BLOCK,
-            now,
+            sent: request.as_ref().and_then(|(request, _)| request.progress.sent_at()),
+            now: *time,
         };
-        let EntryState { queue, timer, .. } = &mut *state;
-        // A timer that is due has gone off, or need not any more.
-        if let Some(timer) = timer.take_if(|timer| timer.0 <= now) {
+        // A timer that is due has gone off, or no longer needs to.
+        if let Some(timer) = timer.take_if(|timer| timer.0 <= env.now) {
             drop(self.timers.remove(timer));
         }
+        let mut effects = Effects::default();
         let mut machine = Machine { queue, env: &env, effects: &mut effects };
         let result = event(&mut machine);
         if machine.effects.has_work() {
             self.answer_now(&mut machine);
         }
-        let due = machine.due();
-        let leaves = machine.queue.is_idle() && entry.go();
-        if let Some(asker) = effects.asker.take()
-            && let Some(request) = effects.acquire.take()
-        {
-            asker.ask_directly(self.send(entry, request, Handle::try_current().ok()));
+
+        let is_unwanted = machine.queue.has_request() && !machine.queue.has_waiters();
+        if is_unwanted && request.as_ref().is_some_and(|(request, _)| request.progress.withdraw()) {
+            machine.drop_request();
         }
+        let acquisition = machine.effects.acquire.take().map(|request| {
+            let (queues, entry) = (Arc::clone(self), Arc::clone(entry));
+            Arc::new(KeyAcquisition { queues, entry, request, progress: Progress::default() })
+        });
+        // Dropped last, so that a shutdown also waits for what follows from the response.
+        let _finished = match &acquisition {
+            Some(next) => request.replace((Arc::clone(next), self.driver.running())),
+            None => request.take_if(|_| !machine.queue.has_request()),
+        };
+        let due = machine.due();
+        let leaves = machine.queue.is_idle() && entry.remove();
         self.set_timer(timer, due, &effects, entry);
         drop(state);
+
         if leaves {
             self.keys.remove(entry);
         }
         if let Some(event) = effects.lease_event {
             self.counts.lease_event(&entry.key, event);
         }
-        if effects.has_work() {
-            self.carry_out(entry, &mut effects);
+        if let Some(request) = effects.release {
+            self.release_in_background(entry, request);
         }
-        result
+        wake_all(effects.wake);
+        (result, acquisition.map(|acquisition| acquisition as _))
     }
 
-    /// Tells the machine what the store answers at once.
+    /// Gives the machine the responses of a store in this process.
     fn answer_now(&self, machine: &mut Machine<'_>) {
-        while let Some(request) = &machine.effects.acquire
-            && let Some(response) = self.store.acquire_now(request)
-        {
-            let token = request.token.clone();
-            (machine.effects.acquire, machine.effects.asker) = (None, None);
-            machine.answered(&token, Ok(response));
+        let Some(store) = self.store.local() else { return };
+        while let Some(request) = machine.effects.acquire.take() {
+            machine.answered(&request.token, Ok(store.acquire_now(&request)));
         }
-        if let Some(request) = &machine.effects.release
-            && self.store.release_now(machine.env.key, request).is_some()
-        {
-            let token = request.token.clone();
-            machine.effects.release = None;
-            machine.released(&token);
+        if let Some(request) = machine.effects.release.take() {
+            store.release_now(machine.env.key, &request);
+            machine.released(&request.token);
         }
     }
 
@@ -381,7 +397,7 @@ impl KeyQueues {
             (None, Some(LeaseEvent::Reused)) => true,
             (None, _) => false,
             (Some(due), Some(LeaseEvent::Retained)) => set_for <= due && due <= set_for + EARLY,
-            (Some(due), _) => set_for <= due && !effects.postponed,
+            (Some(due), _) => set_for <= due,
         });
         if stays {
             return;
@@ -389,27 +405,7 @@ impl KeyQueues {
         if let Some(timer) = timer.take() {
             drop(self.timers.remove(timer));
         }
-        *timer = due.map(|due| self.timers.insert(due, Timer::Key(Arc::clone(entry))));
-    }
-
-    fn carry_out(self: &Arc<Self>, entry: &Arc<KeyEntry>, effects: &mut Effects) {
-        if let Some(request) = effects.acquire.take() {
-            self.send_from_driver(entry, request);
-        }
-        if let Some(TakeOver { waiter, patience }) = effects.take_over.take()
-            && let Some(request) = waiter.take_over()
-        {
-            self.drive(entry, request, patience);
-            // It keeps its own time from now on.
-            wake_all(waiter.take_waker());
-        }
-        if let Some(waiter) = effects.cancel.take() {
-            drop(waiter.take_over());
-        }
-        if let Some(request) = effects.release.take() {
-            self.release_detached(entry, request);
-        }
-        wake_all(effects.wake.drain(..));
+        *timer = due.map(|due| self.timers.insert(due, Arc::clone(entry)));
     }
 }
 

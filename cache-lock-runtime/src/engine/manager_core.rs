@@ -16,21 +16,23 @@ use super::{
 };
 use crate::{
     driver::Driver,
-    protocol::messages::Inbox,
-    store::Store,
+    store::{Event, Store},
     telemetry::counts::Counts,
     types::{
         error::BackendError,
         lease::{Lease, attempt},
         options::{Defaults, PrefixOptions},
     },
-    util::{clock::Instant, log, mutex::Mutex},
+    util::{clock::Instant, log, unharmed::unharmed},
 };
 
 pub(crate) struct Core {
     /// Tells managers apart.
     pub(crate) id: u64,
-    pub(crate) store: Store,
+    pub(crate) store: Arc<dyn Store>,
+    /// The same store, for the operator's calls that only Redis has.
+    #[cfg(feature = "redis")]
+    pub(crate) redis: Option<Arc<crate::redis::RedisStore>>,
     pub(crate) driver: Arc<Driver>,
     pub(crate) queues: Arc<KeyQueues>,
     pub(crate) renewer: Arc<Renewer>,
@@ -39,8 +41,6 @@ pub(crate) struct Core {
     pub(crate) prefixes: PrefixOptions,
     pub(crate) order: LockOrder,
     pub(crate) attempt_timeout: Duration,
-    /// What the store tells unasked, until the thread reads it.
-    pub(crate) inbox: Mutex<Option<Inbox>>,
     pub(crate) counts: Arc<Counts>,
     pub(crate) closed: AtomicBool,
 }
@@ -49,16 +49,17 @@ impl Core {
     /// Starts the thread, if it does not run yet.
     pub(crate) fn start(&self) -> Result<(), BackendError> {
         self.driver.start(|| {
-            let inbox = self.inbox.lock().take();
-            let pushes = inbox.map(|inbox| Arc::clone(&self.queues).read_pushes(inbox));
-            let timers = Arc::clone(&self.queues).keep_timers();
-            let renewer = Arc::clone(&self.renewer).run();
+            let (store, queues, renewer) =
+                (Arc::clone(&self.store), Arc::clone(&self.queues), Arc::clone(&self.renewer));
             async move {
-                if let Some(pushes) = pushes {
-                    tokio::spawn(pushes);
+                tokio::spawn(Arc::clone(&queues).keep_timers());
+                tokio::spawn(Arc::clone(&renewer).run());
+                loop {
+                    match store.next_event().await {
+                        Event::Push(push) => unharmed(|| queues.pushed(push)),
+                        Event::Reconnected => renewer.check_all(),
+                    }
                 }
-                tokio::spawn(timers);
-                renewer.await;
             }
         })
     }
@@ -73,7 +74,7 @@ impl Core {
     /// Ends a lease, and has it released in the background.
     pub(crate) fn give_back(&self, acquired: &Acquired) {
         if let (Ending::Release(request), _) = self.end(acquired, Instant::now()) {
-            self.queues.release_detached(&acquired.entry, request);
+            self.queues.release_in_background(&acquired.entry, request);
         }
     }
 

@@ -14,7 +14,7 @@ use super::key_queues::KeyQueues;
 use crate::{
     driver::Driver,
     protocol::messages::{Extended, Extension},
-    store::Store,
+    store::{Deadline, Store},
     telemetry::counts::Counts,
     types::{
         error::{BackendError, BackendErrorKind, LostReason},
@@ -33,7 +33,7 @@ const LONG_HOLD: u32 = 10;
 #[derive(Debug)]
 pub(crate) struct Renewer {
     timers: TimerQueue<Arc<Lease>>,
-    store: Store,
+    store: Arc<dyn Store>,
     driver: Arc<Driver>,
     queues: Arc<KeyQueues>,
     counts: Arc<Counts>,
@@ -47,7 +47,7 @@ pub(crate) struct Renewer {
 
 impl Renewer {
     pub(crate) fn new(
-        store: Store,
+        store: Arc<dyn Store>,
         driver: Arc<Driver>,
         queues: Arc<KeyQueues>,
         counts: Arc<Counts>,
@@ -104,7 +104,6 @@ impl Renewer {
 
     /// Does what is due, for ever. For the driver.
     pub(crate) async fn run(self: Arc<Self>) {
-        tokio::spawn(Arc::clone(&self).follow_reconnects());
         loop {
             let mut leases = self.timers.due().await;
             leases.retain(|lease| self.look_after(lease));
@@ -112,25 +111,16 @@ impl Renewer {
         }
     }
 
-    /// Looks at all leases when a connection was lost, and when one is there again, for ever: the
-    /// server may have been restarted without its data.
-    async fn follow_reconnects(self: Arc<Self>) {
-        loop {
-            self.store.reconnected().await;
-            let mut leases = self.timers.take_all();
-            leases.retain(|lease| {
-                lease.set_doubtful(true);
-                // They stay on the timers, for their ends.
-                self.enter_for(lease, lease.deadline());
-                !lease.end_if_expired(Instant::now())
-            });
-            self.send(&leases);
-            // The next try of an extension may be far: until then no other request opens a connection.
-            if let Some(last) = leases.iter().map(|lease| lease.deadline()).max() {
-                let store = self.store.clone();
-                tokio::spawn(async move { store.reconnect(last).await });
-            }
-        }
+    /// Checks all leases, since the server may have been restarted without its data.
+    pub(crate) fn check_all(self: &Arc<Self>) {
+        let mut leases = self.timers.take_all();
+        leases.retain(|lease| {
+            lease.set_doubtful(true);
+            // They stay on the timers, for their ends.
+            self.enter_for(lease, lease.deadline());
+            !lease.end_if_expired(Instant::now())
+        });
+        self.send(&leases);
     }
 
     /// Looks at a lease whose time on the timers has come. True if it is to be extended.
@@ -172,8 +162,9 @@ impl Renewer {
             lease.extends(now + soonest, extension.expire);
         }
         let on_overdue = |error: &BackendError| self.try_again(leases, error);
-        let overdue = now + soonest;
-        match self.store.extend(&extensions, overdue, on_overdue, latest).await {
+        let deadline =
+            Deadline { overdue: now + soonest, on_overdue: &on_overdue, give_up: latest };
+        match self.store.extend(&extensions, deadline).await {
             Ok((sent_at, kept)) => {
                 for ((lease, extension), kept) in leases.iter().zip(&extensions).zip(kept) {
                     self.extended(lease, extension, sent_at, kept);
@@ -196,7 +187,7 @@ impl Renewer {
             // It may be sent as late as that.
             lease.extends(give_up, extension.expire);
         }
-        let (sent_at, kept) = self.store.extend(&extensions, give_up, |_| (), give_up).await?;
+        let (sent_at, kept) = self.store.extend(&extensions, Deadline::at(give_up)).await?;
         for ((lease, extension), kept) in leases.iter().zip(&extensions).zip(kept) {
             self.extended(lease, extension, sent_at, kept);
         }

@@ -7,7 +7,7 @@ use super::{
     messages::{AcquireRequest, ReleaseRequest},
 };
 use crate::{
-    types::{key::LockKey, lease::attempt, owner::TokenSource, waiter::Waiter},
+    types::{key::LockKey, lease::attempt, owner::TokenSource},
     util::clock::Instant,
 };
 
@@ -31,6 +31,8 @@ pub(crate) struct Env<'a> {
     pub(crate) yield_times: YieldTimes,
     /// The most fencing numbers that are reserved at a time.
     pub(crate) largest_block: u32,
+    /// When the key's request was sent. `None` while it is queued, and if there is none.
+    pub(crate) sent: Option<Instant>,
     pub(crate) now: Instant,
 }
 
@@ -41,13 +43,8 @@ impl Env<'_> {
     }
 
     pub(super) fn polled_within(&self, expire: Duration) -> Duration {
-        polled_within(self.attempt, expire)
+        POLLED_WITHIN.min(expire / 10).min(self.attempt)
     }
-}
-
-/// How long others wait for a caller that is not polled. `attempt`: the longest time that a request may take.
-pub(crate) fn polled_within(attempt: Duration, expire: Duration) -> Duration {
-    POLLED_WITHIN.min(expire / 10).min(attempt)
 }
 
 /// What is to be done after an event.
@@ -55,29 +52,17 @@ pub(crate) fn polled_within(attempt: Duration, expire: Duration) -> Duration {
 pub(crate) struct Effects {
     /// A request to be sent.
     pub(crate) acquire: Option<AcquireRequest>,
-    /// The waiter whose own future sends it. Without one the driver does.
-    pub(crate) asker: Option<Arc<Waiter>>,
-    /// A waiter whose request the driver drives from now on.
-    pub(crate) take_over: Option<TakeOver>,
-    /// A waiter whose request was not sent, and need not be.
-    pub(crate) cancel: Option<Arc<Waiter>>,
     /// A token whose lease or wait is to be ended.
     pub(crate) release: Option<ReleaseRequest>,
     /// Waiters that have news.
     pub(crate) wake: Vec<Waker>,
-    /// The timer of the key is too early by far.
-    pub(crate) postponed: bool,
     pub(crate) lease_event: Option<LeaseEvent>,
 }
 
 impl Effects {
     /// Whether the event leaves a request to handle or a waiter to wake. Most events of an uncontended lock do not.
     pub(crate) fn has_work(&self) -> bool {
-        self.acquire.is_some()
-            || self.take_over.is_some()
-            || self.cancel.is_some()
-            || self.release.is_some()
-            || !self.wake.is_empty()
+        self.acquire.is_some() || self.release.is_some() || !self.wake.is_empty()
     }
 }
 
@@ -96,12 +81,4 @@ pub(crate) enum LeaseEvent {
 
 impl LeaseEvent {
     pub(crate) const COUNT: usize = Self::Demanded as usize + 1;
-}
-
-/// A request that is out on the connection of a runtime that may be blocked.
-#[derive(Debug)]
-pub(crate) struct TakeOver {
-    pub(crate) waiter: Arc<Waiter>,
-    /// The request is given up if that connection brings no answer within this time.
-    pub(crate) patience: Duration,
 }

@@ -49,6 +49,11 @@ impl KeyQueue {
         matches!(self.phase, Phase::Idle) && self.adopted.is_none()
     }
 
+    /// A request for the lock is queued or in flight.
+    pub(crate) fn has_request(&self) -> bool {
+        self.phase.pending().is_some()
+    }
+
     pub(crate) fn has_waiters(&self) -> bool {
         !self.waiters.is_empty()
     }

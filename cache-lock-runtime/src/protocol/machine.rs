@@ -21,7 +21,6 @@ use crate::{
 };
 
 mod adopt;
-mod delayed;
 mod hold;
 mod keep;
 mod pushes;
@@ -43,12 +42,12 @@ impl Machine<'_> {
     pub(crate) fn join(&mut self, waiter: &Arc<Waiter>) {
         let now = self.env.now;
         if self.queue.waiters.is_empty() && self.queue.phase.pending().is_some() {
-            // It answered waiters that have gone.
+            // The last refusal was for waiters that have cancelled.
             self.queue.refusal = None;
         }
         self.queue.waiters.push_back(waiter);
         match &mut self.queue.phase {
-            Phase::Idle => self.ask_directly(None, waiter),
+            Phase::Idle => self.ask_first(None),
             Phase::Releasing(Releasing { token, yields, .. }) => {
                 let due = self.queue.backoff.after_yield(now);
                 if *yields && due < waiter.patience {
@@ -57,20 +56,17 @@ impl Machine<'_> {
                     // The release and the pass may be carried out in either order: the lock goes to the
                     // waiting list, or to this waiter.
                     let token = token.clone();
-                    self.ask_directly(Some(token), waiter);
+                    self.ask_first(Some(token));
                 }
             }
             Phase::Yielded(until) if now < *until && *until < waiter.patience => {
                 let due = *until;
                 self.wait_out_yield(waiter, due);
             }
-            Phase::Yielded(_) => self.ask_directly(None, waiter),
+            Phase::Yielded(_) => self.ask_first(None),
             Phase::Holding(_) => self.go_on_after_loss(),
             Phase::Retaining(_) => self.reuse(waiter),
-            Phase::Asking(pending) | Phase::Passing(pending) => {
-                self.effects.take_over = pending.take_over(self.env);
-            }
-            Phase::Registered(_) | Phase::Keeping(..) => {}
+            Phase::Asking(_) | Phase::Passing(_) | Phase::Registered(_) | Phase::Keeping(..) => {}
         }
         if waiter.patience <= now && self.queue.phase.pending().is_none() {
             self.refuse_late(None);
@@ -116,14 +112,8 @@ impl Machine<'_> {
 
     fn remove(&mut self, waiter: &Arc<Waiter>) {
         self.queue.waiters.remove(waiter);
-        match &mut self.queue.phase {
-            Phase::Asking(pending) | Phase::Passing(pending)
-                if pending.asker.as_ref().is_some_and(|asker| Arc::ptr_eq(asker, waiter)) =>
-            {
-                self.let_go();
-            }
-            Phase::Registered(_) if self.queue.waiters.is_empty() => self.stop_waiting(),
-            _ => {}
+        if self.queue.waiters.is_empty() {
+            self.stop_waiting();
         }
     }
 
@@ -211,17 +201,8 @@ impl Machine<'_> {
         }
         // The connection may have been broken for long while the server is there. So no waiter is told
         // before the server was asked over another connection.
-        if matches!(fate, Fate::Broken | Fate::Abandoned)
-            && !pending.repeated
-            && !self.queue.waiters.is_empty()
-        {
-            let over = match (fate, pending.sent) {
-                // It may have been granted on the connection that is not read.
-                (Fate::Abandoned, Some(_)) => Some(pending.token),
-                (Fate::Abandoned, None) => pending.kind.old().cloned(),
-                _ => None,
-            };
-            self.ask_anew(over);
+        if fate == Fate::Broken && !pending.repeated && !self.queue.waiters.is_empty() {
+            self.ask_anew(None);
             if let Some(pending) = self.queue.phase.pending_mut() {
                 pending.repeated = true;
             }
@@ -237,9 +218,7 @@ impl Machine<'_> {
         let Pending { token, kind, expire, .. } = pending;
         let (token, kind) = match fate {
             Fate::Refused => (token, kind.retried()),
-            Fate::Unanswered | Fate::Broken | Fate::Abandoned => {
-                (self.new_token(), RequestKind::New)
-            }
+            Fate::Unanswered | Fate::Broken => (self.new_token(), RequestKind::New),
         };
         self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
         if self.queue.waiters.is_empty() {
@@ -250,14 +229,7 @@ impl Machine<'_> {
     fn release(&mut self, tenure: Tenure, yields: bool) {
         let Tenure { token, expire, cohort, .. } = tenure;
         let lasts = self.queue.lasts;
-        let again = cohort.others.then(|| self.env.now + self.env.polled_within(expire));
-        self.queue.phase = Phase::Releasing(Releasing {
-            token: token.clone(),
-            expire,
-            yields,
-            again,
-            by_driver: false,
-        });
+        self.queue.phase = Phase::Releasing(Releasing { token: token.clone(), yields });
         let request = ReleaseRequest::new(token, expire, lasts);
         self.effects.release =
             Some(ReleaseRequest { yields, likely_marked: cohort.others, ..request });
@@ -268,15 +240,6 @@ impl Machine<'_> {
         let Env { may_receive_pushes, yield_times, .. } = *self.env;
         let from = Cohort::yields_from(asked, may_receive_pushes, was_free, yield_times);
         Cohort::new(asked, others, from)
-    }
-
-    /// The driver has a release. No blocked runtime can hold it up, so the timer sends no second one.
-    pub(crate) fn driver_releases(&mut self, token: &OwnerToken) {
-        if let Phase::Releasing(releasing) = &mut self.queue.phase
-            && releasing.token == *token
-        {
-            releasing.by_driver = true;
-        }
     }
 
     /// A release was answered. False if the lock was passed on meanwhile.
@@ -324,7 +287,7 @@ impl Machine<'_> {
     }
 
     /// Drops a request that is not out, and releases the token under which the manager may have the lock or wait.
-    fn drop_request(&mut self) {
+    pub(crate) fn drop_request(&mut self) {
         let (token, kind, expire) = match mem::replace(&mut self.queue.phase, Phase::Idle) {
             Phase::Registered(Registered { token, kind, expire, .. })
             | Phase::Asking(Pending { token, kind, expire, .. })
@@ -348,16 +311,11 @@ impl Machine<'_> {
             Phase::Yielded(until) => Some(*until),
             Phase::Retaining(retained) => Some(retained.until),
             Phase::Holding(tenure) => tenure.due(),
-            Phase::Asking(pending) | Phase::Passing(pending) => {
-                let asker = pending.asker.as_ref()?;
-                Some(match pending.sent {
-                    Some(sent) => sent + self.env.polled_within(pending.expire),
-                    // The asker is the only waiter, and sets no timer while its request is out.
-                    None => asker.end,
-                })
-            }
-            Phase::Releasing(releasing) => releasing.again.filter(|_| !releasing.by_driver),
-            Phase::Idle | Phase::Keeping(..) => None,
+            Phase::Idle
+            | Phase::Asking(_)
+            | Phase::Passing(_)
+            | Phase::Releasing(_)
+            | Phase::Keeping(..) => None,
         }
     }
 
@@ -381,22 +339,13 @@ impl Machine<'_> {
                     self.end(&lease, in_time);
                 }
             }
-            Phase::Asking(pending) | Phase::Passing(pending) => {
-                if pending.sent.is_some() {
-                    self.effects.take_over = pending.take_over(self.env);
-                } else {
-                    self.refuse_late(Some(Refusal::Backend(BackendError::overloaded())));
-                    self.let_go();
-                }
-            }
             Phase::Yielded(_) => self.queue.phase = Phase::Idle,
             Phase::Retaining(_) => self.stop_retaining(),
-            Phase::Releasing(releasing) => {
-                releasing.again = None;
-                let (token, expire) = (releasing.token.clone(), releasing.expire);
-                self.effects.release = Some(ReleaseRequest::new(token, expire, self.queue.lasts));
-            }
-            Phase::Idle | Phase::Keeping(..) => {}
+            Phase::Idle
+            | Phase::Asking(_)
+            | Phase::Passing(_)
+            | Phase::Releasing(_)
+            | Phase::Keeping(..) => {}
         }
     }
 
@@ -404,11 +353,10 @@ impl Machine<'_> {
     pub(crate) fn close(&mut self) {
         self.refuse_all(&Refusal::ShutDown);
         match &mut self.queue.phase {
-            Phase::Asking(_) | Phase::Passing(_) => self.let_go(),
             Phase::Registered(_) => self.stop_waiting(),
             Phase::Yielded(_) => self.queue.phase = Phase::Idle,
             Phase::Retaining(_) => self.stop_retaining(),
-            Phase::Idle | Phase::Holding(_) | Phase::Releasing(_) | Phase::Keeping(..) => {}
+            _ => {}
         }
     }
 
@@ -433,17 +381,13 @@ impl Machine<'_> {
         }
     }
 
-    /// Asks through the future of the only waiter: no hop to another thread.
-    fn ask_directly(&mut self, old: Option<OwnerToken>, waiter: &Arc<Waiter>) {
+    /// Sends the first request for a waiter that is alone.
+    fn ask_first(&mut self, old: Option<OwnerToken>) {
         self.queue.refusal = None;
         if old.is_none() && self.suits_plain() {
             self.ask(self.new_token(), RequestKind::Plain);
         } else {
             self.ask_anew(old);
-        }
-        if let Some(pending) = self.queue.phase.pending_mut() {
-            pending.asker = Some(Arc::clone(waiter));
-            self.effects.asker = Some(Arc::clone(waiter));
         }
     }
 
@@ -485,7 +429,6 @@ impl Machine<'_> {
             block,
             wait: queue.waiters.is_patient(now),
         });
-        self.effects.asker = None;
         queue.lasts = queue.lasts.max(now + expire);
         let phase =
             if matches!(kind, RequestKind::Pass(_)) { Phase::Passing } else { Phase::Asking };
@@ -493,8 +436,6 @@ impl Machine<'_> {
             token,
             kind,
             expire,
-            sent: Some(now),
-            asker: None,
             repeated: false,
             is_last_try: false,
             granted: false,

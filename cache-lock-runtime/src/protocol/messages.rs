@@ -2,8 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::sync::mpsc;
-
 use crate::{
     types::{error::BackendError, fence::Numbers, key::LockKey, owner::OwnerToken},
     util::clock::Instant,
@@ -99,15 +97,6 @@ pub(crate) enum AcquireResponse {
     Free { listed: bool },
 }
 
-/// How far an [`AcquireRequest`] has come that did not go out at once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only a connection delays requests"))]
-pub(crate) enum Progress {
-    /// The connection has no room for it yet.
-    Delayed,
-    Sent,
-}
-
 /// A request for a lock that was not answered, or was refused.
 #[derive(Debug)]
 pub(crate) struct AcquireError {
@@ -126,8 +115,6 @@ pub(crate) enum Fate {
     Unanswered,
     /// The same, and the connection is over: it may have been broken for long.
     Broken,
-    /// The same, before its time was over: it is on the connection of a runtime that may be blocked.
-    Abandoned,
 }
 
 /// A lease to be extended.
@@ -215,6 +202,3 @@ pub(crate) enum Push {
     /// Pushes may have been lost.
     Missed,
 }
-
-/// Where a manager's pushes arrive.
-pub(crate) type Inbox = mpsc::UnboundedReceiver<Push>;

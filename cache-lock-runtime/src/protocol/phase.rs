@@ -1,16 +1,9 @@
 //! How far a manager has come with a key. The names are those of `docs/protocol.md`.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use super::{
-    effects::{Env, TakeOver},
-    messages::RequestKind,
-    tenure::Tenure,
-};
-use crate::{
-    types::{owner::OwnerToken, waiter::Waiter},
-    util::clock::Instant,
-};
+use super::{messages::RequestKind, tenure::Tenure};
+use crate::{types::owner::OwnerToken, util::clock::Instant};
 
 #[derive(Debug)]
 pub(super) enum Phase {
@@ -59,11 +52,6 @@ impl Phase {
             _ => false,
         }
     }
-
-    /// The request that is out under a token.
-    pub(super) fn pending_under(&mut self, token: &OwnerToken) -> Option<&mut Pending> {
-        self.pending_mut().filter(|pending| pending.token == *token)
-    }
 }
 
 /// A request that is out.
@@ -72,10 +60,6 @@ pub(super) struct Pending {
     pub(super) token: OwnerToken,
     pub(super) kind: RequestKind,
     pub(super) expire: Duration,
-    /// When it was sent; `None` while its connection has no room for it.
-    pub(super) sent: Option<Instant>,
-    /// The waiter whose future drives the request, if no task does.
-    pub(super) asker: Option<Arc<Waiter>>,
     /// The request before it failed with its connection.
     pub(super) repeated: bool,
     /// Waiters whose timeouts end get its response instead of an older one.
@@ -87,13 +71,6 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    /// Has the driver take over the request, which is on the connection of the asker's runtime.
-    pub(super) fn take_over(&mut self, env: &Env<'_>) -> Option<TakeOver> {
-        let waiter = self.asker.take()?;
-        let patience = env.polled_within(self.expire);
-        Some(TakeOver { waiter, patience })
-    }
-
     /// The lock is free if this request gets it: no holder has handed it on.
     pub(super) fn would_find_it_free(&self) -> bool {
         !self.granted && !matches!(self.kind, RequestKind::Claim | RequestKind::Pass(_))
@@ -115,14 +92,8 @@ pub(super) struct Registered {
 #[derive(Debug)]
 pub(super) struct Releasing {
     pub(super) token: OwnerToken,
-    pub(super) expire: Duration,
     /// It leaves the lock free for a moment.
     pub(super) yields: bool,
-    /// When the driver releases as well, if another manager waits: the runtime whose connection the release goes
-    /// over may be blocked.
-    pub(super) again: Option<Instant>,
-    /// The driver has the release, so `again` has no effect.
-    pub(super) by_driver: bool,
 }
 
 /// See [`Phase::Retaining`].

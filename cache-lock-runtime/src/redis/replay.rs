@@ -21,14 +21,13 @@ use lock_model::{Answer, Config, LockView, Push as ModelPush, ServedView, Times,
 use redis::{Connection, PushInfo, Value};
 use test_support::{PatternSubscriber, RedisServer};
 
-use super::{
-    call::{Call, read_acquired, read_extended, read_released},
-    inbox::{Mailbox, Rights},
-    script::Scripts,
+use super::wire::{
+    call::{Call, Rights},
+    reply::{read_acquired, read_extended, read_push, read_released},
 };
 use crate::{
     protocol::messages::{
-        AcquireRequest, AcquireResponse, Extended, Extension, Inbox, Push, ReleaseRequest,
+        AcquireRequest, AcquireResponse, Extended, Extension, Push, ReleaseRequest,
     },
     types::{
         fence::Numbers,
@@ -83,7 +82,6 @@ pub(crate) type Tokens = HashMap<Token, OwnerToken>;
 pub(crate) struct ReplayServer {
     connection: Connection,
     inboxes: Vec<Subscriber>,
-    scripts: Scripts,
     pub(crate) key: LockKey,
     records: Records,
     /// The fencing number for each of the model's, and the last one.
@@ -109,8 +107,6 @@ struct Subscriber {
     connection: Connection,
     received: Receiver<PushInfo>,
     channel: String,
-    mailbox: Mailbox,
-    pushes: Inbox,
     is_open: bool,
 }
 
@@ -130,14 +126,12 @@ impl ReplayServer {
             let (sender, received) = channel();
             connection.set_push_sender(sender);
             let channel = tokens.channel();
-            let (mailbox, pushes) = Mailbox::new(String::new(), Arc::clone(tokens));
             let is_open = false;
-            inboxes.push(Subscriber { connection, received, channel, mailbox, pushes, is_open });
+            inboxes.push(Subscriber { connection, received, channel, is_open });
         }
         Self {
             connection: connect(&url),
             inboxes,
-            scripts: Scripts::new(),
             key: LockKey::from("replayed"),
             records: Records::default(),
             numbers: HashMap::new(),
@@ -270,18 +264,14 @@ impl ReplayServer {
         Ok((answer, self.pushes()))
     }
 
-    fn call(&self, asked: &Asked) -> Call<'_> {
+    fn call(&self, asked: &Asked) -> Call {
         match asked {
             Asked::Acquire { request, heard } => {
-                Call::acquire(&self.scripts, request, request.wait && *heard, ALL)
+                Call::acquire(request, request.wait && *heard, ALL)
             }
-            Asked::OfSet(request) => {
-                Call::acquire_all(&self.scripts, std::slice::from_ref(request))
-            }
-            Asked::Extension(extension) => {
-                Call::extend(&self.scripts, std::slice::from_ref(extension))
-            }
-            Asked::Release(request) => Call::release(&self.scripts, &self.key, request, ALL),
+            Asked::OfSet(request) => Call::acquire_all(&[request]),
+            Asked::Extension(extension) => Call::extend(std::slice::from_ref(extension)),
+            Asked::Release(request) => Call::release(&self.key, request, ALL),
         }
     }
 
@@ -298,10 +288,7 @@ impl ReplayServer {
                 let read = inbox.connection.recv_response().expect("the connection stands");
                 answered = !matches!(read, Value::Push { .. });
             }
-            for info in inbox.received.try_iter() {
-                inbox.mailbox.receive(&info);
-            }
-            std::iter::from_fn(|| inbox.pushes.try_recv().ok()).collect()
+            inbox.received.try_iter().filter_map(|info| read_push(info.data.get(1)?)).collect()
         };
         self.inboxes.iter_mut().map(read).collect()
     }

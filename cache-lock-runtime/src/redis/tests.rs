@@ -1,136 +1,148 @@
-//! Requests that find no room on their connection.
+//! Requests that wait in the link's queue, and requests whose replies do not arrive.
 
-use test_support::{Direction, Fault, Proxy, RedisServer};
+use std::{sync::mpsc, time::Duration};
 
-use super::{window::Permit, *};
-use crate::protocol::messages::{AcquireRequest, Progress, RequestKind};
+use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
 
-const EXPIRE: Duration = Duration::from_secs(60);
+use super::*;
+use crate::{
+    protocol::messages::{AcquireError, AcquireRequest, AcquireResponse, Fate, RequestKind},
+    store::Progress,
+};
+
+const EXPIRE: Duration = Duration::from_secs(600);
+/// An attempt that no test waits out.
+const LONG: Duration = Duration::from_secs(60);
+
+type AcquireResult = Result<AcquireResponse, AcquireError>;
 
 struct Setup {
     store: RedisStore,
     tokens: Arc<TokenSource>,
-    connection: Arc<Connection>,
-    /// All the room that the connection has.
-    permits: Vec<Permit>,
-    _inbox: Inbox,
+}
+
+struct Submitted {
+    request: AcquireRequest,
+    progress: Progress,
+    results: mpsc::Sender<AcquireResult>,
+}
+
+impl Acquisition for Submitted {
+    fn request(&self) -> &AcquireRequest {
+        &self.request
+    }
+
+    fn progress(&self) -> &Progress {
+        &self.progress
+    }
+
+    fn complete(&self, result: AcquireResult) {
+        let _ = self.results.send(result);
+    }
 }
 
 impl Setup {
-    async fn new(url: &str) -> Self {
-        Self::with_attempt(url, Duration::from_secs(1)).await
-    }
-
-    async fn with_attempt(url: &str, attempt: Duration) -> Self {
+    async fn new(url: &str, attempt: Duration) -> Self {
         let (driver, tokens) = (Arc::new(Driver::new()), Arc::new(TokenSource::new()));
         driver.start(std::future::pending).expect("a thread");
         let settings = RedisSettings { attempt, ..RedisSettings::default() };
-        let new = RedisStore::new(url, settings, driver, Arc::clone(&tokens));
-        let (store, _inbox) = new.expect("a URL");
-        let connection = store.connection(soon()).await.expect("the server runs");
-        let mut permits = Vec::new();
-        while let Room::Now(permit) = connection.window.enter(Lane::Acquires) {
-            permits.push(permit);
-        }
-        Self { store, tokens, connection, permits, _inbox }
+        let store = RedisStore::new(url, settings, driver, Arc::clone(&tokens)).expect("a URL");
+        store.check(Instant::now() + LONG).await.expect("the server runs");
+        Self { store, tokens }
+    }
+
+    fn acquire(&self, key: &str) -> (Arc<Submitted>, mpsc::Receiver<AcquireResult>) {
+        let (key, token, kind) = (LockKey::from(key), self.tokens.next(), RequestKind::New);
+        let request = AcquireRequest { key, token, kind, expire: EXPIRE, block: 1, wait: false };
+        let (results, result) = mpsc::channel();
+        let submitted = Arc::new(Submitted { request, progress: Progress::default(), results });
+        self.store.acquire(&[Arc::clone(&submitted) as _]);
+        (submitted, result)
+    }
+
+    /// Submits more requests than may be in flight.
+    fn fill(&self) {
+        (0..5000).for_each(|number| drop(self.acquire(&format!("filler:{number}"))));
     }
 }
 
 impl Drop for Setup {
     fn drop(&mut self) {
-        self.store.inner.driver.stop();
+        self.store.driver.stop();
     }
 }
 
-fn soon() -> Instant {
-    Instant::now() + Duration::from_secs(30)
+#[tokio::test]
+async fn withdrawn_request_is_never_sent() {
+    let server = RedisServer::start();
+    let setup = Setup::new(&server.url(), LONG).await;
+    server.stop();
+    setup.fill();
+    let ((withdrawn, no_result), (_, result)) = (setup.acquire("withdrawn"), setup.acquire("last"));
+    assert!(withdrawn.progress.withdraw());
+    server.cont();
+    assert!(matches!(result.recv_timeout(LONG), Ok(Ok(AcquireResponse::Got { .. }))));
+    assert!(no_result.try_recv().is_err());
+    assert_eq!(server.cli(&["EXISTS", "withdrawn"]), "0");
 }
 
 #[tokio::test]
-async fn request_that_moves_to_a_connection_with_room_is_noted_as_sent() {
-    let server = RedisServer::start();
-    let Setup { store, tokens, connection, .. } = &Setup::new(&server.url()).await;
-    let request = AcquireRequest {
-        key: LockKey::from("room"),
-        token: tokens.next(),
-        kind: RequestKind::New,
-        expire: EXPIRE,
-        block: 1,
-        wait: false,
-    };
-    let (sender, noted) = std::sync::mpsc::channel();
-    let progress = {
-        let (store, connection) = (store.clone(), Arc::clone(connection));
-        move |progress| {
-            if progress == Progress::Delayed {
-                // The connection is replaced while the request waits.
-                store.connections().settle(&connection, Some(&closed()));
-            }
-            sender.send(progress).expect("the test waits");
-        }
-    };
-    let response = store.acquire(&request, Handle::try_current().ok().as_ref(), &progress).await;
-    assert!(response.is_ok(), "{response:?}");
-    assert_eq!(noted.try_iter().collect::<Vec<_>>(), [Progress::Delayed, Progress::Sent]);
-}
-
-/// An old primary that was stopped may go on as if it were the primary still.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answer_of_an_old_primary_does_not_count() {
-    let (old, new) = (RedisServer::start(), RedisServer::start());
-    let sentinel = RedisServer::builder().sentinel_of(&old, 1).start();
-    let url = sentinel.sentinel_url(&old.url_through(old.port()));
-    let Setup { connection, .. } = &Setup::new(&url).await;
-    let ping = redis::cmd("PING");
-    assert!(connection.send(&ping).await.is_ok());
-    sentinel.cli(&["SENTINEL", "REMOVE", "main"]);
-    sentinel.cli(&["SENTINEL", "MONITOR", "main", "127.0.0.1", &new.port().to_string(), "1"]);
-    test_support::wait_until("the store knows", || connection.check_primary().is_err());
-    assert!(connection.send(&ping).await.is_err(), "the old one answers");
-}
-
-fn closed() -> Failure {
-    let message = "the test closed it";
-    Failure::Closed(BackendError::new(BackendErrorKind::Unreachable, message))
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_a_request_that_was_not_sent_fails_as_overloaded() {
+async fn queued_request_moves_to_the_next_connection() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let mut setup = Setup::new(&server.url_through(proxy.port())).await;
+    let setup = Setup::new(&server.url_through(proxy.port()), LONG).await;
     proxy.set(Direction::Replies, Fault::Hold);
-    let token = setup.tokens.next();
-    let release = async |store: &RedisStore| {
-        let give_up = Instant::now() + Duration::from_millis(300);
-        let ended = ReleaseRequest::new(token.clone(), EXPIRE, give_up);
-        let released = store.release(&LockKey::from("room"), &ended, give_up).await;
-        released.expect_err("there is no answer").kind()
-    };
-    assert_eq!(release(&setup.store).await, BackendErrorKind::Overloaded);
-    let permits = mem::take(&mut setup.permits);
-    let room = std::thread::spawn(move || {
-        std::thread::sleep(Duration::from_millis(50));
-        drop(permits);
-    });
-    assert_eq!(release(&setup.store).await, BackendErrorKind::Timeout);
-    room.join().expect("it ends");
+    setup.fill();
+    let (queued, result) = setup.acquire("queued");
+    assert_eq!(queued.progress.sent_at(), None);
+    proxy.cut();
     proxy.pass();
+    assert!(matches!(result.recv_timeout(LONG), Ok(Ok(AcquireResponse::Got { .. }))));
+    assert!(!queued.progress.withdraw());
+}
+
+/// An old primary that was stopped may go on as if it were still the primary.
+#[tokio::test]
+async fn reply_of_an_old_primary_does_not_count() {
+    let (old, new) = (RedisServer::start(), RedisServer::start());
+    let sentinel = RedisServer::builder().sentinel_of(&old, 1).start();
+    let setup = Setup::new(&sentinel.sentinel_url(&old.url_through(old.port())), LONG).await;
+    old.stop();
+    let (submitted, result) = setup.acquire("moved");
+    wait_until("it is sent", || submitted.progress.sent_at().is_some());
+    sentinel.cli(&["SENTINEL", "REMOVE", "main"]);
+    sentinel.cli(&["SENTINEL", "MONITOR", "main", "127.0.0.1", &new.port().to_string(), "1"]);
+    let result = result.recv_timeout(LONG / 2);
+    old.cont();
+    assert!(matches!(result, Ok(Err(AcquireError { fate: Fate::Broken, .. }))), "{result:?}");
 }
 
 #[tokio::test]
-async fn an_extension_whose_response_is_lost_is_given_up_long_before_its_lease_ends() {
+async fn only_a_request_that_was_not_sent_fails_as_overloaded() {
+    let server = RedisServer::start();
+    let setup = Setup::new(&server.url(), LONG).await;
+    server.stop();
+    let find = async || {
+        let give_up = Instant::now() + Duration::from_millis(300);
+        setup.store.find(&LockKey::from("room"), give_up).await.expect_err("no reply").kind()
+    };
+    assert_eq!(find().await, BackendErrorKind::Timeout);
+    setup.fill();
+    assert_eq!(find().await, BackendErrorKind::Overloaded);
+}
+
+#[tokio::test]
+async fn extension_whose_reply_is_lost_is_given_up_long_before_its_lease_ends() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
     let url = server.url_through(proxy.port());
-    let Setup { store, tokens, .. } = &Setup::with_attempt(&url, Duration::from_millis(50)).await;
+    let Setup { store, tokens } = &Setup::new(&url, Duration::from_millis(200)).await;
     proxy.set(Direction::Replies, Fault::Swallow);
     let lease = [Extension { key: LockKey::from("lost"), token: tokens.next(), expire: EXPIRE }];
-    let (now, mut overdue) = (Instant::now(), false);
-    let hour = now + Duration::from_secs(3600);
-    let extended = store.extend(&lease, now, |_| overdue = true, hour);
-    // A time that a busy machine needs, and far less than the lease.
-    let extended = tokio::time::timeout(Duration::from_secs(60), extended).await;
-    let error = extended.expect("it is given up").expect_err("there is no response");
-    assert_eq!((error.kind(), overdue), (BackendErrorKind::Timeout, true));
+    let (now, (report, reports)) = (Instant::now(), mpsc::channel());
+    let on_overdue = |_: &BackendError| report.send(()).expect("the test waits");
+    let deadline = Deadline { overdue: now + LONG, on_overdue: &on_overdue, give_up: now + EXPIRE };
+    let extended = tokio::time::timeout(LONG, store.extend(&lease, deadline)).await;
+    let error = extended.expect("it is given up").expect_err("there is no reply");
+    assert_eq!((error.kind(), reports.try_iter().count()), (BackendErrorKind::Timeout, 1));
 }

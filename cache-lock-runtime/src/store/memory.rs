@@ -9,9 +9,8 @@ use std::{
 
 use tokio::sync::Notify;
 
-use super::Store;
+use super::FoundRecord;
 use crate::{
-    api::manager::FoundRecord,
     protocol::messages::{
         AcquireRequest, AcquireResponse, Adoption, Extended, Extension, ReleaseOutcome,
         ReleaseRequest, RequestKind,
@@ -25,6 +24,7 @@ use crate::{
 };
 
 mod faults;
+mod seam;
 #[cfg(feature = "serde")]
 mod values;
 
@@ -226,12 +226,6 @@ impl Records {
         let low = if first { high } else { next.max(high - i64::from(block) + 1) };
         self.last_fence = high;
         Numbers::new(low, high)
-    }
-}
-
-impl From<MemoryStore> for Store {
-    fn from(store: MemoryStore) -> Self {
-        Self::Memory(store)
     }
 }
 

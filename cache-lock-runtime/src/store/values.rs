@@ -2,11 +2,7 @@
 
 use std::time::Duration;
 
-use super::Store;
-use crate::{
-    types::{error::BackendError, key::LockKey, owner::OwnerToken},
-    util::clock::Instant,
-};
+use crate::types::key::LockKey;
 
 /// The record of a single flight's value: each version of a key's values has its own.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -37,40 +33,4 @@ pub(crate) struct StoredValue {
     pub(crate) text: Vec<u8>,
     /// How long the record lasts; zero if that was not asked for.
     pub(crate) remaining: Duration,
-}
-
-#[cfg_attr(
-    not(feature = "redis"),
-    expect(unused_variables, reason = "the store in memory has neither connections nor failures")
-)]
-impl Store {
-    /// The value recorded beside a lock, and with `aged` how long it lasts.
-    pub(crate) async fn recorded(
-        &self,
-        name: &ValueName,
-        aged: bool,
-        give_up: Instant,
-    ) -> Result<Option<StoredValue>, BackendError> {
-        match self {
-            Self::Memory(store) => Ok(store.recorded(name)),
-            #[cfg(feature = "redis")]
-            Self::Redis(store) => store.recorded(name, aged, give_up).await,
-        }
-    }
-
-    /// Records a value beside a lock for a time. False if the lock is not held under the token.
-    pub(crate) async fn record(
-        &self,
-        name: &ValueName,
-        token: &OwnerToken,
-        text: &str,
-        lasts: Duration,
-        give_up: Instant,
-    ) -> Result<bool, BackendError> {
-        match self {
-            Self::Memory(store) => Ok(store.record(name, token, text, lasts)),
-            #[cfg(feature = "redis")]
-            Self::Redis(store) => store.record(name, token, text, lasts, give_up).await,
-        }
-    }
 }

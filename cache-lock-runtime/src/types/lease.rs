@@ -216,6 +216,11 @@ impl Lease {
         !self.is_over() && now < self.deadline()
     }
 
+    /// Unlike a lease that [is not valid](Self::is_valid), one that its holder has just given up in time is not lost.
+    pub(crate) fn is_lost(&self, now: Instant) -> bool {
+        now >= self.deadline() || self.is_over() && self.is_known_as_lost()
+    }
+
     /// Why the lease is lost, if it is. Reads the clock, so that a lease ends on time even if
     /// no timer has gone off yet; a lost lease stays lost.
     pub(crate) fn lost_reason(&self) -> Option<LostReason> {

@@ -2,7 +2,6 @@
 
 use std::{
     fmt, mem,
-    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -11,24 +10,8 @@ use std::{
     time::Duration,
 };
 
-use tokio::runtime::Handle;
-
-use super::{error::BackendError, lease::Lease, options::Settings, owner::OwnerToken};
-use crate::{
-    protocol::messages::{AcquireError, AcquireResponse},
-    util::{clock::Instant, mutex::Mutex},
-};
-
-/// A request on its way, and its answer.
-pub(crate) type ResponseFuture =
-    Pin<Box<dyn Future<Output = Result<AcquireResponse, AcquireError>> + Send>>;
-
-/// A request for a connection, and the future of its response.
-pub(crate) struct RequestFuture {
-    pub(crate) token: OwnerToken,
-    pub(crate) answer: ResponseFuture,
-    pub(crate) runtime: Option<Handle>,
-}
+use super::{error::BackendError, lease::Lease, options::Settings};
+use crate::util::{clock::Instant, mutex::Mutex};
 
 /// Why a waiter did not get the lock.
 #[derive(Clone, Debug)]
@@ -60,8 +43,6 @@ pub(crate) struct Waiter {
     /// Where it stands in its line. Read and written under the lock of its key.
     serial: AtomicU64,
     state: Mutex<WaiterState>,
-    /// A request that the waiter's own future drives, until another waiter depends on it.
-    request: Mutex<Option<RequestFuture>>,
 }
 
 enum WaiterState {
@@ -78,8 +59,8 @@ impl Waiter {
         end: Instant,
     ) -> Self {
         let state = Mutex::new(WaiterState::Waiting(None));
-        let (serial, request) = (AtomicU64::new(0), Mutex::default());
-        Self { settings, enclosing, patience, end, serial, state, request }
+        let serial = AtomicU64::new(0);
+        Self { settings, enclosing, patience, end, serial, state }
     }
 
     /// The age up to which a response is recent enough to report contention: a tenth of the timeout, from 10 to 100 ms.
@@ -87,7 +68,7 @@ impl Waiter {
         (self.settings.timeout / 10).clamp(Duration::from_millis(10), Duration::from_millis(100))
     }
 
-    /// When it [tries once more](super::machine::Machine::try_once_more): at its timeout, or earlier if the response
+    /// When it tries once more: at its timeout, or earlier if the response
     /// could not arrive before all waiting ends.
     pub(crate) fn last_try(&self) -> Instant {
         self.patience.min(self.end - self.slack())
@@ -125,6 +106,11 @@ impl Waiter {
         }
     }
 
+    /// It has been handed the lock, or refused.
+    pub(crate) fn is_resolved(&self) -> bool {
+        matches!(&*self.state.lock(), WaiterState::Over(_))
+    }
+
     /// It is known not to get the lock.
     pub(crate) fn is_refused(&self) -> bool {
         matches!(&*self.state.lock(), WaiterState::Over(Some(Err(_))))
@@ -138,32 +124,13 @@ impl Waiter {
         }
     }
 
-    pub(crate) fn ask_directly(&self, request: RequestFuture) {
-        *self.request.lock() = Some(request);
-    }
-
-    pub(crate) fn asks_directly(&self) -> bool {
-        self.request.lock().is_some()
-    }
-
-    /// The request that its future drives, for another task to drive.
-    pub(crate) fn take_over(&self) -> Option<RequestFuture> {
-        self.request.lock().take()
-    }
-
-    /// Drives its request, if it has one.
-    pub(crate) fn poll_request(
-        &self,
-        context: &mut Context<'_>,
-    ) -> Poll<(OwnerToken, Result<AcquireResponse, AcquireError>)> {
-        let mut request = self.request.lock();
-        if let Some(direct) = &mut *request
-            && let Poll::Ready(answer) = direct.answer.as_mut().poll(context)
-            && let Some(direct) = request.take()
-        {
-            return Poll::Ready((direct.token, answer));
+    /// Wakes the task when the outcome is known, at once if it already is.
+    pub(crate) fn wake_when_resolved(&self, context: &Context<'_>) {
+        let mut waker = Some(context.waker().clone());
+        if let WaiterState::Waiting(before) = &mut *self.state.lock() {
+            return mem::swap(before, &mut waker);
         }
-        Poll::Pending
+        context.waker().wake_by_ref();
     }
 
     pub(crate) fn poll_outcome(&self, context: &mut Context<'_>) -> Poll<WaitOutcome<Arc<Lease>>> {

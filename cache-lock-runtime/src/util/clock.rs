@@ -131,7 +131,7 @@ mod tests {
             let () = eprintln!("left out: no time namespace may be made here");
             return;
         }
-        let this_test = "clock::tests::counts_from_boot_like_the_kernel_does";
+        let this_test = "util::clock::tests::counts_from_boot_like_the_kernel_does";
         let tests = std::env::current_exe().expect("a test has a file");
         let ran = suspended().arg(tests).args(["--exact", this_test]).output();
         let ran = ran.expect("unshare runs");

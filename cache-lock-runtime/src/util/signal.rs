@@ -9,9 +9,6 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-#[cfg(feature = "redis")]
-use std::sync::Arc;
-
 use super::{mutex::Mutex, unharmed::unharmed};
 
 #[derive(Default)]
@@ -90,45 +87,6 @@ impl Signal {
 pub(crate) fn wake_all(wakers: impl IntoIterator<Item = Waker>) {
     for waker in wakers {
         unharmed(|| waker.wake());
-    }
-}
-
-/// Polls a future whose waker goes to code that is not ours: the panic of a caller's waker ends here.
-/// In the task of a connection it would end the connection, and a second one the process.
-///
-/// It is pinned by the caller: a future that is moved takes its room twice.
-#[cfg(feature = "redis")]
-pub(crate) async fn shielded<F: Future>(mut future: Pin<&mut F>) -> F::Output {
-    let shield = Arc::new(Shield::default());
-    let waker = Waker::from(Arc::clone(&shield));
-    std::future::poll_fn(|context| {
-        drop(shield.replace(Some(context.waker().clone())));
-        future.as_mut().poll(&mut Context::from_waker(&waker))
-    })
-    .await
-}
-
-/// Wakes the last waker that it was given.
-#[cfg(feature = "redis")]
-#[derive(Default)]
-struct Shield(Mutex<Option<Waker>>);
-
-#[cfg(feature = "redis")]
-impl Shield {
-    /// Returns the waker before it, to be dropped outside of the lock: that runs code of the waker's.
-    fn replace(&self, waker: Option<Waker>) -> Option<Waker> {
-        mem::replace(&mut *self.0.lock(), waker)
-    }
-}
-
-#[cfg(feature = "redis")]
-impl std::task::Wake for Shield {
-    fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        wake_all(self.replace(None));
     }
 }
 

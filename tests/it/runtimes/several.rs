@@ -5,8 +5,8 @@ use std::{
     thread,
 };
 
-use cache_lock::{LockGuard, ReleaseOutcome};
-use test_support::wait_until;
+use cache_lock::{LockGuard, LockManager, ReleaseOutcome};
+use test_support::{Data, RedisServer, wait_until};
 use tokio::runtime::Runtime;
 
 use super::{current_thread, multi_thread, on_both_stores_outside_of_tokio};
@@ -25,11 +25,15 @@ fn one_manager_serves_runtimes_one_after_another(fleet: Fleet) {
     let mut last = None;
     for make in [current_thread, multi_thread, current_thread, multi_thread] {
         let body = async |lock: &LockGuard| lock.token();
-        let token = make().block_on(locks.run("job", &PATIENT, body)).expect("it is free");
-        assert!(Some(token) > last);
-        last = Some(token);
+        let runtime = make();
+        // Often enough for the link to lend its socket to this runtime.
+        for _ in 0..20 {
+            let token = runtime.block_on(locks.run("job", &PATIENT, body)).expect("it is free");
+            assert!(Some(token) > last);
+            last = Some(token);
+        }
     }
-    wait_until("the connections are gone with the runtimes", || locks.in_hand().connections == 0);
+    assert!(locks.in_hand().connections <= 1, "all runtimes share one connection");
 }
 
 fn one_manager_serves_runtimes_at_once(fleet: Fleet) {
@@ -56,18 +60,20 @@ fn one_manager_serves_runtimes_at_once(fleet: Fleet) {
         }
     });
     assert_eq!(count.load(Ordering::SeqCst), RUNTIMES * ROUNDS);
-    // The driver's stays, over which they were told of each other.
-    wait_until("the connections are gone with the runtimes", || locks.in_hand().connections <= 1);
+    assert!(locks.in_hand().connections <= 2, "one for requests, and one for pushes");
 }
 
-/// The tasks of a current-thread runtime are not polled between two calls of its `block_on`, so its
-/// connections can serve no other caller.
+/// The tasks of a current-thread runtime are not polled between two calls of its `block_on`, so it
+/// can read no reply for another caller.
 fn resting_runtime_blocks_no_other(fleet: Fleet) {
     let locks = current_thread().block_on(fleet.manager());
     let once = PATIENT.timeout(std::time::Duration::ZERO);
     let (resting, other) = (current_thread(), current_thread());
-    let guard = resting.block_on(locks.acquire("resting", &once)).expect("free");
     let body = async |lock: &LockGuard| lock.token();
+    for _ in 0..20 {
+        resting.block_on(locks.run("resting", &once, body)).expect("it is free");
+    }
+    let guard = resting.block_on(locks.acquire("resting", &once)).expect("free");
     other.block_on(locks.run("other", &once, body)).expect("the server answers");
     pollster::block_on(locks.run("outside", &once, body)).expect("the server answers");
     assert_eq!(pollster::block_on(guard.release()).expect("it answers"), ReleaseOutcome::Released);
@@ -114,4 +120,18 @@ fn guard_outlives_its_runtime(fleet: Fleet) {
         drop(second);
         wait_until("the drop has done its work", || fleet.records() == 0);
     }
+}
+
+/// The runtime of a lone caller reads the link's socket, but only while it is polled.
+#[test]
+fn resting_runtime_hides_no_restart() {
+    let (server, resting) = (RedisServer::start(), current_thread());
+    let locks = resting.block_on(LockManager::connect(&server.url())).expect("it runs");
+    let hour = PATIENT.expire(std::time::Duration::from_secs(3600));
+    for _ in 0..20 {
+        resting.block_on(locks.run("job", &hour, async |_| ())).expect("it is free");
+    }
+    let guard = resting.block_on(locks.acquire("job", &hour)).expect("it is free");
+    server.restart(Data::Lose);
+    wait_until("the holder learns of its loss", || guard.is_lost());
 }

@@ -215,25 +215,6 @@ async fn caller_that_does_not_wait_is_refused_while_a_section_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore]
-async fn temp_two_ms() {
-    let server = RedisServer::start();
-    let far = Proxy::start(server.port());
-    let holder = LockManager::connect(&server.url_through(far.port())).await.unwrap();
-    let locks = manager(&server).await;
-    far.set_both(Fault::Delay(Duration::from_millis(2)));
-    let mut refused = 0;
-    for _ in 0..30 {
-        retain(&holder).await;
-        match locks.try_acquire("room", &LONG).await.unwrap() {
-            Some(guard) => release(guard).await,
-            None => refused += 1,
-        }
-    }
-    println!("refused {refused} of 30");
-} // temp
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retained_lease_that_is_taken_away_is_not_reused() {
     let server = RedisServer::start();
     let (here, there) = (manager(&server).await, manager(&server).await);

@@ -1,8 +1,8 @@
 //! The acquisition of a set.
 
-use std::sync::Arc;
+use std::{pin::Pin, sync::Arc, task::Poll};
 
-use super::{LockSet, all, check};
+use super::{LockSet, check};
 use crate::{
     api::{
         acquire,
@@ -45,7 +45,7 @@ pub(crate) async fn acquire_all(
     let mut guards = Vec::with_capacity(keys.len());
     loop {
         let rest = &keys[guards.len()..];
-        if rest.len() > 1 && manager.store.supports_set(rest.iter()) {
+        if rest.len() > 1 && manager.store.supports_set(rest) {
             acquire_free(manager, rest, settings, started, end, &mut guards).await?;
         }
         if let Some(next) = keys.get(guards.len()) {
@@ -124,11 +124,9 @@ async fn acquire_free(
     let _running = manager.driver.running();
     // These waiters time out at once: each gets its lock or a refusal with the response.
     let asked = Instant::now();
-    let waiter = || Waiter::new(settings, scope::enclosing(), asked, end);
-    let (mut waits, request) = manager.queues.acquire_all(keys, asked, waiter);
-    if let Some(request) = request {
-        request.await;
-    }
+    let reply_by = end.max(asked + manager.attempt(settings.expire));
+    let waiter = || Waiter::new(settings, scope::enclosing(), asked, reply_by);
+    let mut waits = manager.queues.acquire_all(keys, asked, waiter);
     let mut now = Instant::now();
     for (wait, key) in waits.iter_mut().zip(keys) {
         let mut outcome = wait.at_once().map(Ok);
@@ -153,4 +151,21 @@ async fn acquire_free(
         guards.push(LockGuard::new(guard)?);
     }
     Ok(())
+}
+
+/// Waits for all futures at the same time.
+async fn all<F: Future + Unpin>(mut futures: Vec<F>) -> Vec<F::Output> {
+    let mut outputs: Vec<_> = futures.iter().map(|_| None).collect();
+    std::future::poll_fn(|context| {
+        for (future, output) in futures.iter_mut().zip(&mut outputs) {
+            if output.is_none()
+                && let Poll::Ready(value) = Pin::new(future).poll(context)
+            {
+                *output = Some(value);
+            }
+        }
+        if outputs.iter().all(Option::is_some) { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+    outputs.into_iter().flatten().collect()
 }

@@ -9,12 +9,11 @@ use std::{
 };
 
 use super::LockManager;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 use crate::redis::TlsConfig;
 use crate::{
     driver::Driver,
     engine::{key_queues::KeyQueues, lock_order::LockOrder, manager_core::Core, renewer::Renewer},
-    protocol::messages::Inbox,
     store::{Store, memory::MemoryStore},
     telemetry::counts::Counts,
     types::{
@@ -22,7 +21,6 @@ use crate::{
         options::{Defaults, LockOptions, PrefixOptions, check_lease, check_retain},
         owner::TokenSource,
     },
-    util::mutex::Mutex,
 };
 #[cfg(feature = "redis")]
 use crate::{
@@ -163,7 +161,7 @@ impl LockManagerBuilder {
     /// Default: 5 s. Range: 10 ms to 1 min.
     #[cfg(feature = "redis")]
     pub fn connect_timeout(mut self, connect_timeout: Duration) -> Self {
-        self.redis.opening = connect_timeout;
+        self.redis.connect_timeout = connect_timeout;
         self
     }
 
@@ -242,7 +240,7 @@ impl LockManagerBuilder {
     }
 
     /// Sets the certificates for `rediss://` and `rediss-sentinel://` URLs.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     pub fn tls(mut self, tls: TlsConfig) -> Self {
         self.redis.tls = Some(tls);
         self
@@ -267,7 +265,7 @@ impl LockManagerBuilder {
     /// Cancelling leaves nothing behind.
     #[cfg(feature = "redis")]
     pub async fn connect(self, url: &str) -> Result<LockManager, LockError> {
-        let connect_timeout = self.redis.opening;
+        let connect_timeout = self.redis.connect_timeout;
         let (core, store) = self.redis(url)?;
         let error = |error| LockError::connect(store.server(), error);
         core.start().map_err(error)?;
@@ -288,14 +286,16 @@ impl LockManagerBuilder {
     }
 
     #[cfg(feature = "redis")]
-    fn redis(self, url: &str) -> Result<(Arc<Core>, RedisStore), LockError> {
+    fn redis(self, url: &str) -> Result<(Arc<Core>, Arc<RedisStore>), LockError> {
         self.check()?;
         let (driver, tokens) = (Arc::new(Driver::new()), Arc::new(TokenSource::new()));
         let settings = RedisSettings { attempt: self.attempt_timeout, ..self.redis.clone() };
-        let (store, inbox) =
-            RedisStore::new(url, settings, Arc::clone(&driver), Arc::clone(&tokens))
-                .map_err(|error| LockError::connect("Redis", error))?;
-        Ok((self.build(store.clone().into(), driver, tokens, Some(inbox)), store))
+        let store = RedisStore::new(url, settings, Arc::clone(&driver), Arc::clone(&tokens))
+            .map_err(|error| LockError::connect("Redis", error))?;
+        let store = Arc::new(store);
+        let mut core = self.build(Arc::clone(&store) as _, driver, tokens);
+        core.redis = Some(Arc::clone(&store));
+        Ok((Arc::new(core), store))
     }
 
     fn check(&self) -> Result<(), LockError> {
@@ -311,7 +311,7 @@ impl LockManagerBuilder {
         between("attempt_timeout", self.attempt_timeout, least, minute, limit)?;
         #[cfg(feature = "redis")]
         {
-            between("connect_timeout", self.redis.opening, least, minute, limit)?;
+            between("connect_timeout", self.redis.connect_timeout, least, minute, limit)?;
             let (second, hour) = (Duration::from_secs(1), Duration::from_secs(3600));
             between("keepalive", self.redis.keepalive, second, hour, "it must be from 1s to 1h")?;
         }
@@ -319,12 +319,8 @@ impl LockManagerBuilder {
     }
 
     pub(super) fn build_in_memory(self, store: MemoryStore) -> Arc<Core> {
-        self.build(
-            store.of_manager().into(),
-            Arc::new(Driver::new()),
-            Arc::new(TokenSource::local()),
-            None,
-        )
+        let (driver, tokens) = (Arc::new(Driver::new()), Arc::new(TokenSource::local()));
+        Arc::new(self.build(Arc::new(store.of_manager()), driver, tokens))
     }
 
     fn defaults(&self) -> Defaults {
@@ -336,13 +332,7 @@ impl LockManagerBuilder {
         }
     }
 
-    fn build(
-        self,
-        store: Store,
-        driver: Arc<Driver>,
-        tokens: Arc<TokenSource>,
-        inbox: Option<Inbox>,
-    ) -> Arc<Core> {
+    fn build(self, store: Arc<dyn Store>, driver: Arc<Driver>, tokens: Arc<TokenSource>) -> Core {
         let (id, attempt_timeout) = (TokenSource::number(), self.attempt_timeout);
         let counts = Arc::new(Counts::new());
         let queues = Arc::new(KeyQueues::new(
@@ -360,20 +350,21 @@ impl LockManagerBuilder {
             Arc::clone(&counts),
             attempt_timeout,
         );
-        Arc::new(Core {
+        Core {
             id,
             store,
             driver,
             queues,
             renewer: Arc::new(renewer),
             flights: Arc::default(),
-            inbox: Mutex::new(inbox),
+            #[cfg(feature = "redis")]
+            redis: None,
             defaults: self.defaults(),
             prefixes: self.prefixes,
             order: LockOrder::new(self.strict),
             attempt_timeout,
             counts,
             closed: AtomicBool::new(false),
-        })
+        }
     }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::LockManager;
 use crate::{
+    store::FoundRecord,
     types::{
         error::{BackendError, LockError},
         fence::FencingToken,
@@ -24,15 +25,6 @@ pub struct Holder {
     pub remaining: Option<Duration>,
     /// Whether a caller of this manager holds the lock.
     pub is_here: bool,
-}
-
-/// The record of a lock.
-#[derive(Clone, Debug)]
-pub(crate) struct FoundRecord {
-    /// What [`Store::force_release`](crate::store::Store::force_release) compares.
-    pub(crate) token: Vec<u8>,
-    pub(crate) process: Option<String>,
-    pub(crate) remaining: Option<Duration>,
 }
 
 impl LockManager {
@@ -113,7 +105,7 @@ impl LockManager {
     #[cfg(feature = "redis")]
     #[doc(hidden)]
     pub async fn command(&self, command: redis::Cmd) -> Option<Result<redis::Value, BackendError>> {
-        let crate::store::Store::Redis(store) = &self.core.store else { return None };
+        let Some(store) = &self.core.redis else { return None };
         if let Err(error) = self.core.start() {
             return Some(Err(error));
         }
@@ -127,7 +119,7 @@ impl LockManager {
         &self,
         question: &str,
     ) -> Vec<(String, Result<redis::Value, BackendError>)> {
-        let crate::store::Store::Redis(store) = &self.core.store else { return Vec::new() };
+        let Some(store) = &self.core.redis else { return Vec::new() };
         store.ask_sentinels(question).await
     }
 
@@ -138,7 +130,7 @@ impl LockManager {
     #[cfg(feature = "redis")]
     #[doc(hidden)]
     pub async fn receives_pushes(&self) -> Result<bool, BackendError> {
-        let crate::store::Store::Redis(store) = &self.core.store else { return Ok(false) };
+        let Some(store) = &self.core.redis else { return Ok(false) };
         self.core.start()?;
         store.receives_pushes(self.answer_by()).await
     }
@@ -148,8 +140,7 @@ impl LockManager {
     #[doc(hidden)]
     #[must_use]
     pub fn server(&self) -> Option<&str> {
-        let crate::store::Store::Redis(store) = &self.core.store else { return None };
-        Some(store.server())
+        self.core.redis.is_some().then(|| self.core.store.server())
     }
 
     async fn find(&self, key: &LockKey) -> Result<Option<FoundRecord>, LockError> {

@@ -14,6 +14,6 @@ pub struct InHand {
     pub tasks: usize,
     /// Timers that run.
     pub timers: usize,
-    /// Connections that are open, or being opened.
+    /// Connections that are open.
     pub connections: usize,
 }

@@ -1,7 +1,7 @@
-//! The wait for a lock, as a future: it drives the request that its waiter sends directly, and keeps the
-//! waiter's time.
+//! The wait for a lock, as a future. It only watches its waiter and the waiter's timeout: the store drives the request.
 
 use std::{
+    mem,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -22,6 +22,9 @@ pub(crate) struct Acquire<'a> {
     /// Until the outcome is known.
     waiter: Option<Arc<Waiter>>,
     sleep: Option<(Sleep<'a>, Instant)>,
+    /// The first poll is pending even if another thread has resolved the waiter by then. A loop of calls to a fast server
+    /// thus leaves its thread to other tasks.
+    must_yield: bool,
 }
 
 impl<'a> Acquire<'a> {
@@ -29,14 +32,15 @@ impl<'a> Acquire<'a> {
         queues: &'a Arc<KeyQueues>,
         entry: Arc<KeyEntry>,
         waiter: Arc<Waiter>,
+        must_yield: bool,
     ) -> Self {
-        Self { queues, entry, waiter: Some(waiter), sleep: None }
+        Self { queues, entry, waiter: Some(waiter), sleep: None, must_yield }
     }
 
     /// The lock, if the caller has it without waiting.
     #[inline]
     pub(crate) fn at_once(&mut self) -> Option<Acquired> {
-        let lease = self.waiter.as_ref()?.take_handed()?;
+        let lease = self.waiter.as_ref().filter(|_| !self.must_yield)?.take_handed()?;
         self.waiter = None;
         Some(Acquired { lease, entry: Arc::clone(&self.entry) })
     }
@@ -46,20 +50,16 @@ impl Future for Acquire<'_> {
     type Output = WaitOutcome<Acquired>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<WaitOutcome<Acquired>> {
-        let Self { queues, entry, waiter, sleep } = self.get_mut();
+        let Self { queues, entry, waiter, sleep, must_yield } = self.get_mut();
         let Some(waiting) = waiter.as_ref() else { return Poll::Ready(None) };
-        if let Poll::Ready((token, answer)) = waiting.poll_request(context) {
-            // It is polled, and so need not be woken by what comes of the answer.
-            drop(waiting.take_waker());
-            queues.at(entry, |machine| {
-                machine.answered(&token, answer);
-                machine.polled(waiting);
-            });
-        }
-        let outcome = match waiting.poll_outcome(context) {
+        let polled = if mem::take(must_yield) {
+            waiting.wake_when_resolved(context);
+            Poll::Pending
+        } else {
+            waiting.poll_outcome(context)
+        };
+        let outcome = match polled {
             Poll::Ready(outcome) => outcome,
-            // The task that takes its request over wakes it, but not before it has left its waker.
-            Poll::Pending if waiting.asks_directly() => return Poll::Pending,
             Poll::Pending => match poll_patience(queues, entry, waiting, sleep, context) {
                 // It may have been handed the lock since the last look. It is in no queue any more, so
                 // nothing comes after this look.

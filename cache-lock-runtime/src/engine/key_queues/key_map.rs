@@ -13,7 +13,9 @@ use std::{
     },
 };
 
+use super::requests::KeyAcquisition;
 use crate::{
+    driver::Running,
     protocol::key_queue::KeyQueue,
     types::key::LockKey,
     util::{
@@ -46,13 +48,15 @@ pub(super) struct EntryState {
     pub(super) timer: Option<TimerId>,
     /// The time of its last event.
     pub(super) time: Instant,
+    /// The request that is queued or in flight. A shutdown waits for it.
+    pub(super) request: Option<(Arc<KeyAcquisition>, Running)>,
 }
 
 impl KeyEntry {
     fn new(HashedKey { hash, key }: HashedKey) -> Self {
         let time = Instant::now();
         let queue = KeyQueue::new(hash ^ time.as_nanos());
-        let state = Mutex::new(EntryState { queue, timer: None, time });
+        let state = Mutex::new(EntryState { queue, timer: None, time, request: None });
         Self { key, hash, gone: AtomicBool::new(false), state }
     }
 
@@ -68,12 +72,12 @@ impl KeyEntry {
         self.state.lock()
     }
 
-    pub(super) fn is_gone(&self) -> bool {
+    pub(super) fn is_removed(&self) -> bool {
         self.gone.load(Ordering::Acquire)
     }
 
-    /// Says that it is gone. False if it was before.
-    pub(super) fn go(&self) -> bool {
+    /// Marks the entry as removed. Returns false if it already was.
+    pub(super) fn remove(&self) -> bool {
         !self.gone.swap(true, Ordering::AcqRel)
     }
 }
@@ -134,7 +138,7 @@ impl KeyMap {
         let key = self.hashed(key);
         let Shard { entries, spare } = &mut *self.shard(key.hash);
         match entries.entry(key) {
-            Entry::Occupied(place) if !place.get().is_gone() => Arc::clone(place.get()),
+            Entry::Occupied(place) if !place.get().is_removed() => Arc::clone(place.get()),
             place => {
                 let entry = new_entry(spare.take(), place.key().clone());
                 Arc::clone(place.insert_entry(entry).get())

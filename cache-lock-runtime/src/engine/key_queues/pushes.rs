@@ -4,23 +4,13 @@ use std::sync::Arc;
 
 use super::KeyQueues;
 use crate::{
-    protocol::{
-        machine::Machine,
-        messages::{Inbox, Push},
-    },
+    protocol::{machine::Machine, messages::Push},
     types::{key::LockKey, owner::OwnerToken},
-    util::{clock::Instant, unharmed::unharmed},
+    util::clock::Instant,
 };
 
 impl KeyQueues {
-    /// Reads the pushes until the store ends. For the driver.
-    pub(crate) async fn read_pushes(self: Arc<Self>, mut inbox: Inbox) {
-        while let Some(push) = inbox.recv().await {
-            unharmed(|| self.pushed(push));
-        }
-    }
-
-    fn pushed(self: &Arc<Self>, push: Push) {
+    pub(crate) fn pushed(self: &Arc<Self>, push: Push) {
         match push {
             Push::Grant { key, token } => {
                 self.at_token(&key, &token, |machine, token| machine.granted(token));

@@ -1,85 +1,116 @@
-//! Requests for a lock on their way: the connection that carries them, and the task that waits for the answer.
+//! The requests that the engine hands to the store, and the events that their responses become.
 
-use std::{sync::Arc, time::Duration};
-
-use tokio::runtime::Handle;
+use std::sync::Arc;
 
 use super::{KeyEntry, KeyQueues};
 use crate::{
-    driver::race,
-    protocol::messages::{AcquireError, AcquireRequest, Fate, Progress},
-    types::{
-        error::{BackendError, BackendErrorKind},
-        waiter::RequestFuture,
+    driver::Running,
+    protocol::messages::{
+        AcquireError, AcquireRequest, AcquireResponse, ReleaseOutcome, ReleaseRequest,
     },
+    store::{Acquisition, Progress, Release},
+    types::{error::BackendError, key::LockKey},
+    util::{log, mutex::Mutex, slot::Slot},
 };
 
-impl KeyQueues {
-    /// A request over the connection of `runtime`, or over the driver's.
-    pub(super) fn send(
-        self: &Arc<Self>,
-        entry: &Arc<KeyEntry>,
-        request: AcquireRequest,
-        runtime: Option<Handle>,
-    ) -> RequestFuture {
-        let (queues, token, over) = (Arc::clone(self), request.token.clone(), runtime.clone());
-        let progress = {
-            let (queues, entry, token) = (Arc::clone(self), Arc::clone(entry), token.clone());
-            move |progress| {
-                queues.at(&entry, |machine| match progress {
-                    Progress::Delayed => machine.delayed(&token),
-                    Progress::Sent => machine.sent(&token),
-                });
-            }
-        };
-        let answer = async move { queues.store.acquire(&request, over.as_ref(), &progress).await };
-        RequestFuture { token, answer: Box::pin(answer), runtime }
+pub(super) struct KeyAcquisition {
+    pub(super) queues: Arc<KeyQueues>,
+    pub(super) entry: Arc<KeyEntry>,
+    pub(super) request: AcquireRequest,
+    pub(super) progress: Progress,
+}
+
+impl Acquisition for KeyAcquisition {
+    fn request(&self) -> &AcquireRequest {
+        &self.request
     }
 
-    /// Sends a request over the driver's connection, and has the driver wait for the answer.
-    pub(super) fn send_from_driver(
-        self: &Arc<Self>,
-        entry: &Arc<KeyEntry>,
-        request: AcquireRequest,
-    ) {
-        let request = self.send(entry, request, None);
-        self.drive(entry, request, Duration::MAX);
+    fn progress(&self) -> &Progress {
+        &self.progress
     }
 
-    /// Has the driver wait for the answer to a request, unless the connection that it went over
-    /// brings no answer within the patience.
-    pub(super) fn drive(
-        self: &Arc<Self>,
-        entry: &Arc<KeyEntry>,
-        request: RequestFuture,
-        patience: Duration,
-    ) {
-        let (queues, entry) = (Arc::clone(self), Arc::clone(entry));
-        self.driver.spawn(async move {
-            let RequestFuture { token, mut answer, runtime } = request;
-            let first = queues.unless_stalled(&mut answer, runtime.as_ref(), patience).await;
-            // A request without an answer is taken back before the next one is sent.
-            drop(answer);
-            let first = first.unwrap_or_else(|| Err(abandoned()));
-            queues.at(&entry, |machine| machine.answered(&token, first));
-        });
-    }
-
-    /// The answer to a request, or `None` if the connection of its runtime brings no answer within the patience.
-    pub(super) async fn unless_stalled<F: Future + Unpin>(
-        &self,
-        answer: &mut F,
-        runtime: Option<&Handle>,
-        patience: Duration,
-    ) -> Option<F::Output> {
-        let Some(runtime) = runtime else { return Some(answer.await) };
-        // Boxed, or the task of each claim and each pass would be 5 KB larger.
-        race(answer, Box::pin(self.store.stalled(runtime, patience, true))).await
+    fn complete(&self, result: Result<AcquireResponse, AcquireError>) {
+        self.queues.at(&self.entry, |machine| machine.answered(&self.request.token, result));
     }
 }
 
-/// What becomes of a request on a connection that stands still.
-pub(super) fn abandoned() -> AcquireError {
-    let error = BackendError::new(BackendErrorKind::Timeout, "the server did not respond");
-    AcquireError { error, fate: Fate::Abandoned }
+/// Receives the outcome of a release, or the error of its first attempt.
+pub(crate) type ReleaseSlot = Slot<Result<ReleaseOutcome, BackendError>>;
+
+pub(super) struct KeyRelease {
+    queues: Arc<KeyQueues>,
+    entry: Arc<KeyEntry>,
+    request: ReleaseRequest,
+    /// `None` for a release in the background, and once the caller has an error.
+    caller: Mutex<Option<Arc<ReleaseSlot>>>,
+    /// The lease had not ended before its release.
+    in_time: bool,
+    /// A shutdown waits for the release.
+    _running: Running,
+}
+
+impl Release for KeyRelease {
+    fn key(&self) -> &LockKey {
+        &self.entry.key
+    }
+
+    fn request(&self) -> &ReleaseRequest {
+        &self.request
+    }
+
+    fn failed(&self, error: &BackendError) {
+        let caller = self.caller.lock().take();
+        caller.into_iter().for_each(|caller| caller.put(Err(error.clone())));
+    }
+
+    fn complete(&self, outcome: Option<ReleaseOutcome>) {
+        let was_passed_on =
+            !self.queues.at(&self.entry, |machine| machine.released(&self.request.token));
+        let released = match outcome {
+            // The pass of a caller that came meanwhile was faster.
+            Some(ReleaseOutcome::AlreadyExpired) if was_passed_on && self.in_time => {
+                ReleaseOutcome::Released
+            }
+            Some(outcome) => outcome,
+            None => return,
+        };
+        let caller = self.caller.lock().take();
+        match caller {
+            Some(caller) => caller.put(Ok(released)),
+            None => {
+                log::debug!(key = %self.entry.key, ?released, "lock released in the background")
+            }
+        }
+    }
+}
+
+impl KeyQueues {
+    pub(crate) fn release_in_background(
+        self: &Arc<Self>,
+        entry: &Arc<KeyEntry>,
+        request: ReleaseRequest,
+    ) {
+        self.store.release(&[self.new_release(entry, request, None, false)]);
+    }
+
+    /// Prepares a release for [`Store::release`](crate::store::Store::release). `in_time` says that the lease had not
+    /// ended before.
+    pub(crate) fn new_release(
+        self: &Arc<Self>,
+        entry: &Arc<KeyEntry>,
+        request: ReleaseRequest,
+        caller: Option<Arc<ReleaseSlot>>,
+        in_time: bool,
+    ) -> Arc<dyn Release> {
+        let (queues, entry, _running) =
+            (Arc::clone(self), Arc::clone(entry), self.driver.running());
+        Arc::new(KeyRelease {
+            queues,
+            entry,
+            request,
+            caller: Mutex::new(caller),
+            in_time,
+            _running,
+        })
+    }
 }

@@ -33,7 +33,7 @@ fn waiter() -> Waiter {
 }
 
 fn queues() -> Arc<KeyQueues> {
-    let (store, tokens) = (MemoryStore::new().into(), Arc::new(TokenSource::local()));
+    let (store, tokens) = (Arc::new(MemoryStore::new()), Arc::new(TokenSource::local()));
     let counts = Arc::new(Counts::new());
     let attempt = Duration::from_secs(1);
     Arc::new(KeyQueues::new(1, store, Arc::new(Driver::new()), tokens, counts, attempt))
@@ -44,7 +44,7 @@ fn entry_that_is_gone_is_not_handed_out() {
     let keys = KeyMap::default();
     let gone = keys.get_or_insert(&key());
     assert!(Arc::ptr_eq(&gone, &keys.get_or_insert(&key())));
-    assert!(gone.go());
+    assert!(gone.remove());
     assert!(!Arc::ptr_eq(&gone, &keys.get_or_insert(&key())));
 }
 
@@ -52,11 +52,11 @@ fn entry_that_is_gone_is_not_handed_out() {
 fn removal_leaves_the_entry_of_a_later_caller() {
     let keys = KeyMap::default();
     let gone = keys.get_or_insert(&key());
-    assert!(gone.go());
+    assert!(gone.remove());
     let later = keys.get_or_insert(&key());
     keys.remove(&gone);
     assert!(keys.get(&key()).is_some_and(|entry| Arc::ptr_eq(&entry, &later)));
-    assert!(later.go());
+    assert!(later.remove());
     keys.remove(&later);
     assert_eq!(keys.len(), 0);
 }
@@ -70,14 +70,15 @@ fn caller_whose_entry_goes_gets_another() {
     let caller = thread::spawn({
         let queues = Arc::clone(&queues);
         move || {
-            let acquired = queues.acquire(&key(), waiter()).at_once().expect("it is free");
+            let acquired =
+                queues.acquire(&key(), waiter(), Instant::now()).at_once().expect("it is free");
             queues.end(&acquired, true, Instant::now());
             acquired.entry
         }
     });
     // It waits for the lock of the entry; if it has not come so far, the test proves nothing.
     thread::sleep(Duration::from_millis(100));
-    assert!(gone.go());
+    assert!(gone.remove());
     drop(locked);
     queues.keys.remove(&gone);
     assert!(!Arc::ptr_eq(&caller.join().expect("no panic"), &gone));
@@ -88,7 +89,7 @@ fn caller_whose_entry_goes_gets_another() {
 #[test]
 fn late_event_does_not_turn_time_of_key_back() {
     let queues = queues();
-    let _held = queues.acquire(&key(), waiter()).at_once().expect("it is free");
+    let _held = queues.acquire(&key(), waiter(), Instant::now()).at_once().expect("it is free");
     let time = |now| queues.at_key(&key(), now, |_, machine| machine.env.now);
     let now = Instant::now();
     assert_eq!([time(now), time(now - Duration::from_secs(1))], [now, now]);
@@ -100,7 +101,7 @@ fn caller_that_joins_closed_queues_is_refused() {
     let queues = queues();
     queues.close();
     let mut context = Context::from_waker(Waker::noop());
-    let mut acquire = queues.acquire(&key(), waiter());
+    let mut acquire = queues.acquire(&key(), waiter(), Instant::now());
     assert!(acquire.at_once().is_none());
     let outcome = Pin::new(&mut acquire).poll(&mut context);
     assert!(matches!(outcome, Poll::Ready(Some(Err(Refusal::ShutDown)))), "{outcome:?}");

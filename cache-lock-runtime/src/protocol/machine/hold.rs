@@ -54,7 +54,7 @@ impl Machine<'_> {
     /// If all leases are lost, the waiters do not wait for the ends of the sections.
     pub(crate) fn go_on_after_loss(&mut self) {
         if let Phase::Holding(tenure) = &self.queue.phase
-            && !tenure.leases().any(|lease| lease.is_valid(self.env.now))
+            && tenure.leases().all(|lease| lease.is_lost(self.env.now))
             && !self.queue.waiters.is_empty()
         {
             let token = tenure.token.clone();

@@ -54,10 +54,7 @@ impl Machine<'_> {
             {
                 pending.others = true;
             }
-            Phase::Releasing(releasing) if releasing.token == token => {
-                let again = self.env.now + self.env.polled_within(releasing.expire);
-                releasing.again.get_or_insert(again);
-            }
+            Phase::Releasing(releasing) if releasing.token == token => {}
             // A grant whose push was lost. The next request is under this token, so it must not be
             // released: the release could be carried out after that request, and free what it got.
             Phase::Registered(registered) if registered.token == token => {}

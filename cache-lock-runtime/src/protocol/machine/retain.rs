@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The time that a holder needs between the *demand* and its release.
-const RELEASED_WITHIN: Duration = Duration::from_millis(1);
+const RELEASED_WITHIN: Duration = Duration::from_millis(10);
 
 impl Machine<'_> {
     /// Whether the lease of a section that has ended is retained. Where another manager waits, or may have
@@ -52,7 +52,7 @@ impl Machine<'_> {
             self.hand_over(tenure, self.env.now);
             self.effects.lease_event = Some(LeaseEvent::Reused);
         } else {
-            self.ask_directly(Some(tenure.token), waiter);
+            self.ask_first(Some(tenure.token));
         }
     }
 
@@ -78,11 +78,14 @@ impl Machine<'_> {
     /// request, or if this was the second.
     pub(super) fn ask_after_demand(&mut self, pending: &Pending) -> bool {
         let now = self.env.now;
-        let Some(sent) = pending.sent else { return false };
-        // The demand and the release are a trip together, as the request and its response were.
+        let Some(sent) = self.env.sent else { return false };
+        // The demand and the release make one round trip of the holder, which may be further from the server. A longer wait
+        // would have `skip_if_locked` wait for a job that is running.
         let trip = now - sent;
-        let due = now + trip + RELEASED_WITHIN;
-        let has_time = self.queue.waiters.front().is_some_and(|front| due + trip < front.end);
+        let Some(end) = self.queue.waiters.front().map(|front| front.end) else { return false };
+        // On a slow connection the pause is shorter, so that the second reply still arrives in time.
+        let due = (now + trip * 2 + RELEASED_WITHIN).min(end - trip * 2).max(now + trip);
+        let has_time = due + trip < end;
         // The second request is of a token on no list.
         let is_first = matches!(pending.kind, RequestKind::New | RequestKind::Pass(_));
         if !has_time || !is_first || self.queue.waiters.is_patient(now) {

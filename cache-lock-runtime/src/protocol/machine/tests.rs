@@ -45,16 +45,18 @@ struct Key {
     tokens: Arc<TokenSource>,
     queue: KeyQueue,
     effects: Effects,
+    /// Each request is sent at once.
+    sent: Option<Instant>,
 }
 
 impl Key {
     fn new() -> Self {
         let (name, tokens) = (LockKey::from("key"), Arc::new(TokenSource::new()));
-        Self { name, tokens, queue: KeyQueue::new(1), effects: Effects::default() }
+        Self { name, tokens, queue: KeyQueue::new(1), effects: Effects::default(), sent: None }
     }
 
     fn at<R>(&mut self, now: Instant, event: impl FnOnce(&mut Machine<'_>) -> R) -> R {
-        let Self { name, tokens, queue, effects } = self;
+        let Self { name, tokens, queue, effects, sent } = self;
         let env = Env {
             key: name,
             manager: 1,
@@ -64,9 +66,17 @@ impl Key {
             demandable: true,
             yield_times: YieldTimes::new(1),
             largest_block: 1000,
+            sent: *sent,
             now,
         };
-        event(&mut Machine { queue, env: &env, effects })
+        let earlier = effects.acquire.take();
+        let result = event(&mut Machine { queue, env: &env, effects });
+        if effects.acquire.is_some() {
+            *sent = Some(now);
+        } else {
+            effects.acquire = earlier;
+        }
+        result
     }
 
     fn request(&mut self) -> AcquireRequest {
@@ -406,56 +416,46 @@ fn caller_that_does_not_wait_is_told_that_the_lock_is_taken() {
     assert!(matches!(told, Some(Refusal::Busy { .. })), "{told:?}");
 }
 
-/// The next waiter needs another lease, its connection has no room for the request, and it goes.
+/// The next waiter needs another lease, and cancels while its request is still queued.
 #[test]
-fn retained_lease_is_released_though_its_pass_was_never_sent() {
+fn retained_lease_is_released_though_its_pass_was_withdrawn() {
     let (mut key, token) = retaining();
     let (second, later) = (waiter(EXPIRE), START + EXPIRE / 2);
     key.at(later, |machine| machine.join(&second));
     let request = key.request();
     assert!(request.kind.old() == Some(&token), "{request:?}");
-    key.at(later, |machine| machine.delayed(&request.token));
     key.at(later, |machine| machine.leave(&second));
-    assert!(key.effects.cancel.is_some());
+    key.at(later, |machine| machine.drop_request());
     assert_eq!(key.effects.release.map(|release| release.token), Some(token));
 }
 
-/// The same, and the driver asks in its place, as the runtime is blocked.
 #[test]
-fn retained_lease_is_passed_by_the_request_that_replaces_an_unsent_one() {
+fn second_demand_repeats_no_release() {
     let (mut key, token) = retaining();
-    let later = START + EXPIRE / 2;
-    key.at(later, |machine| machine.join(&waiter(EXPIRE)));
-    let unsent = key.request().token;
-    key.at(later, |machine| machine.delayed(&unsent));
-    let error = BackendError::new(BackendErrorKind::Timeout, "the server did not answer");
-    let abandoned = AcquireError { error, fate: Fate::Abandoned };
-    key.at(later, |machine| machine.answered(&unsent, Err(abandoned)));
-    let request = key.request();
-    assert!(request.kind.old() == Some(&token), "{request:?}");
+    key.at(START, |machine| machine.demanded(token.clone()));
+    assert!(key.effects.release.take().is_some());
+    key.at(START, |machine| machine.demanded(token.clone()));
+    assert!(key.effects.release.is_none() && key.at(START, |machine| machine.due()).is_none());
 }
 
-/// The runtime that releases may be blocked.
+/// A holder ends its lease before it locks the key's entry, so a waiter may join in between.
 #[test]
-fn release_is_sent_again_by_the_driver_if_another_manager_waits() {
-    let (mut key, token) = retaining();
-    key.at(START, |machine| machine.demanded(token.clone()));
-    assert!(key.effects.release.take().is_some() && key.at(START, |m| m.due()).is_none());
-    key.at(START, |machine| machine.demanded(token.clone()));
-    let due = key.due();
-    key.at(due, |machine| machine.on_timer());
-    assert_eq!(key.effects.release.take().map(|release| release.token), Some(token.clone()));
-    assert!(key.at(due, |machine| machine.due()).is_none(), "once");
-    assert!(key.at(due, |machine| machine.released(&token)));
-}
+fn waiter_that_joins_during_a_release_does_not_cancel_hold_at_least() {
+    let mut key = Key::new();
+    let settings = Settings { hold_at_least: EXPIRE, ..waiter(EXPIRE).settings };
+    let holder = Arc::new(Waiter::new(settings, None, START + EXPIRE, START + EXPIRE));
+    key.at(START, |machine| machine.join(&holder));
+    let token = key.request().token;
+    let got = AcquireResponse::Got { numbers: Numbers::new(1, 1), sent_at: START, others: false };
+    key.at(START, |machine| machine.answered(&token, Ok(got)));
+    let lease = lease_of(&holder);
+    lease.begin();
 
-#[test]
-fn demand_repeats_no_release_of_the_driver() {
-    let (mut key, token) = retaining();
-    key.at(START, |machine| machine.demanded(token.clone()));
-    key.at(START, |machine| machine.driver_releases(&token));
-    key.at(START, |machine| machine.demanded(token.clone()));
-    assert_eq!(key.at(START, |machine| machine.due()), None);
+    assert!(lease.release(START));
+    key.at(START, |machine| machine.join(&waiter(EXPIRE)));
+    key.at(START, |machine| machine.end(&lease, true));
+    assert!(key.effects.acquire.is_none(), "{:?}", key.effects.acquire);
+    assert_eq!(key.effects.release.and_then(|release| release.keeps), Some(START + EXPIRE));
 }
 
 /// A key whose tenure has handed a lease to each of three waiters.

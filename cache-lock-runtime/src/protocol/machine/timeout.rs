@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Machine;
 use crate::{
-    protocol::phase::{Pending, Phase},
+    protocol::phase::Phase,
     types::{
         error::{BackendError, BackendErrorKind},
         waiter::{Refusal, Waiter},
@@ -37,12 +37,9 @@ impl Machine<'_> {
     /// The reason for a waiter whose timeout has ended; `None` if it has to wait for a response.
     pub(crate) fn give_up(&mut self, waiter: &Arc<Waiter>) -> Option<Refusal> {
         let now = self.env.now;
-        let (overdue, delayed) = match self.queue.phase.pending() {
-            Some(Pending { sent: Some(sent), expire, .. }) => {
-                (*sent + self.env.attempt(*expire), false)
-            }
-            Some(_) => (Instant::FAR, true),
-            None => (Instant::FAR, false),
+        let (overdue, is_queued) = match (self.queue.phase.pending(), self.env.sent) {
+            (Some(pending), Some(sent)) => (sent + self.env.attempt(pending.expire), false),
+            (pending, _) => (Instant::FAR, pending.is_some()),
         };
         let is_last_try = self.queue.phase.pending().is_some_and(|pending| pending.is_last_try);
         let refusal = match &self.queue.refusal {
@@ -51,7 +48,7 @@ impl Machine<'_> {
             // The first response said that the lock is taken.
             _ if self.queue.phase.has_demanded() && now < waiter.end => return None,
             _ if self.queue.phase.has_demanded() => Refusal::BUSY,
-            _ if delayed && now >= waiter.end => Refusal::Backend(BackendError::overloaded()),
+            _ if is_queued && now >= waiter.end => Refusal::Backend(BackendError::overloaded()),
             _ if now >= overdue || now >= waiter.end => {
                 let message = "the server did not respond";
                 Refusal::Backend(BackendError::new(BackendErrorKind::Timeout, message))

@@ -106,6 +106,7 @@ impl ReplayedManager {
             demandable: true,
             yield_times: YieldTimes::new(1),
             largest_block: *largest_block,
+            sent: Some(now),
             now,
         };
         let result = event(&mut Machine { queue, env: &env, effects });

@@ -6,7 +6,7 @@ use tokio::sync::Notify;
 
 use super::MemoryStore;
 use crate::{
-    protocol::messages::ReleaseRequest,
+    protocol::messages::{ReleaseOutcome, ReleaseRequest},
     types::{
         error::{BackendError, BackendErrorKind},
         key::LockKey,
@@ -109,14 +109,15 @@ impl MemoryStore {
         Ok(())
     }
 
-    /// Releases when the store is up.
-    pub(crate) fn release_at_last(&self, key: &LockKey, request: &ReleaseRequest) {
+    /// During an outage the release fails, and is executed when the outage ends.
+    pub(super) fn release_or_defer(
+        &self,
+        key: &LockKey,
+        request: &ReleaseRequest,
+    ) -> Result<ReleaseOutcome, BackendError> {
         let mut records = self.records.lock();
-        if self.is_down() {
-            records.faults.unsent.push((key.clone(), request.clone()));
-        } else {
-            drop(records);
-            self.release(key, request);
-        }
+        self.check().inspect_err(|_| records.faults.unsent.push((key.clone(), request.clone())))?;
+        drop(records);
+        Ok(self.release(key, request))
     }
 }

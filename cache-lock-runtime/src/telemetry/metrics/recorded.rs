@@ -246,10 +246,10 @@ fn describe() {
     describe_gauge!("cache_lock_connections", "Open connections to the server");
     describe_gauge!(
         "cache_lock_requests_in_flight",
-        "Acquisitions and releases that are waiting for the server's response"
+        "Requests that are waiting for the server's response"
     );
     describe_gauge!(
         "cache_lock_requests_in_backlog",
-        "Acquisitions and releases that are queued until the server responds to earlier requests"
+        "Requests that are queued until the server responds to earlier requests"
     );
 }

@@ -1,0 +1,100 @@
+//! Where a server is, and how to log in to it.
+
+use redis::{ConnectionAddr, ConnectionInfo};
+
+use super::settings::RedisSettings;
+#[cfg(feature = "tls-no-provider")]
+use super::tls::Connector;
+use crate::types::error::BackendError;
+
+#[derive(Clone)]
+pub(crate) struct Address {
+    pub(crate) info: ConnectionInfo,
+    #[cfg(feature = "tls-no-provider")]
+    pub(super) tls: Option<Connector>,
+}
+
+impl Address {
+    /// Reads the certificates, if the server uses TLS.
+    #[cfg_attr(not(feature = "tls-no-provider"), expect(unused_variables))]
+    pub(crate) fn new(
+        info: ConnectionInfo,
+        settings: &RedisSettings,
+    ) -> Result<Self, BackendError> {
+        // redis-rs also reads `rediss://` if another crate of the program enables its TLS.
+        #[cfg(not(feature = "tls-no-provider"))]
+        if matches!(info.addr(), ConnectionAddr::TcpTls { .. }) {
+            let message = "the URL asks for TLS; build cache-lock with the feature `tls`";
+            return Err(BackendError::new(
+                crate::types::error::BackendErrorKind::Configuration,
+                message,
+            ));
+        }
+        Ok(Self {
+            #[cfg(feature = "tls-no-provider")]
+            tls: match info.addr() {
+                ConnectionAddr::TcpTls { .. } => Some(Connector::new(settings.tls.as_ref())?),
+                _ => None,
+            },
+            info,
+        })
+    }
+
+    /// The same settings for another server.
+    pub(crate) fn at(&self, host: String, port: u16) -> Self {
+        let address = match self.info.addr() {
+            ConnectionAddr::TcpTls { .. } => {
+                ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None }
+            }
+            _ => ConnectionAddr::Tcp(host, port),
+        };
+        let mut other = self.clone();
+        other.info = other.info.set_addr(address);
+        other
+    }
+
+    /// Checks the certificate against the host, even if the TLS settings name another server.
+    pub(crate) fn ignore_server_name(&mut self) {
+        #[cfg(feature = "tls-no-provider")]
+        if let Some(tls) = &mut self.tls {
+            tls.server_name = None;
+        }
+    }
+
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.info.addr() == other.info.addr()
+    }
+
+    /// The address as a URL without a password.
+    pub(crate) fn name(&self) -> String {
+        let (settings, address) = (self.info.redis_settings(), self.info.addr());
+        let scheme = match address {
+            ConnectionAddr::Unix(_) => "unix",
+            ConnectionAddr::TcpTls { .. } => "rediss",
+            _ => "redis",
+        };
+        // A user without a password is not sent, and is probably a password whose colon was forgotten.
+        let user = settings.username().filter(|_| settings.password().is_some());
+        let user = user.map(|user| format!("{user}@")).unwrap_or_default();
+        match settings.db() {
+            0 => format!("{scheme}://{user}{address}"),
+            db => format!("{scheme}://{user}{address}/{db}"),
+        }
+    }
+}
+
+#[cfg(all(test, not(feature = "tls-no-provider")))]
+mod tests {
+    use redis::IntoConnectionInfo as _;
+
+    use super::*;
+
+    #[test]
+    fn build_without_tls_never_falls_back_to_clear_text() {
+        let host = "localhost".to_owned();
+        let address = ConnectionAddr::TcpTls { host, port: 1, insecure: false, tls_params: None };
+        let info = address.into_connection_info().expect("it is an address");
+        let error = Address::new(info, &RedisSettings::default()).err().expect("there is no TLS");
+        assert!(error.to_string().contains("feature `tls`"), "{error}");
+    }
+}

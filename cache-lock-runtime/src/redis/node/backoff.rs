@@ -1,0 +1,106 @@
+//! The pauses between connection attempts.
+
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use crate::{
+    types::{
+        error::{BackendError, BackendErrorKind},
+        owner::TokenSource,
+    },
+    util::clock::Instant,
+};
+
+/// The upper bound of the first pause. It doubles with each failure.
+const SHORTEST: Duration = Duration::from_millis(20);
+/// The upper bound of any pause: a server that comes back is found within this time.
+const LONGEST: Duration = Duration::from_millis(500);
+/// The bound while nothing accepts connections. Such attempts cost no server anything, and after a restart without data,
+/// holders learn of their loss sooner.
+const LONGEST_IF_UNREACHABLE: Duration = Duration::from_millis(50);
+
+/// After this time without a failure, the pauses start short again.
+const MEMORY: Duration = Duration::from_secs(2);
+
+/// Exponential backoff with full jitter (M. Brooker, *Exponential Backoff And Jitter*, 2015).
+pub(super) struct ReconnectBackoff {
+    failures: u32,
+    failed_at: Instant,
+    not_before: Instant,
+    random: Rng,
+}
+
+impl ReconnectBackoff {
+    pub(super) fn new() -> Self {
+        let start = Instant::from_nanos(0);
+        let random = Rng::with_seed(TokenSource::number());
+        Self { failures: 0, failed_at: start, not_before: start, random }
+    }
+
+    /// How long the next attempt has to wait.
+    pub(super) fn pause(&self, now: Instant) -> Duration {
+        self.not_before - now
+    }
+
+    pub(super) fn note_failure(&mut self, now: Instant, error: &BackendError) {
+        let is_unreachable = error.kind() == BackendErrorKind::Unreachable;
+        self.note(now, if is_unreachable { LONGEST_IF_UNREACHABLE } else { LONGEST });
+    }
+
+    /// The server accepted the connection, but is a replica or closed it before its first reply.
+    pub(super) fn note_useless_server(&mut self, now: Instant) {
+        self.note(now, LONGEST);
+    }
+
+    fn note(&mut self, now: Instant, longest: Duration) {
+        if self.failed_at + MEMORY <= now {
+            self.failures = 0;
+        }
+        let bound = SHORTEST.saturating_mul(1 << self.failures.min(16)).min(longest);
+        (self.failed_at, self.not_before) = (now, now + bound.mul_f64(self.random.f64()));
+        self.failures = self.failures.saturating_add(1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The longest of many pauses after this many failures in a row.
+    fn longest_pause(failures: u32, kind: BackendErrorKind, gap: Duration) -> Duration {
+        let error = BackendError::new(kind, "");
+        let pause = |_| {
+            let (mut backoff, mut now) = (ReconnectBackoff::new(), Instant::now());
+            for _ in 0..failures {
+                now = now + gap;
+                backoff.note_failure(now, &error);
+            }
+            backoff.pause(now)
+        };
+        (0..200).map(pause).max().unwrap_or_default()
+    }
+
+    #[test]
+    fn pauses_double_up_to_a_bound() {
+        let longest = |failures| longest_pause(failures, BackendErrorKind::Timeout, SHORTEST);
+        assert_eq!(longest(0), Duration::ZERO);
+        for (failures, bound) in
+            [(1, SHORTEST), (2, SHORTEST * 2), (3, SHORTEST * 4), (99, LONGEST)]
+        {
+            assert!((bound / 2..=bound).contains(&longest(failures)), "{failures}");
+        }
+    }
+
+    #[test]
+    fn closed_port_is_tried_more_often() {
+        assert!(
+            longest_pause(99, BackendErrorKind::Unreachable, SHORTEST) <= LONGEST_IF_UNREACHABLE
+        );
+    }
+
+    #[test]
+    fn old_failures_are_forgotten() {
+        assert!(longest_pause(99, BackendErrorKind::Timeout, MEMORY) <= SHORTEST);
+    }
+}

@@ -1,0 +1,105 @@
+//! What a server can do, and what its user may do, as far as connections and replies have shown.
+
+mod sharding;
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use redis::{RedisError, Value, cmd};
+
+pub(super) use self::sharding::{Sharding, shards};
+use super::{
+    connection::Connection,
+    failure::{self, NO_TIME, is_over},
+};
+use crate::{redis::wire::call::Rights, util::log};
+
+/// Changes nothing. Returns why TIME, PUBSUB NUMSUB and GET are refused, or an empty string for each.
+const PROBE: &str = "local time, count = redis.pcall('TIME'), redis.pcall('PUBSUB', 'NUMSUB', ARGV[1]) \
+                     local get = redis.pcall('GET', ARGV[1]) \
+                     return {time.err or '', count.err or '', type(get) == 'table' and get.err or ''}";
+
+#[derive(Default)]
+pub(crate) struct Capabilities {
+    pub(crate) sharding: Sharding,
+    /// The server has said so, or the URL asks for RESP2.
+    pub(super) lacks_resp3: AtomicBool,
+    /// Some hosts rename EVALSHA, so scripts are sent in full.
+    pub(super) lacks_evalsha: AtomicBool,
+    /// The last connection broke after [`PROBE`] was sent: a proxy may refuse a script without keys in that way.
+    pub(super) closed_at_probe: AtomicBool,
+    /// The last connection was opened without `HELLO`, since the server closes it at that command.
+    pub(super) closes_at_hello: AtomicBool,
+    may_count: AtomicBool,
+    may_not_read: AtomicBool,
+    warned_of_time: AtomicBool,
+}
+
+impl Capabilities {
+    /// `sharded` is the URL's parameter of that name.
+    pub(super) fn new(sharded: Option<bool>, url_asks_for_resp2: bool) -> Self {
+        Self {
+            sharding: Sharding::new(sharded, url_asks_for_resp2),
+            lacks_resp3: AtomicBool::new(url_asks_for_resp2),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn rights(&self) -> Rights {
+        Rights { counts: self.may_count.load(Relaxed), reads: !self.may_not_read.load(Relaxed) }
+    }
+
+    /// Finds out in one round trip what scripts may do, and whether the server is a cluster. Returns the server's refusal
+    /// to publish on `channel`, if any.
+    pub(super) async fn probe(
+        &self,
+        connection: &mut Connection,
+        channel: &str,
+        server: &str,
+    ) -> Result<Option<RedisError>, RedisError> {
+        let runs_script = !self.closed_at_probe.swap(false, Relaxed);
+        let says_hello = runs_script && !self.sharding.has_refused_hello();
+        connection.send(cmd("PUBLISH").arg(channel).arg("open"));
+        if runs_script {
+            connection.send(cmd("EVAL").arg(PROBE).arg(0).arg(channel));
+        }
+        if says_hello {
+            connection.send(&cmd("HELLO"));
+        }
+        let mut reply = async || match connection.reply().await {
+            Err(error) if is_over(&error) => {
+                self.closed_at_probe.store(runs_script, Relaxed);
+                Err(error)
+            }
+            reply => Ok(reply),
+        };
+        let refusal = failure::refusal(reply().await?)?;
+        // An error, such as BUSY, says nothing about rights.
+        if runs_script && let Ok(Value::Array(refusals)) = reply().await? {
+            self.note_rights(&refusals, server);
+        }
+        if says_hello && let Ok(hello) = reply().await? {
+            self.sharding.note_hello(&hello);
+        }
+        Ok(refusal)
+    }
+
+    fn note_rights(&self, refusals: &[Value], server: &str) {
+        let [Value::BulkString(time), Value::BulkString(count), Value::BulkString(get)] = refusals
+        else {
+            return;
+        };
+        self.may_not_read.store(is_command_denied(get), Relaxed);
+        self.may_count.store(count.is_empty(), Relaxed);
+        if !time.is_empty() && !self.warned_of_time.swap(true, Relaxed) {
+            let why = &*String::from_utf8_lossy(time);
+            log::warn!(server, why, "no lock can be acquired: {NO_TIME}");
+        }
+    }
+}
+
+/// The user may not run the command in a script, whatever its key is.
+fn is_command_denied(refusal: &[u8]) -> bool {
+    let refusal = String::from_utf8_lossy(refusal);
+    // Redis 7.2 changed the wording.
+    refusal.contains("can't run this command") || refusal.contains("no permissions to run the")
+}

@@ -1,0 +1,104 @@
+//! Which locks one script may name together.
+//!
+//! A cluster refuses a script whose keys lie in different slots. A sharding proxy is worse: it routes the script by its
+//! first key, so the other locks are written to the wrong server, and a second holder gets them on the right one.
+
+use std::{
+    collections::HashSet,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use redis::{RedisError, Value};
+
+use crate::types::key::LockKey;
+
+/// The most leases that one script extends: the server serves no other client meanwhile.
+const BATCH: usize = 256;
+
+#[derive(Default)]
+pub(crate) struct Sharding {
+    /// What the URL says. It overrides the guess from the protocol.
+    declared: Option<bool>,
+    /// The URL asks for RESP2, so the handshake does not show whether HELLO is refused.
+    url_asks_for_resp2: bool,
+    /// The last connection speaks RESP2, as those to sharding proxies do.
+    speaks_resp2: AtomicBool,
+    /// A plain HELLO has reported the server's mode.
+    knows_mode: AtomicBool,
+    /// HELLO has reported cluster mode.
+    is_cluster: AtomicBool,
+    /// A script was refused with CROSSSLOT.
+    checks_slots: AtomicBool,
+}
+
+impl Sharding {
+    pub(crate) fn new(declared: Option<bool>, url_asks_for_resp2: bool) -> Self {
+        Self { declared, url_asks_for_resp2, ..Self::default() }
+    }
+
+    pub(crate) fn note_protocol(&self, is_resp2: bool) {
+        self.speaks_resp2.store(is_resp2, Ordering::Relaxed);
+    }
+
+    pub(crate) fn note_hello(&self, reply: &Value) {
+        let is = |value: &Value, text: &str| matches!(value, Value::BulkString(bytes) if bytes == text.as_bytes());
+        let mut fields = reply.as_map_iter().into_iter().flatten();
+        if let Some((_, mode)) = fields.find(|(name, _)| is(name, "mode")) {
+            self.knows_mode.store(true, Ordering::Relaxed);
+            self.is_cluster.store(is(mode, "cluster"), Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn note_error(&self, error: &RedisError) {
+        if error.code() == Some("CROSSSLOT") {
+            self.checks_slots.store(true, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn speaks_resp2(&self) -> bool {
+        self.speaks_resp2.load(Ordering::Relaxed)
+    }
+
+    /// A proxy that has refused HELLO may close the connection at the next one.
+    pub(crate) fn has_refused_hello(&self) -> bool {
+        self.speaks_resp2() && !self.url_asks_for_resp2
+    }
+
+    pub(crate) fn is_cluster(&self) -> bool {
+        self.is_cluster.load(Ordering::Relaxed)
+    }
+
+    fn may_be_proxy(&self) -> bool {
+        let is_unknown = self.speaks_resp2() && !self.knows_mode.load(Ordering::Relaxed);
+        self.declared.unwrap_or(self.has_refused_hello() || is_unknown)
+    }
+
+    fn has_slots(&self) -> bool {
+        self.is_cluster() || self.checks_slots.load(Ordering::Relaxed)
+    }
+
+    /// How many leases one script may extend.
+    pub(crate) fn leases_per_script(&self) -> usize {
+        if self.may_be_proxy() || self.has_slots() { 1 } else { BATCH }
+    }
+
+    /// Whether one script may name all of these locks. A proxy may ignore hash tags, so there they do not help.
+    pub(crate) fn allows<'a>(&self, keys: impl Iterator<Item = &'a LockKey>) -> bool {
+        if self.may_be_proxy() {
+            return false;
+        }
+        let mut tags = keys.map(LockKey::hashed_part);
+        !self.has_slots() || tags.next().is_none_or(|first| tags.all(|tag| tag == first))
+    }
+}
+
+/// The number of primaries in a reply to CLUSTER SLOTS.
+pub(crate) fn shards(slots: &Value) -> usize {
+    // Each range is its first slot, its last slot, and its primary: host, port and id.
+    let primary = |range: &Value| match range.as_sequence()?.get(2)?.as_sequence()?.get(2)? {
+        Value::BulkString(id) => Some(id.clone()),
+        _ => None,
+    };
+    let ranges = slots.as_sequence().unwrap_or_default();
+    ranges.iter().filter_map(primary).collect::<HashSet<_>>().len()
+}

@@ -1,0 +1,77 @@
+//! The reasons that a server gives for not taking a connection.
+
+use std::time::Duration;
+
+use redis::{ConnectionAddr, RedisError};
+use tokio::{net::TcpStream, time::timeout};
+
+use super::{address::Address, failure::describe};
+use crate::{
+    types::error::{BackendError, BackendErrorKind},
+    util::clock::Instant,
+};
+
+/// How long a server may take to say why it closes a connection, beside the way: a server that is well by
+/// now says nothing, and its clients wait as long.
+const GREETING: Duration = Duration::from_millis(50);
+/// The way is so many times what it took to connect.
+const WAYS: u32 = 3;
+
+const CONNECTING: Duration = Duration::from_millis(200);
+
+/// The longest reason that is read, in bytes.
+const LONGEST: usize = 1024;
+
+/// Why a connection was not opened.
+pub(super) fn refusal(error: RedisError) -> BackendError {
+    let said = error.detail().unwrap_or_default();
+    match read(error.code().unwrap_or_default(), said) {
+        Some(refusal) => refusal.with_source(error),
+        None => describe(error),
+    }
+}
+
+/// Asks a server that closes connections why it does: one that says so at once may close before the
+/// answer is read, as nothing was to be sent. So this reads and sends nothing.
+pub(super) async fn read_reason(address: &Address) -> Option<BackendError> {
+    let ConnectionAddr::Tcp(host, port) = address.info.addr() else { return None };
+    let start = Instant::now();
+    let connecting = TcpStream::connect((host.as_str(), *port));
+    let stream = timeout(CONNECTING, connecting).await.ok()?.ok()?;
+    let way = start.elapsed();
+    let reading = async {
+        let mut line = Vec::new();
+        while line.len() < LONGEST && !line.contains(&b'\n') {
+            stream.readable().await.ok()?;
+            let mut piece = [0; LONGEST];
+            match stream.try_read(&mut piece) {
+                Ok(0) => break,
+                Ok(read) => line.extend_from_slice(&piece[..read]),
+                Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {}
+                Err(_) => break,
+            }
+        }
+        Some(line)
+    };
+    let line = timeout(GREETING + way * WAYS, reading).await.ok()??;
+    let line = String::from_utf8_lossy(&line);
+    let said = line.lines().next()?.strip_prefix('-')?;
+    let (code, detail) = said.split_once(' ').unwrap_or((said, ""));
+    read(code, detail).or_else(|| {
+        let message = format!("the server closed the connection: {said}");
+        Some(BackendError::new(BackendErrorKind::Unavailable, message))
+    })
+}
+
+fn read(code: &str, said: &str) -> Option<BackendError> {
+    let (kind, what) = if said.starts_with("max number of clients") {
+        (BackendErrorKind::Unavailable, "the server has reached its connection limit")
+    } else if code == "DENIED" {
+        (BackendErrorKind::Denied, "the server does not allow connections from this host")
+    } else {
+        return None;
+    };
+    // Advice for the server's operator follows the first sentence.
+    let said = said.split(". ").next().unwrap_or_default();
+    Some(BackendError::new(kind, format!("{what} ({said})")))
+}

@@ -1,0 +1,204 @@
+//! The first commands on a connection: protocol, login, database and client name.
+
+use redis::{Cmd, ConnectionAddr, ErrorKind, RedisError, cmd};
+
+use super::{
+    address::Address,
+    connection::Connection,
+    credentials::Credentials,
+    failure::{self, describe, is_over},
+    greeting,
+    settings::RedisSettings,
+};
+use crate::types::error::{BackendError, BackendErrorKind};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    Resp3,
+    Resp2,
+    /// RESP2 with only a login and a database, for proxies that close the connection at a command they do not know.
+    Minimal,
+}
+
+pub(crate) enum Refusal {
+    /// The server refuses `HELLO 3` for a reason that concerns neither the user nor all commands.
+    Hello(RedisError),
+    Select(RedisError),
+    Other(RedisError),
+}
+
+impl From<RedisError> for Refusal {
+    fn from(error: RedisError) -> Self {
+        Self::Other(error)
+    }
+}
+
+/// Opens a connection in one round trip. `credentials` override those of the address.
+pub(crate) async fn open(
+    address: &Address,
+    dialect: Dialect,
+    credentials: Option<&Credentials>,
+    settings: &RedisSettings,
+) -> Result<Connection, Refusal> {
+    let mut connection = Connection::open(address, settings).await.map_err(RedisError::from)?;
+    let info = address.info.redis_settings();
+    let of_address = Credentials::of(info);
+    let credentials = credentials.or(of_address.as_ref());
+    let login = match dialect {
+        Dialect::Resp3 => Some(hello(credentials)),
+        Dialect::Resp2 | Dialect::Minimal => credentials.map(Credentials::command),
+    };
+    let select = (info.db() != 0).then(|| cmd("SELECT").arg(info.db()).take());
+    let names = if dialect == Dialect::Minimal { Vec::new() } else { names(settings) };
+    login.iter().chain(&select).chain(&names).for_each(|command| connection.send(command));
+
+    let logged_in =
+        if login.is_some() { failure::refusal(connection.reply().await)? } else { None };
+    let selected = if select.is_some() && logged_in.is_none() {
+        failure::refusal(connection.reply().await)?
+    } else {
+        None
+    };
+    match (logged_in, selected) {
+        (Some(error), _) if dialect == Dialect::Resp3 && concerns_hello(&error) => {
+            return Err(Refusal::Hello(error));
+        }
+        // A proxy that knows only the form of AUTH without a user.
+        (Some(error), _) if says(&error, "wrong number of arguments") => {
+            let Some(password) = credentials.and_then(Credentials::without_user) else {
+                return Err(Refusal::Other(error));
+            };
+            return Box::pin(open(address, dialect, Some(&password), settings)).await;
+        }
+        (Some(error), _) => return Err(Refusal::Other(error)),
+        (None, Some(error)) => return Err(Refusal::Select(error)),
+        (None, None) => {}
+    }
+    // The server need not accept the names.
+    for _ in names {
+        failure::refusal(connection.reply().await)?;
+    }
+    Ok(connection)
+}
+
+fn hello(credentials: Option<&Credentials>) -> Cmd {
+    let mut hello = cmd("HELLO");
+    hello.arg(3);
+    if let Some(credentials) = credentials {
+        credentials.add_to_hello(&mut hello);
+    }
+    hello
+}
+
+fn names(settings: &RedisSettings) -> Vec<Cmd> {
+    let library = [("LIB-NAME", "cache-lock"), ("LIB-VER", env!("CARGO_PKG_VERSION"))];
+    let library = library.map(|field| cmd("CLIENT").arg("SETINFO").arg(field).take());
+    let client = settings.client_name.iter();
+    library
+        .into_iter()
+        .chain(client.map(|name| cmd("CLIENT").arg("SETNAME").arg(name).take()))
+        .collect()
+}
+
+/// The codes of refusals that concern the user or, for a while, all commands.
+const OTHER_REASONS: [&str; 8] =
+    ["WRONGPASS", "NOAUTH", "DENIED", "BUSY", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "TRYAGAIN"];
+
+fn concerns_hello(error: &RedisError) -> bool {
+    !error.code().is_some_and(|code| OTHER_REASONS.contains(&code))
+        && !says(error, "max number of clients")
+}
+
+/// Whether a refusal of `HELLO` says that the server has no RESP3. Any other refusal may pass, such as that of a
+/// login service that is down.
+pub(super) fn lacks_resp3(refusal: &RedisError) -> bool {
+    refusal.code() == Some("NOPROTO")
+        || ["unknown command", "unsupported", "not support", "hello", "protocol"]
+            .iter()
+            .any(|words| says(refusal, words))
+}
+
+fn says(error: &RedisError, words: &str) -> bool {
+    error.detail().is_some_and(|detail| detail.to_ascii_lowercase().contains(words))
+}
+
+impl Refusal {
+    /// The server closed the connection without a reply.
+    pub(super) fn is_closed(&self) -> bool {
+        matches!(self, Self::Other(error) if error.is_connection_dropped() && !error.is_connection_refusal())
+            && !self.is_of_tls()
+    }
+
+    fn is_of_tls(&self) -> bool {
+        matches!(self, Self::Other(error) if failure::tls_refusal(error).is_some())
+    }
+
+    pub(crate) fn into_inner(self) -> RedisError {
+        let (Self::Hello(error) | Self::Select(error) | Self::Other(error)) = self;
+        error
+    }
+
+    pub(super) fn describe(self, address: &Address) -> BackendError {
+        match self {
+            Self::Select(error) => of_select(error),
+            Self::Other(error) if error.kind() == ErrorKind::Parse => {
+                with_tls_hint(describe(error), address)
+            }
+            Self::Other(error) if is_over(&error) => describe(error),
+            Self::Hello(error) | Self::Other(error) => greeting::refusal(error),
+        }
+    }
+}
+
+fn of_select(error: RedisError) -> BackendError {
+    let detail = error.detail().unwrap_or_default();
+    match error.code() {
+        Some("NOPERM") => {
+            let message = format!(
+                "the server does not allow it ({detail}); give the user the ACL rule `+select`"
+            );
+            BackendError::new(BackendErrorKind::Denied, message)
+        }
+        Some("ERR") if !says(&error, "max number of clients") => {
+            let message = format!("the server does not have the selected database ({detail})");
+            BackendError::new(BackendErrorKind::Configuration, message)
+        }
+        // BUSY, LOADING and NOAUTH say nothing about the database.
+        _ => greeting::refusal(error),
+    }
+}
+
+/// A TLS port closes a clear-text connection, or answers it with an alert that cannot be parsed.
+pub(super) fn with_tls_hint(error: BackendError, address: &Address) -> BackendError {
+    if !matches!(address.info.addr(), ConnectionAddr::Tcp(..)) {
+        return error;
+    }
+    BackendError::new(
+        error.kind(),
+        format!("{error}; the port may expect TLS, for which the URL starts with `rediss://`"),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(reply: &str) -> RedisError {
+        let reply = redis::parse_redis_value(format!("-{reply}\r\n").as_bytes());
+        reply.and_then(redis::Value::extract_error).expect_err("it is an error")
+    }
+
+    #[test]
+    fn database_that_cannot_be_selected_says_why() {
+        for reply in [
+            "NOPERM User app has no permissions to run the 'select' command",
+            "NOPERM this user has no permissions to run the 'select' command or its subcommand",
+        ] {
+            let error = of_select(refusal(reply));
+            assert_eq!(error.kind(), BackendErrorKind::Denied, "{error}");
+            assert!(error.to_string().contains("`+select`"), "{error}");
+        }
+        let error = of_select(refusal("ERR DB index is out of range"));
+        assert_eq!(error.kind(), BackendErrorKind::Configuration, "{error}");
+    }
+}

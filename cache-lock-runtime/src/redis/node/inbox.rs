@@ -1,0 +1,234 @@
+//! The connection on which a manager receives pushes.
+//!
+//! It is opened when a push could first be of use, and closed together with the link's connection. Without it, waiters
+//! poll.
+
+use std::{
+    convert::Infallible,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
+use redis::{PushKind, RedisError, Value, cmd};
+use tokio::{
+    sync::{Notify, mpsc},
+    time::{sleep, timeout},
+};
+
+use super::{
+    connection::Connection,
+    failure::is_denied,
+    handshake::Dialect,
+    renewal::Renewal,
+    server::{Server, Session},
+};
+use crate::{
+    driver::race,
+    protocol::messages::Push,
+    redis::wire::reply::read_push,
+    store::{Event, Pushes},
+    types::owner::Mute,
+    util::log,
+};
+
+/// The first and the longest pause before the inbox tries to subscribe again.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+/// The inbox logs a warning after this many failures in a row.
+const FAILURES_BEFORE_WARNING: u32 = 5;
+
+const NEEDS_RESP3: &str = "the server does not speak RESP3";
+
+pub(super) struct Inbox {
+    events: mpsc::UnboundedSender<Event>,
+    is_wanted: AtomicBool,
+    wanted: Notify,
+    is_live: AtomicBool,
+    /// The last attempt to subscribe was refused.
+    is_refused: AtomicBool,
+    has_warned: AtomicBool,
+}
+
+/// Why the inbox could not subscribe.
+enum Refusal {
+    /// It will not change while the link's connection lasts.
+    Final(String),
+    Temporary(String),
+}
+
+impl From<RedisError> for Refusal {
+    fn from(error: RedisError) -> Self {
+        let why = error.detail().map_or_else(|| error.to_string(), str::to_owned);
+        if is_denied(&error) { Self::Final(why) } else { Self::Temporary(why) }
+    }
+}
+
+impl Inbox {
+    pub(super) fn new(events: mpsc::UnboundedSender<Event>) -> Self {
+        Self {
+            events,
+            is_wanted: AtomicBool::new(false),
+            wanted: Notify::new(),
+            is_live: AtomicBool::new(false),
+            is_refused: AtomicBool::new(false),
+            has_warned: AtomicBool::new(false),
+        }
+    }
+
+    /// From now on the inbox is open whenever the link is connected.
+    pub(super) fn watch(&self) {
+        if !self.is_wanted.load(Ordering::Relaxed) {
+            self.is_wanted.store(true, Ordering::Relaxed);
+            self.wanted.notify_one();
+        }
+    }
+
+    pub(super) fn pushes(&self, server: &Server) -> Pushes {
+        if self.is_refused.load(Ordering::Relaxed) || server.tokens.is_mute() {
+            Pushes::Unavailable
+        } else if self.is_live.load(Ordering::Acquire) {
+            Pushes::Live
+        } else {
+            Pushes::Possible
+        }
+    }
+
+    pub(super) fn report(&self, event: Event) {
+        // After the end of the manager, nothing reads the events.
+        let _ = self.events.send(event);
+    }
+
+    /// A reply says that the user may not read the waiting lists, or may not publish.
+    pub(super) fn note_denial(&self, server: &Server) {
+        if !server.tokens.is_mute() {
+            server.tokens.set_mute(Mute::Lists, true);
+            self.warn(server, "the user may not use the waiting lists");
+        }
+    }
+
+    /// Keeps the inbox open until the future is dropped. `dialect` is that of the link's connection.
+    pub(super) async fn run(&self, server: &Server, dialect: Dialect) -> Infallible {
+        while !self.is_wanted.load(Ordering::Relaxed) {
+            self.wanted.notified().await;
+        }
+        let (mut pause, mut failures) = (PAUSE.0, 0);
+        loop {
+            match subscribe(server, dialect).await {
+                Ok(session) => {
+                    let subscribed = tokio::time::Instant::now();
+                    self.listen(server, session).await;
+                    failures = 0;
+                    // Reconnect at once, unless the server closes each subscription right away.
+                    pause = PAUSE.0;
+                    if subscribed.elapsed() > pause {
+                        continue;
+                    }
+                }
+                Err(Refusal::Final(why)) => {
+                    self.is_refused.store(true, Ordering::Relaxed);
+                    self.warn(server, &why);
+                    return std::future::pending().await;
+                }
+                // A full Redis 8.8, for one, refuses SUBSCRIBE until it has memory again.
+                Err(Refusal::Temporary(error)) => {
+                    self.is_refused.store(true, Ordering::Relaxed);
+                    log::debug!(server = server.name(), %error, "SUBSCRIBE or PUBLISH is temporarily refused; trying again");
+                    failures += 1;
+                    if failures == FAILURES_BEFORE_WARNING {
+                        self.warn(
+                            server,
+                            "the server temporarily does not accept SUBSCRIBE and PUBLISH",
+                        );
+                    }
+                }
+            }
+            sleep(pause).await;
+            pause = pause.saturating_mul(2).min(PAUSE.1);
+        }
+    }
+
+    /// Reports pushes until the connection breaks, or refuses new credentials.
+    async fn listen(&self, server: &Server, mut session: Session) {
+        // The user may have been given rights since. If not, the next reply says so.
+        server.tokens.set_mute(Mute::Lists, false);
+        self.is_refused.store(false, Ordering::Relaxed);
+        let _live = Live::new(self, server);
+        let mut renewal = Renewal::new(session.renewal);
+        loop {
+            let reading = self.read(&mut session.connection);
+            let renewing = renewal.next(&server.settings, server.name());
+            let Some(credentials) = race(renewing, reading).await else { return };
+            session.connection.send(&credentials.command());
+        }
+    }
+
+    async fn read(&self, connection: &mut Connection) {
+        loop {
+            match connection.next().await {
+                Ok(Value::Push { kind: PushKind::Message, data }) => {
+                    if let Some(push) = data.get(1).and_then(read_push) {
+                        self.report(Event::Push(push));
+                    }
+                }
+                // Some servers accept no AUTH on a subscribed connection. A new connection logs in first.
+                Ok(Value::ServerError(_)) | Err(_) => return,
+                Ok(_) => {}
+            }
+        }
+    }
+
+    fn warn(&self, server: &Server, why: &str) {
+        if !self.has_warned.swap(true, Ordering::Relaxed) {
+            log::warn!(
+                server = server.name(),
+                why,
+                "no push notifications, so waiters poll the server; notifications need RESP3 and a \
+                 user with the ACL rules `&cl2:* +subscribe +publish +zadd +zscore +zrange +zrem \
+                 +zcard`"
+            );
+        }
+    }
+}
+
+async fn subscribe(server: &Server, dialect: Dialect) -> Result<Session, Refusal> {
+    if dialect == Dialect::Minimal {
+        return Err(Refusal::Final(
+            "the connection is closed when HELLO or PUBLISH is sent".to_owned(),
+        ));
+    }
+    if server.capabilities.lacks_resp3.load(Ordering::Relaxed) {
+        return Err(Refusal::Final(NEEDS_RESP3.to_owned()));
+    }
+    server.tokens.begin_to_listen();
+    let mut session =
+        server.connect().await.map_err(|error| Refusal::Temporary(error.to_string()))?;
+    if session.dialect != Dialect::Resp3 {
+        return Err(Refusal::Temporary(NEEDS_RESP3.to_owned()));
+    }
+    // A manager that may listen but not publish could not hand a lock on.
+    if let Some(refusal) = session.cannot_publish.take() {
+        return Err(refusal.into());
+    }
+    session.connection.send(cmd("SUBSCRIBE").arg(server.tokens.channel()));
+    let confirmation = timeout(server.settings.connect_timeout, session.connection.next()).await;
+    confirmation.map_err(|error| Refusal::Temporary(error.to_string()))??.extract_error()?;
+    Ok(session)
+}
+
+/// Marks the inbox as live for as long as it exists. Pushes may have been missed before, and will be after.
+struct Live<'a>(&'a Inbox, &'a Server);
+
+impl<'a> Live<'a> {
+    fn new(inbox: &'a Inbox, server: &'a Server) -> Self {
+        inbox.is_live.store(true, Ordering::Release);
+        inbox.report(Event::Push(Push::Missed));
+        Self(inbox, server)
+    }
+}
+
+impl Drop for Live<'_> {
+    fn drop(&mut self) {
+        let Self(inbox, server) = self;
+        server.tokens.end_listening(|| inbox.is_live.swap(false, Ordering::AcqRel));
+        inbox.report(Event::Push(Push::Missed));
+    }
+}

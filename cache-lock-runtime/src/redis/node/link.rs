@@ -1,0 +1,211 @@
+//! The link: the one owner of all requests to a server.
+//!
+//! Requests wait in a [queue](queue) and travel over one connection, a [pipeline](pipeline) whose replies arrive in order.
+//! The work is shared out so that no caller's runtime can hold a request up:
+//!
+//! - **Whoever submits a request writes it**, if the link is nearly idle. A write needs no runtime.
+//! - **The [reader](reader)** task reads replies, completes their requests, and writes what has queued meanwhile.
+//! - **The [supervisor](supervisor)** task connects, and ends requests and connections that are overdue.
+//!
+//! The modules `acquire`, `release`, `take_back`, `adopt` and `calls` decide what follows from each kind of reply.
+
+mod acquire;
+mod adopt;
+mod calls;
+mod limit;
+mod pipeline;
+mod queue;
+mod reader;
+mod release;
+mod request;
+mod supervisor;
+mod take_back;
+
+use std::{
+    sync::Arc,
+    task::{Context, Poll, Waker},
+};
+
+use tokio::sync::{Notify, mpsc};
+
+pub(crate) use self::request::Priority;
+use self::{
+    pipeline::{Finished, Pipeline},
+    queue::Queue,
+    reader::Hosting,
+    request::Request,
+    supervisor::Connectivity,
+};
+use super::{failure::Failure, inbox::Inbox, replicas::Replicas, server::Server};
+use crate::{
+    driver::Driver,
+    store::{Event, Pushes},
+    util::{clock::Instant, mutex::Mutex, signal::Signal, unharmed::unharmed},
+};
+
+/// With this many locks in flight, a submitter leaves the writing to the reader, which sends many requests at once.
+const BUSY: usize = 3;
+
+pub(crate) struct Link {
+    pub(crate) server: Arc<Server>,
+    driver: Arc<Driver>,
+    inbox: Inbox,
+    replicas: Option<Replicas>,
+    /// Held during system calls. Locked before `state`.
+    pipeline: Mutex<Option<Pipeline>>,
+    state: Mutex<State>,
+    /// Wakes the supervisor.
+    changed: Notify,
+    /// Given after each connection attempt.
+    attempted: Signal,
+    /// Given after each one that succeeds.
+    connected: Signal,
+}
+
+/// What a submitter needs to know, apart from the pipeline so that it never waits for a large write.
+struct State {
+    queue: Queue,
+    connectivity: Connectivity,
+    hosting: Hosting,
+    /// The pipeline's load, and whether that leaves room, as of its last use.
+    load: usize,
+    has_room: bool,
+    /// When the supervisor next looks for overdue requests.
+    alarm: Instant,
+}
+
+impl Link {
+    pub(crate) fn new(
+        server: Server,
+        driver: Arc<Driver>,
+        events: mpsc::UnboundedSender<Event>,
+    ) -> Self {
+        let state = State {
+            queue: Queue::default(),
+            connectivity: Connectivity::new(),
+            hosting: Hosting::default(),
+            load: 0,
+            has_room: true,
+            alarm: Instant::FAR,
+        };
+        Self {
+            replicas: Replicas::new(server.settings.replicas),
+            server: Arc::new(server),
+            driver,
+            inbox: Inbox::new(events),
+            pipeline: Mutex::new(None),
+            state: Mutex::new(state),
+            changed: Notify::new(),
+            attempted: Signal::default(),
+            connected: Signal::default(),
+        }
+    }
+
+    pub(crate) fn watch(&self) {
+        self.inbox.watch();
+    }
+
+    pub(crate) fn pushes(&self) -> Pushes {
+        self.inbox.pushes(&self.server)
+    }
+
+    /// Takes over a request. Never waits for the network.
+    fn submit(self: &Arc<Self>, request: Request) {
+        // A forked process shares the socket with its parent, and must not touch it.
+        if self.driver.check_process().is_err() {
+            return;
+        }
+        let priority = request.priority();
+        let queued = queue::Queued::new(request, &self.server);
+        let mut state = self.state.lock();
+        if !state.connectivity.is_connected() {
+            return self.submit_while_disconnected(state, queued);
+        }
+        let is_idle = state.load < BUSY && state.queue.is_empty();
+        state.queue.push(queued);
+        let next_host = state.hosting.note_submitter(is_idle, &self.driver);
+        if is_idle && state.hosting.is_settled() {
+            drop(state);
+            self.write_now();
+        } else {
+            let can_go = state.has_room || priority == Priority::Urgent;
+            let reader = state.hosting.reader.take_if(|_| can_go);
+            drop(state);
+            reader.into_iter().for_each(Waker::wake);
+        }
+        if let Some(next_host) = next_host {
+            self.spawn_reader(next_host);
+        }
+    }
+
+    /// Writes from the current thread, and leaves to the reader what the socket does not take at once.
+    fn write_now(self: &Arc<Self>) {
+        if self.write(&mut Context::from_waker(Waker::noop())).is_pending() {
+            let reader = self.state.lock().hosting.reader.take();
+            reader.into_iter().for_each(Waker::wake);
+        }
+    }
+
+    /// Sends the queued requests for which there is room.
+    fn write(self: &Arc<Self>, context: &mut Context<'_>) -> Poll<()> {
+        let mut slot = self.pipeline.lock();
+        let Some(pipeline) = slot.as_mut().filter(|pipeline| pipeline.end.is_none()) else {
+            return Poll::Ready(());
+        };
+        let (mut finished, batch) = (Vec::new(), self.releases_per_script());
+        let mut state = self.state.lock();
+        while let Some(queued) = state.queue.pop(pipeline.has_room(), batch) {
+            state.load += 1;
+            let is_lent = state.hosting.is_lent();
+            drop(state);
+            let due = pipeline.send(queued, self, is_lent, &mut finished);
+            state = self.state.lock();
+            self.set_alarm(&mut state, due);
+        }
+        (state.load, state.has_room) = (pipeline.load(), pipeline.has_room());
+        drop(state);
+        let flushed = pipeline.poll_flush(context);
+        self.finish(pipeline.end.is_some(), slot, finished);
+        flushed
+    }
+
+    /// Unlocks the pipeline, and completes requests.
+    fn finish<T>(self: &Arc<Self>, has_ended: bool, pipeline: T, finished: Vec<Finished>) {
+        if has_ended {
+            // Requests that the completions submit have to wait for the next connection.
+            self.state.lock().connectivity.disconnect();
+            self.changed.notify_one();
+        }
+        drop(pipeline);
+        self.complete(finished);
+    }
+
+    fn complete(self: &Arc<Self>, finished: Vec<Finished>) {
+        for Finished { request, exchange } in finished {
+            // A panic in one completion must not affect the other requests.
+            unharmed(|| match request {
+                Request::Acquire(acquisition) => self.acquired(acquisition, exchange),
+                Request::AcquireSet(acquisitions) => self.acquired_set(acquisitions, exchange),
+                Request::Release(release) => self.released(release, exchange),
+                Request::ReleaseSet(releases, form) => self.released_set(releases, form, exchange),
+                Request::Call(call) => call.exchange.put(exchange),
+            });
+        }
+    }
+
+    /// Completes requests that were never sent.
+    fn refuse(self: &Arc<Self>, requests: Vec<Request>, failure: &Failure) {
+        let now = Instant::now();
+        let unsent =
+            |request: Request| Some(Finished::unsent(request.begin(now)?, Err(failure.clone())));
+        self.complete(requests.into_iter().filter_map(unsent).collect());
+    }
+
+    /// The supervisor sleeps until the alarm even if the request is long over, so most requests do not wake it.
+    fn set_alarm(&self, state: &mut State, due: Instant) {
+        if due < state.alarm {
+            state.alarm = due;
+            self.changed.notify_one();
+        }
+    }
+}

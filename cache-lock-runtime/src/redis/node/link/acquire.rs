@@ -1,0 +1,220 @@
+//! Acquisitions: what the link sends, and what follows from the reply.
+
+use std::{iter, sync::Arc};
+
+use redis::{RedisError, Value};
+
+use super::{
+    Link,
+    calls::Retries,
+    release::Ended,
+    request::{Exchange, Request},
+    take_back::{Order, Proof},
+};
+use crate::{
+    protocol::messages::{
+        AcquireError, AcquireRequest, AcquireResponse, Extended, Extension, Fate, ReleaseRequest,
+        RequestKind,
+    },
+    redis::{
+        node::failure::{Failure, unexpected},
+        wire::{
+            call::Call,
+            reply::{read_acquired, tells_of_denial},
+        },
+    },
+    store::{Acquisition, Pushes},
+    types::{
+        error::{BackendError, BackendErrorKind},
+        key::LockKey,
+        lease::attempt,
+    },
+    util::clock::Instant,
+};
+
+type Response = Result<AcquireResponse, Failure>;
+
+impl Link {
+    pub(crate) fn acquire(self: &Arc<Self>, acquisitions: &[Arc<dyn Acquisition>]) {
+        match acquisitions {
+            [] => {}
+            [one] => self.submit(Request::Acquire(Arc::clone(one))),
+            set => self.submit(Request::AcquireSet(set.to_vec())),
+        }
+    }
+
+    /// Whether one script may name all of these locks. A user who may not read the records acquires them one by one.
+    pub(crate) fn supports_set<'a>(&self, keys: impl Iterator<Item = &'a LockKey>) -> bool {
+        let capabilities = &self.server.capabilities;
+        capabilities.rights().reads && capabilities.sharding.allows(keys)
+    }
+
+    pub(super) fn encode_acquire(&self, acquisition: &dyn Acquisition) -> Call {
+        let request = acquisition.request();
+        // A token joins the waiting list only if its grant would arrive.
+        let waits = request.wait && request.token.can_be_granted() && self.pushes() == Pushes::Live;
+        Call::acquire(request, waits, self.server.capabilities.rights())
+    }
+
+    /// `None` if the first connection has shown a cluster or a proxy. The locks then count as taken, and the caller
+    /// requests them one by one.
+    pub(super) fn encode_acquire_set(&self, acquisitions: &[Arc<dyn Acquisition>]) -> Option<Call> {
+        let requests: Vec<_> =
+            acquisitions.iter().map(|acquisition| acquisition.request()).collect();
+        self.supports_set(requests.iter().map(|request| &request.key))
+            .then(|| Call::acquire_all(&requests))
+    }
+
+    pub(super) fn acquired(
+        self: &Arc<Self>,
+        acquisition: Arc<dyn Acquisition>,
+        exchange: Exchange,
+    ) {
+        let Exchange { reply, sent_at, connection } = exchange;
+        match reply.and_then(|value| self.read_acquisition(value, sent_at)) {
+            Ok(response) if self.replicas.is_none() => acquisition.complete(Ok(response)),
+            response => self.settle(vec![(acquisition, response)], sent_at, connection),
+        }
+    }
+
+    pub(super) fn acquired_set(
+        self: &Arc<Self>,
+        acquisitions: Vec<Arc<dyn Acquisition>>,
+        exchange: Exchange,
+    ) {
+        let Exchange { reply, sent_at, connection } = exchange;
+        let responses: Vec<_> = match reply {
+            Ok(Value::Array(each)) => {
+                let each = each.into_iter().map(|value| self.read_acquisition(value, sent_at));
+                // The script stops at the first lock that is taken.
+                iter::zip(acquisitions, each.chain(iter::repeat(Ok(AcquireResponse::Taken))))
+                    .collect()
+            }
+            for_all => {
+                let for_all = for_all.and_then(|value| self.read_acquisition(value, sent_at));
+                iter::zip(acquisitions, iter::repeat(for_all)).collect()
+            }
+        };
+        self.settle(responses, sent_at, connection);
+    }
+
+    fn read_acquisition(&self, value: Value, sent_at: Instant) -> Response {
+        if let Value::ServerError(error) = value {
+            return Err(RedisError::from(error).into());
+        }
+        if tells_of_denial(&value) {
+            self.inbox.note_denial(&self.server);
+        }
+        // A reply that cannot be read does not show whether the request was executed.
+        let response =
+            read_acquired(&value, sent_at).ok_or_else(|| Failure::Unknown(unexpected(&value)))?;
+        if !matches!(response, AcquireResponse::Got { .. }) {
+            self.watch();
+        }
+        Ok(response)
+    }
+
+    /// Completes the acquisitions of one request, once enough replicas have the locks that it granted.
+    fn settle(
+        self: &Arc<Self>,
+        mut responses: Vec<(Arc<dyn Acquisition>, Response)>,
+        sent_at: Instant,
+        connection: u64,
+    ) {
+        let is_grant = |response: &Response| matches!(response, Ok(AcquireResponse::Got { .. }));
+        if self.replicas.is_none() || !responses.iter().any(|(_, response)| is_grant(response)) {
+            return self.complete_acquisitions(responses, sent_at, connection);
+        }
+        let link = Arc::clone(self);
+        self.driver.spawn(async move {
+            let granted = responses.iter().filter(|(_, response)| is_grant(response));
+            let leases: Vec<_> =
+                granted.map(|(acquisition, _)| lease_of(acquisition.request())).collect();
+            if let Err(error) = link.confirm_or_release(&leases, sent_at).await {
+                responses
+                    .iter_mut()
+                    .for_each(|(_, response)| *response = Err(Failure::Aborted(error.clone())));
+            }
+            link.complete_acquisitions(responses, sent_at, connection);
+        });
+    }
+
+    async fn confirm_or_release(
+        self: &Arc<Self>,
+        leases: &[Extension],
+        sent_at: Instant,
+    ) -> Result<(), BackendError> {
+        let give_up = sent_at + attempt(self.server.settings.attempt, leases[0].expire);
+        let error = match self
+            .confirm(leases, vec![Extended::Kept; leases.len()], sent_at, give_up)
+            .await
+        {
+            Ok(confirmed) if confirmed.iter().all(|lease| *lease == Extended::Kept) => {
+                return Ok(());
+            }
+            Ok(_) => {
+                let message = "the server that granted the lock is no longer the primary";
+                BackendError::new(BackendErrorKind::Unavailable, message)
+            }
+            Err(error) => error,
+        };
+        // The process may end as soon as the caller has the error. If this release fails, the take-back repeats it.
+        let release = |Extension { key, token, expire }| {
+            (key, ReleaseRequest::new(token, expire, sent_at + expire))
+        };
+        let ended: Vec<_> = leases.iter().cloned().map(release).collect();
+        self.driver.within(give_up, self.release_once(&ended, Retries::default())).await;
+        Err(error)
+    }
+
+    fn complete_acquisitions(
+        self: &Arc<Self>,
+        responses: Vec<(Arc<dyn Acquisition>, Response)>,
+        sent_at: Instant,
+        connection: u64,
+    ) {
+        let (mut tokens, mut order) = (Vec::new(), None);
+        for (acquisition, response) in &responses {
+            let Err(failure) = response else { continue };
+            if let Some(after) =
+                Order::after(&Exchange { reply: Err(failure.clone()), sent_at, connection })
+            {
+                tokens.extend(tokens_of(acquisition.request()));
+                order = Some(after);
+            }
+        }
+        if let Some(order) = order {
+            let is_listed =
+                responses.iter().any(|(acquisition, _)| acquisition.request().kind.may_be_listed());
+            self.take_back(tokens, order, if is_listed { Proof::None } else { Proof::Record });
+        }
+        for (acquisition, response) in responses {
+            acquisition.complete(response.map_err(|failure| {
+                let fate = match failure {
+                    Failure::NotSent(_) | Failure::Refused(_) => Fate::Refused,
+                    Failure::Aborted(_) | Failure::Unknown(_) | Failure::Overdue(_) => {
+                        Fate::Unanswered
+                    }
+                    Failure::Closed(_) => Fate::Broken,
+                };
+                AcquireError { error: failure.into_error(), fate }
+            }));
+        }
+    }
+}
+
+fn lease_of(request: &AcquireRequest) -> Extension {
+    Extension { key: request.key.clone(), token: request.token.clone(), expire: request.expire }
+}
+
+/// The tokens that may hold the lock after a request: its own, and for a pass also the old one.
+fn tokens_of(request: &AcquireRequest) -> impl Iterator<Item = Ended> {
+    let AcquireRequest { key, token, kind, expire, .. } = request;
+    let new = ReleaseRequest::new(token.clone(), *expire, Instant::now() + *expire);
+    let old = match kind {
+        // A yield is not made up for later.
+        RequestKind::Pass(old) => Some(ReleaseRequest { yields: false, ..old.clone() }),
+        _ => None,
+    };
+    iter::once(new).chain(old).map(|release| (key.clone(), release))
+}

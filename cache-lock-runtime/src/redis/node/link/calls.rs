@@ -1,0 +1,211 @@
+//! Requests whose replies a future awaits: extensions, and all other commands.
+
+use std::{sync::Arc, time::Duration};
+
+use redis::{Cmd, Value};
+
+use super::{
+    Link,
+    request::Priority,
+    request::{Exchange, PendingCall, Request},
+};
+use crate::{
+    protocol::messages::{Extended, Extension},
+    redis::{
+        node::failure::{Failure, unexpected},
+        wire::{call::Call, reply::read_extended},
+    },
+    store::{Deadline, Progress},
+    types::error::{BackendError, BackendErrorKind},
+    util::{clock::Instant, slot::Slot},
+};
+
+/// A call that was submitted. Dropping it withdraws the call if it is still queued.
+pub(super) struct Submitted(Arc<PendingCall>);
+
+impl Submitted {
+    /// Returns true if the call had not been sent, and now never will be.
+    pub(super) fn withdraw(&self) -> bool {
+        self.0.progress.withdraw()
+    }
+
+    /// Waits for the reply, or until the call is overdue. After that, it waits for the late reply.
+    pub(super) async fn exchange(&self) -> Exchange {
+        self.0.exchange.take().await
+    }
+}
+
+impl Drop for Submitted {
+    fn drop(&mut self) {
+        self.withdraw();
+    }
+}
+
+pub(crate) struct Reply {
+    pub(crate) value: Value,
+    /// An earlier attempt got no reply, and may have been executed.
+    pub(crate) is_repeated: bool,
+}
+
+/// Decides whether a request that does no harm if it is executed twice is sent again at once.
+#[derive(Clone, Default)]
+pub(super) struct Retries {
+    pub(super) is_repeated: bool,
+    /// The refusal of a server that has become a replica.
+    of_replica: Option<BackendError>,
+}
+
+impl Retries {
+    /// A closed connection is replaced once, since the server may have restarted while it was idle. A connection to a
+    /// replica is replaced until `give_up`.
+    pub(super) fn allow(&mut self, failure: Failure, give_up: Instant) -> Result<(), BackendError> {
+        let error = match failure {
+            Failure::Closed(_) | Failure::Unknown(_) if !self.is_repeated => {
+                self.is_repeated = true;
+                return Ok(());
+            }
+            Failure::NotSent(error) if error.is_transient() => {
+                self.of_replica.take().unwrap_or(error)
+            }
+            failure => failure.into_error(),
+        };
+        if error.kind() != BackendErrorKind::ReadOnly || Instant::now() >= give_up {
+            return Err(error);
+        }
+        self.of_replica = Some(error);
+        Ok(())
+    }
+}
+
+impl Link {
+    pub(super) fn submit_call(
+        self: &Arc<Self>,
+        call: Call,
+        priority: Priority,
+        timeout: Duration,
+    ) -> Submitted {
+        let (progress, exchange) = (Progress::default(), Slot::default());
+        let pending = Arc::new(PendingCall { call, priority, timeout, progress, exchange });
+        self.submit(Request::Call(Arc::clone(&pending)));
+        Submitted(pending)
+    }
+
+    /// Submits a call that is overdue at `give_up`, or after one attempt if that is sooner.
+    pub(super) fn submit_until(
+        self: &Arc<Self>,
+        call: &Call,
+        priority: Priority,
+        give_up: Instant,
+    ) -> Submitted {
+        let timeout = (give_up - Instant::now()).min(self.server.settings.attempt);
+        self.submit_call(call.clone(), priority, timeout)
+    }
+
+    /// Waits for a call, and withdraws it if it is still queued at `give_up`.
+    pub(super) async fn wait_for(&self, submitted: &Submitted, give_up: Instant) -> Exchange {
+        match self.driver.within(give_up, submitted.exchange()).await {
+            Some(exchange) => exchange,
+            None if submitted.withdraw() => Exchange {
+                reply: Err(Failure::NotSent(self.why_queued())),
+                sent_at: give_up,
+                connection: 0,
+            },
+            None => submitted.exchange().await,
+        }
+    }
+
+    pub(in crate::redis::node) async fn call_once(
+        self: &Arc<Self>,
+        command: Cmd,
+        give_up: Instant,
+    ) -> Result<Value, Failure> {
+        let submitted =
+            self.submit_call(Call::plain(command), Priority::Urgent, give_up - Instant::now());
+        submitted.exchange().await.reply
+    }
+
+    /// Sends a command that does no harm if it is executed twice.
+    pub(crate) async fn call(
+        self: &Arc<Self>,
+        call: Call,
+        priority: Priority,
+        give_up: Instant,
+    ) -> Result<Reply, BackendError> {
+        self.call_again(&call, priority, give_up, Retries::default()).await
+    }
+
+    pub(super) async fn call_again(
+        self: &Arc<Self>,
+        call: &Call,
+        priority: Priority,
+        give_up: Instant,
+        mut retries: Retries,
+    ) -> Result<Reply, BackendError> {
+        self.driver.check_process()?;
+        loop {
+            match self.wait_for(&self.submit_until(call, priority, give_up), give_up).await.reply {
+                Ok(value) => return Ok(Reply { value, is_repeated: retries.is_repeated }),
+                Err(failure) => retries.allow(failure, give_up)?,
+            }
+        }
+    }
+
+    pub(crate) async fn extend(
+        self: &Arc<Self>,
+        leases: &[Extension],
+        deadline: Deadline<'_>,
+    ) -> Result<(Instant, Vec<Extended>), BackendError> {
+        let Deadline { overdue, on_overdue, give_up } = deadline;
+        let (call, mut retries) = (Call::extend(leases), Retries::default());
+        let (sent_at, value) = loop {
+            let submitted = self.submit_until(&call, Priority::Urgent, overdue);
+            let Exchange { reply, sent_at, .. } = self.wait_for(&submitted, overdue).await;
+            match reply {
+                Ok(value) => break (sent_at, value),
+                // A lease counts from the sending, so a late reply is as good as any.
+                Err(Failure::Overdue(error)) => {
+                    on_overdue(&error);
+                    let lost = give_up.min(sent_at + self.server.settings.longest_flight());
+                    let late = self.driver.within(lost, submitted.exchange()).await.ok_or(error)?;
+                    break (sent_at, late.reply.map_err(Failure::into_error)?);
+                }
+                Err(failure) => {
+                    if matches!(failure, Failure::NotSent(_)) && overdue < give_up {
+                        self.keep_trying_until(give_up);
+                    }
+                    retries.allow(failure, overdue)?;
+                }
+            }
+        };
+        let extended = read_extended(&value, leases.len()).ok_or_else(|| unexpected(&value))?;
+        let give_up = give_up.min(Instant::now() + self.server.settings.attempt);
+        Ok((sent_at, self.confirm(leases, extended, sent_at, give_up).await?))
+    }
+
+    /// Waits until enough replicas have the leases that the server has extended.
+    pub(super) async fn confirm(
+        &self,
+        leases: &[Extension],
+        mut extended: Vec<Extended>,
+        sent_at: Instant,
+        give_up: Instant,
+    ) -> Result<Vec<Extended>, BackendError> {
+        let is_kept = |extended: &Extended| *extended == Extended::Kept;
+        let Some(replicas) = self.replicas.as_ref().filter(|_| extended.iter().any(is_kept)) else {
+            return Ok(extended);
+        };
+        let kept = leases.iter().zip(&extended).filter(|(_, extended)| is_kept(extended));
+        let kept = kept.map(|(lease, _)| lease.clone()).collect();
+        let confirmed = replicas.confirm(&self.server, &self.driver, kept, sent_at, give_up).await;
+        let mut confirmed = match confirmed {
+            Ok(confirmed) => confirmed.into_iter(),
+            Err(error) if extended.iter().all(is_kept) => return Err(error),
+            // The holders of the leases that are gone have to learn that.
+            Err(_) => Vec::new().into_iter(),
+        };
+        for extended in extended.iter_mut().filter(|extended| is_kept(extended)) {
+            *extended = confirmed.next().unwrap_or(Extended::Unconfirmed);
+        }
+        Ok(extended)
+    }
+}

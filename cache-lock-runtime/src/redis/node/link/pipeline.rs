@@ -1,0 +1,306 @@
+//! A connection and the requests that are in flight over it. Replies arrive in the order of the requests.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use redis::{ErrorKind, RedisError, ServerErrorKind, Value};
+
+use super::{
+    Link,
+    limit::Limit,
+    queue::Queued,
+    request::Priority,
+    request::{Exchange, Request},
+};
+use crate::{
+    redis::{
+        node::{
+            failure::{Failure, is_unknown_command, unexpected},
+            handshake::with_tls_hint,
+            server::{Server, Session},
+        },
+        wire::call::Call,
+    },
+    telemetry::metrics::Counted,
+    types::error::{BackendError, BackendErrorKind},
+    util::clock::Instant,
+};
+
+/// A connection is retired after this many overdue requests in a row, if it has also been silent for a whole attempt.
+/// Nothing else ends a connection whose other side has silently gone.
+const OVERDUE_IN_A_ROW: u32 = 2;
+
+/// The longest time for which a reply may wait for a caller's runtime. Short leases get a fifth of their timeout.
+const LONGEST_STALL: Duration = Duration::from_millis(100);
+
+/// The most replies that are read before their requests complete.
+const REPLIES_AT_ONCE: usize = 256;
+
+pub(super) struct Pipeline {
+    pub(super) session: Session,
+    pub(super) number: u64,
+    in_flight: VecDeque<Sent>,
+    /// The sum of their weights.
+    load: usize,
+    limit: Limit,
+    has_replied: bool,
+    overdue_in_a_row: u32,
+    last_reply: Instant,
+    /// Why the connection takes no further request.
+    pub(super) end: Option<End>,
+}
+
+#[derive(Clone)]
+pub(super) enum End {
+    /// No further reply counts.
+    Broken(BackendError),
+    /// The server has become a replica. The requests in flight still get their replies.
+    ReadOnly(BackendError),
+}
+
+struct Sent {
+    /// `None` once it has completed as overdue. Its reply is then discarded.
+    request: Option<Request>,
+    /// Kept for a server that does not know the script.
+    call: Call,
+    is_in_full: bool,
+    weight: usize,
+    sent_at: Instant,
+    timeout: Duration,
+    is_overdue: bool,
+    _gauge: Counted,
+}
+
+impl Sent {
+    fn due(&self, is_lent: bool) -> Instant {
+        match (self.is_overdue, is_lent) {
+            (true, _) => Instant::FAR,
+            (false, true) => self.sent_at + LONGEST_STALL.min(self.timeout / 5),
+            (false, false) => self.sent_at + self.timeout,
+        }
+    }
+}
+
+/// A request that is ready to complete.
+pub(super) struct Finished {
+    pub(super) request: Request,
+    pub(super) exchange: Exchange,
+}
+
+impl Finished {
+    pub(super) fn unsent(request: Request, reply: Result<Value, Failure>) -> Self {
+        Self { request, exchange: Exchange { reply, sent_at: Instant::now(), connection: 0 } }
+    }
+}
+
+impl Pipeline {
+    pub(super) fn new(session: Session, number: u64) -> Self {
+        Self {
+            session,
+            number,
+            in_flight: VecDeque::new(),
+            load: 0,
+            limit: Limit::new(),
+            has_replied: false,
+            overdue_in_a_row: 0,
+            last_reply: Instant::now(),
+            end: None,
+        }
+    }
+
+    pub(super) fn load(&self) -> usize {
+        self.load
+    }
+
+    pub(super) fn has_room(&self) -> bool {
+        self.limit.allows(self.load)
+    }
+
+    pub(super) fn has_replied(&self) -> bool {
+        self.has_replied
+    }
+
+    pub(super) fn awaits_reply(&self) -> bool {
+        self.in_flight.iter().any(|sent| sent.request.is_some())
+    }
+
+    /// Buffers a request, unless it was withdrawn. Returns when the supervisor has to look at it.
+    pub(super) fn send(
+        &mut self,
+        queued: Queued,
+        link: &Link,
+        is_lent: bool,
+        finished: &mut Vec<Finished>,
+    ) -> Instant {
+        let (server, sent_at) = (&*link.server, Instant::now());
+        let Some(request) = queued.request.begin(sent_at) else { return Instant::FAR };
+        let call = match &request {
+            Request::Acquire(acquisition) => link.encode_acquire(&**acquisition),
+            Request::AcquireSet(acquisitions) => match link.encode_acquire_set(acquisitions) {
+                Some(call) => call,
+                None => {
+                    finished.push(Finished::unsent(request, Ok(Value::Array(Vec::new()))));
+                    return Instant::FAR;
+                }
+            },
+            Request::Release(release) => link.encode_release(&**release),
+            Request::ReleaseSet(releases, form) => link.encode_release_set(releases, *form),
+            Request::Call(pending) => pending.call.clone(),
+        };
+        // A restarted server knows no script, and a holder should learn of its loss in one round trip.
+        let may_be_unknown = !self.has_replied && request.priority() == Priority::Urgent;
+        let in_full = may_be_unknown || server.capabilities.lacks_evalsha.load(Relaxed);
+        let in_full = if in_full { call.in_full() } else { None };
+        self.session.connection.send(in_full.as_ref().unwrap_or(&call.command));
+        let sent = Sent {
+            call,
+            is_in_full: in_full.is_some(),
+            weight: request.weight(),
+            sent_at,
+            timeout: request.timeout(server.settings.attempt),
+            is_overdue: false,
+            request: Some(request),
+            _gauge: server.metrics.request_in_flight(),
+        };
+        let due = sent.due(is_lent);
+        self.load += sent.weight;
+        self.limit.note_load(self.load);
+        self.in_flight.push_back(sent);
+        due
+    }
+
+    pub(super) fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        self.session.connection.poll_flush(context).map(|flushed| {
+            if let Err(error) = flushed {
+                self.break_off(Failure::from(error).into_error());
+            }
+        })
+    }
+
+    /// Reads the replies that have arrived.
+    pub(super) fn read(&mut self, server: &Server, context: &mut Context<'_>) -> Vec<Finished> {
+        let mut finished = Vec::new();
+        while !matches!(self.end, Some(End::Broken(_))) {
+            if finished.len() == REPLIES_AT_ONCE {
+                context.waker().wake_by_ref();
+                break;
+            }
+            match self.session.connection.poll_value(context) {
+                Poll::Pending => break,
+                Poll::Ready(Ok(Value::Push { .. })) => {}
+                Poll::Ready(Ok(value)) => finished.extend(self.match_reply(value, server)),
+                Poll::Ready(Err(error)) => self.break_off(Failure::from(error).into_error()),
+            }
+        }
+        finished
+    }
+
+    fn match_reply(&mut self, value: Value, server: &Server) -> Option<Finished> {
+        let Some(mut sent) = self.in_flight.pop_front() else {
+            self.break_off(unexpected(&value));
+            return None;
+        };
+        let now = Instant::now();
+        (self.overdue_in_a_row, self.last_reply) = (0, now);
+        self.limit.note_reply(sent.sent_at, now);
+        let reply = match value {
+            // The error is that of one lock, and the script has acquired the locks before it.
+            Value::Array(_) if sent.call.may_fail_in_part => Ok(value),
+            value => value.extract_error(),
+        };
+        // An overdue acquisition is never sent again: its take-back may have been executed already.
+        if let Err(error) = &reply
+            && names_no_script(error)
+            && !sent.is_in_full
+            && sent.request.as_ref().is_some_and(|request| {
+                !sent.is_overdue || request.priority() != Priority::Acquisition
+            })
+            && let Some(in_full) = sent.call.in_full()
+        {
+            server.capabilities.lacks_evalsha.fetch_or(is_unknown_command(error), Relaxed);
+            self.session.connection.send(&in_full);
+            sent.is_in_full = true;
+            self.in_flight.push_back(sent);
+            return None;
+        }
+        self.load -= sent.weight;
+        let reply = reply.inspect_err(|error| server.capabilities.sharding.note_error(error));
+        let reply = reply.map_err(Failure::from);
+        match &reply {
+            Err(Failure::Closed(error)) => self.break_off(error.clone()),
+            // The server's name may lead to the new primary.
+            Err(Failure::Refused(error) | Failure::Aborted(error))
+                if error.kind() == BackendErrorKind::ReadOnly =>
+            {
+                self.end.get_or_insert_with(|| End::ReadOnly(error.clone()));
+            }
+            _ if self.has_replied => {}
+            _ => {
+                self.has_replied = true;
+                server.has_replied.store(true, Relaxed);
+            }
+        }
+        let exchange = Exchange { reply, sent_at: sent.sent_at, connection: self.number };
+        Some(Finished { request: sent.request?, exchange })
+    }
+
+    pub(super) fn break_off(&mut self, error: BackendError) {
+        let has_never_replied = !self.has_replied && self.session.is_untried;
+        let error =
+            if has_never_replied { with_tls_hint(error, &self.session.address) } else { error };
+        self.end = Some(End::Broken(error));
+    }
+
+    /// When the next request is overdue or, while the connection is lent, when its host has been quiet for too long. A blocked
+    /// host would not notice that the server has closed the connection.
+    pub(super) fn next_due(&self, is_lent: bool) -> Instant {
+        let quiet = if is_lent { self.last_reply + LONGEST_STALL } else { Instant::FAR };
+        self.in_flight.iter().map(|sent| sent.due(is_lent)).fold(quiet, Instant::min)
+    }
+
+    /// Takes out the requests that are overdue. A call stays in flight as well, since its late reply may be of use.
+    pub(super) fn take_overdue(&mut self, now: Instant) -> Vec<Finished> {
+        let mut finished = Vec::new();
+        for sent in self.in_flight.iter_mut().filter(|sent| sent.due(false) <= now) {
+            sent.is_overdue = true;
+            self.overdue_in_a_row += 1;
+            self.limit.note_overdue(sent.sent_at, now);
+            let request = match &sent.request {
+                Some(Request::Call(call)) => Some(Request::Call(Arc::clone(call))),
+                _ => sent.request.take(),
+            };
+            let reply = Err(Failure::overdue());
+            let exchange = Exchange { reply, sent_at: sent.sent_at, connection: self.number };
+            finished.extend(request.map(|request| Finished { request, exchange }));
+        }
+        finished
+    }
+
+    /// When the connection counts as dead unless a reply arrives.
+    pub(super) fn dead_at(&self, attempt: Duration) -> Instant {
+        let Some(oldest) = self.in_flight.front() else { return Instant::FAR };
+        // Without room no further request is sent, so none would become overdue.
+        let is_suspect =
+            self.overdue_in_a_row >= OVERDUE_IN_A_ROW || oldest.is_overdue && !self.has_room();
+        if is_suspect { oldest.sent_at.max(self.last_reply) + attempt } else { Instant::FAR }
+    }
+
+    /// Closes the connection, and fails what is in flight.
+    pub(super) fn close(self, error: &BackendError) -> Vec<Finished> {
+        let finished = |sent: Sent| {
+            let reply = Err(Failure::Closed(error.clone()));
+            let exchange = Exchange { reply, sent_at: sent.sent_at, connection: self.number };
+            Some(Finished { request: sent.request?, exchange })
+        };
+        self.in_flight.into_iter().filter_map(finished).collect()
+    }
+}
+
+/// The server does not know the script's hash, or does not know EVALSHA.
+fn names_no_script(error: &RedisError) -> bool {
+    error.kind() == ErrorKind::Server(ServerErrorKind::NoScript) || is_unknown_command(error)
+}

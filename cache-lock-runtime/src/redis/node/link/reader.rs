@@ -1,0 +1,194 @@
+//! The task that reads replies, and the runtime that hosts it.
+//!
+//! The reader normally runs on the driver. For a lone caller, the hop from the driver to the caller's thread would cost
+//! a third of a round trip, so the link *lends* the socket to that caller's runtime. It is the same connection, so requests
+//! stay in order. The link recalls the socket when another thread submits a request, when the link gets busy, when the
+//! runtime ends, and when no reply has been read for a while, since the runtime may be blocked. A move loses no request.
+
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    pin::Pin,
+    sync::{Arc, Weak},
+    task::{Context, Poll, Waker},
+};
+
+use redis::RedisError;
+use tokio::runtime::{Handle, Id};
+
+use super::{Link, pipeline::Pipeline};
+use crate::{driver::Driver, redis::node::failure::describe, util::unharmed::unharmed};
+
+/// The socket is lent after this many requests in a row came from one runtime and found the link idle.
+const STREAK: u32 = 8;
+
+#[derive(Default)]
+pub(super) struct Hosting {
+    /// The reader that is in charge. A reader with another number exits.
+    current: u64,
+    /// The last number that was given to a reader.
+    issued: u64,
+    /// The current reader's waker, unless it is already awake.
+    pub(super) reader: Option<Waker>,
+    /// The caller's runtime that hosts the current reader.
+    lent_to: Option<Id>,
+    /// The socket is not registered with the current reader's runtime yet.
+    is_moving: bool,
+    streak: Option<(Id, u32)>,
+    without_io: Vec<Id>,
+}
+
+/// A reader that is to be spawned.
+pub(super) struct NextHost {
+    number: u64,
+    /// `None` is the driver.
+    runtime: Option<Handle>,
+    previous: Option<Waker>,
+}
+
+impl Hosting {
+    pub(super) fn is_lent(&self) -> bool {
+        self.lent_to.is_some()
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        !self.is_moving
+    }
+
+    /// Decides after each submission whether the reader moves.
+    pub(super) fn note_submitter(&mut self, is_idle: bool, driver: &Driver) -> Option<NextHost> {
+        let is_of_caller =
+            |runtime: &Handle| driver.handle().is_some_and(|own| own.id() != runtime.id());
+        let runtime = is_idle.then(Handle::try_current).and_then(Result::ok).filter(is_of_caller);
+        let id = runtime.as_ref().map(Handle::id);
+        if self.is_lent() {
+            return (self.lent_to != id).then(|| self.recall());
+        }
+        let before = self.streak.take().filter(|(last, _)| Some(*last) == id);
+        let (id, streak) = (id?, before.map_or(1, |(_, streak)| streak.saturating_add(1)));
+        self.streak = Some((id, streak));
+        if streak != STREAK || self.without_io.contains(&id) {
+            return None;
+        }
+        // The socket moves only once that runtime has run the task.
+        self.issued += 1;
+        Some(NextHost { number: self.issued, runtime, previous: None })
+    }
+
+    /// Puts a new reader on the driver in charge.
+    pub(super) fn recall(&mut self) -> NextHost {
+        let previous = self.dismiss();
+        NextHost { number: self.current, runtime: None, previous }
+    }
+
+    /// Makes all readers exit. Returns the waker of the one that was in charge.
+    pub(super) fn dismiss(&mut self) -> Option<Waker> {
+        self.issued += 1;
+        (self.current, self.is_moving) = (self.issued, true);
+        (self.lent_to, self.streak) = (None, None);
+        self.reader.take()
+    }
+}
+
+impl Link {
+    pub(super) fn spawn_reader(self: &Arc<Self>, host: NextHost) {
+        let NextHost { number, runtime, previous } = host;
+        previous.into_iter().for_each(Waker::wake);
+        let guest = runtime.as_ref().map(Handle::id);
+        let reader = Reader { link: Arc::downgrade(self), number, guest, has_socket: false };
+        if let Some(runtime) = runtime.as_ref().or(self.driver.handle()) {
+            // The hooks of a caller's runtime run in here.
+            unharmed(|| drop(runtime.spawn(reader)));
+        }
+    }
+}
+
+struct Reader {
+    link: Weak<Link>,
+    number: u64,
+    /// The caller's runtime, if it does not run on the driver.
+    guest: Option<Id>,
+    has_socket: bool,
+}
+
+impl Reader {
+    /// Moves the socket to the current runtime. Returns false if this reader is no longer wanted.
+    fn take_socket(&self, link: &Link, pipeline: &mut Pipeline) -> bool {
+        // The state stays locked, so that a recall cannot come between the check and the move.
+        let mut state = link.state.lock();
+        if self.number != state.hosting.issued && self.number != state.hosting.current {
+            return false;
+        }
+        let socket = pipeline.session.connection.socket();
+        if let Some(runtime) = self.guest {
+            let moved = catch_unwind(AssertUnwindSafe(|| socket.try_move_here()));
+            if moved.is_err() {
+                state.hosting.without_io.push(runtime);
+            }
+            if !matches!(moved, Ok(Ok(()))) {
+                return false;
+            }
+        } else if let Err(error) = socket.move_here() {
+            pipeline.break_off(describe(RedisError::from(error)));
+        }
+        let hosting = &mut state.hosting;
+        (hosting.current, hosting.lent_to, hosting.is_moving) = (self.number, self.guest, false);
+        let previous = hosting.reader.take();
+        link.set_alarm(&mut state, pipeline.next_due(self.guest.is_some()));
+        drop(state);
+        previous.into_iter().for_each(Waker::wake);
+        true
+    }
+
+    fn link(&self) -> Option<Arc<Link>> {
+        // A forked process would steal its parent's replies.
+        self.link
+            .upgrade()
+            .filter(|link| self.guest.is_none() || link.driver.check_process().is_ok())
+    }
+}
+
+impl Future for Reader {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let Some(link) = self.link() else { return Poll::Ready(()) };
+        let mut slot = link.pipeline.lock();
+        let Some(pipeline) = &mut *slot else { return Poll::Ready(()) };
+        if !self.has_socket && !self.take_socket(&link, pipeline) {
+            return Poll::Ready(());
+        }
+        self.has_socket = true;
+        if link.state.lock().hosting.current != self.number {
+            return Poll::Ready(());
+        }
+        let finished = pipeline.read(&link.server, context);
+        let mut state = link.state.lock();
+        (state.load, state.has_room) = (pipeline.load(), pipeline.has_room());
+        // What the completions submit is written below, so they need not wake this task.
+        state.hosting.reader.take_if(|waker| waker.will_wake(context.waker()));
+        drop(state);
+        link.finish(pipeline.end.is_some(), slot, finished);
+
+        let mut state = link.state.lock();
+        if state.hosting.current != self.number {
+            return Poll::Ready(());
+        }
+        state.hosting.reader = Some(context.waker().clone());
+        drop(state);
+        let _ = link.write(context);
+        Poll::Pending
+    }
+}
+
+impl Drop for Reader {
+    /// A caller's runtime has ended.
+    fn drop(&mut self) {
+        let Some(link) = self.link().filter(|_| self.guest.is_some()) else { return };
+        // A write that is under way ends before that runtime's I/O driver does.
+        let pipeline = link.pipeline.lock();
+        let mut state = link.state.lock();
+        let next = (state.hosting.current == self.number).then(|| state.hosting.recall());
+        drop((state, pipeline));
+        next.into_iter().for_each(|host| link.spawn_reader(host));
+    }
+}

@@ -1,0 +1,253 @@
+//! Releases. One that fails is repeated until the server replies or the record has expired.
+//!
+//! The script compares the token, so a second execution changes nothing.
+
+use std::{iter, slice, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use redis::Value;
+
+use super::{
+    Link,
+    calls::Retries,
+    request::Priority,
+    request::{Exchange, ReleaseForm, Request},
+};
+use crate::{
+    protocol::messages::{ReleaseOutcome, ReleaseRequest},
+    redis::{
+        node::failure::{Failure, unexpected},
+        wire::{
+            call::Call,
+            reply::{read_released, read_unhandled, tells_of_denial},
+        },
+    },
+    store::Release,
+    types::{
+        error::{BackendError, BackendErrorKind},
+        key::LockKey,
+    },
+    util::{clock::Instant, log},
+};
+
+/// The first pause between two attempts.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+/// The pause doubles up to this: a lease may last for a day, and the server may be gone for as long.
+const LONGEST_PAUSE: Duration = Duration::from_secs(4);
+
+/// The most releases of different callers in one script. It should not hold the server for more than a millisecond.
+const BATCH: usize = 128;
+
+/// A lease or a wait that has ended.
+pub(super) type Ended = (LockKey, ReleaseRequest);
+
+type Outcomes = Result<Vec<ReleaseOutcome>, BackendError>;
+
+impl Link {
+    pub(crate) fn release(self: &Arc<Self>, releases: &[Arc<dyn Release>]) {
+        let keys = releases.iter().map(|release| release.key());
+        if releases.len() == 1 || !self.supports_set(keys) {
+            return releases.iter().for_each(|one| self.submit(Request::Release(Arc::clone(one))));
+        }
+        let (plain, others): (Vec<_>, Vec<_>) =
+            releases.iter().cloned().partition(|release| release.request().is_plain());
+        if !plain.is_empty() {
+            let is_marked = plain.iter().any(|release| release.request().likely_marked);
+            let form = if is_marked { ReleaseForm::Full } else { ReleaseForm::Short };
+            self.submit(Request::ReleaseSet(plain, form));
+        }
+        others.into_iter().for_each(|release| self.submit(Request::Release(release)));
+    }
+
+    /// How many releases of different callers may share a script.
+    pub(super) fn releases_per_script(&self) -> usize {
+        let capabilities = &self.server.capabilities;
+        if capabilities.rights().reads {
+            capabilities.sharding.leases_per_script().min(BATCH)
+        } else {
+            1
+        }
+    }
+
+    pub(super) fn encode_release(&self, release: &dyn Release) -> Call {
+        Call::release(release.key(), release.request(), self.server.capabilities.rights())
+    }
+
+    pub(super) fn encode_release_set(
+        &self,
+        releases: &[Arc<dyn Release>],
+        form: ReleaseForm,
+    ) -> Call {
+        let ended: Vec<_> =
+            releases.iter().map(|release| (release.key(), release.request())).collect();
+        match form {
+            ReleaseForm::Short => Call::release_unmarked(&ended),
+            ReleaseForm::Full => Call::release_all(&ended, self.server.capabilities.rights()),
+        }
+    }
+
+    pub(super) fn released(self: &Arc<Self>, release: Arc<dyn Release>, exchange: Exchange) {
+        match exchange
+            .reply
+            .and_then(|value| self.read_release(&value, false).map_err(Failure::Aborted))
+        {
+            Ok(outcome) => release.complete(Some(outcome)),
+            Err(failure) => self.retry(vec![release], failure, exchange.sent_at),
+        }
+    }
+
+    pub(super) fn released_set(
+        self: &Arc<Self>,
+        releases: Vec<Arc<dyn Release>>,
+        form: ReleaseForm,
+        exchange: Exchange,
+    ) {
+        let value = match exchange.reply {
+            Ok(value) => value,
+            // An ACL that forbids one key refuses the whole script.
+            Err(Failure::Refused(error))
+                if error.kind() == BackendErrorKind::Denied && releases.len() > 1 =>
+            {
+                let singly = |release| Request::ReleaseSet(vec![release], ReleaseForm::Full);
+                return releases.into_iter().for_each(|release| self.submit(singly(release)));
+            }
+            Err(failure) => return self.retry(releases, failure, exchange.sent_at),
+        };
+        if form == ReleaseForm::Full {
+            return match self.read_releases(&value, releases.len(), false) {
+                Ok(outcomes) => iter::zip(releases, outcomes)
+                    .for_each(|(one, outcome)| one.complete(Some(outcome))),
+                Err(error) => self.retry(releases, Failure::Aborted(error), exchange.sent_at),
+            };
+        }
+        let Some(unhandled) = read_unhandled(&value, releases.len()) else {
+            return self.retry(releases, Failure::Aborted(unexpected(&value)), exchange.sent_at);
+        };
+        let (rest, done): (Vec<_>, Vec<_>) =
+            iter::zip(releases, unhandled).partition(|(_, is_left)| *is_left);
+        if !rest.is_empty() {
+            // From now on a demand tells of a waiter before the release, which saves this second request.
+            self.watch();
+            let rest = rest.into_iter().map(|(release, _)| release).collect();
+            self.submit(Request::ReleaseSet(rest, ReleaseForm::Full));
+        }
+        done.into_iter().for_each(|(release, _)| release.complete(Some(ReleaseOutcome::Released)));
+    }
+
+    fn retry(
+        self: &Arc<Self>,
+        releases: Vec<Arc<dyn Release>>,
+        failure: Failure,
+        sent_at: Instant,
+    ) {
+        let link = Arc::clone(self);
+        self.driver.spawn(async move {
+            let ended: Vec<_> =
+                releases.iter().map(|one| (one.key().clone(), one.request().clone())).collect();
+            let report = |error: &BackendError| releases.iter().for_each(|one| one.failed(error));
+            let mut retries = Retries::default();
+            if let Err(error) = retries.allow(failure, sent_at + link.server.settings.attempt) {
+                report(&error);
+            }
+            let mut outcomes =
+                link.release_until_answered(&ended, retries, report).await.into_iter().flatten();
+            releases.iter().for_each(|release| release.complete(outcomes.next()));
+        });
+    }
+
+    /// Returns `None` if the records have expired before the server replied.
+    pub(super) async fn release_until_answered(
+        self: &Arc<Self>,
+        ended: &[Ended],
+        mut retries: Retries,
+        on_failure: impl Fn(&BackendError),
+    ) -> Option<Vec<ReleaseOutcome>> {
+        let key = &ended.first()?.0;
+        let lasts = ended.iter().map(|(_, release)| release.lasts).max()?;
+        let (mut pause, mut has_warned) = (Pause::default(), false);
+        loop {
+            let error = match self.release_once(ended, std::mem::take(&mut retries)).await {
+                Ok(outcomes) => return Some(outcomes),
+                Err(error) => error,
+            };
+            on_failure(&error);
+            if Instant::now() >= lasts {
+                log::warn!(%key, %error, "lock not released; its lease has expired");
+                return None;
+            }
+            if !std::mem::replace(&mut has_warned, true) {
+                log::warn!(%key, %error, "lock not released yet; trying again");
+            }
+            pause.wait(self, lasts).await;
+        }
+    }
+
+    pub(super) async fn release_once(
+        self: &Arc<Self>,
+        ended: &[Ended],
+        retries: Retries,
+    ) -> Outcomes {
+        let send = async |ended: &[Ended]| {
+            let call = Call::release_any(ended, self.server.capabilities.rights());
+            let give_up = Instant::now() + self.server.settings.attempt;
+            let reply = self.call_again(&call, Priority::Release, give_up, retries.clone()).await?;
+            self.read_releases(&reply.value, ended.len(), reply.is_repeated)
+        };
+        if self.supports_set(ended.iter().map(|(key, _)| key)) {
+            return send(ended).await;
+        }
+        // A refusal has shown that the keys are in several slots.
+        let each = join_all(ended.iter().map(|one| send(slice::from_ref(one)))).await;
+        Ok(each.into_iter().collect::<Result<Vec<_>, _>>()?.concat())
+    }
+
+    /// Reads the reply to [`Call::release_any`].
+    pub(super) fn read_releases(&self, value: &Value, locks: usize, is_repeated: bool) -> Outcomes {
+        let each = match value {
+            Value::Array(each) => &each[..],
+            one => slice::from_ref(one),
+        };
+        if each.len() != locks {
+            return Err(unexpected(value));
+        }
+        each.iter().map(|one| self.read_release(one, is_repeated)).collect()
+    }
+
+    fn read_release(
+        &self,
+        value: &Value,
+        is_repeated: bool,
+    ) -> Result<ReleaseOutcome, BackendError> {
+        if tells_of_denial(value) {
+            self.inbox.note_denial(&self.server);
+        }
+        match read_released(value) {
+            Some(true) => Ok(ReleaseOutcome::Released),
+            // The first attempt may have released the lock.
+            Some(false) if is_repeated => Ok(ReleaseOutcome::Unknown),
+            Some(false) => Ok(ReleaseOutcome::AlreadyExpired),
+            None => Err(unexpected(value)),
+        }
+    }
+}
+
+/// The growing pause between two attempts of a release.
+pub(super) struct Pause(Duration);
+
+impl Default for Pause {
+    fn default() -> Self {
+        Self(FIRST_PAUSE)
+    }
+}
+
+impl Pause {
+    /// A new connection ends the pause early.
+    pub(super) async fn wait(&mut self, link: &Link, until: Instant) {
+        let now = Instant::now();
+        let end = (now + self.0).min(until);
+        self.0 = (self.0 * 2).min(LONGEST_PAUSE);
+        // A server that accepts connections and executes nothing must not be asked without a pause.
+        link.driver.sleep_until((now + FIRST_PAUSE).min(end)).await;
+        link.driver.within(end, link.connected.given()).await;
+    }
+}

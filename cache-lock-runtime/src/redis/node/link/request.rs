@@ -1,0 +1,107 @@
+//! The kinds of request that a link carries.
+
+use std::{sync::Arc, time::Duration};
+
+use redis::Value;
+
+use crate::{
+    redis::{node::failure::Failure, wire::call::Call},
+    store::{Acquisition, Progress, Release},
+    types::lease::attempt,
+    util::{clock::Instant, slot::Slot},
+};
+
+pub(super) enum Request {
+    Acquire(Arc<dyn Acquisition>),
+    /// One script that stops at the first lock that is taken.
+    AcquireSet(Vec<Arc<dyn Acquisition>>),
+    Release(Arc<dyn Release>),
+    ReleaseSet(Vec<Arc<dyn Release>>, ReleaseForm),
+    /// Any other command. A future awaits its reply.
+    Call(Arc<PendingCall>),
+}
+
+/// In the order of sending.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Priority {
+    /// Renewals and take-backs. They ignore the limit on requests in flight.
+    Urgent,
+    Release,
+    Acquisition,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReleaseForm {
+    /// Deletes the records that are the owner's and unmarked, and leaves the others alone.
+    Short,
+    /// Also grants a lock to its next waiter.
+    Full,
+}
+
+pub(super) struct PendingCall {
+    pub(super) call: Call,
+    pub(super) priority: Priority,
+    pub(super) timeout: Duration,
+    pub(super) progress: Progress,
+    /// Receives [`Failure::Overdue`] first if the reply is late, and then the reply.
+    pub(super) exchange: Slot<Exchange>,
+}
+
+/// What became of a request.
+#[derive(Clone)]
+pub(super) struct Exchange {
+    pub(super) reply: Result<Value, Failure>,
+    pub(super) sent_at: Instant,
+    /// The number of the connection, or 0 if the request was not sent.
+    pub(super) connection: u64,
+}
+
+impl Request {
+    pub(super) fn priority(&self) -> Priority {
+        match self {
+            Self::Acquire(_) | Self::AcquireSet(_) => Priority::Acquisition,
+            Self::Release(_) | Self::ReleaseSet(..) => Priority::Release,
+            Self::Call(call) => call.priority,
+        }
+    }
+
+    /// The release, if it is of the usual kind: no other manager is known to wait, and it neither yields nor keeps the lock.
+    pub(super) fn batchable_release(&self) -> Option<&Arc<dyn Release>> {
+        let Self::Release(release) = self else { return None };
+        (release.request().is_plain() && !release.request().likely_marked).then_some(release)
+    }
+
+    /// The number of locks, as a measure of the server's work.
+    pub(super) fn weight(&self) -> usize {
+        match self {
+            Self::Acquire(_) | Self::Release(_) => 1,
+            Self::Call(pending) => pending.call.weight,
+            Self::AcquireSet(acquisitions) => acquisitions.len(),
+            Self::ReleaseSet(releases, _) => releases.len(),
+        }
+    }
+
+    /// How long the request waits for its reply. `longest` is the manager's attempt timeout.
+    pub(super) fn timeout(&self, longest: Duration) -> Duration {
+        match self {
+            Self::Acquire(acquisition) => attempt(longest, acquisition.request().expire),
+            Self::AcquireSet(acquisitions) => attempt(longest, acquisitions[0].request().expire),
+            Self::Release(_) | Self::ReleaseSet(..) => longest,
+            Self::Call(call) => call.timeout,
+        }
+    }
+
+    /// Marks the request as sent, and returns the part of it that was not withdrawn.
+    pub(super) fn begin(mut self, now: Instant) -> Option<Self> {
+        let is_wanted = match &mut self {
+            Self::Acquire(acquisition) => acquisition.progress().begin(now),
+            Self::AcquireSet(acquisitions) => {
+                acquisitions.retain(|acquisition| acquisition.progress().begin(now));
+                !acquisitions.is_empty()
+            }
+            Self::Release(_) | Self::ReleaseSet(..) => true,
+            Self::Call(call) => call.progress.begin(now),
+        };
+        is_wanted.then_some(self)
+    }
+}

@@ -1,0 +1,383 @@
+//! The task that connects a link, and ends overdue requests and dead connections. It runs on the driver.
+
+use std::{
+    convert::Infallible,
+    future::poll_fn,
+    pin::pin,
+    sync::Arc,
+    task::{Poll, Waker},
+    time::Duration,
+};
+
+use futures_util::future::{Either, select};
+use tokio::time::{sleep, timeout};
+
+use super::{
+    Link, State,
+    pipeline::{End, Pipeline},
+    queue::Queued,
+    request::Priority,
+};
+use crate::{
+    driver::race,
+    redis::{
+        node::{backoff::ReconnectBackoff, failure::Failure, renewal::Renewal, server::Session},
+        wire::call::Call,
+    },
+    store::Event,
+    types::error::{BackendError, BackendErrorKind},
+    util::{clock::Instant, mutex::MutexGuard},
+};
+
+/// The least time between two searches for overdue requests, each of which looks at all of them.
+const SEARCH_PAUSE: Duration = Duration::from_millis(2);
+
+pub(super) struct Connectivity {
+    phase: Phase,
+    /// The link keeps trying to connect until then, even without a request.
+    wanted_until: Instant,
+    /// The next connection attempt is made even without a request.
+    is_wanted_once: bool,
+    /// Why the last connection attempt failed.
+    failure: Option<BackendError>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// No supervisor runs yet.
+    New,
+    Disconnected,
+    Connected,
+    /// The manager has ended.
+    Closed,
+}
+
+impl Connectivity {
+    pub(super) fn new() -> Self {
+        let wanted_until = Instant::from_nanos(0);
+        Self { phase: Phase::New, wanted_until, is_wanted_once: false, failure: None }
+    }
+
+    pub(super) fn is_connected(&self) -> bool {
+        self.phase == Phase::Connected
+    }
+
+    pub(super) fn disconnect(&mut self) {
+        if self.is_connected() {
+            self.phase = Phase::Disconnected;
+        }
+    }
+}
+
+impl Link {
+    /// Waits until the link is connected, or until one connection attempt has failed.
+    pub(crate) async fn connect(self: &Arc<Self>, give_up: Instant) -> Result<(), BackendError> {
+        let attempted = self.attempted.given();
+        {
+            let mut state = self.state.lock();
+            if state.connectivity.is_connected() {
+                return Ok(());
+            }
+            state.connectivity.is_wanted_once = true;
+            self.wake_supervisor(state);
+        }
+        let has_result = self.driver.within(give_up, attempted).await.is_some();
+        let failure = self.state.lock().connectivity.failure.clone();
+        match failure {
+            Some(error) => Err(error),
+            None if has_result => Ok(()),
+            None => Err(self.server.why_slow()),
+        }
+    }
+
+    /// Why a request has not been sent yet.
+    pub(super) fn why_queued(&self) -> BackendError {
+        match &self.state.lock().connectivity {
+            Connectivity { phase: Phase::Connected, .. } => BackendError::overloaded(),
+            Connectivity { failure: Some(failure), .. } => failure.clone(),
+            Connectivity { failure: None, .. } => self.server.why_slow(),
+        }
+    }
+
+    /// Has the link reconnect by itself until then, so that holders learn soon whether the server has lost their leases.
+    pub(super) fn keep_trying_until(self: &Arc<Self>, until: Instant) {
+        let mut state = self.state.lock();
+        state.connectivity.wanted_until = state.connectivity.wanted_until.max(until);
+        self.wake_supervisor(state);
+    }
+
+    pub(super) fn submit_while_disconnected(
+        self: &Arc<Self>,
+        mut state: MutexGuard<'_, State>,
+        mut queued: Queued,
+    ) {
+        if state.connectivity.phase == Phase::Closed || self.driver.handle().is_none() {
+            drop(state);
+            return self.refuse(vec![queued.request], &Failure::NotSent(exited()));
+        }
+        let is_first = state.queue.is_empty();
+        self.set_alarm(&mut state, queued.connect_by(Instant::now(), &self.server));
+        state.queue.push(queued);
+        if is_first {
+            self.wake_supervisor(state);
+        }
+    }
+
+    fn wake_supervisor(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
+        let is_new = state.connectivity.phase == Phase::New;
+        let Some(runtime) = self.driver.handle().filter(|_| is_new) else {
+            return self.changed.notify_one();
+        };
+        state.connectivity.phase = Phase::Disconnected;
+        drop(state);
+        let supervisor = Supervisor(Arc::clone(self));
+        runtime.spawn(async move { supervisor.run().await });
+    }
+}
+
+struct Supervisor(Arc<Link>);
+
+impl Supervisor {
+    async fn run(&self) {
+        let link = &self.0;
+        let mut backoff = ReconnectBackoff::new();
+        let mut was_broken = false;
+        for number in 1.. {
+            while !self.is_wanted() {
+                link.changed.notified().await;
+            }
+            let connecting = async {
+                let pause = backoff.pause(Instant::now());
+                if !pause.is_zero() {
+                    sleep(pause).await;
+                }
+                link.server.connect().await
+            };
+            match either(connecting, self.refuse_overdue()).await {
+                Ok(session) => {
+                    if let Some(error) = self.serve(session, number, was_broken).await {
+                        backoff.note_useless_server(Instant::now());
+                        link.state.lock().connectivity.failure = Some(error);
+                    }
+                    link.inbox.report(Event::Reconnected);
+                }
+                Err(error) => {
+                    backoff.note_failure(Instant::now(), &error);
+                    self.refuse_all(error, Phase::Disconnected);
+                }
+            }
+            was_broken = true;
+        }
+    }
+
+    fn is_wanted(&self) -> bool {
+        let state = self.0.state.lock();
+        let Connectivity { is_wanted_once, wanted_until, .. } = state.connectivity;
+        !state.queue.is_empty() || is_wanted_once || Instant::now() < wanted_until
+    }
+
+    /// Fails the requests that have waited too long for a connection.
+    async fn refuse_overdue(&self) -> Infallible {
+        let link = &self.0;
+        loop {
+            let now = Instant::now();
+            let overdue = {
+                let mut state = link.state.lock();
+                let (overdue, next) = state.queue.take_overdue(now, &link.server);
+                state.alarm = next.max(now + SEARCH_PAUSE);
+                overdue
+            };
+            let failure = Failure::NotSent(link.why_queued());
+            link.refuse(overdue.into_iter().map(|queued| queued.request).collect(), &failure);
+            while !self.wait_for_alarm().await {}
+        }
+    }
+
+    fn refuse_all(&self, error: BackendError, phase: Phase) {
+        let link = &self.0;
+        let mut state = link.state.lock();
+        let connectivity = &mut state.connectivity;
+        (connectivity.phase, connectivity.is_wanted_once) = (phase, false);
+        connectivity.failure = Some(error.clone());
+        let queued = state.queue.take_all();
+        drop(state);
+        link.refuse(
+            queued.into_iter().map(|queued| queued.request).collect(),
+            &Failure::NotSent(error),
+        );
+        link.attempted.give();
+    }
+
+    /// Returns true at the alarm, and false if the supervisor is woken earlier.
+    async fn wait_for_alarm(&self) -> bool {
+        let link = &self.0;
+        let wait = link.state.lock().alarm - Instant::now();
+        wait.is_zero() || timeout(wait, link.changed.notified()).await.is_err()
+    }
+
+    /// Uses a connection until it ends. Returns an error if the server is of no use, so that the next attempt should wait.
+    async fn serve(&self, session: Session, number: u64, was_broken: bool) -> Option<BackendError> {
+        let link = &self.0;
+        let (address, dialect, renewal) =
+            (session.address.clone(), session.dialect, session.renewal);
+        *link.pipeline.lock() = Some(Pipeline::new(session, number));
+        let reader = {
+            let mut state = link.state.lock();
+            state.connectivity = Connectivity { phase: Phase::Connected, ..Connectivity::new() };
+            (state.load, state.has_room) = (0, true);
+            state.hosting.recall()
+        };
+        link.spawn_reader(reader);
+        link.attempted.give();
+        link.connected.give();
+        if was_broken {
+            link.inbox.report(Event::Reconnected);
+        }
+
+        let upkeep = either(link.inbox.run(&link.server, dialect), self.renew_credentials(renewal));
+        let has_moved =
+            race(either(self.watch(), upkeep), link.server.moved(&address)).await.is_none();
+
+        let mut pipeline = self.disconnect()?;
+        if has_moved {
+            // The old primary may have been stopped, and go on as if it were still the primary.
+            let message = "the server is unreachable: the server is no longer the primary";
+            link.complete(
+                pipeline.close(&BackendError::new(BackendErrorKind::Unreachable, message)),
+            );
+            return None;
+        }
+        let failure = match pipeline.end.clone() {
+            Some(End::Broken(error)) => {
+                let failure = (!pipeline.has_replied()).then(|| error.clone());
+                link.complete(pipeline.close(&error));
+                return failure;
+            }
+            Some(End::ReadOnly(error)) => Some(error),
+            None => None,
+        };
+        let _ = pipeline.session.connection.socket().move_here();
+        pipeline.end = None;
+        tokio::spawn(drain(Arc::clone(link), pipeline));
+        failure
+    }
+
+    fn disconnect(&self) -> Option<Pipeline> {
+        let link = &self.0;
+        let mut pipeline = link.pipeline.lock();
+        let mut state = link.state.lock();
+        state.connectivity.disconnect();
+        let reader = state.hosting.dismiss();
+        let taken = pipeline.take();
+        drop((state, pipeline));
+        reader.into_iter().for_each(Waker::wake);
+        taken
+    }
+
+    /// Ends overdue requests, and returns when the connection has ended.
+    async fn watch(&self) {
+        let link = &self.0;
+        while link.state.lock().connectivity.is_connected() {
+            if self.wait_for_alarm().await && self.check() {
+                return;
+            }
+        }
+    }
+
+    /// Returns true if the connection has gone silent.
+    fn check(&self) -> bool {
+        let (link, now) = (&self.0, Instant::now());
+        let mut slot = link.pipeline.lock();
+        let Some(pipeline) = &mut *slot else { return true };
+        let mut state = link.state.lock();
+        if state.hosting.is_lent() && pipeline.next_due(true) <= now {
+            // The reply may be waiting in the socket, so nothing is overdue before the driver has looked.
+            let reader = state.hosting.recall();
+            state.alarm = now + SEARCH_PAUSE;
+            drop((state, slot));
+            link.spawn_reader(reader);
+            return false;
+        }
+        let overdue = pipeline.take_overdue(now);
+        let dead_at = pipeline.dead_at(link.server.settings.attempt);
+        state.alarm =
+            pipeline.next_due(state.hosting.is_lent()).min(dead_at).max(now + SEARCH_PAUSE);
+        drop((state, slot));
+        let is_silent = dead_at <= now;
+        link.complete(overdue);
+        if is_silent {
+            // The take-backs still go behind their requests.
+            link.write_now();
+        }
+        is_silent
+    }
+
+    /// Logs the connection in again before its credentials expire.
+    async fn renew_credentials(&self, after: Option<Duration>) -> Infallible {
+        let (link, server) = (&self.0, &*self.0.server);
+        let mut renewal = Renewal::new(after);
+        loop {
+            let credentials = renewal.next(&server.settings, server.name()).await;
+            let give_up = Instant::now() + server.settings.attempt;
+            match link.call(Call::plain(credentials.command()), Priority::Urgent, give_up).await {
+                Ok(_) => renewal.succeeded(),
+                Err(error) => renewal.failed(&error, server.name()),
+            }
+        }
+    }
+}
+
+impl Drop for Supervisor {
+    /// The driver has stopped. Requests refer to the engine, which refers to the link, so none may stay behind.
+    fn drop(&mut self) {
+        let pipeline = self.disconnect();
+        self.refuse_all(exited(), Phase::Closed);
+        self.0.complete(pipeline.map(|pipeline| pipeline.close(&exited())).unwrap_or_default());
+    }
+}
+
+/// Reads the late replies of a retired connection, whose server may only be slow.
+async fn drain(link: Arc<Link>, mut pipeline: Pipeline) {
+    let (address, end) =
+        (pipeline.session.address.clone(), Instant::now() + link.server.settings.longest_flight());
+    let draining = async {
+        while pipeline.awaits_reply()
+            && !matches!(pipeline.end, Some(End::Broken(_)))
+            && Instant::now() < end
+        {
+            let wait = (pipeline.next_due(false).min(end) - Instant::now()).max(SEARCH_PAUSE);
+            let replies = poll_fn(|context| {
+                let finished = pipeline.read(&link.server, context);
+                let _ = pipeline.poll_flush(context);
+                let is_broken = matches!(pipeline.end, Some(End::Broken(_)));
+                if finished.is_empty() && !is_broken {
+                    Poll::Pending
+                } else {
+                    Poll::Ready(finished)
+                }
+            });
+            let finished = timeout(wait, replies).await;
+            link.complete(finished.unwrap_or_else(|_| pipeline.take_overdue(Instant::now())));
+        }
+    };
+    // Checked first, so that no reply of an old primary counts.
+    race(link.server.moved(&address), draining).await;
+    let error = match pipeline.end.take() {
+        Some(End::Broken(error)) => error,
+        _ => Failure::overdue().into_error(),
+    };
+    link.complete(pipeline.close(&error));
+}
+
+/// Runs `forever` beside `future`.
+async fn either<T>(
+    future: impl Future<Output = T>,
+    forever: impl Future<Output = Infallible>,
+) -> T {
+    let Either::Left((output, _)) = select(pin!(future), pin!(forever)).await;
+    output
+}
+
+fn exited() -> BackendError {
+    BackendError::new(BackendErrorKind::Unreachable, "the lock manager's thread has exited")
+}

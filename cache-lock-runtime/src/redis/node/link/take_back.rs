@@ -1,0 +1,112 @@
+//! Undoes an acquisition whose reply was lost or is late.
+//!
+//! The server may have executed the request, or may do so at any later time. Its tokens are therefore never used again, and
+//! the link releases them. On the same connection the release is executed after the request, so it is sure to find what the
+//! request acquired. Otherwise the release is repeated for as long as the request could still arrive.
+
+use std::sync::Arc;
+
+use super::{
+    Link,
+    calls::{Retries, Submitted},
+    release::{Ended, Pause},
+    request::Exchange,
+    request::Priority,
+};
+use crate::{
+    protocol::messages::ReleaseOutcome,
+    redis::{node::failure::Failure, wire::call::Call},
+    util::{clock::Instant, log},
+};
+
+/// Whether a release is executed after the request that it undoes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Order {
+    /// Yes, since the request has been executed.
+    Executed,
+    /// Yes, if it is sent over the connection with this number.
+    Behind(u64),
+    /// The connection has ended, or a proxy replied in the server's place.
+    Lost,
+}
+
+/// What shows that the request has arrived, so that the release need not be repeated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Proof {
+    /// A record with its token.
+    Record,
+    /// Nothing does: its token was on the waiting list, so a grant may have written the record.
+    None,
+}
+
+impl Order {
+    /// `None` if the request is known not to have been executed.
+    pub(super) fn after(exchange: &Exchange) -> Option<Self> {
+        match exchange.reply {
+            Err(Failure::NotSent(_) | Failure::Refused(_)) => None,
+            Ok(_) | Err(Failure::Aborted(_)) => Some(Self::Executed),
+            Err(Failure::Overdue(_)) => Some(Self::Behind(exchange.connection)),
+            Err(Failure::Closed(_) | Failure::Unknown(_)) => Some(Self::Lost),
+        }
+    }
+}
+
+impl Link {
+    /// Queues one request for all tokens before it returns, so the next request for these keys follows it.
+    pub(super) fn take_back(self: &Arc<Self>, mut tokens: Vec<Ended>, order: Order, proof: Proof) {
+        let (settings, now) = (&self.server.settings, Instant::now());
+        let Some(expire) = tokens.iter().map(|(_, release)| release.expire).max() else { return };
+        let arrived = now + expire.min(settings.longest_flight()) + settings.attempt;
+        for (_, release) in &mut tokens {
+            release.lasts = release.lasts.max(now) + settings.attempt;
+        }
+        let call = Call::release_any(&tokens, self.server.capabilities.rights());
+        // With its whole script, since a reply that asks for the script may be lost as well.
+        let first = self.submit_call(call.with_script(), Priority::Urgent, settings.attempt);
+        let link = Arc::clone(self);
+        self.driver.spawn(async move {
+            let key = tokens[0].0.clone();
+            link.follow_up(first, tokens, order, proof, arrived).await;
+            log::debug!(%key, "undid a request that got no response");
+        });
+    }
+
+    /// `arrived` is the latest time at which the request to be undone can be executed.
+    async fn follow_up(
+        self: &Arc<Self>,
+        first: Submitted,
+        tokens: Vec<Ended>,
+        order: Order,
+        proof: Proof,
+        arrived: Instant,
+    ) {
+        let mut exchange = first.exchange().await;
+        if matches!(exchange.reply, Err(Failure::Overdue(_))) {
+            // The next connection may work, which helps if the request was executed already.
+            self.release_until_answered(&tokens, Retries::default(), |_| ()).await;
+            exchange = self.driver.within(arrived, first.exchange()).await.unwrap_or(exchange);
+        }
+        let is_in_order = order == Order::Executed || order == Order::Behind(exchange.connection);
+        let reply = exchange.reply.map_err(Failure::into_error);
+        let mut outcomes = reply.and_then(|value| self.read_releases(&value, tokens.len(), false));
+        if is_in_order && outcomes.is_ok() {
+            return;
+        }
+        let lasts = tokens.iter().map(|(_, release)| release.lasts).fold(arrived, Instant::max);
+        let mut pause = Pause::default();
+        loop {
+            // The first token is the request's own.
+            let held =
+                outcomes.as_ref().is_ok_and(|outcomes| outcomes[0] == ReleaseOutcome::Released);
+            if held && proof == Proof::Record {
+                return;
+            }
+            let until = if outcomes.is_ok() { arrived } else { lasts };
+            pause.wait(self, until).await;
+            if Instant::now() >= until {
+                return;
+            }
+            outcomes = self.release_once(&tokens, Retries::default()).await;
+        }
+    }
+}

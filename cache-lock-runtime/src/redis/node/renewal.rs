@@ -1,0 +1,56 @@
+//! Fetches new credentials for an open connection before its present ones expire.
+
+use std::{mem, time::Duration};
+
+use tokio::time::{sleep, timeout};
+
+use super::{
+    credentials::{self, Credentials},
+    settings::RedisSettings,
+};
+use crate::{types::error::BackendError, util::log};
+
+/// A provider may return credentials that have already expired.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
+
+pub(super) struct Renewal {
+    /// `None` if the credentials do not expire.
+    pause: Option<Duration>,
+    last_pause: Duration,
+    has_warned: bool,
+}
+
+impl Renewal {
+    pub(super) fn new(after: Option<Duration>) -> Self {
+        Self { pause: after, last_pause: Duration::ZERO, has_warned: false }
+    }
+
+    /// Waits until new credentials are due, and until the provider has returned them.
+    pub(super) async fn next(&mut self, settings: &RedisSettings, server: &str) -> Credentials {
+        while let Some((pause, provider)) = self.pause.zip(settings.credentials.as_ref()) {
+            sleep(pause.max(SHORTEST_PAUSE)).await;
+            self.last_pause = pause;
+            match timeout(settings.connect_timeout, provider.ask()).await {
+                Ok(Ok(credentials)) => {
+                    self.pause = credentials.renewal();
+                    return credentials;
+                }
+                Ok(Err(error)) => self.failed(&error, server),
+                Err(_) => self.failed(&credentials::overdue(), server),
+            }
+        }
+        std::future::pending().await
+    }
+
+    pub(super) fn succeeded(&mut self) {
+        self.has_warned = false;
+    }
+
+    pub(super) fn failed(&mut self, error: &BackendError, server: &str) {
+        self.pause = Some(self.last_pause.min(LONGEST_PAUSE_AFTER_FAILURE));
+        if !mem::replace(&mut self.has_warned, true) {
+            log::warn!(server, %error, "no new credentials for an open connection yet; trying again");
+        }
+    }
+}

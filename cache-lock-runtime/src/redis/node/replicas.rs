@@ -1,0 +1,213 @@
+//! Confirms that replicas have a grant or an extension.
+//!
+//! `WAIT` holds up everything behind it on its connection, so a task on the driver uses a connection of its own. It extends
+//! the leases once more before the `WAIT`: that shows that the server whose replicas are counted has the locks, even if
+//! another server granted them before a failover. One `WAIT` serves all leases that have queued by then.
+
+use std::{
+    iter,
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
+
+use redis::{RedisError, Value, cmd};
+use tokio::{
+    sync::mpsc,
+    time::{sleep, timeout},
+};
+
+use super::{
+    backoff::ReconnectBackoff,
+    connection::Connection,
+    failure::{describe, is_unknown_command, unexpected},
+    server::{Server, Session},
+};
+use crate::{
+    driver::Driver,
+    protocol::messages::{Extended, Extension},
+    redis::wire::{
+        call::{Call, milliseconds},
+        reply::read_extended,
+    },
+    types::error::{BackendError, BackendErrorKind},
+    util::{clock::Instant, mutex::Mutex, slot::Slot},
+};
+
+pub(super) struct Replicas {
+    /// Set when the task starts.
+    queue: OnceLock<mpsc::UnboundedSender<Confirmation>>,
+    /// Why the last confirmation failed, for callers that time out.
+    failure: Arc<Mutex<Option<BackendError>>>,
+}
+
+struct Confirmation {
+    leases: Vec<Extension>,
+    /// When the request was sent that is to be confirmed. The leases last no longer for being confirmed.
+    sent_at: Instant,
+    result: Weak<Slot<Confirmed>>,
+}
+
+impl Confirmation {
+    fn remaining(&self) -> impl Iterator<Item = Extension> {
+        self.leases.iter().map(|lease| {
+            let expire = (self.sent_at + lease.expire) - Instant::now();
+            Extension { expire: expire.max(Duration::from_millis(1)), ..lease.clone() }
+        })
+    }
+}
+
+type Confirmed = Result<Vec<Extended>, BackendError>;
+
+impl Replicas {
+    /// `None` if no replica has to confirm anything.
+    pub(super) fn new(number: u32) -> Option<Self> {
+        (number > 0).then(|| Self { queue: OnceLock::new(), failure: Arc::default() })
+    }
+
+    /// Waits until enough replicas have the leases. Returns which of the leases the server has.
+    pub(super) async fn confirm(
+        &self,
+        server: &Arc<Server>,
+        driver: &Driver,
+        leases: Vec<Extension>,
+        sent_at: Instant,
+        give_up: Instant,
+    ) -> Confirmed {
+        let queue = self.queue.get_or_init(|| {
+            let (sender, receiver) = mpsc::unbounded_channel();
+            let task = Confirmer {
+                server: Arc::clone(server),
+                open: None,
+                backoff: ReconnectBackoff::new(),
+            };
+            driver
+                .handle()
+                .map(|runtime| runtime.spawn(task.run(receiver, Arc::clone(&self.failure))));
+            sender
+        });
+        let result = Arc::new(Slot::default());
+        let _ = queue.send(Confirmation { leases, sent_at, result: Arc::downgrade(&result) });
+        let confirmed = driver.within(give_up, result.take()).await;
+        confirmed.unwrap_or_else(|| Err(self.failure.lock().clone().unwrap_or_else(silent)))
+    }
+}
+
+struct Confirmer {
+    server: Arc<Server>,
+    /// The connection, and when it has to be replaced since its credentials expire.
+    open: Option<(Session, Instant)>,
+    backoff: ReconnectBackoff,
+}
+
+impl Confirmer {
+    async fn run(
+        mut self,
+        mut queue: mpsc::UnboundedReceiver<Confirmation>,
+        failure: Arc<Mutex<Option<BackendError>>>,
+    ) {
+        while let Some(first) = queue.recv().await {
+            let queued = iter::once(first).chain(iter::from_fn(|| queue.try_recv().ok()));
+            let waiting: Vec<_> = queued.filter(|one| one.result.strong_count() > 0).collect();
+            let leases: Vec<_> = waiting.iter().flat_map(Confirmation::remaining).collect();
+            let confirmed = self.confirm(&leases).await;
+            if let Err(error) = &confirmed {
+                self.backoff.note_failure(Instant::now(), error);
+            }
+            *failure.lock() = confirmed.as_ref().err().cloned();
+            let mut confirmed = confirmed.map(Vec::into_iter);
+            for Confirmation { leases, result, .. } in waiting {
+                let of_these = match &mut confirmed {
+                    Ok(confirmed) => Ok(confirmed.take(leases.len()).collect()),
+                    Err(error) => Err(error.clone()),
+                };
+                if let Some(result) = result.upgrade() {
+                    result.put(of_these);
+                }
+            }
+        }
+    }
+
+    /// Uses the open connection, or a new one if that was closed meanwhile.
+    async fn confirm(&mut self, leases: &[Extension]) -> Confirmed {
+        let is_usable = |(session, until): &(Session, Instant)| {
+            Instant::now() < *until && !self.server.has_moved(&session.address)
+        };
+        if let Some(open) = self.open.take().filter(is_usable) {
+            match self.confirm_over(open, leases).await {
+                Err(error) if error.kind() == BackendErrorKind::Unreachable => {}
+                confirmed => return confirmed,
+            }
+        }
+        let pause = self.backoff.pause(Instant::now());
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
+        let session = self.server.connect().await?;
+        let until = session.renewal.map_or(Instant::FAR, |time| Instant::now() + time);
+        self.confirm_over((session, until), leases).await
+    }
+
+    async fn confirm_over(
+        &mut self,
+        mut open: (Session, Instant),
+        leases: &[Extension],
+    ) -> Confirmed {
+        let (server, session) = (&*self.server, &mut open.0);
+        let waiting = extend_and_wait(server, &mut session.connection, leases);
+        let confirmed = timeout(server.settings.attempt, waiting).await.map_err(|_| silent())??;
+        // The old primary's replicas may not know of the failover yet.
+        if server.has_moved(&session.address) {
+            let message = "the server is no longer the primary";
+            return Err(BackendError::new(BackendErrorKind::Unavailable, message));
+        }
+        // After an error the connection is dropped, since it may have unread replies or lead to a server without replicas.
+        self.open = Some(open);
+        Ok(confirmed)
+    }
+}
+
+async fn extend_and_wait(
+    server: &Server,
+    connection: &mut Connection,
+    leases: &[Extension],
+) -> Confirmed {
+    let (sharding, number) = (&server.capabilities.sharding, server.settings.replicas);
+    let batches = leases.chunks(sharding.leases_per_script());
+    for command in batches.clone().filter_map(|batch| Call::extend(batch).in_full()) {
+        connection.send(&command);
+    }
+    // Half an attempt, so that the reply arrives before the callers give up.
+    connection.send(cmd("WAIT").arg(number).arg(milliseconds(server.settings.attempt / 2)));
+    let mut kept = Vec::new();
+    for batch in batches {
+        let reply = connection.reply().await.inspect_err(|error| sharding.note_error(error));
+        let value = reply.map_err(describe)?;
+        kept.extend(read_extended(&value, batch.len()).ok_or_else(|| unexpected(&value))?);
+    }
+    match connection.reply().await.map_err(of_wait)? {
+        Value::Int(found) if found >= i64::from(number) => Ok(kept),
+        Value::Int(found) => {
+            let message =
+                format!("only {found} of {number} replicas acknowledged the lock in time");
+            Err(BackendError::new(BackendErrorKind::Unavailable, message))
+        }
+        other => Err(unexpected(&other)),
+    }
+}
+
+/// A server that has become a replica refuses `WAIT` with an error that has no code.
+fn of_wait(error: RedisError) -> BackendError {
+    let is_unknown = is_unknown_command(&error);
+    let described = describe(error);
+    if is_unknown
+        || matches!(described.kind(), BackendErrorKind::Denied | BackendErrorKind::Unreachable)
+    {
+        return described;
+    }
+    let message = format!("waiting for the replicas failed: {described}");
+    BackendError::new(BackendErrorKind::Unavailable, message)
+}
+
+fn silent() -> BackendError {
+    BackendError::new(BackendErrorKind::Timeout, "the server and its replicas did not respond")
+}

@@ -1,0 +1,299 @@
+//! Opens connections to a server, wherever it is now. All of this runs on the driver.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use redis::{ErrorKind, ProtocolVersion, RedisError, Value, cmd};
+use tokio::time::{Instant, timeout_at};
+
+use super::{
+    address::Address,
+    capabilities::Capabilities,
+    connection::Connection,
+    credentials::{self, Credentials},
+    failure::{Failure, describe, is_denied},
+    greeting,
+    handshake::{self, Dialect, Refusal, lacks_resp3, with_tls_hint},
+    settings::RedisSettings,
+};
+use crate::{
+    driver::race,
+    store::{BoxFuture, Response},
+    telemetry::metrics::{ConnectionMetrics, Counted},
+    types::{
+        error::{BackendError, BackendErrorKind},
+        owner::{Mute, TokenSource},
+    },
+};
+
+/// After this many connections in a row were closed without a reply, the next one sends no `HELLO`.
+const CLOSED_AT_HELLO: u32 = 2;
+
+/// Knows which server is the primary.
+pub(crate) trait Failover: Send + Sync {
+    /// Waits until a primary is known, or until finding one has failed.
+    fn primary(&self) -> Response<'_, Address>;
+
+    /// Waits until another server is the primary.
+    fn moved<'a>(&'a self, from: &'a Address) -> BoxFuture<'a, ()>;
+
+    fn has_moved(&self, from: &Address) -> bool;
+
+    /// Why [`primary`](Self::primary) is still waiting, if it is.
+    fn why_unknown(&self) -> Option<BackendError>;
+}
+
+/// What a URL says about its server.
+pub(crate) struct Endpoint {
+    /// The URL without a password.
+    pub(crate) name: String,
+    /// With a `failover`, it supplies only the settings.
+    pub(crate) address: Address,
+    pub(crate) failover: Option<Arc<dyn Failover>>,
+    /// Whether a proxy there routes keys to several servers.
+    pub(crate) sharded: Option<bool>,
+}
+
+pub(crate) struct Server {
+    pub(crate) endpoint: Endpoint,
+    pub(crate) settings: RedisSettings,
+    pub(crate) capabilities: Capabilities,
+    pub(super) tokens: Arc<TokenSource>,
+    pub(super) metrics: ConnectionMetrics,
+    /// The port has replied on some connection, so it speaks the protocol.
+    pub(super) has_replied: AtomicBool,
+    /// The last connection attempt is waiting for the credentials provider.
+    is_logging_in: AtomicBool,
+    connections: Arc<AtomicUsize>,
+}
+
+/// A connection after its handshake.
+pub(super) struct Session {
+    pub(super) connection: Connection,
+    pub(super) address: Address,
+    /// The time after which the connection needs new credentials.
+    pub(super) renewal: Option<Duration>,
+    /// The server's refusal of PUBLISH.
+    pub(super) cannot_publish: Option<RedisError>,
+    pub(super) dialect: Dialect,
+    /// The port has never replied, not even in this handshake.
+    pub(super) is_untried: bool,
+    _open: OpenConnection,
+}
+
+struct OpenConnection {
+    count: Arc<AtomicUsize>,
+    _gauge: Counted,
+}
+
+impl Drop for OpenConnection {
+    fn drop(&mut self) {
+        self.count.fetch_sub(1, Relaxed);
+    }
+}
+
+impl Server {
+    pub(crate) fn new(
+        endpoint: Endpoint,
+        settings: RedisSettings,
+        tokens: Arc<TokenSource>,
+    ) -> Self {
+        let protocol = endpoint.address.info.redis_settings().protocol();
+        Self {
+            capabilities: Capabilities::new(endpoint.sharded, protocol == ProtocolVersion::RESP2),
+            endpoint,
+            settings,
+            tokens,
+            metrics: ConnectionMetrics::new(),
+            has_replied: AtomicBool::new(false),
+            is_logging_in: AtomicBool::new(false),
+            connections: Arc::default(),
+        }
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.endpoint.name
+    }
+
+    pub(crate) fn connections(&self) -> usize {
+        self.connections.load(Relaxed)
+    }
+
+    /// Opens a connection. If that takes longer than one request may, a second attempt starts beside the first, since one
+    /// connection that hangs says nothing about the next. The first result counts.
+    pub(super) async fn connect(&self) -> Result<Session, BackendError> {
+        let end = Instant::now() + self.settings.connect_timeout;
+        let mut attempts = FuturesUnordered::new();
+        let mut wait = self.settings.attempt;
+        while Instant::now() < end {
+            attempts.push(self.connect_to_primary());
+            let next = (Instant::now() + wait).min(end);
+            if let Ok(Some(result)) = timeout_at(next, attempts.next()).await {
+                return result;
+            }
+            wait = wait.saturating_mul(2);
+        }
+        Err(self.why_slow())
+    }
+
+    /// Why a connection attempt has no result yet.
+    pub(super) fn why_slow(&self) -> BackendError {
+        if self.is_logging_in.load(Relaxed) {
+            return credentials::overdue();
+        }
+        let unknown = self.endpoint.failover.as_ref().and_then(|failover| failover.why_unknown());
+        unknown.unwrap_or_else(|| {
+            let message = "the server did not accept a connection in time";
+            BackendError::new(BackendErrorKind::Timeout, message)
+        })
+    }
+
+    /// Waits until another server is the primary.
+    pub(super) async fn moved(&self, from: &Address) {
+        match &self.endpoint.failover {
+            Some(failover) => failover.moved(from).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    pub(super) fn has_moved(&self, from: &Address) -> bool {
+        self.endpoint.failover.as_ref().is_some_and(|failover| failover.has_moved(from))
+    }
+
+    async fn connect_to_primary(&self) -> Result<Session, BackendError> {
+        let Some(failover) = &self.endpoint.failover else {
+            return self.connect_to(&self.endpoint.address).await;
+        };
+        loop {
+            let primary = failover.primary().await?;
+            let connecting = async { check_role(self.connect_to(&primary).await?).await };
+            if let Some(result) = race(connecting, failover.moved(&primary)).await {
+                return result.map_err(|error| {
+                    BackendError::new(
+                        error.kind(),
+                        format!("{error} (the primary {})", primary.name()),
+                    )
+                });
+            }
+        }
+    }
+
+    /// Logs in and probes the server. A proxy may close the connection at the probe, so each retry sends less.
+    async fn connect_to(&self, address: &Address) -> Result<Session, BackendError> {
+        let Capabilities { closed_at_probe, .. } = &self.capabilities;
+        loop {
+            let mut session = self.log_in(address).await?;
+            let channel = self.tokens.channel();
+            match self.capabilities.probe(&mut session.connection, &channel, self.name()).await {
+                Ok(refusal) => {
+                    // A busy server says nothing about rights.
+                    if refusal.as_ref().is_none_or(is_denied) {
+                        self.tokens.set_mute(Mute::Publish, refusal.is_some());
+                    }
+                    session.cannot_publish = refusal;
+                    return Ok(session);
+                }
+                Err(_) if session.dialect == Dialect::Minimal => {
+                    let session = self.log_in(address).await?;
+                    self.tokens.set_mute(Mute::Publish, true);
+                    return Ok(session);
+                }
+                Err(_) if closed_at_probe.load(Relaxed) => {}
+                Err(error) => return Err(describe(error)),
+            }
+        }
+    }
+
+    /// Opens a connection in the richest dialect that the server accepts.
+    async fn log_in(&self, address: &Address) -> Result<Session, BackendError> {
+        let credentials = self.credentials().await?;
+        let lacks = &self.capabilities.lacks_resp3;
+        let mut dialect = if lacks.load(Relaxed) { Dialect::Resp2 } else { Dialect::Resp3 };
+        let mut closed = 0;
+        let connection = loop {
+            match handshake::open(address, dialect, credentials.as_ref(), &self.settings).await {
+                Ok(connection) => break connection,
+                Err(Refusal::Hello(error)) => {
+                    lacks.store(lacks_resp3(&error), Relaxed);
+                    dialect = Dialect::Resp2;
+                }
+                // A server that is restarting closes connections too, so this is not remembered.
+                Err(refusal) if refusal.is_closed() => {
+                    closed += 1;
+                    let is_last = dialect != Dialect::Resp3;
+                    if (closed == CLOSED_AT_HELLO || dialect == Dialect::Resp2)
+                        && let Some(reason) = greeting::read_reason(address).await
+                    {
+                        return Err(reason.with_source(refusal.into_inner()));
+                    }
+                    if is_last {
+                        let (error, has_replied) =
+                            (refusal.describe(address), self.has_replied.load(Relaxed));
+                        return Err(if has_replied {
+                            error
+                        } else {
+                            with_tls_hint(error, address)
+                        });
+                    }
+                    if closed == CLOSED_AT_HELLO {
+                        dialect = Dialect::Minimal;
+                    }
+                }
+                // A proxy replies in its own words while its server is gone.
+                Err(Refusal::Other(error))
+                    if error.kind() == ErrorKind::Parse && self.has_replied.load(Relaxed) =>
+                {
+                    return Err(Failure::from(error).into_error());
+                }
+                Err(refusal) => {
+                    let error = refusal.describe(address);
+                    let is_of_provider =
+                        credentials.is_some() && error.kind() == BackendErrorKind::Denied;
+                    return Err(if is_of_provider { credentials::refused(&error) } else { error });
+                }
+            }
+        };
+        self.capabilities.sharding.note_protocol(dialect != Dialect::Resp3);
+        self.capabilities.closes_at_hello.store(dialect == Dialect::Minimal, Relaxed);
+        let had_replied = self.has_replied.fetch_or(dialect != Dialect::Minimal, Relaxed);
+        self.connections.fetch_add(1, Relaxed);
+        Ok(Session {
+            connection,
+            address: address.clone(),
+            renewal: credentials.as_ref().and_then(Credentials::renewal),
+            cannot_publish: None,
+            dialect,
+            is_untried: dialect == Dialect::Minimal && !had_replied,
+            _open: OpenConnection {
+                count: Arc::clone(&self.connections),
+                _gauge: self.metrics.connection(),
+            },
+        })
+    }
+
+    async fn credentials(&self) -> Result<Option<Credentials>, BackendError> {
+        let Some(provider) = &self.settings.credentials else { return Ok(None) };
+        self.is_logging_in.store(true, Relaxed);
+        let credentials = provider.ask().await;
+        self.is_logging_in.store(false, Relaxed);
+        credentials.map(Some)
+    }
+}
+
+/// In the middle of a failover, the server that the sentinels name may still be a replica.
+async fn check_role(mut session: Session) -> Result<Session, BackendError> {
+    // Without the right to call ROLE, the first write that is refused shows a replica.
+    match session.connection.request(&cmd("ROLE")).await {
+        Ok(Value::Array(role)) if role.first() == Some(&Value::BulkString(b"slave".into())) => {
+            let message = "the server that the sentinels report as the primary is still a replica";
+            Err(BackendError::new(BackendErrorKind::ReadOnly, message))
+        }
+        _ => Ok(session),
+    }
+}

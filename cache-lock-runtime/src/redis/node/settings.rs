@@ -1,0 +1,50 @@
+//! The builder's settings for connections.
+
+use std::time::Duration;
+
+use super::credentials::CredentialsProvider;
+#[cfg(feature = "tls-no-provider")]
+use super::tls_config::TlsConfig;
+
+/// The kernel ends a connection on which nothing was acknowledged for this many attempts. What the server did
+/// acknowledge, it executes in order or not at all. So no request can be in flight for longer.
+const ATTEMPTS_IN_FLIGHT: u32 = 10;
+
+#[derive(Clone, Debug)]
+pub(crate) struct RedisSettings {
+    /// The longest time that one request may take.
+    pub(crate) attempt: Duration,
+    pub(crate) connect_timeout: Duration,
+    pub(crate) keepalive: Duration,
+    pub(crate) client_name: Option<String>,
+    /// Overrides the URL's database.
+    pub(crate) database: Option<u32>,
+    pub(crate) credentials: Option<CredentialsProvider>,
+    #[cfg(feature = "tls-no-provider")]
+    pub(crate) tls: Option<TlsConfig>,
+    /// A grant or an extension counts once this many replicas have it.
+    pub(crate) replicas: u32,
+}
+
+impl RedisSettings {
+    /// The longest time between sending a request and its execution.
+    pub(super) fn longest_flight(&self) -> Duration {
+        self.attempt.saturating_mul(ATTEMPTS_IN_FLIGHT)
+    }
+}
+
+impl Default for RedisSettings {
+    fn default() -> Self {
+        Self {
+            attempt: Duration::from_secs(1),
+            connect_timeout: Duration::from_secs(5),
+            keepalive: Duration::from_secs(10),
+            client_name: None,
+            database: None,
+            credentials: None,
+            #[cfg(feature = "tls-no-provider")]
+            tls: None,
+            replicas: 0,
+        }
+    }
+}

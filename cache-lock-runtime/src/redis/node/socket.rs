@@ -1,0 +1,145 @@
+//! A socket that can move from one runtime to another while it is in use.
+
+use std::{
+    io, mem,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use futures_util::future::select_ok;
+use redis::ConnectionAddr;
+use socket2::{SockRef, TcpKeepalive};
+#[cfg(unix)]
+use tokio::net::UnixStream;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::{TcpStream, lookup_host},
+};
+
+use super::settings::RedisSettings;
+use crate::util::mutex::Mutex;
+
+/// A byte stream: a socket, or TLS on top of one.
+pub(super) trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
+
+/// Clones share the socket.
+#[derive(Clone)]
+pub(super) struct Socket(Arc<Mutex<Stream>>);
+
+enum Stream {
+    Tcp(TcpStream),
+    #[cfg(unix)]
+    Unix(UnixStream),
+    Closed,
+}
+
+impl Socket {
+    pub(super) async fn connect(
+        address: &ConnectionAddr,
+        settings: &RedisSettings,
+    ) -> io::Result<Self> {
+        let stream = match address {
+            ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } => {
+                Stream::Tcp(connect_tcp(host, *port, settings).await?)
+            }
+            #[cfg(unix)]
+            ConnectionAddr::Unix(path) => Stream::Unix(UnixStream::connect(path).await?),
+            _ => return Err(io::ErrorKind::Unsupported.into()),
+        };
+        Ok(Self(Arc::new(Mutex::new(stream))))
+    }
+
+    /// Registers the socket with the current runtime instead of the one before. It needs no file descriptor, so a process
+    /// that has run out of them keeps its connection. A failure closes the socket.
+    pub(super) fn move_here(&self) -> io::Result<()> {
+        let mut stream = self.0.lock();
+        *stream = match mem::replace(&mut *stream, Stream::Closed) {
+            Stream::Tcp(tcp) => Stream::Tcp(TcpStream::from_std(tcp.into_std()?)?),
+            #[cfg(unix)]
+            Stream::Unix(unix) => Stream::Unix(UnixStream::from_std(unix.into_std()?)?),
+            Stream::Closed => Stream::Closed,
+        };
+        Ok(())
+    }
+
+    /// Moves the socket by way of a duplicate, so that it stays where it was after a failure.
+    ///
+    /// # Panics
+    /// If the runtime has no I/O driver: tokio offers no other way to find that out.
+    pub(super) fn try_move_here(&self) -> io::Result<()> {
+        let mut stream = self.0.lock();
+        *stream = match &*stream {
+            Stream::Tcp(tcp) => {
+                Stream::Tcp(TcpStream::from_std(SockRef::from(tcp).try_clone()?.into())?)
+            }
+            #[cfg(unix)]
+            Stream::Unix(unix) => {
+                Stream::Unix(UnixStream::from_std(SockRef::from(unix).try_clone()?.into())?)
+            }
+            Stream::Closed => Stream::Closed,
+        };
+        Ok(())
+    }
+
+    fn with<T>(
+        &self,
+        operation: impl FnOnce(Pin<&mut dyn Transport>) -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        match &mut *self.0.lock() {
+            Stream::Tcp(tcp) => operation(Pin::new(tcp)),
+            #[cfg(unix)]
+            Stream::Unix(unix) => operation(Pin::new(unix)),
+            Stream::Closed => Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
+        }
+    }
+}
+
+/// Tries all addresses of the host at once, since one of them may be silent.
+async fn connect_tcp(host: &str, port: u16, settings: &RedisSettings) -> io::Result<TcpStream> {
+    let addresses = lookup_host((host, port)).await?;
+    let attempts: Vec<_> = addresses.map(|address| Box::pin(TcpStream::connect(address))).collect();
+    if attempts.is_empty() {
+        return Err(io::Error::other("its host name does not resolve to an address"));
+    }
+    let (stream, _) = select_ok(attempts).await?;
+    stream.set_nodelay(true)?;
+    // The kernel takes whole seconds, and refuses 0.
+    let interval = (settings.keepalive / 2).max(Duration::from_secs(1));
+    let keepalive = TcpKeepalive::new().with_time(settings.keepalive).with_interval(interval);
+    SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+    #[cfg(any(target_os = "android", target_os = "fuchsia", target_os = "linux"))]
+    SockRef::from(&stream).set_tcp_user_timeout(Some(settings.longest_flight()))?;
+    Ok(stream)
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.with(|stream| stream.poll_read(context, buffer))
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.with(|stream| stream.poll_write(context, bytes))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.with(|stream| stream.poll_flush(context))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.with(|stream| stream.poll_shutdown(context))
+    }
+}

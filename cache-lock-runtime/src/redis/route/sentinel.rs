@@ -1,0 +1,395 @@
+//! Finds the primary of a service through its sentinels.
+//!
+//! A task for each sentinel subscribes to its failovers, and also polls it. If sentinels disagree, the highest configuration
+//! epoch counts, because one that is cut off still names the old primary. For the same reason a sentinel's last reply counts
+//! for a while after it has gone, and a new manager waits for a majority.
+
+use std::{
+    collections::HashMap,
+    convert::Infallible,
+    mem,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use fastrand::Rng;
+use redis::{FromRedisValue as _, ProtocolVersion, RedisError, Value, cmd};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use crate::{
+    driver::Driver,
+    redis::node::{
+        address::Address,
+        connection::Connection,
+        failure::{self, describe, is_unknown_command},
+        handshake::{self, Dialect, Refusal},
+        server::Failover,
+        settings::RedisSettings,
+    },
+    store::{BoxFuture, Response},
+    types::{
+        error::{BackendError, BackendErrorKind},
+        owner::TokenSource,
+    },
+    util::{clock::Instant, log, slot::Slot},
+};
+
+/// The time between two polls of a sentinel. Its notification may be lost, or its machine gone.
+const POLL: Duration = Duration::from_secs(1);
+/// The longest pause before a sentinel is tried again.
+const PAUSE: Duration = Duration::from_secs(1);
+/// What a sentinel has said counts for this long after it is gone. Epochs begin anew when an operator sets all
+/// sentinels up again, so not for ever.
+const MEMORY: Duration = Duration::from_secs(60);
+
+/// What a sentinel publishes after a failover.
+const SWITCHED: &str = "+switch-master";
+
+pub(crate) struct Sentinels {
+    service: String,
+    sentinels: Vec<Address>,
+    /// The settings of a connection to the primary. Its host is that of a sentinel.
+    pub(super) template: Address,
+    settings: RedisSettings,
+    /// By their numbers.
+    heard: watch::Sender<Vec<Heard>>,
+    begun: AtomicBool,
+    /// Until when connection attempts wait for a majority. It counts from the first response that names a primary.
+    majority_deadline: OnceLock<Instant>,
+    warned_of_minority: AtomicBool,
+}
+
+/// What is heard of a sentinel.
+#[derive(Clone, Default)]
+struct Heard {
+    /// What it has said last, and when.
+    named: Option<(NamedPrimary, Instant)>,
+    /// Why it says nothing now.
+    failure: Option<BackendError>,
+}
+
+impl Heard {
+    /// The primary that it names, if its word counts still.
+    fn primary(&self) -> Option<&NamedPrimary> {
+        let (named, at) = self.named.as_ref()?;
+        (self.failure.is_none() || Instant::now() < *at + MEMORY).then_some(named)
+    }
+}
+
+#[derive(Clone)]
+struct NamedPrimary {
+    /// Rises with each failover.
+    epoch: u64,
+    address: Address,
+}
+
+impl Sentinels {
+    pub(super) fn new(
+        service: String,
+        sentinels: Vec<Address>,
+        template: Address,
+        settings: &RedisSettings,
+    ) -> Self {
+        Self {
+            service,
+            heard: watch::Sender::new(vec![Heard::default(); sentinels.len()]),
+            sentinels,
+            template,
+            settings: RedisSettings { client_name: None, ..settings.clone() },
+            begun: AtomicBool::new(false),
+            majority_deadline: OnceLock::new(),
+            warned_of_minority: AtomicBool::new(false),
+        }
+    }
+
+    /// The URL without a password.
+    pub(super) fn name(&self) -> String {
+        let first = self.sentinels.first().map(Address::name).unwrap_or_default();
+        format!("{}?sentinelServiceName={}", first.replacen("://", "-sentinel://", 1), self.service)
+    }
+
+    /// Waits until a sentinel names a primary, or until all have failed. Then it waits for a majority while other sentinels
+    /// may still respond, for a fifth of the connect timeout at most.
+    async fn find_primary(self: &Arc<Self>) -> Result<Address, BackendError> {
+        if !self.begun.swap(true, Ordering::Relaxed) {
+            // The tasks end with the driver.
+            (0..self.sentinels.len())
+                .for_each(|number| drop(tokio::spawn(Arc::clone(self).follow(number))));
+        }
+        let mut all = self.heard.subscribe();
+        // The sender is a part of `self`, so the wait does not fail.
+        drop(all.wait_for(|heard| outcome(heard).is_some()).await);
+        let current = || outcome(&self.heard.borrow()).unwrap_or_else(|| Err(silent()));
+        current()?;
+        let deadline = *self
+            .majority_deadline
+            .get_or_init(|| Instant::now() + self.settings.connect_timeout / 5);
+        let is_settled = |all: &Vec<Heard>| {
+            has_majority(all)
+                || all.iter().all(|heard| heard.named.is_some() || heard.failure.is_some())
+        };
+        let _ = timeout(deadline - Instant::now(), async { drop(all.wait_for(is_settled).await) })
+            .await;
+        if !has_majority(&self.heard.borrow())
+            && !self.warned_of_minority.swap(true, Ordering::Relaxed)
+        {
+            log::warn!(
+                server = &*self.name(),
+                "no majority of the URL's sentinels responded; using the primary reported by those that did"
+            );
+        }
+        current()
+    }
+
+    /// Returns each sentinel's address, and its reply to a question about the service.
+    pub(crate) async fn ask_each(
+        self: &Arc<Self>,
+        question: &str,
+        driver: &Driver,
+    ) -> Vec<(String, Result<Value, BackendError>)> {
+        let command = cmd("SENTINEL").arg(question).arg(&self.service).take();
+        let replies = Arc::new(Slot::default());
+        let (this, slot) = (Arc::clone(self), Arc::clone(&replies));
+        driver.spawn(async move {
+            let mut all = Vec::new();
+            for sentinel in &this.sentinels {
+                let asking = async { this.connect(sentinel).await?.request(&command).await };
+                let reply = timeout(this.settings.connect_timeout, asking).await;
+                all.push((
+                    sentinel.name(),
+                    reply.map_or_else(|_| Err(silent()), |reply| reply.map_err(describe)),
+                ));
+            }
+            slot.put(all);
+        });
+        replies.take().await
+    }
+
+    async fn follow(self: Arc<Self>, number: usize) {
+        let mut random = Rng::with_seed(TokenSource::number());
+        loop {
+            let Err(error) = self.listen(number).await;
+            let sentinel = &*self.sentinels[number].name();
+            log::debug!(sentinel, %error, "the request to the sentinel failed; trying again");
+            self.note(number, Err(error));
+            sleep(PAUSE.mul_f64(random.f64())).await;
+        }
+    }
+
+    /// Polls a sentinel, and asks at once when it announces a failover, until it fails.
+    async fn listen(&self, number: usize) -> Result<Infallible, BackendError> {
+        let connecting =
+            timeout(self.settings.connect_timeout, self.connect(&self.sentinels[number]));
+        let connected = connecting.await.map_err(|_| silent())?;
+        let mut connection = connected.map_err(|error| of_sentinel(error, &self.service))?;
+        loop {
+            let named = timeout(self.settings.attempt, self.ask(&mut connection)).await;
+            self.note(number, Ok(named.map_err(|_| silent())??));
+            if !mem::take(&mut connection.has_skipped_push)
+                && let Ok(Err(error)) = timeout(POLL, connection.next()).await
+            {
+                return Err(of_sentinel(error, &self.service));
+            }
+        }
+    }
+
+    /// Connects, and subscribes to failovers where that is possible.
+    async fn connect(&self, sentinel: &Address) -> Result<Connection, RedisError> {
+        if sentinel.info.redis_settings().protocol() != ProtocolVersion::RESP2 {
+            match handshake::open(sentinel, Dialect::Resp3, None, &self.settings).await {
+                Ok(mut connection) => {
+                    connection.send(cmd("SUBSCRIBE").arg(SWITCHED));
+                    failure::refusal(connection.next().await)?;
+                    return Ok(connection);
+                }
+                Err(Refusal::Hello(_)) => {}
+                Err(refusal) => return Err(refusal.into_inner()),
+            }
+        }
+        handshake::open(sentinel, Dialect::Resp2, None, &self.settings)
+            .await
+            .map_err(Refusal::into_inner)
+    }
+
+    /// The primary that a sentinel names.
+    async fn ask(&self, connection: &mut Connection) -> Result<NamedPrimary, BackendError> {
+        let failed = |error| of_sentinel(error, &self.service);
+        connection.send(cmd("SENTINEL").arg("MASTER").arg(&self.service));
+        // In the middle of a failover, this is already the new primary.
+        connection.send(cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(&self.service));
+        let fields =
+            HashMap::<String, String>::from_redis_value(connection.reply().await.map_err(failed)?);
+        let address = <(String, u16)>::from_redis_value(connection.reply().await.map_err(failed)?);
+        let (host, port) = address.map_err(|_| unreadable_answer())?;
+        let epoch = fields.ok().and_then(|fields| fields.get("config-epoch")?.parse().ok());
+        Ok(NamedPrimary { epoch: epoch.unwrap_or(0), address: self.template.at(host, port) })
+    }
+
+    fn note(&self, number: usize, said: Result<NamedPrimary, BackendError>) {
+        let primary = || outcome(&self.heard.borrow())?.ok();
+        let before = primary();
+        self.heard.send_modify(|all| {
+            // After an outage the other sentinels may be back as well, so they are waited for.
+            let is_first = said.is_ok() && all.iter().all(|heard| heard.named.is_none());
+            if is_first && all[number].failure.is_some() {
+                all.fill(Heard::default());
+            }
+            match said {
+                Ok(named) => {
+                    all[number] = Heard { named: Some((named, Instant::now())), failure: None }
+                }
+                Err(failure) => all[number].failure = Some(failure),
+            }
+        });
+        if let (Some(before), Some(now)) = (before, primary())
+            && !before.is_same(&now)
+        {
+            log::warn!(
+                before = &*before.name(),
+                now = &*now.name(),
+                "another server is the primary"
+            );
+        }
+    }
+}
+
+impl Failover for Arc<Sentinels> {
+    fn primary(&self) -> Response<'_, Address> {
+        Box::pin(self.find_primary())
+    }
+
+    fn moved<'a>(&'a self, from: &'a Address) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let mut all = self.heard.subscribe();
+            let _ = all.wait_for(|heard| names_another(heard, from)).await;
+        })
+    }
+
+    fn has_moved(&self, from: &Address) -> bool {
+        names_another(&self.heard.borrow(), from)
+    }
+
+    fn why_unknown(&self) -> Option<BackendError> {
+        outcome(&self.heard.borrow()).is_none().then(silent)
+    }
+}
+
+/// The primary by all that is heard; an error if all sentinels have failed. `None` if one may still name it.
+fn outcome(all: &[Heard]) -> Option<Result<Address, BackendError>> {
+    // The last word, however old, if no sentinel is there: the primary may be well.
+    let last = || latest(all.iter().filter_map(|heard| Some(&heard.named.as_ref()?.0)));
+    if let Some(named) = latest(all.iter().filter_map(Heard::primary)).or_else(last) {
+        return Some(Ok(named.address.clone()));
+    }
+    let failures: Option<Vec<_>> = all.iter().map(|heard| heard.failure.as_ref()).collect();
+    let failures = failures?;
+    // A permanent failure is the most useful one to report.
+    let telling = failures.iter().find(|error| !error.is_transient()).or(failures.first());
+    telling.map(|&error| Err(error.clone()))
+}
+
+/// Whether most sentinels have named a primary, at any time.
+fn has_majority(all: &[Heard]) -> bool {
+    2 * all.iter().filter(|heard| heard.named.is_some()).count() > all.len()
+}
+
+/// Of several with one epoch the first counts, or clients would go to and fro.
+fn latest<'a>(named: impl Iterator<Item = &'a NamedPrimary>) -> Option<&'a NamedPrimary> {
+    named.reduce(|latest, next| if next.epoch > latest.epoch { next } else { latest })
+}
+
+fn names_another(all: &[Heard], from: &Address) -> bool {
+    matches!(outcome(all), Some(Ok(primary)) if !primary.is_same(from))
+}
+
+/// A sentinel's error, in words that tell it from one of the servers.
+fn of_sentinel(error: RedisError, service: &str) -> BackendError {
+    if error.detail().is_some_and(|said| said.starts_with("No such master")) {
+        let message = format!(
+            "the sentinels do not know the service `{service}`; set `sentinelServiceName` to the name in their `sentinel monitor`"
+        );
+        return BackendError::new(BackendErrorKind::Configuration, message);
+    }
+    if is_unknown_command(&error) {
+        return unreadable_answer();
+    }
+    if matches!(error.code(), Some("NOAUTH" | "WRONGPASS")) {
+        let message = "authentication with the sentinels failed; add `&sentinelPassword=..` to the \
+                       URL, and `&sentinelUsername=..` if they require a user";
+        return BackendError::new(BackendErrorKind::Denied, message).with_source(error);
+    }
+    let error = describe(error);
+    let message = format!("no sentinel reported the primary: {error}");
+    BackendError::new(error.kind(), message).with_source(error)
+}
+
+fn silent() -> BackendError {
+    BackendError::new(BackendErrorKind::Timeout, "no sentinel responded")
+}
+
+fn unreadable_answer() -> BackendError {
+    let message = "this endpoint is not a sentinel; use the sentinels' ports in the URL";
+    BackendError::new(BackendErrorKind::Configuration, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use redis::IntoConnectionInfo as _;
+
+    use super::*;
+
+    /// A sentinel that names the server at a port.
+    fn names(epoch: u64, port: u16) -> Heard {
+        let info = ("127.0.0.1", port).into_connection_info().expect("an address");
+        let address = Address::new(info, &RedisSettings::default()).expect("valid settings");
+        let named = NamedPrimary { epoch, address };
+        Heard { named: Some((named, Instant::now())), failure: None }
+    }
+
+    fn gone(heard: Heard) -> Heard {
+        let failure = BackendError::new(BackendErrorKind::Unreachable, "it is gone");
+        Heard { failure: Some(failure), ..heard }
+    }
+
+    fn port(all: &[Heard]) -> Option<u16> {
+        let primary = outcome(all)?.expect("a sentinel names one");
+        primary.name().rsplit_once(':')?.1.parse().ok()
+    }
+
+    #[test]
+    fn latest_configuration_counts() {
+        assert_eq!(port(&[names(3, 1), names(4, 2), names(3, 1)]), Some(2));
+        assert_eq!(port(&[Heard::default(), names(0, 1), gone(Heard::default())]), Some(1));
+        // Sentinels that disagree within one epoch do not make clients go to and fro.
+        assert_eq!(port(&[names(1, 1), names(1, 2)]), Some(1));
+        let others = [Heard::default(), gone(Heard::default())];
+        assert!(outcome(&others).is_none(), "one may still name it");
+    }
+
+    /// The one that is left may be cut off from the others, with the old primary.
+    #[test]
+    fn word_of_sentinel_outlives_it_for_a_while() {
+        assert_eq!(port(&[names(3, 1), gone(names(4, 2))]), Some(2));
+        let mut forgotten = gone(names(4, 2));
+        if let Some((_, at)) = &mut forgotten.named {
+            *at = Instant::from_nanos(0);
+        }
+        assert_eq!(port(&[names(3, 1), forgotten.clone()]), Some(1));
+        assert_eq!(port(&[forgotten]), Some(2), "no sentinel is there");
+    }
+
+    #[test]
+    fn failure_that_does_not_pass_is_told() {
+        let wrong = BackendError::new(BackendErrorKind::Configuration, "it has no such service");
+        let wrong = Heard { named: None, failure: Some(wrong) };
+        let outcome = outcome(&[gone(Heard::default()), wrong]);
+        let error = outcome.expect("all have failed").err().expect("none names a primary");
+        assert_eq!(error.kind(), BackendErrorKind::Configuration);
+    }
+}

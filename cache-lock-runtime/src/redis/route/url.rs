@@ -1,0 +1,288 @@
+//! Reads a URL.
+
+use std::sync::Arc;
+
+use redis::{
+    ConnectionAddr, ConnectionInfo, IntoConnectionInfo, ProtocolVersion, RedisConnectionInfo,
+};
+
+use super::{
+    query::{self, Query},
+    sentinel::Sentinels,
+};
+use crate::{
+    redis::node::{address::Address, server::Endpoint, settings::RedisSettings},
+    types::error::{BackendError, BackendErrorKind},
+    util::log,
+};
+
+/// Reads `redis://`, `rediss://`, `unix://` and `redis-sentinel://` URLs.
+pub(crate) fn parse(
+    url: &str,
+    settings: &RedisSettings,
+) -> Result<(Endpoint, Option<Arc<Sentinels>>), BackendError> {
+    if let Some(why) = unescaped(url) {
+        return Err(unreadable(url, why));
+    }
+    if let Some((scheme, rest)) = url.split_once(SENTINEL) {
+        // In a form, a `+` in the query would be a space.
+        let server = format!("{scheme}://{}", rest.replace('+', "%2B"));
+        let sentinels = Arc::new(behind_sentinels(url, &server, settings)?);
+        let endpoint = Endpoint {
+            name: sentinels.name(),
+            address: sentinels.template.clone(),
+            failover: Some(Arc::new(Arc::clone(&sentinels))),
+            sharded: Some(false),
+        };
+        return Ok((endpoint, Some(sentinels)));
+    }
+    let (info, query) = (connection_info(url, url, settings)?, Query::of(url));
+    let sharded = query.sharded().map_err(refused_url)?;
+    let address = Address::new(info, settings)?;
+    let name = address.name();
+    if let Some(parameters) = query.ignored(&address.info) {
+        log::warn!(
+            server = &*name,
+            parameters = &*parameters,
+            "unknown URL parameters are ignored"
+        );
+    }
+    Ok((Endpoint { name, address, failover: None, sharded }, None))
+}
+
+/// The settings of a connection to the server of a URL, which is a part of what the user has written.
+fn connection_info(
+    written: &str,
+    url: &str,
+    settings: &RedisSettings,
+) -> Result<ConnectionInfo, BackendError> {
+    let info = url.into_connection_info().map_err(|error| {
+        // Behind a dash comes the kind of the error, which is no news.
+        let why = error.to_string();
+        unreadable(written, why.split("- ").next().unwrap_or_default())
+    })?;
+    let tls_scheme = if written.contains(SENTINEL) { "rediss-sentinel" } else { "rediss" };
+    query::check(url, &info, tls_scheme, settings.database.is_some()).map_err(refused_url)?;
+    let mut redis = info.redis_settings().clone();
+    // Unless the URL asks for one of them itself.
+    if Query::of(url).get("protocol").is_none() {
+        redis = redis.set_protocol(ProtocolVersion::RESP3);
+    }
+    if let Some(database) = settings.database {
+        redis = redis.set_db(database.into());
+    }
+    Ok(info.set_redis_settings(redis))
+}
+
+fn refused_url(why: String) -> BackendError {
+    BackendError::new(BackendErrorKind::Configuration, format!("invalid URL: {why}"))
+}
+
+/// What tells the URL of sentinels from that of a server, which is the same without it.
+const SENTINEL: &str = "-sentinel://";
+const SENTINEL_PORT: u16 = 26379;
+const PARAMETERS: &str = "it has an unknown parameter; the parameters are `sentinelServiceName`, \
+                          `node`, `sentinelUsername`, `sentinelPassword` and `protocol`";
+
+/// The service of a URL whose host and `node`s are sentinels. Their own credentials are in the query; those before
+/// the host are for the servers.
+fn behind_sentinels(
+    written: &str,
+    url: &str,
+    settings: &RedisSettings,
+) -> Result<Sentinels, BackendError> {
+    let refused = |why: &str| unreadable(written, why);
+    let primary = connection_info(written, url, settings)?;
+    let parsed = redis::parse_redis_url(url).ok_or_else(|| refused("it is not a URL"))?;
+    let (mut service, mut user, mut password) = (None, None, None);
+    let mut nodes = Vec::new();
+    if let ConnectionAddr::Tcp(host, _) | ConnectionAddr::TcpTls { host, .. } = primary.addr() {
+        nodes.push((host.clone(), parsed.port().unwrap_or(SENTINEL_PORT)));
+    }
+    for (name, value) in parsed.query_pairs() {
+        match &*name {
+            "sentinelServiceName" => service = Some(value.into_owned()),
+            "sentinelUsername" => user = Some(value),
+            "sentinelPassword" => password = Some(value),
+            "node" => {
+                let node =
+                    node(&value).ok_or_else(|| refused("each `node` must be one `host:port`"))?;
+                if !nodes.contains(&node) {
+                    nodes.push(node);
+                }
+            }
+            "protocol" => {}
+            // It may be a part of a password, and is not shown.
+            _ => return Err(refused(PARAMETERS)),
+        }
+    }
+    let service = service.filter(|service| !service.is_empty()).ok_or_else(|| {
+        refused("`sentinelServiceName` is missing; set it to the name in `sentinel monitor`")
+    })?;
+    let mut own = RedisConnectionInfo::default().set_protocol(primary.redis_settings().protocol());
+    if let Some(user) = user {
+        own = own.set_username(user);
+    }
+    if let Some(password) = password {
+        own = own.set_password(password);
+    }
+    let primary = Address::new(primary, settings)?;
+    let sentinel = |(host, port)| {
+        let mut address = primary.at(host, port);
+        address.info = address.info.set_redis_settings(own.clone());
+        address.ignore_server_name();
+        address
+    };
+    let sentinels = nodes.into_iter().map(sentinel).collect();
+    Ok(Sentinels::new(service, sentinels, primary, settings))
+}
+
+fn node(text: &str) -> Option<(String, u16)> {
+    let (host, port) = match text.rsplit_once(':') {
+        Some((host, port)) if !text.ends_with(']') => (host, port.parse().ok()?),
+        _ => (text, SENTINEL_PORT),
+    };
+    let host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
+        Some(address) => address,
+        // An address of IPv6 stands in brackets.
+        None if host.contains(':') => return None,
+        None => host,
+    };
+    (!host.is_empty()).then(|| (host.to_owned(), port))
+}
+
+/// A user or password in which a character stands that ends its part of a URL. The rest would be taken
+/// for something else, and shown.
+fn unescaped(url: &str) -> Option<&'static str> {
+    if url.contains('#') {
+        return Some("a `#` in a user or password is written `%23`");
+    }
+    let (scheme, rest) = url.split_once("://")?;
+    if scheme.ends_with("unix") {
+        return None; // Its password is in the query, where these characters may stand.
+    }
+    let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
+    if query.contains('@') {
+        return Some(if scheme.ends_with("sentinel") {
+            "an `@` after the `?` is written `%40`, and a `?` in a user or password `%3F`"
+        } else {
+            "a `?` in a user or password is written `%3F`"
+        });
+    }
+    let (_, path) = address.split_once('/')?;
+    path.contains('@').then_some("a `/` in a user or password is written `%2F`")
+}
+
+/// Nothing of a URL that may hold a password is shown but its scheme: the password may stand anywhere.
+fn unreadable(url: &str, why: &str) -> BackendError {
+    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+    // Without an `@` what follows a colon is a port, or else a password that lacks its `@`.
+    let is_port =
+        |text: &str| text.split('/').next().is_none_or(|port| port.parse::<u16>().is_ok());
+    let is_plain = !url.contains(['@', '?', '#']) && rest.split(':').skip(1).all(is_port);
+    let hint = match scheme {
+        "rediss" | "rediss-sentinel" if !cfg!(feature = "tls-no-provider") => {
+            "for TLS, build cache-lock with the feature `tls`"
+        }
+        _ if scheme.contains("sentinel") => {
+            "expected `redis-sentinel://[user[:password]@]host[:port][/database]?sentinelServiceName=NAME[&node=host:port]..`, with a `node` for each further sentinel"
+        }
+        _ => {
+            "expected `redis://[user[:password]@]host[:port][/database]`, `rediss://..`, `unix:///path` or `redis-sentinel://..`"
+        }
+    };
+    let shown = match scheme {
+        _ if is_plain => format!("`{url}`"),
+        "redis" | "rediss" | "unix" | "redis+unix" | "redis-sentinel" | "rediss-sentinel" => {
+            format!("this `{scheme}://` URL")
+        }
+        _ => "this URL".to_owned(),
+    };
+    BackendError::new(
+        BackendErrorKind::Configuration,
+        format!("{shown} cannot be read as a Redis URL ({}); {hint}", why.trim()),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(url: &str) -> Result<Endpoint, BackendError> {
+        super::parse(url, &RedisSettings::default()).map(|(endpoint, _)| endpoint)
+    }
+
+    #[test]
+    fn passwords_are_left_out() {
+        for (url, server) in [
+            ("redis://127.0.0.1/", "redis://127.0.0.1:6379"),
+            ("redis://:hunter2@example.org:7000/3", "redis://example.org:7000/3"),
+            ("redis://ann:hunter2@example.org", "redis://ann@example.org:6379"),
+            ("redis://hunter2@example.org", "redis://example.org:6379"),
+            ("redis://hunter2:@example.org/3", "redis://example.org:6379/3"),
+            ("unix:///run/redis.sock?user=hunter2", "unix:///run/redis.sock"),
+            ("unix:///run/redis.sock?pass=hunter2&db=2", "unix:///run/redis.sock/2"),
+            (
+                "redis-sentinel://ann:hunter2@example.org/3?sentinelServiceName=main\
+                 &node=b.org:7000&node=[::1]&sentinelPassword=hunter2",
+                "redis-sentinel://example.org:26379?sentinelServiceName=main",
+            ),
+        ] {
+            assert_eq!(parse(url).map(|endpoint| endpoint.name).ok().as_deref(), Some(server));
+        }
+        for url in [
+            "http://ann:hunter2@example.org/",
+            "redis://ann:hunter2@example.org/not-a-number",
+            "redis://ann:hunt@er2@[::1",
+            "ann:hunter2@example.org",
+            "unix:///run/redis.sock?pass=hunter2&db=x",
+            "redis://:hunter2@",
+            "redis://:hunt#er2@example.org",
+            "redis://ann:1234#hunter2@example.org",
+            "redis://ann:1234?hunter2@example.org",
+            "redis://:hunt?er2@example.org",
+            "redis://:hunt/er2@example.org",
+            "redis://ann:1234/hunter2@example.org",
+            "valkey://ann:1234/hunter2@example.org",
+            "redis://:p@hunt/w#rd@example.org",
+            "redis+sentinel://:hunter2@example.org/main",
+            "redis-sentinel://:hunter2@example.org",
+            "redis-sentinel://:hunter2@example.org?sentinelServiceName=",
+            "redis-sentinel://example.org?sentinelServiceName=main&sentinelPassword=hunt@er2",
+            "redis-sentinel://example.org?sentinelServiceName=main&sentinelPasword=hunter2",
+            "redis-sentinel://:hunter2@example.org?sentinelServiceName=main&node=b.org:x",
+            "redis-sentinel://:hunter2@example.org?sentinelServiceName=main&node=::1",
+        ] {
+            let error = parse(url).err().map(|error| format!("{error} {error:?}"));
+            let error = error.unwrap_or_else(|| panic!("{url} is refused"));
+            let form = if url.contains("sentinel") { "redis-sentinel://" } else { "redis://" };
+            let expected = format!("expected `{form}");
+            assert!(!error.contains("hunt") && error.contains(&expected), "{error}");
+        }
+    }
+
+    /// A character is taken as it stands, or the error says how it is written.
+    #[test]
+    fn each_character_of_a_password_is_read_or_explained() {
+        for character in (' '..='~').filter(|character| !character.is_ascii_alphanumeric()) {
+            let password = format!("hun{character}ter2");
+            for url in [
+                format!("redis://:{password}@example.org/1"),
+                format!("redis://ann:{password}@example.org/1"),
+            ] {
+                match parse(&url) {
+                    Ok(parsed) => {
+                        let settings = parsed.address.info.redis_settings();
+                        assert_eq!(settings.password(), Some(&*password), "{url}");
+                        assert!(!parsed.name.contains("ter2"), "{}", parsed.name);
+                    }
+                    Err(error) => {
+                        let written = format!("is written `%{:02X}`", u32::from(character));
+                        assert!(error.to_string().contains(&written), "{url}: {error}");
+                        assert!(!error.to_string().contains("ter2"), "{error}");
+                    }
+                }
+            }
+        }
+    }
+}

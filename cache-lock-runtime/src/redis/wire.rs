@@ -1,0 +1,7 @@
+//! What a manager and Redis exchange: scripts, their arguments, and their replies.
+//!
+//! Processes of earlier releases share the records, so their format is frozen: see `docs/protocol.md#records`.
+
+pub(crate) mod call;
+pub(crate) mod reply;
+mod script;

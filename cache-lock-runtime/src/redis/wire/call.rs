@@ -1,0 +1,314 @@
+//! Builds the commands for requests.
+
+use std::time::Duration;
+
+use redis::{Cmd, RedisWrite, ToRedisArgs};
+
+use super::script::{LuaScript, SCRIPTS};
+#[cfg(feature = "serde")]
+use crate::store::values::ValueName;
+use crate::{
+    protocol::messages::{AcquireRequest, Adoption, Extension, ReleaseRequest, RequestKind},
+    types::{
+        key::{LockKey, RecordName},
+        owner::OwnerToken,
+    },
+    util::clock::Instant,
+};
+
+/// What the user's scripts may do.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rights {
+    /// Count the subscribers of a channel.
+    pub(crate) counts: bool,
+    /// Read a record, without which no lock can be released.
+    pub(crate) reads: bool,
+}
+
+/// How long a grant lasts that is not claimed: its manager may have been stopped. The scripts know it.
+const CLAIM: Duration = Duration::from_millis(500);
+
+/// The room that all but the keys and tokens of a call take: its name, the hash, numbers.
+const OVERHEAD: usize = 80;
+/// The room that a name beside a key takes more than twice the key.
+const SUFFIX: usize = 12;
+/// The room that most names beside a key fit into.
+const NAME: usize = 128;
+/// A token's form and random part, and the host and process of most.
+const TOKEN: usize = 64;
+
+/// A single flight's value may be large and delay the renewals behind it, so it counts as this many locks.
+#[cfg(feature = "serde")]
+const VALUE_WEIGHT: usize = 16;
+
+/// A call of a script, or a plain command, to be sent as often as needed.
+#[derive(Clone)]
+pub(crate) struct Call {
+    script: Option<&'static LuaScript>,
+    /// Names the script by its hash: a server that does not know it refuses the call.
+    pub(crate) command: Cmd,
+    /// An error inside the response is that of one lock, and the script has taken the locks before it.
+    pub(crate) may_fail_in_part: bool,
+    /// The number of locks, as a measure of the server's work.
+    pub(crate) weight: usize,
+}
+
+impl Call {
+    /// Begins a call with so many keys. `text`: the length of its keys and tokens, about. What follows is
+    /// written in place.
+    fn new(script: &'static LuaScript, keys: usize, arguments: usize, text: usize) -> Self {
+        let mut command = Cmd::with_capacity(3 + keys + arguments, OVERHEAD + text);
+        command.arg("EVALSHA").arg(&script.hash).arg(keys);
+        Self { script: Some(script), command, may_fail_in_part: false, weight: 1 }
+    }
+
+    pub(crate) fn plain(command: Cmd) -> Self {
+        Self { script: None, command, may_fail_in_part: false, weight: 1 }
+    }
+
+    fn arg(&mut self, argument: impl ToRedisArgs) -> &mut Self {
+        self.command.arg(argument);
+        self
+    }
+
+    /// The names of records beside locks.
+    fn record_names<'k>(&mut self, names: impl IntoIterator<Item = RecordName<'k>>) -> &mut Self {
+        let mut text = String::with_capacity(NAME);
+        for name in names {
+            text.clear();
+            name.push_to(&mut text);
+            self.command.write_arg(text.as_bytes());
+        }
+        self
+    }
+
+    /// A request for a lock. `wait`: its token joins the waiting list if the lock is taken. A user without the
+    /// right to read the record could not release it, so the script reads it first, as for a token on the
+    /// list.
+    pub(crate) fn acquire(request: &AcquireRequest, wait: bool, rights: Rights) -> Self {
+        let AcquireRequest { key, token, kind, expire, block, .. } = request;
+        if matches!(kind, RequestKind::Plain) && rights.reads {
+            return Self::set(key, token, *expire);
+        }
+        let old = match kind {
+            RequestKind::Pass(old) => Some(old),
+            _ => None,
+        };
+        let script = if old.is_some() { &SCRIPTS.pass } else { &SCRIPTS.acquire };
+        let tokens = 1 + usize::from(old.is_some());
+        let mut call = Self::new(script, 3, 7, room(key, 2) + TOKEN * tokens);
+        call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]);
+        call.arg(token.as_str()).arg(milliseconds(*expire));
+        let listed = matches!(kind, RequestKind::Again | RequestKind::Claim) || !rights.reads;
+        // Each argument costs the server as much as a tenth of a command.
+        if *block == 1 && wait && !listed && old.is_none() {
+            return call;
+        }
+        call.arg(*block).arg(wait);
+        match old {
+            Some(old) => {
+                call.arg(old.token.as_str()).arg(claim(old)).uncounted(rights);
+            }
+            None if listed => {
+                call.arg(if matches!(kind, RequestKind::Claim) { 2 } else { 1 });
+            }
+            None => {}
+        }
+        call
+    }
+
+    /// Requests for several locks, which differ in their keys alone.
+    pub(crate) fn acquire_all(requests: &[&AcquireRequest]) -> Self {
+        let keys = requests.iter().map(|request| &request.key);
+        let text = keys.clone().map(|key| room(key, 1)).sum::<usize>() + TOKEN;
+        let mut call = Self::new(&SCRIPTS.acquire_all, 2 * requests.len(), 3, text);
+        call.may_fail_in_part = true;
+        call.locks(keys.clone()).record_names(keys.map(LockKey::fence_key));
+        if let Some(first) = requests.first() {
+            debug_assert!(requests.iter().all(|request| request.token == first.token));
+            call.arg(first.token.as_str()).arg(milliseconds(first.expire));
+            if first.block != 1 {
+                call.arg(first.block);
+            }
+        }
+        call
+    }
+
+    fn locks<'k>(&mut self, keys: impl Iterator<Item = &'k LockKey>) -> &mut Self {
+        for key in keys {
+            self.arg(key.as_str());
+        }
+        self
+    }
+
+    /// Takes the lock if it is free.
+    fn set(key: &LockKey, token: &OwnerToken, expire: Duration) -> Self {
+        let command = Cmd::with_capacity(6, OVERHEAD + key.as_str().len() + TOKEN);
+        let mut call = Self::plain(command);
+        call.arg("SET").arg(key.as_str()).arg(token.as_str());
+        call.arg("NX").arg("PX").arg(milliseconds(expire));
+        call
+    }
+
+    pub(crate) fn extend(leases: &[Extension]) -> Self {
+        let text = leases.iter().map(|lease| room(&lease.key, 0) + TOKEN + 16).sum();
+        let mut call = Self::new(&SCRIPTS.extend, leases.len(), 2 * leases.len(), text);
+        for lease in leases {
+            call.arg(lease.key.as_str());
+        }
+        for lease in leases {
+            call.arg(lease.token.as_str()).arg(milliseconds(lease.expire));
+        }
+        call
+    }
+
+    pub(crate) fn release(key: &LockKey, request: &ReleaseRequest, rights: Rights) -> Self {
+        // A try that comes late keeps the lock for the rest of its time.
+        let kept = request.keeps.map(|until| until - Instant::now()).filter(|rest| !rest.is_zero());
+        let script = if kept.is_some() { &SCRIPTS.keep } else { &SCRIPTS.release };
+        let mut call = Self::new(script, 2, 3, room(key, 1) + TOKEN);
+        call.arg(key.as_str()).record_names([key.waiting_key()]);
+        call.arg(request.token.as_str());
+        if let Some((rest, until)) = kept.zip(request.keeps) {
+            call.arg(milliseconds(rest)).arg(request.token.kept(key, until));
+            return call;
+        }
+        let claim = claim(request);
+        if claim != milliseconds(CLAIM) || !rights.counts {
+            call.arg(claim).uncounted(rights);
+        }
+        call
+    }
+
+    /// Releases the locks whose records are unmarked. That needs no waiting list, whose names would double the keys.
+    pub(crate) fn release_unmarked(requests: &[(&LockKey, &ReleaseRequest)]) -> Self {
+        let tokens = distinct_tokens(requests);
+        let text =
+            requests.iter().map(|(key, _)| room(key, 0)).sum::<usize>() + TOKEN * tokens.len();
+        let mut call = Self::new(&SCRIPTS.release_unmarked, requests.len(), tokens.len(), text);
+        call.locks(requests.iter().map(|(key, _)| *key));
+        for (_, request) in tokens {
+            call.arg(request.token.as_str());
+        }
+        call
+    }
+
+    /// The same call with the script's text in place of its hash.
+    pub(crate) fn with_script(self) -> Self {
+        let command = self.in_full().unwrap_or(self.command);
+        Self { script: None, command, ..self }
+    }
+
+    /// Releases one lock or several.
+    pub(crate) fn release_any(ended: &[(LockKey, ReleaseRequest)], rights: Rights) -> Self {
+        match ended {
+            [(key, request)] => Self::release(key, request, rights),
+            _ => Self::release_all(
+                &ended.iter().map(|(key, request)| (key, request)).collect::<Vec<_>>(),
+                rights,
+            ),
+        }
+    }
+
+    /// The releases of several locks, whose claims are as long.
+    pub(crate) fn release_all(requests: &[(&LockKey, &ReleaseRequest)], rights: Rights) -> Self {
+        let tokens = distinct_tokens(requests).len();
+        let keys = requests.iter().map(|(key, _)| *key);
+        let text = keys.clone().map(|key| room(key, 1)).sum::<usize>() + TOKEN * tokens;
+        let mut call = Self::new(&SCRIPTS.release_all, 2 * requests.len(), 2 + tokens, text);
+        call.weight = requests.len();
+        call.locks(keys.clone()).record_names(keys.map(LockKey::waiting_key));
+        call.arg(requests.iter().map(|(_, request)| claim(request)).min().unwrap_or_default());
+        call.arg(!rights.counts);
+        for (_, request) in requests.iter().take(tokens) {
+            call.arg(request.token.as_str());
+        }
+        call
+    }
+
+    pub(crate) fn adopt(adoption: &Adoption) -> Self {
+        let Adoption { key, ticket, token, expire } = adoption;
+        let mut call = Self::new(&SCRIPTS.adopt, 3, 3, room(key, 2) + 2 * TOKEN);
+        call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]);
+        call.arg(token.as_str()).arg(milliseconds(*expire)).arg(&**ticket);
+        call
+    }
+
+    pub(crate) fn find(key: &LockKey) -> Self {
+        let mut call = Self::new(&SCRIPTS.find, 1, 0, room(key, 0));
+        call.arg(key.as_str());
+        call
+    }
+
+    pub(crate) fn force(key: &LockKey, token: &[u8]) -> Self {
+        let mut call = Self::new(&SCRIPTS.force, 3, 1, room(key, 2) + token.len());
+        call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]).arg(token);
+        call
+    }
+
+    #[cfg(feature = "serde")]
+    pub(crate) fn record(
+        name: &ValueName,
+        token: &OwnerToken,
+        text: &str,
+        lasts: Duration,
+    ) -> Self {
+        let mut call = Self::new(&SCRIPTS.record, 2, 3, room(&name.key, 1) + TOKEN + text.len());
+        call.arg(name.key.as_str()).arg(name.in_redis());
+        call.arg(token.as_str()).arg(milliseconds(lasts)).arg(text);
+        Self { weight: VALUE_WEIGHT, ..call }
+    }
+
+    /// Reads a single flight's value, and with `aged` also its remaining time.
+    #[cfg(feature = "serde")]
+    pub(crate) fn recorded(name: &ValueName, aged: bool) -> Self {
+        let mut call = match aged {
+            true => Self::new(&SCRIPTS.recorded, 1, 0, room(&name.key, 1)),
+            false => Self::plain(redis::cmd("GET")),
+        };
+        call.arg(name.in_redis());
+        Self { weight: VALUE_WEIGHT, ..call }
+    }
+
+    /// The last argument of the scripts that grant, left out where the user may count subscribers.
+    fn uncounted(&mut self, rights: Rights) {
+        if !rights.counts {
+            self.arg(1);
+        }
+    }
+
+    /// The call that carries the script, and makes it known. `None` for a plain command.
+    pub(crate) fn in_full(&self) -> Option<Cmd> {
+        let mut in_full = redis::cmd("EVAL");
+        in_full.arg(self.script?.source);
+        for argument in self.command.args_iter().skip(2) {
+            if let redis::Arg::Simple(argument) = argument {
+                in_full.arg(argument);
+            }
+        }
+        Some(in_full)
+    }
+}
+
+/// The requests whose tokens a script needs: only the first, if all have the same.
+fn distinct_tokens<'a, K>(
+    requests: &'a [(K, &'a ReleaseRequest)],
+) -> &'a [(K, &'a ReleaseRequest)] {
+    let is_shared = requests.windows(2).all(|pair| pair[0].1.token == pair[1].1.token);
+    if is_shared { &requests[..requests.len().min(1)] } else { requests }
+}
+
+/// About what a key and so many names beside it take.
+fn room(key: &LockKey, beside: usize) -> usize {
+    (1 + 2 * beside) * key.as_str().len() + beside * SUFFIX
+}
+
+/// Rounds up: a lease is never shorter on the server than its holder believes.
+pub(crate) fn milliseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
+}
+
+/// How long the claim of a grant lasts that a release makes. A yield makes none: 0.
+fn claim(release: &ReleaseRequest) -> u64 {
+    milliseconds(if release.yields { Duration::ZERO } else { release.expire.min(CLAIM) })
+}

@@ -1,0 +1,22 @@
+-- Deletes the records that are their owners' and unmarked. That is the usual end of a lease, and it needs no waiting list.
+--
+-- KEYS  the locks
+-- ARGV  the owner token of each lock, or one token for all
+--
+-- Returns the positions of the locks that it has left alone. They need release_all.lua.
+
+local records, unmarked, left = redis.pcall('MGET', unpack(KEYS)), {}, {}
+for place, lock in ipairs(KEYS) do
+  -- A user who may not call MGET has no records yet.
+  if (records[place] or redis.pcall('GET', lock)) == (ARGV[place] or ARGV[1]) then
+    unmarked[#unmarked + 1] = lock
+  else
+    left[#left + 1] = place
+  end
+end
+if unmarked[1] and type(redis.pcall('DEL', unpack(unmarked))) == 'table' then
+  for place = 1, #KEYS do
+    left[place] = place
+  end
+end
+return left

@@ -1,0 +1,145 @@
+//! Reads replies and pushes. Each function returns `None` for a value that no script returns.
+
+use std::time::Duration;
+
+use redis::Value;
+
+#[cfg(feature = "serde")]
+use crate::store::values::StoredValue;
+use crate::{
+    protocol::messages::{AcquireResponse, Extended, Push},
+    store::FoundRecord,
+    types::{
+        fence::Numbers,
+        key::LockKey,
+        owner::{is_kept, is_retainable, process_in, process_of},
+    },
+    util::clock::Instant,
+};
+
+/// The reply to `acquire`.
+pub(crate) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireResponse> {
+    let got = |numbers, others| Some(AcquireResponse::Got { numbers, sent_at, others });
+    let reply = match value {
+        Value::Array(reply) => &reply[..],
+        Value::Okay => return got(Numbers::NONE, false),
+        Value::Nil => return Some(AcquireResponse::Taken),
+        Value::BulkString(number) => return got(read_numbers(number, 1)?, false),
+        _ => return None,
+    };
+    match reply {
+        [Value::Int(1), Value::Nil, Value::Int(0), Value::Int(others)] => {
+            got(Numbers::NONE, *others > 0)
+        }
+        [Value::Int(1), Value::BulkString(high), Value::Int(count), Value::Int(others)] => {
+            got(read_numbers(high, *count)?, *others > 0)
+        }
+        [Value::Int(0), Value::Int(remaining), holder, Value::Int(listed)] => {
+            let remaining = u64::try_from(*remaining).ok().map(Duration::from_millis);
+            let token = match holder {
+                Value::BulkString(token) => Some(str::from_utf8(token).ok()?),
+                _ => None,
+            };
+            let (retains, kept) = (token.is_some_and(is_retainable), token.is_some_and(is_kept));
+            let holder = token.map(|token| process_of(token).into());
+            Some(AcquireResponse::Busy { remaining, holder, listed: *listed == 1, retains, kept })
+        }
+        [Value::Int(2), Value::Int(listed), Value::Int(_)] => {
+            Some(AcquireResponse::Free { listed: *listed == 1 })
+        }
+        _ => None,
+    }
+}
+
+/// The numbers that a script has reserved: the highest as text, and their count.
+fn read_numbers(high: &[u8], count: i64) -> Option<Numbers> {
+    let high: i64 = str::from_utf8(high).ok()?.parse().ok()?;
+    (0 < count && count <= high && high < 1 << 53).then(|| Numbers::new(high - count + 1, high))
+}
+
+/// The reply to `extend` of so many leases.
+pub(crate) fn read_extended(value: &Value, leases: usize) -> Option<Vec<Extended>> {
+    let extended = |value: &Value| match value {
+        Value::Int(1) => Some(Extended::Kept),
+        Value::Int(0) => Some(Extended::Gone),
+        _ => None,
+    };
+    match value {
+        Value::Array(kept) if kept.len() == leases => kept.iter().map(extended).collect(),
+        _ => None,
+    }
+}
+
+/// The reply to `release`: whether the lock was the owner's.
+pub(crate) fn read_released(value: &Value) -> Option<bool> {
+    match value {
+        Value::Int(1 | 2) => Some(true),
+        Value::Int(0) => Some(false),
+        _ => None,
+    }
+}
+
+/// Whether a reply to `acquire` or `release` says that the user may not read the
+/// waiting list, or not publish.
+pub(crate) fn tells_of_denial(value: &Value) -> bool {
+    match value {
+        Value::Int(2) => true,
+        Value::Array(reply) => matches!(
+            &reply[..],
+            [Value::Int(1), _, _, Value::Int(-1)] | [Value::Int(2), _, Value::Int(1)]
+        ),
+        _ => false,
+    }
+}
+
+/// The reply to `release_unmarked`: for each lock, whether the script has left it alone.
+pub(crate) fn read_unhandled(value: &Value, locks: usize) -> Option<Vec<bool>> {
+    let mut unhandled = vec![false; locks];
+    for place in value.as_sequence()? {
+        let Value::Int(place) = place else { return None };
+        *unhandled.get_mut(usize::try_from(place - 1).ok()?)? = true;
+    }
+    Some(unhandled)
+}
+
+/// The reply to `find` for a lock that is taken.
+pub(crate) fn read_record(value: &Value) -> Option<FoundRecord> {
+    let [Value::BulkString(record), Value::Int(remaining)] = value.as_sequence()? else {
+        return None;
+    };
+    // A waiter may mark the record at any time.
+    let token = record.strip_suffix(b"+").unwrap_or(record).to_vec();
+    let process = str::from_utf8(&token).ok().and_then(process_in).map(str::to_owned);
+    let remaining = u64::try_from(*remaining).ok().map(Duration::from_millis);
+    Some(FoundRecord { token, process, remaining })
+}
+
+/// The reply to `recorded` for a value that exists. Gives back a reply that it cannot read.
+#[cfg(feature = "serde")]
+pub(crate) fn read_value(mut value: Value) -> Result<StoredValue, Value> {
+    if let Value::BulkString(text) = value {
+        return Ok(StoredValue { text, remaining: Duration::ZERO });
+    }
+    if let Value::Array(pair) = &mut value
+        && let [Value::BulkString(text), Value::Int(left)] = &mut pair[..]
+    {
+        // A record without an expiry is not ours, but it has not expired.
+        let remaining = u64::try_from(*left).map_or(Duration::MAX, Duration::from_millis);
+        return Ok(StoredValue { text: std::mem::take(text), remaining });
+    }
+    Err(value)
+}
+
+/// Reads what the scripts publish: a word, a token and a key.
+pub(crate) fn read_push(message: &Value) -> Option<Push> {
+    let Value::BulkString(text) = message else { return None };
+    let (what, rest) = str::from_utf8(text).ok()?.split_once(' ')?;
+    let (token, key) = rest.split_once(' ')?;
+    let (token, key) = (token.to_owned(), LockKey::from(key));
+    match what {
+        "grant" => Some(Push::Grant { key, token }),
+        "demand" => Some(Push::Demand { key, token }),
+        "yielded" => Some(Push::Yielded { key, token }),
+        _ => None,
+    }
+}

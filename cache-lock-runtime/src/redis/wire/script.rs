@@ -1,0 +1,69 @@
+//! The scripts.
+
+use std::sync::LazyLock;
+
+use redis::Script;
+
+pub(super) static SCRIPTS: LazyLock<Scripts> = LazyLock::new(Scripts::new);
+
+/// A script, known to the server by its SHA-1 once it has run there.
+pub(super) struct LuaScript {
+    pub(super) source: &'static str,
+    pub(super) hash: String,
+}
+
+pub(super) struct Scripts {
+    pub(super) acquire: LuaScript,
+    pub(super) acquire_all: LuaScript,
+    pub(super) pass: LuaScript,
+    pub(super) extend: LuaScript,
+    pub(super) release: LuaScript,
+    pub(super) release_all: LuaScript,
+    pub(super) release_unmarked: LuaScript,
+    pub(super) keep: LuaScript,
+    pub(super) find: LuaScript,
+    pub(super) force: LuaScript,
+    pub(super) adopt: LuaScript,
+    #[cfg(feature = "serde")]
+    pub(super) record: LuaScript,
+    #[cfg(feature = "serde")]
+    pub(super) recorded: LuaScript,
+}
+
+macro_rules! script {
+    ($($part:literal),+) => {
+        LuaScript::new(concat!($(include_str!(concat!("lua/", $part, ".lua"))),+))
+    };
+}
+
+impl Scripts {
+    fn new() -> Self {
+        Self {
+            acquire: script!(
+                "fence", "free", "claim", "drop", "tell", "waiting", "mark", "ask", "acquire"
+            ),
+            acquire_all: script!("drop", "fence", "acquire_all"),
+            pass: script!("drop", "tell", "grant", "fence", "waiting", "mark", "ask", "pass"),
+            extend: script!("extend"),
+            release: script!("unmarked", "drop", "tell", "grant", "release"),
+            release_all: script!("drop", "tell", "grant", "release_all"),
+            release_unmarked: script!("release_unmarked"),
+            keep: script!("keep"),
+            find: script!("find"),
+            force: script!("drop", "tell", "grant", "fence", "force"),
+            adopt: script!("fence", "adopt"),
+            #[cfg(feature = "serde")]
+            record: script!("record"),
+            #[cfg(feature = "serde")]
+            recorded: script!("recorded"),
+        }
+    }
+}
+
+impl LuaScript {
+    fn new(source: &'static str) -> Self {
+        // Only its hash is of use: `redis::Script` answers NOSCRIPT by SCRIPT LOAD and another
+        // EVALSHA, which fails again if the scripts are flushed in between.
+        Self { source, hash: Script::new(source).get_hash().to_owned() }
+    }
+}

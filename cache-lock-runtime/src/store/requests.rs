@@ -1,0 +1,63 @@
+//! The requests that a store owns, as the store sees them.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use crate::{
+    protocol::messages::{
+        AcquireError, AcquireRequest, AcquireResponse, ReleaseOutcome, ReleaseRequest,
+    },
+    types::{error::BackendError, key::LockKey},
+    util::clock::Instant,
+};
+
+/// A request for a lock, and the receiver of its response.
+pub(crate) trait Acquisition: Send + Sync {
+    fn request(&self) -> &AcquireRequest;
+
+    /// The store calls [`Progress::begin`] before it sends or completes the request.
+    fn progress(&self) -> &Progress;
+
+    /// May submit further requests, so the store holds none of its mutexes meanwhile.
+    fn complete(&self, result: Result<AcquireResponse, AcquireError>);
+}
+
+/// The end of a lease or of a wait, and the receiver of its outcome.
+pub(crate) trait Release: Send + Sync {
+    fn key(&self) -> &LockKey;
+
+    fn request(&self) -> &ReleaseRequest;
+
+    /// An attempt has failed. The store goes on trying.
+    fn failed(&self, error: &BackendError);
+
+    /// Called once. `None` if the record expired before the server responded.
+    fn complete(&self, outcome: Option<ReleaseOutcome>);
+}
+
+/// Decides the race between sending a queued request and withdrawing it.
+#[derive(Debug, Default)]
+pub(crate) struct Progress(AtomicU64);
+
+const QUEUED: u64 = 0;
+const WITHDRAWN: u64 = u64::MAX;
+
+impl Progress {
+    /// Marks the request as sent. Returns false if it was withdrawn.
+    pub(crate) fn begin(&self, now: Instant) -> bool {
+        self.leave_queue(now.as_nanos().max(1))
+    }
+
+    /// Returns true if the request had not been sent, and now never will be.
+    pub(crate) fn withdraw(&self) -> bool {
+        self.leave_queue(WITHDRAWN)
+    }
+
+    pub(crate) fn sent_at(&self) -> Option<Instant> {
+        let state = self.0.load(Ordering::Acquire);
+        (state != QUEUED && state != WITHDRAWN).then(|| Instant::from_nanos(state))
+    }
+
+    fn leave_queue(&self, state: u64) -> bool {
+        self.0.compare_exchange(QUEUED, state, Ordering::AcqRel, Ordering::Acquire).is_ok()
+    }
+}

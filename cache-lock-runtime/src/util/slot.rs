@@ -1,0 +1,52 @@
+//! A value that one thread delivers and another awaits.
+
+use std::{
+    future::poll_fn,
+    mem,
+    task::{Poll, Waker},
+};
+
+use super::{mutex::Mutex, signal::wake_all};
+
+/// Unlike a channel of tokio, it survives a waker that panics.
+#[derive(Debug)]
+pub(crate) struct Slot<T>(Mutex<(Option<T>, Option<Waker>)>);
+
+impl<T> Default for Slot<T> {
+    fn default() -> Self {
+        Self(Mutex::new((None, None)))
+    }
+}
+
+impl<T> Slot<T> {
+    /// Replaces a value that was not taken yet.
+    pub(crate) fn put(&self, value: T) {
+        let (_, waker) = mem::replace(&mut *self.0.lock(), (Some(value), None));
+        wake_all(waker);
+    }
+
+    pub(crate) fn try_take(&self) -> Option<T> {
+        self.0.lock().0.take()
+    }
+
+    /// Yields at least once, so that a loop of requests to a fast server leaves its thread to other tasks.
+    pub(crate) fn take(&self) -> impl Future<Output = T> {
+        let mut has_yielded = false;
+        poll_fn(move |context| {
+            // Cloned and dropped outside of the mutex, since both run the caller's code.
+            let mut waker = Some(context.waker().clone());
+            let mut state = self.0.lock();
+            if let Some(value) = state.0.take_if(|_| has_yielded) {
+                return Poll::Ready(value);
+            }
+            has_yielded = true;
+            if state.0.is_none() {
+                mem::swap(&mut state.1, &mut waker);
+            } else {
+                drop(state);
+                wake_all(waker);
+            }
+            Poll::Pending
+        })
+    }
+}

@@ -1,0 +1,87 @@
+#!/usr/bin/env python3
+"""Fails if sibling modules of a crate import each other in a cycle, or if protocol/ uses I/O, a clock or a mutex.
+
+An import counts for the two modules at which its source and its target part. A child may use its parent's items: that
+is how an `impl` is split over several files. Test code is left out.
+"""
+
+import re
+import sys
+from collections import defaultdict
+from collections.abc import Iterator
+from graphlib import CycleError, TopologicalSorter
+from pathlib import Path
+
+Module = tuple[str, ...]
+
+ROOT = Path(__file__).resolve().parent.parent
+CRATES = ["cache-lock-runtime", "cache-lock-macros", "cache-lock-cli", "tests/fault-lab"]
+TESTS = {"tests", "replay", "view", "snapshots"}
+IMPURE = re.compile(r"\btokio\b|\bredis::|\bMutex\b|Instant::now|\.elapsed\(")
+
+
+def sources(crate: str) -> Iterator[tuple[Module, str]]:
+    """Yields each module of a crate with its code, without comments and tests."""
+    folder = ROOT / crate / "src"
+    for path in sorted(folder.rglob("*.rs")):
+        module = path.relative_to(folder).with_suffix("").parts
+        if TESTS.isdisjoint(module):
+            code = re.sub(r"//.*", "", path.read_text().split("\nmod tests {")[0])
+            yield (() if module in [("lib",), ("main",)] else module), code
+
+
+def paths(code: str) -> Iterator[Module]:
+    """Yields the paths that start with `crate`, `super` or `self`, with their braces expanded."""
+    for start in re.finditer(r"(?<![\w:$])(?<!pub\(in )(?:crate|super|self)::", code):
+        prefixes: list[Module] = []
+        path: Module = ()
+        for token in re.finditer(r"\w+|::|\S", code[start.start() :]):
+            word = token.group()
+            if word == "{" and (prefixes or code[start.start() + token.start() - 1] == ":"):
+                prefixes.append(path)
+            elif word in ",}" and prefixes:
+                yield path
+                path = prefixes[-1] if word == "," else prefixes.pop()
+            elif word.isidentifier():
+                path += (word,)
+            elif word != "::":
+                yield path
+                break
+
+
+def resolve(module: Module, path: Module) -> Module:
+    for part in path:
+        if part == "crate":
+            module = ()
+        elif part == "super":
+            module = module[:-1]
+        elif part != "self":
+            module += (part,)
+    return module
+
+
+def problems(crate: str) -> Iterator[str]:
+    modules = dict(sources(crate))
+    imports: dict[Module, set[Module]] = defaultdict(set)
+    for module, code in modules.items():
+        if module[:1] == ("protocol",) and (found := IMPURE.search(code)):
+            yield f"{crate}: {'::'.join(module)} uses `{found.group()}`"
+        for path in paths(code):
+            target = resolve(module, path)
+            depth = next((n for n, pair in enumerate(zip(module, target), 1) if pair[0] != pair[1]), 0)
+            if depth and target[:depth] in modules:
+                imports[module[:depth]].add(target[:depth])
+    try:
+        TopologicalSorter(imports).prepare()
+    except CycleError as error:
+        yield f"{crate}: import cycle: " + " -> ".join("::".join(module) for module in reversed(error.args[1]))
+
+
+def main() -> None:
+    found = [problem for crate in CRATES for problem in problems(crate)]
+    if found:
+        sys.exit("\n".join(found))
+
+
+if __name__ == "__main__":
+    main()
