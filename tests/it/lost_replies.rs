@@ -138,7 +138,9 @@ async fn unanswered_request_is_taken_back_and_made_anew() {
     });
     wait_until("it is granted", || network.record() != "(nil)");
     let first = network.record();
-    wait_until("it is taken back", || network.record() == "(nil)");
+    // The next request follows on the same connection, and is taken back before that is given up.
+    wait_until("the manager reconnects", || proxy.accepted() > 1);
+    wait_until("all are taken back", || network.record() == "(nil)");
     proxy.pass();
     let guard = acquire.await.expect("no panic").expect("the network is back");
     let calls = monitor.calls(server);

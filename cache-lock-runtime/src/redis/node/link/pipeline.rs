@@ -280,6 +280,22 @@ impl Pipeline {
         finished
     }
 
+    /// Takes out all acquisitions before the connection is given up, so that their take-backs can still follow them. The
+    /// server may be executing requests although its replies do not arrive.
+    pub(super) fn take_acquisitions(&mut self) -> Vec<Finished> {
+        let is_acquisition =
+            |request: &mut Request| matches!(request, Request::Acquire(_) | Request::AcquireSet(_));
+        let take = |sent: &mut Sent| {
+            let request = sent.request.take_if(is_acquisition)?;
+            let reply = Err(Failure::overdue());
+            Some(Finished {
+                request,
+                exchange: Exchange { reply, sent_at: sent.sent_at, connection: self.number },
+            })
+        };
+        self.in_flight.iter_mut().filter_map(take).collect()
+    }
+
     /// When the connection counts as dead unless a reply arrives.
     pub(super) fn dead_at(&self, attempt: Duration) -> Instant {
         let Some(oldest) = self.in_flight.front() else { return Instant::FAR };

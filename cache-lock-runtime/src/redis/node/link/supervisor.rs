@@ -298,12 +298,15 @@ impl Supervisor {
             link.spawn_reader(reader);
             return false;
         }
-        let overdue = pipeline.take_overdue(now);
+        let mut overdue = pipeline.take_overdue(now);
         let dead_at = pipeline.dead_at(link.server.settings.attempt);
         state.alarm =
             pipeline.next_due(state.hosting.is_lent()).min(dead_at).max(now + SEARCH_PAUSE);
-        drop((state, slot));
         let is_silent = dead_at <= now;
+        if is_silent {
+            overdue.extend(pipeline.take_acquisitions());
+        }
+        drop((state, slot));
         link.complete(overdue);
         if is_silent {
             // The take-backs still go behind their requests.
