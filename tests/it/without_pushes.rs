@@ -1,6 +1,6 @@
 //! Waiting where there are no pushes: the server is asked again and again.
 
-use std::{thread, time::Duration};
+use std::time::Duration;
 
 use cache_lock::{LockError, LockManager, LockManagerBuilder, LockOptions};
 use test_support::{Proxy, RedisServer, wait_until};
@@ -214,21 +214,15 @@ async fn holder_that_cannot_publish_says_so_by_its_token() {
     assert_eq!(tells(&without_lists()).await, [true, false]);
 }
 
-/// The manager's own connection is opened outside of a runtime. If it were opened later, by a request that a busy machine
-/// leaves unpolled, it would find out about the lists anew.
+/// A manager that has tried to subscribe. If it did so later, it would find out about the lists anew.
 async fn connected(server: &RedisServer) -> LockManager {
     let locks = patient(&server.url_of_user("app")).await;
-    let pinged = thread::spawn({
-        let locks = locks.clone();
-        move || pollster::block_on(locks.ping())
-    });
-    pinged.join().expect("no panic").expect("the server answers");
+    locks.receives_pushes().await.expect("the server replies");
     locks
 }
 
-/// Another connection of the manager, for another runtime, may publish as the first one could.
 #[test]
-fn what_is_known_of_lists_outlasts_connection() {
+fn what_is_known_of_lists_holds_for_all_runtimes() {
     let server = RedisServer::builder().user("app", "word", &without_lists()).start();
     let mut locks = None;
     for _ in 0..3 {
