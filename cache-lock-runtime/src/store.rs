@@ -139,7 +139,6 @@ impl Deadline<'_> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has pushes"))]
 pub(crate) enum Pushes {
     /// They arrive now, so another manager can demand a lock.
     Live,

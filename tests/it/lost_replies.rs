@@ -446,3 +446,15 @@ fn answer_that_leaves_outcome_open_is_taken_back_and_asked_again() {
         },
     );
 }
+
+/// After a proxy has lost a reply, each request on that connection would get the reply of the next one.
+#[tokio::test(flavor = "multi_thread")]
+async fn connection_with_an_impossible_reply_is_replaced() {
+    let network = Network::new(Duration::from_secs(30)).await;
+    let Network { proxy, locks, .. } = &network;
+    let before = proxy.accepted();
+    proxy.set(Direction::Replies, Fault::Answer("+what\r\n"));
+    locks.try_acquire("room", &OPTIONS).await.expect_err("the reply is none of the script's");
+    proxy.pass();
+    wait_until("the manager reconnects", || proxy.accepted() > before);
+}

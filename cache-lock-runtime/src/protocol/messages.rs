@@ -170,6 +170,7 @@ impl ReleaseRequest {
     }
 
     /// The lock is granted to the next waiter, or free.
+    #[cfg(feature = "redis")]
     pub(crate) fn is_plain(&self) -> bool {
         !self.yields && self.keeps.is_none()
     }

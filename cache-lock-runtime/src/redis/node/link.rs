@@ -40,6 +40,7 @@ use super::{failure::Failure, inbox::Inbox, replicas::Replicas, server::Server};
 use crate::{
     driver::Driver,
     store::{Event, Pushes},
+    types::error::BackendError,
     util::{clock::Instant, mutex::Mutex, signal::Signal, unharmed::unharmed},
 };
 
@@ -190,6 +191,15 @@ impl Link {
                 Request::ReleaseSet(releases, form) => self.released_set(releases, form, exchange),
                 Request::Call(call) => call.exchange.put(exchange),
             });
+        }
+    }
+
+    /// Ends the connection with this number, if it is still in use.
+    fn break_off(self: &Arc<Self>, connection: u64, error: BackendError) {
+        let mut slot = self.pipeline.lock();
+        if let Some(pipeline) = slot.as_mut().filter(|pipeline| pipeline.number == connection) {
+            pipeline.break_off(error);
+            self.finish(true, slot, Vec::new());
         }
     }
 

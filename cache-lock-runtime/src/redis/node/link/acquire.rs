@@ -71,7 +71,7 @@ impl Link {
         exchange: Exchange,
     ) {
         let Exchange { reply, sent_at, connection } = exchange;
-        match reply.and_then(|value| self.read_acquisition(value, sent_at)) {
+        match reply.and_then(|value| self.read_acquisition(value, sent_at, connection)) {
             Ok(response) if self.replicas.is_none() => acquisition.complete(Ok(response)),
             response => self.settle(vec![(acquisition, response)], sent_at, connection),
         }
@@ -85,29 +85,39 @@ impl Link {
         let Exchange { reply, sent_at, connection } = exchange;
         let responses: Vec<_> = match reply {
             Ok(Value::Array(each)) => {
-                let each = each.into_iter().map(|value| self.read_acquisition(value, sent_at));
+                let each =
+                    each.into_iter().map(|value| self.read_acquisition(value, sent_at, connection));
                 // The script stops at the first lock that is taken.
                 iter::zip(acquisitions, each.chain(iter::repeat(Ok(AcquireResponse::Taken))))
                     .collect()
             }
             for_all => {
-                let for_all = for_all.and_then(|value| self.read_acquisition(value, sent_at));
+                let for_all =
+                    for_all.and_then(|value| self.read_acquisition(value, sent_at, connection));
                 iter::zip(acquisitions, iter::repeat(for_all)).collect()
             }
         };
         self.settle(responses, sent_at, connection);
     }
 
-    fn read_acquisition(&self, value: Value, sent_at: Instant) -> Response {
+    fn read_acquisition(
+        self: &Arc<Self>,
+        value: Value,
+        sent_at: Instant,
+        connection: u64,
+    ) -> Response {
         if let Value::ServerError(error) = value {
             return Err(RedisError::from(error).into());
         }
         if tells_of_denial(&value) {
             self.inbox.note_denial(&self.server);
         }
-        // A reply that cannot be read does not show whether the request was executed.
-        let response =
-            read_acquired(&value, sent_at).ok_or_else(|| Failure::Unknown(unexpected(&value)))?;
+        let Some(response) = read_acquired(&value, sent_at) else {
+            // It may be the reply to another request, and then so would all later replies be.
+            let error = unexpected(&value);
+            self.break_off(connection, error.clone());
+            return Err(Failure::Unknown(error));
+        };
         if !matches!(response, AcquireResponse::Got { .. }) {
             self.watch();
         }
