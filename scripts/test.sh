@@ -126,6 +126,9 @@ faults() {
         leave_out "Store suite on Redis 8.8" "it needs micromamba"
     fi
     step "Fault lab, 30 s on each store" embedded fault-lab --minutes 0.5 --seed 1
+    # The link lends its socket to a caller's runtime only while it is nearly idle.
+    step "Fault lab with few callers, 30 s" embedded fault-lab --minutes 0.5 --seed 1 --stores redis \
+        --callers 4 --sections guard,unfenced,body
 }
 
 releases() {

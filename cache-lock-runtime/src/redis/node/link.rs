@@ -3,7 +3,7 @@
 //! Requests wait in a [queue](queue) and travel over one connection, a [pipeline](pipeline) whose replies arrive in order.
 //! The work is shared out so that no caller's runtime can hold a request up:
 //!
-//! - **Whoever submits a request writes it**, if the link is nearly idle. A write needs no runtime.
+//! - **The submitter** writes its own request if the link is nearly idle. A write needs no runtime.
 //! - **The [reader](reader)** task reads replies, completes their requests, and writes what has queued meanwhile.
 //! - **The [supervisor](supervisor)** task connects, and ends requests and connections that are overdue.
 //!

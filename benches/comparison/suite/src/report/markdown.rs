@@ -61,8 +61,9 @@ Generated with [Benchmarks](../benchmarks.md), which describes the machine, the 
 /// The results and the charts.
 pub(super) fn summary(options: &Options, results: &[Results<'_>]) -> String {
     let mut text = format!(
-        "{INTRODUCTION}\nAll figures are from one {}run on loopback: {}.\nThe other crates are {}.\n",
+        "{INTRODUCTION}\nAll figures are from one {}run{} on loopback: {}.\nThe other crates are {}.\n",
         if options.quick { "quick " } else { "" },
+        options.rounds.map(|rounds| format!(" with `--rounds {rounds}`")).unwrap_or_default(),
         machine::description(),
         machine::versions(&["rslock", "redis-lock", "async-redis-lock", "distributed-lock-redis"])
             .join(", ")
@@ -105,7 +106,7 @@ fn about(workload: Workload) -> &'static str {
              waiter's pause; for crates at their defaults it is up to 200 ms. A hand-off lasts from \
              the start of the release to the start of the next section. With retained locks, the \
              request comes 1 to 20 ms after a section, and the time counts from the request. Rows \
-             other than the first and those of cache-lock run in only 7 rounds."
+             other than the first and those of cache-lock run in at most 7 rounds."
         }
         Workload::Processes => "Each task runs one section, in which it yields once.",
         Workload::Scaling => "All processes share one machine. Polling locks pause for 5 ms.",
