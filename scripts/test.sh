@@ -125,10 +125,13 @@ faults() {
     else
         leave_out "Store suite on Redis 8.8" "it needs micromamba"
     fi
+    step "Renewals beside 200,000 callers" tests --test it -- --ignored bursts::
     step "Fault lab, 30 s on each store" embedded fault-lab --minutes 0.5 --seed 1
-    # The link lends its socket to a caller's runtime only while it is nearly idle.
+    # The link lends its socket to a caller's runtime only while it has little to do.
     step "Fault lab with few callers, 30 s" embedded fault-lab --minutes 0.5 --seed 1 --stores redis \
         --callers 4 --sections guard,unfenced,body
+    step "Fault lab with batches, 30 s" embedded fault-lab --minutes 0.5 --seed 1 --stores redis \
+        --processes 2 --callers 500 --keys 3000 --sections guard,body
 }
 
 releases() {

@@ -32,7 +32,7 @@ use crate::{
     driver::Driver,
     protocol::messages::{Adoption, Extended, Extension},
     store::{
-        Acquisition, BoxFuture, Deadline, Event, FoundRecord, LocalStore, Pushes, Release,
+        Acquisition, Batches, BoxFuture, Deadline, Event, FoundRecord, LocalStore, Pushes, Release,
         Response, Store,
     },
     types::{
@@ -163,7 +163,8 @@ impl Store for RedisStore {
         give_up: Instant,
     ) -> Response<'a, Option<FencingToken>> {
         Box::pin(async move {
-            let reply = self.link.call(Call::force(key, token), Priority::Release, give_up).await?;
+            let call = Call::force(key, token, self.link.server.settings.fence_lifetime);
+            let reply = self.link.call(call, Priority::Release, give_up).await?;
             match reply.value {
                 // The first attempt may have taken the lock away.
                 Value::Int(0) if reply.is_repeated => {
@@ -227,6 +228,10 @@ impl Store for RedisStore {
 
     fn connections(&self) -> usize {
         self.link.server.connections()
+    }
+
+    fn batches(&self) -> Batches {
+        self.link.batches()
     }
 
     fn server(&self) -> &str {

@@ -111,6 +111,10 @@ pub(crate) trait Store: Debug + Send + Sync {
         0
     }
 
+    fn batches(&self) -> Batches {
+        Batches::default()
+    }
+
     /// The store's address, without a password.
     fn server(&self) -> &str;
 }
@@ -119,6 +123,13 @@ pub(crate) trait Store: Debug + Send + Sync {
 pub(crate) trait LocalStore {
     fn acquire_now(&self, request: &AcquireRequest) -> AcquireResponse;
     fn release_now(&self, key: &LockKey, request: &ReleaseRequest) -> ReleaseOutcome;
+}
+
+/// How many requests of different callers have shared a script.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Batches {
+    pub(crate) scripts: u64,
+    pub(crate) requests: u64,
 }
 
 /// How long an extension waits for its response.

@@ -71,7 +71,7 @@ async fn free_keys_of_burst_cost_one_request_each() {
     drop(guards);
     wait_until_idle(&locks);
     wait_until_clean(&server);
-    // On a busy machine, a caller that is not polled for 100 ms loses its lock and requests it again.
+    // On a busy machine, a caller that is not polled in time loses its lock and requests it again.
     let (twice, few) = (2 * KEYS as u64, KEYS as u64 / 10);
     let [asked_now, released_now, forgotten] = asked_released_forgotten(&server);
     let (asked, released) = (asked_now - asked, released_now - released);
@@ -124,20 +124,29 @@ async fn set_whose_reply_is_lost_is_taken_back_by_one_request() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leases_beside_burst_are_renewed() {
-    const LEASES: usize = 1_000;
+    renewed_beside_burst(1_000, Duration::from_secs(4), 5_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "it needs both cores; scripts/test.sh --all runs it alone"]
+async fn short_leases_beside_huge_burst_are_renewed() {
+    renewed_beside_burst(10_000, Duration::from_secs(2), 200_000).await;
+}
+
+async fn renewed_beside_burst(leases: usize, expire: Duration, callers: usize) {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("it runs");
     let mut held = Vec::new();
-    for number in 0..LEASES {
-        let options = PATIENT.expire(Duration::from_secs(4));
+    for number in 0..leases {
+        let options = PATIENT.expire(expire);
         let held_key = LockKey::new("held").part(number);
         held.push(guarded(locks.acquire(held_key, &options)).await.expect("it is free"));
     }
     let renewed = server.calls("pexpire");
     // Bursts until each lease was renewed twice.
-    while server.calls("pexpire") - renewed < 2 * LEASES as u64 {
-        assert!(outcomes(burst(&locks, 5_000, PATIENT)).await.iter().all(Result::is_ok));
-        wait_until("all are released", || locks.in_hand().keys == LEASES);
+    while server.calls("pexpire") - renewed < 2 * leases as u64 {
+        assert!(outcomes(burst(&locks, callers, PATIENT)).await.iter().all(Result::is_ok));
+        wait_until("all are released", || locks.in_hand().keys == leases);
     }
     assert!(held.iter().all(|guard| !guard.is_lost()));
 }

@@ -5,6 +5,7 @@ mod common;
 
 mod access;
 mod attribute;
+mod batches;
 mod blocking;
 mod body;
 mod bursts;

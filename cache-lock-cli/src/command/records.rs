@@ -26,7 +26,7 @@ pub(super) struct LockRecords {
     pub(super) key: String,
     /// `None` if the lock is free.
     pub(super) lease: Option<Lease>,
-    /// The last fencing number. `None` if the lock had none for a day, or the user may not read it.
+    /// The last fencing number. `None` if its record has expired, or the user may not read it.
     pub(super) fence: Option<i64>,
     /// The managers that wait, the next one first. `None` if the user may not read the list.
     pub(super) waiters: Option<Vec<Process>>,
@@ -174,10 +174,16 @@ pub(super) struct Found {
     /// How many strings the user may not read, and why.
     pub(super) denied: u64,
     pub(super) why: String,
+    /// About how many keys of any type were looked at.
+    pub(super) keys: u64,
+    /// How many strings are fences, and the total length of their names.
+    pub(super) fences: u64,
+    pub(super) fence_name_bytes: u64,
 }
 
-/// The next cursor, the number of strings, the names that were found, how many were denied, and why.
-type Step = (String, u64, Vec<Vec<u8>>, u64, String);
+/// The next cursor, the number of strings, the names that were found, how many were denied, why, the number of
+/// fences, and the total length of their names.
+type Step = (String, u64, Vec<Vec<u8>>, u64, String, u64, u64);
 
 impl Search<'_> {
     pub(super) async fn run(&self, locks: &LockManager) -> Result<Found, Error> {
@@ -188,7 +194,7 @@ impl Search<'_> {
         while !found.complete && self.most.is_none_or(|most| steps * BATCH < most) {
             let mut step = command(&["EVAL", SEARCH, "0", &cursor, self.pattern]);
             step.arg(BATCH).arg(u8::from(self.foreign));
-            let (next, strings, names, denied, why): Step = ask(locks, step).await?;
+            let (next, strings, names, denied, why, fences, bytes): Step = ask(locks, step).await?;
             let names: Vec<_> = names.into_iter().filter_map(key_names).collect();
             for lock in read_all(locks, &names).await? {
                 if is_lock(&lock) {
@@ -197,6 +203,9 @@ impl Search<'_> {
             }
             found.strings += strings;
             found.denied += denied;
+            found.keys += BATCH;
+            found.fences += fences;
+            found.fence_name_bytes += bytes;
             if denied > 0 {
                 found.why = why;
             }

@@ -307,3 +307,25 @@ fn terminal_shows_colours_unless_they_are_unwanted() {
         assert_eq!(output.stdout.contains("\u{1b}["), has_colours, "{output:?}");
     }
 }
+
+#[test]
+fn memory_of_fences_is_estimated_also_from_a_partial_scan() {
+    let server = sound().start();
+    let used = || -> f64 {
+        let info = server.cli(&["INFO", "memory"]);
+        let used = info.lines().find_map(|line| line.strip_prefix("used_memory:"));
+        used.and_then(|used| used.trim().parse().ok()).expect("a number")
+    };
+    let before = used();
+    let fill = "for i = 1, 50000 do \
+                redis.call('SET', 'room:{room:' .. i .. '}:fence', '1800000000000000', 'PX', 600000) end";
+    server.cli(&["EVAL", fill, "0"]);
+    let real = (used() - before) / f64::from(1 << 20);
+    for keys in ["100000", "5000"] {
+        let (_, report) = json(&server.url(), &["doctor", "--keys", keys]);
+        let figure = |name: &str| report[0]["figures"][name].as_f64().expect("it is reported");
+        assert!((45_000.0..55_000.0).contains(&figure("estimated_fences")), "{report:#?}");
+        let ratio = figure("estimated_fences_mib") / real;
+        assert!((0.5..2.0).contains(&ratio), "{real} MiB, {report:#?}");
+    }
+}

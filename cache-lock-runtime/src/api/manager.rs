@@ -430,7 +430,8 @@ impl LockManager {
     /// ```
     #[must_use]
     pub fn stats(&self) -> LockStats {
-        self.core.counts.stats()
+        let sent = self.core.store.batches();
+        LockStats { batches: sent.scripts, batched: sent.requests, ..self.core.counts.stats() }
     }
 
     /// What the manager has in hand; all zero but the connections when nothing is held or waited

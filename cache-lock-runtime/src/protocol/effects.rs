@@ -11,8 +11,8 @@ use crate::{
     util::clock::Instant,
 };
 
-/// A waiter that is not polled within this time, or within a tenth of its lease, loses its turn.
-const POLLED_WITHIN: Duration = Duration::from_millis(100);
+/// While others wait, a waiter that is not polled within this time loses its turn.
+pub(super) const POLLED_WITHIN: Duration = Duration::from_millis(100);
 
 /// What an event finds beside the state of its key.
 #[derive(Debug)]
@@ -42,8 +42,9 @@ impl Env<'_> {
         attempt(self.attempt, expire)
     }
 
+    /// How long a lease is kept for a waiter that is not polled, if no one else waits. In a burst, a busy runtime needs that long.
     pub(super) fn polled_within(&self, expire: Duration) -> Duration {
-        POLLED_WITHIN.min(expire / 10).min(self.attempt)
+        (expire / 10).min(self.attempt)
     }
 }
 

@@ -310,7 +310,7 @@ impl Machine<'_> {
             Phase::Registered(registered) => Some(registered.due),
             Phase::Yielded(until) => Some(*until),
             Phase::Retaining(retained) => Some(retained.until),
-            Phase::Holding(tenure) => tenure.due(),
+            Phase::Holding(tenure) => tenure.due(!self.queue.waiters.is_empty()),
             Phase::Idle
             | Phase::Asking(_)
             | Phase::Passing(_)
@@ -334,7 +334,7 @@ impl Machine<'_> {
                 self.ask(token, kind);
             }
             Phase::Holding(tenure) => {
-                if let Some(lease) = tenure.take_unpolled(now) {
+                if let Some(lease) = tenure.take_unpolled(now, !self.queue.waiters.is_empty()) {
                     let in_time = lease.release(now);
                     self.end(&lease, in_time);
                 }

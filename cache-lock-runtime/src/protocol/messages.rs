@@ -24,6 +24,14 @@ pub(crate) struct AcquireRequest {
     pub(crate) wait: bool,
 }
 
+#[cfg(feature = "redis")]
+impl AcquireRequest {
+    /// Whether the token should join the waiting list, provided that pushes arrive.
+    pub(crate) fn may_join(&self) -> bool {
+        self.wait && self.token.can_be_granted()
+    }
+}
+
 /// How a lock is asked for.
 #[derive(Clone, Debug)]
 pub(crate) enum RequestKind {

@@ -4,7 +4,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{cohort::Cohort, effects::Env};
+use super::{
+    cohort::Cohort,
+    effects::{Env, POLLED_WITHIN},
+};
 use crate::{
     types::{
         fence::Numbers,
@@ -37,8 +40,22 @@ pub(super) struct Tenure {
 #[derive(Debug)]
 struct Lent {
     lease: Arc<Lease>,
-    /// The waiter that was handed the lease, and the time by which it must be polled.
-    handed: Option<(Arc<Waiter>, Instant)>,
+    handed: Option<Handed>,
+}
+
+/// A waiter that was handed a lease, and has not been polled since.
+#[derive(Debug)]
+struct Handed {
+    waiter: Arc<Waiter>,
+    at: Instant,
+    polled_within: Duration,
+}
+
+impl Handed {
+    fn due(&self, others_wait: bool) -> Instant {
+        self.at
+            + if others_wait { self.polled_within.min(POLLED_WITHIN) } else { self.polled_within }
+    }
 }
 
 impl Tenure {
@@ -71,8 +88,9 @@ impl Tenure {
             enclosing: waiter.enclosing.clone(),
         };
         let lease = Arc::new(Lease::new(terms, acquired));
-        let by = env.now + env.polled_within(waiter.settings.expire);
-        let lent = Lent { lease: Arc::clone(&lease), handed: Some((Arc::clone(waiter), by)) };
+        let polled_within = env.polled_within(waiter.settings.expire);
+        let handed = Some(Handed { waiter: Arc::clone(waiter), at: env.now, polled_within });
+        let lent = Lent { lease: Arc::clone(&lease), handed };
         match self.first {
             None => self.first = Some(lent),
             Some(_) => self.rest.push(lent),
@@ -105,18 +123,21 @@ impl Tenure {
     /// A waiter is being polled, so it takes its lease.
     pub(super) fn polled(&mut self, waiter: &Arc<Waiter>) {
         for lent in self.lent_mut() {
-            lent.handed.take_if(|(handed, _)| Arc::ptr_eq(handed, waiter));
+            lent.handed.take_if(|handed| Arc::ptr_eq(&handed.waiter, waiter));
         }
     }
 
-    /// When the next unpolled waiter loses its turn.
-    pub(super) fn due(&self) -> Option<Instant> {
-        self.lent().filter_map(|lent| lent.handed.as_ref()).map(|(_, by)| *by).min()
+    /// When the next unpolled waiter loses its turn. `has_waiters`: other callers of this manager wait.
+    pub(super) fn due(&self, has_waiters: bool) -> Option<Instant> {
+        let others_wait = has_waiters || self.cohort.others;
+        self.lent().filter_map(|lent| Some(lent.handed.as_ref()?.due(others_wait))).min()
     }
 
     /// Takes the lease from one waiter that was not polled in time.
-    pub(super) fn take_unpolled(&mut self, now: Instant) -> Option<Arc<Lease>> {
-        self.lent_mut().find_map(|lent| lent.handed.take_if(|(_, by)| *by <= now)?.0.take_handed())
+    pub(super) fn take_unpolled(&mut self, now: Instant, has_waiters: bool) -> Option<Arc<Lease>> {
+        let others_wait = has_waiters || self.cohort.others;
+        let is_due = |handed: &mut Handed| handed.due(others_wait) <= now;
+        self.lent_mut().find_map(|lent| lent.handed.take_if(is_due)?.waiter.take_handed())
     }
 
     fn lent(&self) -> impl Iterator<Item = &Lent> {

@@ -53,6 +53,8 @@ const FOREIGN: &str = "another library";
 /// Its user may do all.
 const ALL: Rights = Rights { counts: true, reads: true };
 
+const FENCE_LIFETIME: Duration = Duration::from_secs(24 * 3600);
+
 /// What a manager asks of the server.
 #[derive(Clone, Debug)]
 pub(crate) enum Asked {
@@ -267,9 +269,9 @@ impl ReplayServer {
     fn call(&self, asked: &Asked) -> Call {
         match asked {
             Asked::Acquire { request, heard } => {
-                Call::acquire(request, request.wait && *heard, ALL)
+                Call::acquire(request, request.wait && *heard, ALL, FENCE_LIFETIME)
             }
-            Asked::OfSet(request) => Call::acquire_all(&[request]),
+            Asked::OfSet(request) => Call::acquire_all(&[request], FENCE_LIFETIME),
             Asked::Extension(extension) => Call::extend(std::slice::from_ref(extension)),
             Asked::Release(request) => Call::release(&self.key, request, ALL),
         }

@@ -5,3 +5,5 @@
 pub(crate) mod call;
 pub(crate) mod reply;
 mod script;
+#[cfg(test)]
+mod tests;

@@ -47,6 +47,12 @@ impl Progress {
         self.leave_queue(now.as_nanos().max(1))
     }
 
+    /// Marks a request that the server has refused as queued again.
+    #[cfg(feature = "redis")]
+    pub(crate) fn requeue(&self) {
+        self.0.store(QUEUED, Ordering::Release);
+    }
+
     /// Returns true if the request had not been sent, and now never will be.
     pub(crate) fn withdraw(&self) -> bool {
         self.leave_queue(WITHDRAWN)

@@ -33,6 +33,10 @@ pub struct LockStats {
     pub reused: u64,
     /// How often a retained lease was released because another process requested the lock.
     pub demanded: u64,
+    /// How many scripts were sent that carried the acquisitions or releases of several callers.
+    pub batches: u64,
+    /// How many acquisitions and releases those scripts carried.
+    pub batched: u64,
 }
 
 /// The numbers of a manager.
@@ -113,6 +117,7 @@ impl Counts {
             retained: event(LeaseEvent::Retained),
             reused: event(LeaseEvent::Reused),
             demanded: event(LeaseEvent::Demanded),
+            ..LockStats::default()
         }
     }
 }

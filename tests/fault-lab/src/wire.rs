@@ -19,6 +19,10 @@ pub(crate) struct Stats {
     pub(crate) handed_over: u64,
     pub(crate) reused: u64,
     pub(crate) demanded: u64,
+    #[serde(default)]
+    pub(crate) batches: u64,
+    #[serde(default)]
+    pub(crate) batched: u64,
 }
 
 impl Stats {
@@ -30,6 +34,8 @@ impl Stats {
         self.handed_over += other.handed_over;
         self.reused += other.reused;
         self.demanded += other.demanded;
+        self.batches += other.batches;
+        self.batched += other.batched;
     }
 }
 

@@ -147,6 +147,8 @@ fn stats(managers: &Managers) -> Stats {
             handed_over: stats.handed_over,
             reused: stats.reused,
             demanded: stats.demanded,
+            batches: stats.batches,
+            batched: stats.batched,
         });
     }
     sum

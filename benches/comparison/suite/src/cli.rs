@@ -56,7 +56,7 @@ pub(crate) enum Workload {
     Leases,
     /// A foreign program holds the lock, and tells no waiter of the release
     ForeignHolder,
-    /// 8 to 200,000 callers at once, each on a key of its own
+    /// 1 to 200,000 callers at once, each on a key of its own
     Burst,
     /// Callers that come back to the same keys, alone and beside another process
     OwnKeys,

@@ -1,12 +1,18 @@
-//! Locks that nothing will end.
+//! Locks that nothing will end, and the memory that fences take.
 
 use cache_lock::LockManager;
 
 use super::{problem::Problem, report::Report};
-use crate::command::{records::Search, text::Shown};
+use crate::command::{
+    client::{ask, command},
+    records::{Found, Search},
+    text::Shown,
+};
 
 /// So many are named.
 const NAMED: usize = 3;
+/// What a fence takes on a 64-bit server, apart from its name.
+const FENCE_BYTES: u64 = 105;
 
 pub(super) async fn check(locks: &LockManager, most: u64, report: &mut Report) {
     if most == 0 {
@@ -28,6 +34,7 @@ pub(super) async fn check(locks: &LockManager, most: u64, report: &mut Report) {
             ),
         );
     }
+    fences(locks, &found, report).await;
     let leases = found.locks.iter().filter_map(|lock| Some((&lock.key, lock.lease.as_ref()?)));
     let held = leases.clone().filter(|(_, lease)| lease.holder.is_some()).count();
     report.figure("held_locks", held);
@@ -40,4 +47,18 @@ pub(super) async fn check(locks: &LockManager, most: u64, report: &mut Report) {
         let fact = format!("locks without an expiry outlive their holders: {named}{others}");
         report.find(Problem::NoExpiry, fact);
     }
+}
+
+/// After a partial scan, the figures are extrapolated to all keys.
+async fn fences(locks: &LockManager, found: &Found, report: &mut Report) {
+    let mut scale = 1.0;
+    if !found.complete {
+        match ask::<u64>(locks, command(&["DBSIZE"])).await {
+            Ok(keys) => scale = (keys as f64 / found.keys as f64).max(1.0),
+            Err(error) => return report.miss("the memory of fences, by DBSIZE", error),
+        }
+    }
+    let bytes = (found.fences * FENCE_BYTES + found.fence_name_bytes) as f64 * scale;
+    report.figure("estimated_fences", (found.fences as f64 * scale).round() as u64);
+    report.figure("estimated_fences_mib", (bytes / f64::from(1 << 20) * 100.0).round() / 100.0);
 }

@@ -140,7 +140,7 @@ async fn polling(locks: &LockManager, lacks: &Lacks, report: &mut Report) {
     );
 }
 
-/// What is left has an end, but the fence has it after a day.
+/// All records expire, but a fence would stay for long.
 async fn remove(locks: &LockManager, names: &RecordNames) {
     let RecordNames { lock, fence, waiting } = names;
     let _ = ask::<Value>(locks, command(&["DEL", lock, fence, waiting])).await;

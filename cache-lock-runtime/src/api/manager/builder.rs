@@ -198,6 +198,18 @@ impl LockManagerBuilder {
         self
     }
 
+    /// Sets how long the server keeps a lock's last fencing token after each fenced acquisition.
+    ///
+    /// Each such record takes about 130 bytes, so shorten this if you lock many different keys. Once
+    /// the record has expired, the next token comes from the server's clock alone. Tokens therefore
+    /// keep rising only if that clock is never set back by more than this time, and if a promoted
+    /// replica's clock is not further behind. Default: 24 h. Range: 1 s to 365 days.
+    #[cfg(feature = "redis")]
+    pub fn fence_lifetime(mut self, fence_lifetime: Duration) -> Self {
+        self.redis.fence_lifetime = fence_lifetime;
+        self
+    }
+
     /// Selects the database, overriding the one in the URL.
     #[cfg(feature = "redis")]
     pub fn database(mut self, database: u32) -> Self {
@@ -314,6 +326,8 @@ impl LockManagerBuilder {
             between("connect_timeout", self.redis.connect_timeout, least, minute, limit)?;
             let (second, hour) = (Duration::from_secs(1), Duration::from_secs(3600));
             between("keepalive", self.redis.keepalive, second, hour, "it must be from 1s to 1h")?;
+            let (year, limit) = (hour * 24 * 365, "it must be from 1s to 365 days");
+            between("fence_lifetime", self.redis.fence_lifetime, second, year, limit)?;
         }
         Ok(())
     }

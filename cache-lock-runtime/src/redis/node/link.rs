@@ -1,7 +1,7 @@
 //! The link: the one owner of all requests to a server.
 //!
-//! Requests wait in a [queue](queue) and travel over one connection, a [pipeline](pipeline) whose replies arrive in order.
-//! The work is shared out so that no caller's runtime can hold a request up:
+//! Requests wait in a [queue](queue), where they may form a [batch](batch), and travel over one connection, a
+//! [pipeline](pipeline) whose replies arrive in order. The work is shared out so that no caller's runtime can hold a request up:
 //!
 //! - **The submitter** writes its own request if the link is nearly idle. A write needs no runtime.
 //! - **The [reader](reader)** task reads replies, completes their requests, and writes what has queued meanwhile.
@@ -11,6 +11,7 @@
 
 mod acquire;
 mod adopt;
+mod batch;
 mod calls;
 mod limit;
 mod pipeline;
@@ -39,13 +40,17 @@ use self::{
 use super::{failure::Failure, inbox::Inbox, replicas::Replicas, server::Server};
 use crate::{
     driver::Driver,
-    store::{Event, Pushes},
+    store::{Batches, Event, Pushes},
     types::error::BackendError,
     util::{clock::Instant, mutex::Mutex, signal::Signal, unharmed::unharmed},
 };
 
 /// With this many locks in flight, a submitter leaves the writing to the reader, which sends many requests at once.
 const BUSY: usize = 3;
+
+/// Up to this many locks in flight or queued, the reader may run on the callers' runtime. Beyond that, a reader on its own
+/// thread forms larger batches.
+const CALM: usize = 16;
 
 pub(crate) struct Link {
     pub(crate) server: Arc<Server>,
@@ -110,6 +115,10 @@ impl Link {
         self.inbox.pushes(&self.server)
     }
 
+    pub(crate) fn batches(&self) -> Batches {
+        self.state.lock().queue.batches
+    }
+
     /// Takes over a request. Never waits for the network.
     fn submit(self: &Arc<Self>, request: Request) {
         // A forked process shares the socket with its parent, and must not touch it.
@@ -124,7 +133,8 @@ impl Link {
         }
         let is_idle = state.load < BUSY && state.queue.is_empty();
         state.queue.push(queued);
-        let next_host = state.hosting.note_submitter(is_idle, &self.driver);
+        let is_calm = state.load + state.queue.len() <= CALM;
+        let next_host = state.hosting.note_submitter(is_calm, &self.driver);
         if is_idle && state.hosting.is_settled() {
             drop(state);
             self.write_now();
@@ -153,7 +163,7 @@ impl Link {
         let Some(pipeline) = slot.as_mut().filter(|pipeline| pipeline.end.is_none()) else {
             return Poll::Ready(());
         };
-        let (mut finished, batch) = (Vec::new(), self.releases_per_script());
+        let (mut finished, batch) = (Vec::new(), self.largest_batch());
         let mut state = self.state.lock();
         while let Some(queued) = state.queue.pop(pipeline.has_room(), batch) {
             state.load += 1;
@@ -187,6 +197,7 @@ impl Link {
             unharmed(|| match request {
                 Request::Acquire(acquisition) => self.acquired(acquisition, exchange),
                 Request::AcquireSet(acquisitions) => self.acquired_set(acquisitions, exchange),
+                Request::AcquireBatch(acquisitions) => self.acquired_batch(acquisitions, exchange),
                 Request::Release(release) => self.released(release, exchange),
                 Request::ReleaseSet(releases, form) => self.released_set(releases, form, exchange),
                 Request::Call(call) => call.exchange.put(exchange),

@@ -191,6 +191,10 @@ impl Server {
             let mut session = self.log_in(address).await?;
             let channel = self.tokens.channel();
             match self.capabilities.probe(&mut session.connection, &channel, self.name()).await {
+                // Before a login, the server replies to a long command with a protocol error that does not say this.
+                Ok(Some(refusal)) if refusal.code() == Some("NOAUTH") => {
+                    return Err(describe(refusal));
+                }
                 Ok(refusal) => {
                     // A busy server says nothing about rights.
                     if refusal.as_ref().is_none_or(is_denied) {

@@ -24,6 +24,8 @@ pub(crate) struct RedisSettings {
     pub(crate) tls: Option<TlsConfig>,
     /// A grant or an extension counts once this many replicas have it.
     pub(crate) replicas: u32,
+    /// How long the server keeps a lock's last fencing token.
+    pub(crate) fence_lifetime: Duration,
 }
 
 impl RedisSettings {
@@ -45,6 +47,7 @@ impl Default for RedisSettings {
             #[cfg(feature = "tls-no-provider")]
             tls: None,
             replicas: 0,
+            fence_lifetime: Duration::from_secs(24 * 3600),
         }
     }
 }

@@ -47,7 +47,7 @@ pub(crate) struct Call {
     script: Option<&'static LuaScript>,
     /// Names the script by its hash: a server that does not know it refuses the call.
     pub(crate) command: Cmd,
-    /// An error inside the response is that of one lock, and the script has taken the locks before it.
+    /// An error inside the response is that of one lock, and the script may have acquired others.
     pub(crate) may_fail_in_part: bool,
     /// The number of locks, as a measure of the server's work.
     pub(crate) weight: usize,
@@ -85,7 +85,12 @@ impl Call {
     /// A request for a lock. `wait`: its token joins the waiting list if the lock is taken. A user without the
     /// right to read the record could not release it, so the script reads it first, as for a token on the
     /// list.
-    pub(crate) fn acquire(request: &AcquireRequest, wait: bool, rights: Rights) -> Self {
+    pub(crate) fn acquire(
+        request: &AcquireRequest,
+        wait: bool,
+        rights: Rights,
+        fence_lifetime: Duration,
+    ) -> Self {
         let AcquireRequest { key, token, kind, expire, block, .. } = request;
         if matches!(kind, RequestKind::Plain) && rights.reads {
             return Self::set(key, token, *expire);
@@ -96,13 +101,13 @@ impl Call {
         };
         let script = if old.is_some() { &SCRIPTS.pass } else { &SCRIPTS.acquire };
         let tokens = 1 + usize::from(old.is_some());
-        let mut call = Self::new(script, 3, 7, room(key, 2) + TOKEN * tokens);
+        let mut call = Self::new(script, 3, 8, room(key, 2) + TOKEN * tokens);
         call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]);
         call.arg(token.as_str()).arg(milliseconds(*expire));
         let listed = matches!(kind, RequestKind::Again | RequestKind::Claim) || !rights.reads;
         // Each argument costs the server as much as a tenth of a command.
         if *block == 1 && wait && !listed && old.is_none() {
-            return call;
+            return call.with_fence_lifetime(fence_lifetime);
         }
         call.arg(*block).arg(wait);
         match old {
@@ -114,14 +119,42 @@ impl Call {
             }
             None => {}
         }
-        call
+        call.with_fence_lifetime(fence_lifetime)
+    }
+
+    /// The first requests of several callers, which differ only in their keys and tokens.
+    pub(crate) fn acquire_batch(
+        requests: &[&AcquireRequest],
+        wait: bool,
+        fence_lifetime: Duration,
+    ) -> Self {
+        let keys = requests.iter().map(|request| &request.key);
+        let text = keys.clone().map(|key| room(key, 2) + TOKEN).sum();
+        let mut call =
+            Self::new(&SCRIPTS.acquire_batch, 3 * requests.len(), requests.len() + 4, text);
+        call.may_fail_in_part = true;
+        call.locks(keys.clone()).record_names(keys.clone().map(LockKey::fence_key));
+        call.record_names(keys.map(LockKey::waiting_key));
+        for request in requests {
+            call.arg(request.token.as_str());
+        }
+        if let Some(first) = requests.first() {
+            call.arg(milliseconds(first.expire)).arg(first.block).arg(wait);
+        }
+        call.with_fence_lifetime(fence_lifetime)
+    }
+
+    /// Adds the last argument of the scripts that reserve fencing tokens.
+    fn with_fence_lifetime(mut self, lifetime: Duration) -> Self {
+        self.arg(milliseconds(lifetime));
+        self
     }
 
     /// Requests for several locks, which differ in their keys alone.
-    pub(crate) fn acquire_all(requests: &[&AcquireRequest]) -> Self {
+    pub(crate) fn acquire_all(requests: &[&AcquireRequest], fence_lifetime: Duration) -> Self {
         let keys = requests.iter().map(|request| &request.key);
         let text = keys.clone().map(|key| room(key, 1)).sum::<usize>() + TOKEN;
-        let mut call = Self::new(&SCRIPTS.acquire_all, 2 * requests.len(), 3, text);
+        let mut call = Self::new(&SCRIPTS.acquire_all, 2 * requests.len(), 4, text);
         call.may_fail_in_part = true;
         call.locks(keys.clone()).record_names(keys.map(LockKey::fence_key));
         if let Some(first) = requests.first() {
@@ -131,7 +164,7 @@ impl Call {
                 call.arg(first.block);
             }
         }
-        call
+        call.with_fence_lifetime(fence_lifetime)
     }
 
     fn locks<'k>(&mut self, keys: impl Iterator<Item = &'k LockKey>) -> &mut Self {
@@ -226,12 +259,12 @@ impl Call {
         call
     }
 
-    pub(crate) fn adopt(adoption: &Adoption) -> Self {
+    pub(crate) fn adopt(adoption: &Adoption, fence_lifetime: Duration) -> Self {
         let Adoption { key, ticket, token, expire } = adoption;
-        let mut call = Self::new(&SCRIPTS.adopt, 3, 3, room(key, 2) + 2 * TOKEN);
+        let mut call = Self::new(&SCRIPTS.adopt, 3, 4, room(key, 2) + 2 * TOKEN);
         call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]);
         call.arg(token.as_str()).arg(milliseconds(*expire)).arg(&**ticket);
-        call
+        call.with_fence_lifetime(fence_lifetime)
     }
 
     pub(crate) fn find(key: &LockKey) -> Self {
@@ -240,10 +273,10 @@ impl Call {
         call
     }
 
-    pub(crate) fn force(key: &LockKey, token: &[u8]) -> Self {
-        let mut call = Self::new(&SCRIPTS.force, 3, 1, room(key, 2) + token.len());
+    pub(crate) fn force(key: &LockKey, token: &[u8], fence_lifetime: Duration) -> Self {
+        let mut call = Self::new(&SCRIPTS.force, 3, 2, room(key, 2) + token.len());
         call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]).arg(token);
-        call
+        call.with_fence_lifetime(fence_lifetime)
     }
 
     #[cfg(feature = "serde")]

@@ -15,6 +15,7 @@ pub(super) struct LuaScript {
 pub(super) struct Scripts {
     pub(super) acquire: LuaScript,
     pub(super) acquire_all: LuaScript,
+    pub(super) acquire_batch: LuaScript,
     pub(super) pass: LuaScript,
     pub(super) extend: LuaScript,
     pub(super) release: LuaScript,
@@ -43,6 +44,15 @@ impl Scripts {
                 "fence", "free", "claim", "drop", "tell", "waiting", "mark", "ask", "acquire"
             ),
             acquire_all: script!("drop", "fence", "acquire_all"),
+            acquire_batch: script!(
+                "drop",
+                "tell",
+                "fence",
+                "waiting",
+                "mark",
+                "ask",
+                "acquire_batch"
+            ),
             pass: script!("drop", "tell", "grant", "fence", "waiting", "mark", "ask", "pass"),
             extend: script!("extend"),
             release: script!("unmarked", "drop", "tell", "grant", "release"),

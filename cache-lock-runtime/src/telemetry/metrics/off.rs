@@ -58,7 +58,7 @@ impl ConnectionMetrics {
         Counted
     }
 
-    pub(crate) fn request_in_flight(&self) -> Counted {
+    pub(crate) fn requests_in_flight(&self, _: u32) -> Counted {
         Counted
     }
 

@@ -169,8 +169,8 @@ impl ConnectionMetrics {
         Counted::new(Some(&self.connections))
     }
 
-    pub(crate) fn request_in_flight(&self) -> Counted {
-        Counted::new(Some(&self.in_flight))
+    pub(crate) fn requests_in_flight(&self, requests: u32) -> Counted {
+        Counted::by(Some(&self.in_flight), requests)
     }
 
     pub(crate) fn request_in_backlog(&self) -> Counted {
@@ -178,17 +178,21 @@ impl ConnectionMetrics {
     }
 }
 
-/// Counts for one in a gauge for as long as it lives. So the gauge is right after an error, a cancellation and a
+/// Counts in a gauge for as long as it lives. So the gauge is right after an error, a cancellation and a
 /// shutdown.
-pub(crate) struct Counted(Option<Gauge>);
+pub(crate) struct Counted(Option<Gauge>, u32);
 
 impl Counted {
     fn new(gauge: Option<&Gauge>) -> Self {
-        let mut counted = Self(None);
+        Self::by(gauge, 1)
+    }
+
+    fn by(gauge: Option<&Gauge>, amount: u32) -> Self {
+        let mut counted = Self(None, amount);
         unharmed(|| {
             counted.0 = gauge.cloned();
             if let Some(gauge) = gauge {
-                gauge.increment(1.0);
+                gauge.increment(amount);
             }
         });
         counted
@@ -198,7 +202,7 @@ impl Counted {
 impl Drop for Counted {
     fn drop(&mut self) {
         if let Some(gauge) = self.0.take() {
-            unharmed(|| gauge.decrement(1.0));
+            unharmed(|| gauge.decrement(self.1));
         }
     }
 }

@@ -48,6 +48,8 @@ pub(crate) fn table(schedule: &Schedule, outcome: &Outcome) -> String {
     row("hand-overs without the server", stats.handed_over.to_string());
     row("retained leases used again", stats.reused.to_string());
     row("retained leases demanded", stats.demanded.to_string());
+    row("batches of surviving processes", stats.batches.to_string());
+    row("  requests in them", stats.batched.to_string());
     row("hand-overs between processes", hand_overs.count.to_string());
     row("  nine of ten within, in ms", format!("{:.1}", hand_overs.most as f64 / 1e6));
     row("values of flights", history.landed.len().to_string());

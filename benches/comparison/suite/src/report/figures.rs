@@ -10,10 +10,11 @@ use super::{
 use crate::{
     Error,
     cli::Workload,
-    implementation::Kind,
+    implementation::{Kind, Peer},
     run::{Measured, Results},
+    task::Task,
     worker::Flavour,
-    workload::Figure,
+    workload::{Case, Figure},
 };
 
 /// Draws the charts of the workloads that were run.
@@ -59,14 +60,18 @@ pub(super) fn draw_all(results: &[Results<'_>], directory: &Path) -> Result<(), 
                 &format!("{} at once on one key, from 1 to 64 processes", results.plan.size),
                 "total time",
                 "processes",
-                &lines(results),
+                &lines(results, |case, row| Some((case.tasks.len() as f64, row.figure_us))),
                 time,
             )?,
-            Workload::IdleKeys
-            | Workload::Leases
-            | Workload::Burst
-            | Workload::OwnKeys
-            | Workload::Sets => {}
+            Workload::Burst => chart::lines(
+                &svg,
+                "Throughput of one process whose callers each have their own key",
+                "locks per second",
+                "callers",
+                &lines(results, throughput),
+                |locks| format!("{} k", digits(locks / 1e3)),
+            )?,
+            Workload::IdleKeys | Workload::Leases | Workload::OwnKeys | Workload::Sets => {}
         }
     }
     Ok(())
@@ -89,11 +94,8 @@ pub(super) fn of(workload: Workload) -> &'static [(&'static str, &'static str)] 
         Workload::ForeignHolder => {
             &[("foreign-holder", "The time from the release to the section")]
         }
-        Workload::IdleKeys
-        | Workload::Leases
-        | Workload::Burst
-        | Workload::OwnKeys
-        | Workload::Sets => &[],
+        Workload::Burst => &[("burst", "The throughput over the number of callers")],
+        Workload::IdleKeys | Workload::Leases | Workload::OwnKeys | Workload::Sets => &[],
     }
 }
 
@@ -146,12 +148,25 @@ fn bars(
     bars
 }
 
-/// One line for each implementation, over the number of processes.
-fn lines(results: &Results<'_>) -> Vec<Line> {
+/// The number of callers and their locks per second, if they are in one process and lock repeatedly.
+fn throughput(case: &Case, row: &Row) -> Option<(f64, f64)> {
+    let [Task::Crowd { callers, sections: 2.., .. }] = case.tasks[..] else { return None };
+    let is_shown = !matches!(
+        case.kind,
+        Kind::Numbered
+            | Kind::CacheLock { background: true }
+            | Kind::Peer(Peer::AsyncRedisLock | Peer::DistributedLock, _)
+    );
+    (is_shown && row.errors == 0)
+        .then(|| (f64::from(callers), row.acquisitions as f64 * 1e6 / row.figure_us))
+}
+
+/// One line for each implementation.
+fn lines(results: &Results<'_>, point: fn(&Case, &Row) -> Option<(f64, f64)>) -> Vec<Line> {
     let mut lines: Vec<Line> = Vec::new();
     for measured in &results.cases {
         let row = Row::new(results.plan.workload.name(), measured);
-        let point = (measured.case.tasks.len() as f64, row.figure_us);
+        let Some(point) = point(&measured.case, &row) else { continue };
         let label = label(measured);
         match lines.iter_mut().find(|line| line.label == label) {
             Some(line) => line.points.push(point),

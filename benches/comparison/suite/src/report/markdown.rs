@@ -123,7 +123,7 @@ fn about(workload: Workload) -> &'static str {
         }
         Workload::Burst => {
             "Each task has its own key, so it waits only for the server. It yields once in each \
-             section. The other crates run only with 256 callers."
+             section. rslock and redis-lock run with up to 50,000 callers, and the other crates only with 256."
         }
         Workload::OwnKeys => {
             "As (a), on sixteen keys per process. The retained row with one process runs 20 times \

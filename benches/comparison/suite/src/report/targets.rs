@@ -4,12 +4,14 @@ use super::table::{Table, digits, time};
 use crate::{
     cli::Workload,
     implementation::Kind,
-    run::{Measured, Results, median},
+    run::{Measured, Results, Sample, median},
     workload::RETRY,
 };
 
 /// Compares the time of cache-lock with the time of another lock under the same conditions.
 struct Target {
+    /// In microseconds.
+    measure: fn(&Sample) -> f64,
     what: &'static str,
     workload: Workload,
     /// The conditions, as in [`Case::variant`](crate::workload::Case::variant).
@@ -21,25 +23,31 @@ struct Target {
     limit: f64,
 }
 
+const TIME: fn(&Sample) -> f64 = |sample| sample.figure_us;
+const SERVER_CPU: fn(&Sample) -> f64 =
+    |sample| sample.spent.cpu.as_secs_f64() * 1e6 / sample.acquired as f64;
+
 const FENCED: Kind = Kind::CacheLock { background: false };
 const RAW: Option<Kind> = Some(Kind::Raw { retry_ms: RETRY });
 
 #[rustfmt::skip]
-const TARGETS: [Target; 12] = {
+const TARGETS: [Target; 14] = {
     use {Kind::*, Workload::*};
     [
-        Target { what: "1,000 callers on two keys", workload: Seckill, variant: "", ours: FENCED, other: None, limit: 0.05 },
-        Target { what: "4 processes with 250 callers each on one key", workload: Processes, variant: "", ours: FENCED, other: None, limit: 0.1 },
-        Target { what: "hand-off to another process", workload: HandOff, variant: "", ours: FENCED, other: Some(DirectGrant { raise: true }), limit: 1.3 },
-        Target { what: "one caller, free lock", workload: Uncontended, variant: "multi_thread", ours: FENCED, other: Some(Numbered), limit: 1.1 },
-        Target { what: "one caller, free lock, unfenced", workload: Uncontended, variant: "multi_thread", ours: Unfenced, other: RAW, limit: 1.05 },
-        Target { what: "one caller, retained lock", workload: OwnKeys, variant: "one process", ours: Retained, other: RAW, limit: 0.03 },
-        Target { what: "one caller, eight locks at once", workload: Sets, variant: "", ours: Set, other: Some(RawSet), limit: 1.2 },
-        Target { what: "8 callers on separate keys, 4,000 locks each, unfenced", workload: Burst, variant: "8 callers, 4000 times", ours: Unfenced, other: RAW, limit: 1.11 },
-        Target { what: "256 callers on separate keys, 200 locks each", workload: Burst, variant: "256 callers, 200 times", ours: FENCED, other: RAW, limit: 1.11 },
-        Target { what: "the same, unfenced", workload: Burst, variant: "256 callers, 200 times", ours: Unfenced, other: RAW, limit: 1.11 },
-        Target { what: "50,000 callers at once on separate keys", workload: Burst, variant: "50000 callers, once", ours: FENCED, other: RAW, limit: 3.0 },
-        Target { what: "20,000 callers at once, 50 ms each way to Redis", workload: Burst, variant: "20000 callers, once, over 50 ms each way", ours: FENCED, other: RAW, limit: 3.0 },
+        Target { measure: TIME, what: "1,000 callers on two keys", workload: Seckill, variant: "", ours: FENCED, other: None, limit: 0.05 },
+        Target { measure: TIME, what: "4 processes with 250 callers each on one key", workload: Processes, variant: "", ours: FENCED, other: None, limit: 0.1 },
+        Target { measure: TIME, what: "hand-off to another process", workload: HandOff, variant: "", ours: FENCED, other: Some(DirectGrant { raise: true }), limit: 1.3 },
+        Target { measure: TIME, what: "one caller, free lock", workload: Uncontended, variant: "multi_thread", ours: FENCED, other: Some(Numbered), limit: 1.1 },
+        Target { measure: TIME, what: "one caller, free lock, unfenced", workload: Uncontended, variant: "multi_thread", ours: Unfenced, other: RAW, limit: 1.05 },
+        Target { measure: TIME, what: "one caller, retained lock", workload: OwnKeys, variant: "one process", ours: Retained, other: RAW, limit: 0.03 },
+        Target { measure: TIME, what: "one caller, eight locks at once", workload: Sets, variant: "", ours: Set, other: Some(RawSet), limit: 1.2 },
+        Target { measure: TIME, what: "8 callers on separate keys, 4,000 locks each, unfenced", workload: Burst, variant: "8 callers, 4000 times", ours: Unfenced, other: RAW, limit: 1.11 },
+        Target { measure: TIME, what: "256 callers on separate keys, 200 locks each", workload: Burst, variant: "256 callers, 200 times", ours: FENCED, other: RAW, limit: 1.0 },
+        Target { measure: SERVER_CPU, what: "the same, server CPU per lock", workload: Burst, variant: "256 callers, 200 times", ours: FENCED, other: RAW, limit: 1.2 },
+        Target { measure: TIME, what: "the same, unfenced", workload: Burst, variant: "256 callers, 200 times", ours: Unfenced, other: RAW, limit: 0.71 },
+        Target { measure: TIME, what: "2,048 callers on separate keys, 25 locks each", workload: Burst, variant: "2048 callers, 25 times", ours: FENCED, other: RAW, limit: 1.0 },
+        Target { measure: TIME, what: "50,000 callers at once on separate keys", workload: Burst, variant: "50000 callers, once", ours: FENCED, other: RAW, limit: 1.2 },
+        Target { measure: TIME, what: "20,000 callers at once, 50 ms each way to Redis", workload: Burst, variant: "20000 callers, once, over 50 ms each way", ours: FENCED, other: RAW, limit: 2.0 },
     ]
 };
 
@@ -60,7 +68,7 @@ impl Target {
         };
         let (ours, other) =
             (find(self.ours)?, self.other.map_or_else(|| best_peer(results), find)?);
-        let times = |case: &Measured| case.samples.iter().map(|run| run.figure_us).collect();
+        let times = |case: &Measured| case.samples.iter().map(self.measure).collect();
         let rounds = rounds_by_ratio(times(ours), times(other));
         let (lowest, highest) = (rounds.first()?, rounds.last()?);
         let median = rounds[rounds.len() / 2];

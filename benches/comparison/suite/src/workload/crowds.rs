@@ -103,6 +103,7 @@ impl Breadth {
         let Self { processes, callers, sections, latency_ms } = self;
         let times = if sections == 1 { "once".to_owned() } else { format!("{sections} times") };
         let callers = match processes {
+            1 if callers == 1 => format!("1 caller, {times}"),
             1 => format!("{callers} callers, {times}"),
             _ => format!("{processes} processes with {callers} callers, {times}"),
         };
@@ -119,7 +120,7 @@ impl Breadth {
     }
 }
 
-/// The number of callers with which the peers take part.
+/// The number of callers with which all peers take part.
 const MANY: u32 = 256;
 
 /// No caller waits for a holder: what is measured is how much a connection carries. A few callers that
@@ -129,19 +130,23 @@ pub(super) fn burst(options: &Options) -> Plan {
     const FAR: Breadth = Breadth::new(1, 20_000, 1).over(50);
     const QUICK: &[Breadth] = &[Breadth::new(1, MANY, 20), Breadth::new(1, 20_000, 1)];
     const ALL: &[Breadth] = &[
+        Breadth::new(1, 1, 8000),
         Breadth::new(1, 8, 4000),
+        Breadth::new(1, 48, 1000),
         Breadth::new(1, MANY, 200),
+        Breadth::new(1, 2048, 25),
         Breadth::new(4, MANY / 4, 200),
         Breadth::new(1, 50_000, 1),
-        Breadth::new(1, 50_000, 8),
         Breadth::new(1, 200_000, 1),
         FAR,
     ];
     let mut cases = Vec::new();
     for &breadth in if options.quick { QUICK } else { ALL } {
         let peers = Peer::ALL.map(|peer| Kind::Peer(peer, Tuning::Retry(RETRY)));
-        // Of the others one size tells enough.
-        let peers = peers.into_iter().filter(|_| breadth.callers == MANY);
+        let peers = peers.into_iter().filter(|peer| {
+            let is_fast = matches!(peer, Kind::Peer(Peer::Rslock | Peer::RedisLock, _));
+            breadth.callers == MANY || is_fast && !options.quick && breadth.callers <= 50_000
+        });
         let ours = [Kind::Numbered].into_iter().chain(CACHE_LOCK).chain([Kind::Unfenced]);
         for kind in [Kind::Raw { retry_ms: RETRY }].into_iter().chain(ours).chain(peers) {
             let mut case = crowd(kind, breadth.processes, 0, 0, breadth.variant());
@@ -153,7 +158,7 @@ pub(super) fn burst(options: &Options) -> Plan {
     Plan {
         workload: Workload::Burst,
         rounds: few_rounds(options),
-        size: "8 to 200,000".to_owned(),
+        size: "1 to 200,000".to_owned(),
         servers: vec![0],
         cases,
     }

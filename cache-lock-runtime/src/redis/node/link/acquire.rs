@@ -17,7 +17,10 @@ use crate::{
         RequestKind,
     },
     redis::{
-        node::failure::{Failure, unexpected},
+        node::{
+            failure::{Failure, unexpected},
+            server::Server,
+        },
         wire::{
             call::Call,
             reply::{read_acquired, tells_of_denial},
@@ -51,9 +54,27 @@ impl Link {
 
     pub(super) fn encode_acquire(&self, acquisition: &dyn Acquisition) -> Call {
         let request = acquisition.request();
-        // A token joins the waiting list only if its grant would arrive.
-        let waits = request.wait && request.token.can_be_granted() && self.pushes() == Pushes::Live;
-        Call::acquire(request, waits, self.server.capabilities.rights())
+        let Server { capabilities, settings, .. } = &*self.server;
+        Call::acquire(
+            request,
+            self.joins_list(request),
+            capabilities.rights(),
+            settings.fence_lifetime,
+        )
+    }
+
+    pub(super) fn encode_acquire_batch(&self, acquisitions: &[Arc<dyn Acquisition>]) -> Call {
+        let requests: Vec<_> = acquisitions.iter().map(|one| one.request()).collect();
+        Call::acquire_batch(
+            &requests,
+            self.joins_list(requests[0]),
+            self.server.settings.fence_lifetime,
+        )
+    }
+
+    /// A token joins the waiting list only if its grant would arrive.
+    fn joins_list(&self, request: &AcquireRequest) -> bool {
+        request.may_join() && self.pushes() == Pushes::Live
     }
 
     /// `None` if the first connection has shown a cluster or a proxy. The locks then count as taken, and the caller
@@ -62,7 +83,7 @@ impl Link {
         let requests: Vec<_> =
             acquisitions.iter().map(|acquisition| acquisition.request()).collect();
         self.supports_set(requests.iter().map(|request| &request.key))
-            .then(|| Call::acquire_all(&requests))
+            .then(|| Call::acquire_all(&requests, self.server.settings.fence_lifetime))
     }
 
     pub(super) fn acquired(
@@ -100,6 +121,34 @@ impl Link {
         self.settle(responses, sent_at, connection);
     }
 
+    pub(super) fn acquired_batch(
+        self: &Arc<Self>,
+        acquisitions: Vec<Arc<dyn Acquisition>>,
+        mut exchange: Exchange,
+    ) {
+        let keys = acquisitions.iter().map(|one| &one.request().key);
+        match &exchange.reply {
+            Err(failure) if self.refuses_together(failure, keys) => {
+                for acquisition in acquisitions {
+                    acquisition.progress().requeue();
+                    self.submit(Request::AcquireBatch(vec![acquisition]));
+                }
+                return;
+            }
+            Ok(Value::Array(each)) if each.len() == acquisitions.len() => {}
+            Ok(Value::BulkString(_)) | Err(_) => {}
+            Ok(value) => exchange.reply = Err(self.out_of_step(value, exchange.connection)),
+        }
+        self.acquired_set(acquisitions, exchange);
+    }
+
+    /// Ends a connection whose reply may be that to another request, since all later replies would be as well.
+    fn out_of_step(self: &Arc<Self>, value: &Value, connection: u64) -> Failure {
+        let error = unexpected(value);
+        self.break_off(connection, error.clone());
+        Failure::Unknown(error)
+    }
+
     fn read_acquisition(
         self: &Arc<Self>,
         value: Value,
@@ -112,12 +161,8 @@ impl Link {
         if tells_of_denial(&value) {
             self.inbox.note_denial(&self.server);
         }
-        let Some(response) = read_acquired(&value, sent_at) else {
-            // It may be the reply to another request, and then so would all later replies be.
-            let error = unexpected(&value);
-            self.break_off(connection, error.clone());
-            return Err(Failure::Unknown(error));
-        };
+        let response =
+            read_acquired(&value, sent_at).ok_or_else(|| self.out_of_step(&value, connection))?;
         if !matches!(response, AcquireResponse::Got { .. }) {
             self.watch();
         }
@@ -194,9 +239,13 @@ impl Link {
             }
         }
         if let Some(order) = order {
-            let is_listed =
-                responses.iter().any(|(acquisition, _)| acquisition.request().kind.may_be_listed());
-            self.take_back(tokens, order, if is_listed { Proof::None } else { Proof::Record });
+            // A request of another kind is always alone.
+            let proof = match responses[0].0.request().kind {
+                RequestKind::Again | RequestKind::Claim => Proof::None,
+                RequestKind::Pass(_) => Proof::FirstRecord,
+                RequestKind::Plain | RequestKind::New | RequestKind::Demanded => Proof::AnyRecord,
+            };
+            self.take_back(tokens, order, proof);
         }
         for (acquisition, response) in responses {
             acquisition.complete(response.map_err(|failure| {

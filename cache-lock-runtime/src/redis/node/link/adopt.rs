@@ -27,7 +27,8 @@ impl Link {
         give_up: Instant,
     ) -> Result<Option<(FencingToken, Instant)>, BackendError> {
         let Adoption { key, token, expire, .. } = adoption;
-        let (call, mut retries) = (Call::adopt(adoption), Retries::default());
+        let (call, mut retries) =
+            (Call::adopt(adoption, self.server.settings.fence_lifetime), Retries::default());
         // It may be sent twice, and the lease counts from the first time.
         let sent_at = Instant::now();
         let mut doubt = Doubt { link: self, adoption, in_flight: None, order: None };
@@ -90,13 +91,13 @@ impl Drop for Doubt<'_> {
                 link.driver.spawn(async move {
                     let last = Order::after(&submitted.exchange().await);
                     if let Some(order) = order.map(|_| Order::Lost).or(last) {
-                        waiting.take_back(release.into(), order, Proof::Record);
+                        waiting.take_back(release.into(), order, Proof::AnyRecord);
                     }
                 });
             }
             None => order
                 .into_iter()
-                .for_each(|order| link.take_back(release.to_vec(), order, Proof::Record)),
+                .for_each(|order| link.take_back(release.to_vec(), order, Proof::AnyRecord)),
         }
     }
 }

@@ -147,6 +147,7 @@ impl Pipeline {
                     return Instant::FAR;
                 }
             },
+            Request::AcquireBatch(acquisitions) => link.encode_acquire_batch(acquisitions),
             Request::Release(release) => link.encode_release(&**release),
             Request::ReleaseSet(releases, form) => link.encode_release_set(releases, *form),
             Request::Call(pending) => pending.call.clone(),
@@ -164,7 +165,7 @@ impl Pipeline {
             timeout: request.timeout(server.settings.attempt),
             is_overdue: false,
             request: Some(request),
-            _gauge: server.metrics.request_in_flight(),
+            _gauge: server.metrics.requests_in_flight(queued.joined),
         };
         let due = sent.due(is_lent);
         self.load += sent.weight;
@@ -208,7 +209,7 @@ impl Pipeline {
         (self.overdue_in_a_row, self.last_reply) = (0, now);
         self.limit.note_reply(sent.sent_at, now);
         let reply = match value {
-            // The error is that of one lock, and the script has acquired the locks before it.
+            // The error is that of one lock, and the script may have acquired others.
             Value::Array(_) if sent.call.may_fail_in_part => Ok(value),
             value => value.extract_error(),
         };
@@ -283,10 +284,8 @@ impl Pipeline {
     /// Takes out all acquisitions before the connection is given up, so that their take-backs can still follow them. The
     /// server may be executing requests although its replies do not arrive.
     pub(super) fn take_acquisitions(&mut self) -> Vec<Finished> {
-        let is_acquisition =
-            |request: &mut Request| matches!(request, Request::Acquire(_) | Request::AcquireSet(_));
         let take = |sent: &mut Sent| {
-            let request = sent.request.take_if(is_acquisition)?;
+            let request = sent.request.take_if(|request| request.is_acquisition())?;
             let reply = Err(Failure::overdue());
             Some(Finished {
                 request,

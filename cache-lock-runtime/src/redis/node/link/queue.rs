@@ -1,22 +1,36 @@
 //! The requests that have not been sent yet.
 
-use std::{collections::VecDeque, iter, mem};
+use std::{collections::VecDeque, mem};
 
-use super::request::{ReleaseForm, Request};
-use crate::{redis::node::server::Server, telemetry::metrics::Counted, util::clock::Instant};
+use super::{
+    batch::{self, Shape},
+    request::Request,
+};
+use crate::{
+    redis::node::server::Server, store::Batches, telemetry::metrics::Counted, util::clock::Instant,
+};
 
 /// A queue shrinks to this capacity after a burst.
 const CAPACITY: usize = 1024;
 
 pub(super) struct Queued {
     pub(super) request: Request,
+    /// How many requests were joined into it.
+    pub(super) joined: u32,
+    shape: Option<Shape>,
     connect_by: Option<Instant>,
     _gauge: Counted,
 }
 
 impl Queued {
     pub(super) fn new(request: Request, server: &Server) -> Self {
-        Self { request, connect_by: None, _gauge: server.metrics.request_in_backlog() }
+        Self {
+            shape: Shape::of(&request),
+            request,
+            joined: 1,
+            connect_by: None,
+            _gauge: server.metrics.request_in_backlog(),
+        }
     }
 
     /// When the request fails if there is still no connection. That is shortly before its caller gives up, so that the caller
@@ -29,30 +43,42 @@ impl Queued {
 }
 
 #[derive(Default)]
-pub(super) struct Queue([VecDeque<Queued>; 3]);
+pub(super) struct Queue {
+    by_priority: [VecDeque<Queued>; 3],
+    pub(super) batches: Batches,
+}
 
 impl Queue {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.iter().all(VecDeque::is_empty)
+        self.by_priority.iter().all(VecDeque::is_empty)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.by_priority.iter().map(VecDeque::len).sum()
     }
 
     pub(super) fn push(&mut self, queued: Queued) {
-        self.0[queued.request.priority() as usize].push_back(queued);
+        self.by_priority[queued.request.priority() as usize].push_back(queued);
     }
 
-    /// Returns the next request. Releases that have queued behind each other become one request of at most `batch` locks.
-    pub(super) fn pop(&mut self, has_room: bool, batch: usize) -> Option<Queued> {
-        let priorities = if has_room { self.0.len() } else { 1 };
-        let queue = self.0[..priorities].iter_mut().find(|queue| !queue.is_empty())?;
+    /// Returns the next request, joined with all of its shape among the first `largest_batch` requests.
+    pub(super) fn pop(&mut self, has_room: bool, largest_batch: usize) -> Option<Queued> {
+        let priorities = if has_room { self.by_priority.len() } else { 1 };
+        let queue = self.by_priority[..priorities].iter_mut().find(|queue| !queue.is_empty())?;
         let mut next = queue.pop_front()?;
-        if let Some(first) = next.request.batchable_release() {
-            let behind =
-                queue.iter().take(batch - 1).map_while(|queued| queued.request.batchable_release());
-            let count = behind.clone().count();
-            if count > 0 {
-                let releases = iter::once(first).chain(behind).cloned().collect();
-                next.request = Request::ReleaseSet(releases, ReleaseForm::Short);
-                queue.drain(..count);
+        if let Some(shape) = next.shape {
+            let mut skipped = 0;
+            for _ in 1..largest_batch.min(queue.len() + 1) {
+                if queue[skipped].shape != Some(shape) {
+                    skipped += 1;
+                } else if let Some(same) = queue.remove(skipped) {
+                    next.request = batch::join(next.request, same.request);
+                    next.joined += 1;
+                }
+            }
+            if next.joined > 1 {
+                self.batches.scripts += 1;
+                self.batches.requests += u64::from(next.joined);
             }
         }
         if queue.is_empty() {
@@ -62,7 +88,7 @@ impl Queue {
     }
 
     pub(super) fn take_all(&mut self) -> Vec<Queued> {
-        mem::take(&mut self.0).into_iter().flatten().collect()
+        mem::take(&mut self.by_priority).into_iter().flatten().collect()
     }
 
     /// Removes the requests that needed a connection by `now`. Also returns when the next one does.

@@ -1,7 +1,7 @@
 //! The task that reads replies, and the runtime that hosts it.
 //!
-//! The reader normally runs on the driver. For a lone caller, the hop from the driver to the caller's thread would cost
-//! a third of a round trip, so the link *lends* the socket to that caller's runtime. It is the same connection, so requests
+//! The reader normally runs on the driver. For a few callers, the hop from the driver to their threads would cost
+//! a third of a round trip, so the link *lends* the socket to their runtime. It is the same connection, so requests
 //! stay in order. The link recalls the socket when another thread submits a request, when the link gets busy, when the
 //! runtime ends, and when no reply has been read for a while, since the runtime may be blocked. A move loses no request.
 
@@ -18,7 +18,7 @@ use tokio::runtime::{Handle, Id};
 use super::{Link, pipeline::Pipeline};
 use crate::{driver::Driver, redis::node::failure::describe, util::unharmed::unharmed};
 
-/// The socket is lent after this many requests in a row came from one runtime and found the link idle.
+/// The socket is lent after this many requests in a row came from one runtime and found the link calm.
 const STREAK: u32 = 8;
 
 #[derive(Default)]
@@ -55,10 +55,10 @@ impl Hosting {
     }
 
     /// Decides after each submission whether the reader moves.
-    pub(super) fn note_submitter(&mut self, is_idle: bool, driver: &Driver) -> Option<NextHost> {
+    pub(super) fn note_submitter(&mut self, is_calm: bool, driver: &Driver) -> Option<NextHost> {
         let is_of_caller =
             |runtime: &Handle| driver.handle().is_some_and(|own| own.id() != runtime.id());
-        let runtime = is_idle.then(Handle::try_current).and_then(Result::ok).filter(is_of_caller);
+        let runtime = is_calm.then(Handle::try_current).and_then(Result::ok).filter(is_of_caller);
         let id = runtime.as_ref().map(Handle::id);
         if self.is_lent() {
             return (self.lent_to != id).then(|| self.recall());

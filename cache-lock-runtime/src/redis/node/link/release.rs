@@ -23,10 +23,7 @@ use crate::{
         },
     },
     store::Release,
-    types::{
-        error::{BackendError, BackendErrorKind},
-        key::LockKey,
-    },
+    types::{error::BackendError, key::LockKey},
     util::{clock::Instant, log},
 };
 
@@ -34,9 +31,6 @@ use crate::{
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// The pause doubles up to this: a lease may last for a day, and the server may be gone for as long.
 const LONGEST_PAUSE: Duration = Duration::from_secs(4);
-
-/// The most releases of different callers in one script. It should not hold the server for more than a millisecond.
-const BATCH: usize = 128;
 
 /// A lease or a wait that has ended.
 pub(super) type Ended = (LockKey, ReleaseRequest);
@@ -57,16 +51,6 @@ impl Link {
             self.submit(Request::ReleaseSet(plain, form));
         }
         others.into_iter().for_each(|release| self.submit(Request::Release(release)));
-    }
-
-    /// How many releases of different callers may share a script.
-    pub(super) fn releases_per_script(&self) -> usize {
-        let capabilities = &self.server.capabilities;
-        if capabilities.rights().reads {
-            capabilities.sharding.leases_per_script().min(BATCH)
-        } else {
-            1
-        }
     }
 
     pub(super) fn encode_release(&self, release: &dyn Release) -> Call {
@@ -104,9 +88,8 @@ impl Link {
     ) {
         let value = match exchange.reply {
             Ok(value) => value,
-            // An ACL that forbids one key refuses the whole script.
-            Err(Failure::Refused(error))
-                if error.kind() == BackendErrorKind::Denied && releases.len() > 1 =>
+            Err(failure)
+                if self.refuses_together(&failure, releases.iter().map(|one| one.key())) =>
             {
                 let singly = |release| Request::ReleaseSet(vec![release], ReleaseForm::Full);
                 return releases.into_iter().for_each(|release| self.submit(singly(release)));

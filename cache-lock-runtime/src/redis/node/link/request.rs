@@ -15,6 +15,8 @@ pub(super) enum Request {
     Acquire(Arc<dyn Acquisition>),
     /// One script that stops at the first lock that is taken.
     AcquireSet(Vec<Arc<dyn Acquisition>>),
+    /// One script for the requests of several callers. Each gets its own result.
+    AcquireBatch(Vec<Arc<dyn Acquisition>>),
     Release(Arc<dyn Release>),
     ReleaseSet(Vec<Arc<dyn Release>>, ReleaseForm),
     /// Any other command. A future awaits its reply.
@@ -59,16 +61,14 @@ pub(super) struct Exchange {
 impl Request {
     pub(super) fn priority(&self) -> Priority {
         match self {
-            Self::Acquire(_) | Self::AcquireSet(_) => Priority::Acquisition,
+            Self::Acquire(_) | Self::AcquireSet(_) | Self::AcquireBatch(_) => Priority::Acquisition,
             Self::Release(_) | Self::ReleaseSet(..) => Priority::Release,
             Self::Call(call) => call.priority,
         }
     }
 
-    /// The release, if it is of the usual kind: no other manager is known to wait, and it neither yields nor keeps the lock.
-    pub(super) fn batchable_release(&self) -> Option<&Arc<dyn Release>> {
-        let Self::Release(release) = self else { return None };
-        (release.request().is_plain() && !release.request().likely_marked).then_some(release)
+    pub(super) fn is_acquisition(&self) -> bool {
+        matches!(self, Self::Acquire(_) | Self::AcquireSet(_) | Self::AcquireBatch(_))
     }
 
     /// The number of locks, as a measure of the server's work.
@@ -76,7 +76,7 @@ impl Request {
         match self {
             Self::Acquire(_) | Self::Release(_) => 1,
             Self::Call(pending) => pending.call.weight,
-            Self::AcquireSet(acquisitions) => acquisitions.len(),
+            Self::AcquireSet(acquisitions) | Self::AcquireBatch(acquisitions) => acquisitions.len(),
             Self::ReleaseSet(releases, _) => releases.len(),
         }
     }
@@ -85,7 +85,9 @@ impl Request {
     pub(super) fn timeout(&self, longest: Duration) -> Duration {
         match self {
             Self::Acquire(acquisition) => attempt(longest, acquisition.request().expire),
-            Self::AcquireSet(acquisitions) => attempt(longest, acquisitions[0].request().expire),
+            Self::AcquireSet(acquisitions) | Self::AcquireBatch(acquisitions) => {
+                attempt(longest, acquisitions[0].request().expire)
+            }
             Self::Release(_) | Self::ReleaseSet(..) => longest,
             Self::Call(call) => call.timeout,
         }
@@ -95,7 +97,7 @@ impl Request {
     pub(super) fn begin(mut self, now: Instant) -> Option<Self> {
         let is_wanted = match &mut self {
             Self::Acquire(acquisition) => acquisition.progress().begin(now),
-            Self::AcquireSet(acquisitions) => {
+            Self::AcquireSet(acquisitions) | Self::AcquireBatch(acquisitions) => {
                 acquisitions.retain(|acquisition| acquisition.progress().begin(now));
                 !acquisitions.is_empty()
             }

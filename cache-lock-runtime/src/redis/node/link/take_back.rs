@@ -33,8 +33,10 @@ pub(super) enum Order {
 /// What shows that the request has arrived, so that the release need not be repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Proof {
-    /// A record with its token.
-    Record,
+    /// A record with one of its tokens.
+    AnyRecord,
+    /// A record with its first token. The other token is the old one of a pass.
+    FirstRecord,
     /// Nothing does: its token was on the waiting list, so a grant may have written the record.
     None,
 }
@@ -95,10 +97,12 @@ impl Link {
         let lasts = tokens.iter().map(|(_, release)| release.lasts).fold(arrived, Instant::max);
         let mut pause = Pause::default();
         loop {
-            // The first token is the request's own.
-            let held =
-                outcomes.as_ref().is_ok_and(|outcomes| outcomes[0] == ReleaseOutcome::Released);
-            if held && proof == Proof::Record {
+            let has_arrived = outcomes.as_ref().is_ok_and(|outcomes| match proof {
+                Proof::AnyRecord => outcomes.contains(&ReleaseOutcome::Released),
+                Proof::FirstRecord => outcomes[0] == ReleaseOutcome::Released,
+                Proof::None => false,
+            });
+            if has_arrived {
                 return;
             }
             let until = if outcomes.is_ok() { arrived } else { lasts };

@@ -34,7 +34,7 @@ for place = 1, locks do
       break
     end
   end
-  local last = call('SET', fence, now, 'PX', '86400000', 'GET')
+  local last = call('SET', fence, now, 'PX', lifetime, 'GET')
   -- The usual case of `reserve`, without the cost of a call.
   if last and (last == below or block == 1 and #last == #now and last < now and last:find('^%d+$')) then
     below = last

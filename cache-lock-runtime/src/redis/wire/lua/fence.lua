@@ -1,4 +1,7 @@
 
+-- How long a fence is kept, in milliseconds. It is the last argument of each script that includes this part.
+local lifetime = table.remove(ARGV)
+
 -- The server's time in microseconds, as text, or an error.
 local function microseconds()
   local time = redis.pcall('TIME')
@@ -17,10 +20,10 @@ end
 -- time: the number after the last one may have been given out. Without a last number the past may be reserved
 -- already, so there is one number: the time.
 --
--- The last number is kept until a day after its time; from then on the time alone keeps the numbers rising. A string
+-- The last number is kept for `lifetime` after its time; from then on the time alone keeps the numbers rising. A string
 -- that is not a fencing number is put back, without the expiry that it may have had.
 --
--- `high`, `last`: the time and the answer of the SET, if the caller has set the fence to the time already.
+-- `high`: the time, if the caller has read it. `last`: the reply to the SET, if the caller has also set the fence.
 --
 -- Returns the highest number as text and the count of numbers, or an error.
 local function reserve(fence, block, high, last)
@@ -29,8 +32,8 @@ local function reserve(fence, block, high, last)
     if type(high) == 'table' then
       return high
     end
-    last = redis.pcall('SET', fence, high, 'PX', '86400000', 'GET')
   end
+  last = last or redis.pcall('SET', fence, high, 'PX', lifetime, 'GET')
   -- Compared as text: to parse both numbers costs as much as a command.
   if not last or block == 1 and #last == #high and last < high and last:match('^%d+$') then
     return high, 1
@@ -51,6 +54,6 @@ local function reserve(fence, block, high, last)
   -- The server's clock was set back.
   local ahead = (next - high) / 1000
   high = string.format('%.0f', next)
-  redis.call('SET', fence, high, 'PX', string.format('%.0f', 86400000 + ahead))
+  redis.call('SET', fence, high, 'PX', string.format('%.0f', lifetime + ahead))
   return high, 1
 end

@@ -1,0 +1,95 @@
+//! Which queued requests share a script.
+//!
+//! The link never waits to fill a batch: it joins what has queued while earlier requests were in flight. A batch has the same
+//! effect as its requests would have one after another. Acquisitions and releases are never mixed, because a full server lets
+//! a script go on writing after its first `DEL`.
+
+use std::time::Duration;
+
+use super::{
+    Link,
+    request::{ReleaseForm, Request},
+};
+use crate::{
+    protocol::messages::RequestKind,
+    redis::node::failure::Failure,
+    types::{error::BackendErrorKind, key::LockKey},
+};
+
+/// The most requests in a batch. A script should not hold the server for more than about a millisecond.
+const LARGEST: usize = 128;
+
+/// What the requests of a batch have in common.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Shape {
+    /// A first request that needs a script. A plain `SET` is cheap enough alone.
+    Acquisition { expire: Duration, block: u32, waits: bool },
+    /// No other manager is known to wait, and the release neither yields nor keeps the lock.
+    Release,
+}
+
+impl Shape {
+    /// `None` if the request is always sent alone.
+    pub(super) fn of(request: &Request) -> Option<Self> {
+        match request {
+            Request::Acquire(acquisition) => {
+                let request = acquisition.request();
+                let (expire, block, waits) = (request.expire, request.block, request.may_join());
+                matches!(request.kind, RequestKind::New).then_some(Self::Acquisition {
+                    expire,
+                    block,
+                    waits,
+                })
+            }
+            Request::Release(release) => {
+                let request = release.request();
+                (request.is_plain() && !request.likely_marked).then_some(Self::Release)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Adds a request to a batch, or to a single request, of the same shape.
+pub(super) fn join(batch: Request, next: Request) -> Request {
+    match (batch, next) {
+        (Request::Acquire(first), Request::Acquire(next)) => {
+            Request::AcquireBatch(vec![first, next])
+        }
+        (Request::AcquireBatch(mut batch), Request::Acquire(next)) => {
+            batch.push(next);
+            Request::AcquireBatch(batch)
+        }
+        (Request::Release(first), Request::Release(next)) => {
+            Request::ReleaseSet(vec![first, next], ReleaseForm::Short)
+        }
+        (Request::ReleaseSet(mut batch, form), Request::Release(next)) => {
+            batch.push(next);
+            Request::ReleaseSet(batch, form)
+        }
+        _ => unreachable!("only single acquisitions and releases have a shape"),
+    }
+}
+
+impl Link {
+    /// How many requests of different callers may share a script.
+    pub(super) fn largest_batch(&self) -> usize {
+        let capabilities = &self.server.capabilities;
+        if capabilities.rights().reads {
+            capabilities.sharding.leases_per_script().min(LARGEST)
+        } else {
+            1
+        }
+    }
+
+    /// Whether a script was refused only because it names these keys together: an ACL may forbid one of them, or they lie in
+    /// different slots.
+    pub(super) fn refuses_together<'a>(
+        &self,
+        failure: &Failure,
+        keys: impl ExactSizeIterator<Item = &'a LockKey>,
+    ) -> bool {
+        let Failure::Refused(error) = failure else { return false };
+        keys.len() > 1 && (error.kind() == BackendErrorKind::Denied || !self.supports_set(keys))
+    }
+}

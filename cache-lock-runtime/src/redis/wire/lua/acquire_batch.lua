@@ -1,0 +1,38 @@
+
+-- Executes the first requests of several callers, each as acquire.lua does. They differ only in their keys and tokens.
+--
+-- KEYS  the locks, then their fences, then their waiting lists
+-- ARGV  the owner token for each lock, then ARGV[2] to ARGV[4] of acquire.lua
+--
+-- Returns for each lock what acquire.lua does. Returns one fencing token alone if that is the reply for each.
+
+-- The loop reads locals faster than globals.
+local call, keys, tokens, locks = redis.pcall, KEYS, ARGV, #KEYS / 3
+local expire, block, waits = ARGV[locks + 1], ARGV[locks + 2], ARGV[locks + 3] == '1'
+local now = block == '1' and microseconds()
+-- False as well if the user may not call TIME or EXISTS.
+local is_usual = type(now) == 'string' and call('EXISTS', unpack(keys, 2 * locks + 1)) == 0
+
+local replies, are_equal = {}, true
+for place = 1, locks do
+  local lock, fence, token = keys[place], keys[locks + place], tokens[place]
+  local reply = call('SET', lock, token, 'NX', 'PX', expire)
+  if not reply then
+    -- A refused command fails only this request.
+    local has_ended
+    has_ended, reply = pcall(ask, lock, fence, keys[2 * locks + place], token, expire, block, waits, false, true)
+    if not has_ended then
+      reply = {err = reply.err or reply}
+    end
+  elseif reply.ok and is_usual then
+    local count
+    reply, count = reserve(fence, 1, now)
+    if not count then
+      drop(lock)
+    end
+  elseif reply.ok then
+    reply = take(lock, fence, keys[2 * locks + place], token, block, false, false)
+  end
+  replies[place], are_equal = reply, are_equal and reply == now
+end
+return are_equal and now or replies

@@ -1,0 +1,246 @@
+//! Requests of different callers that share a script.
+
+use std::{
+    pin::Pin,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use cache_lock::{
+    BackendErrorKind, LockError, LockGuard, LockKey, LockManager, LockOptions, ReleaseOutcome,
+};
+use test_support::{Direction, Fault, Front, Proxy, RedisServer, Verdict, wait_until};
+
+use crate::common::{
+    fleet::{PATIENT, guarded, records},
+    poll::poll_once,
+    waiters::{wait_until_clean, wait_until_idle},
+};
+
+const CALLERS: usize = 100;
+const HOUR: Duration = Duration::from_secs(3600);
+const ONCE: LockOptions = PATIENT.timeout(Duration::ZERO).expire(HOUR);
+
+type Acquired = Result<LockGuard, LockError>;
+type Call = Pin<Box<dyn Future<Output = Acquired>>>;
+
+fn key(number: usize) -> LockKey {
+    LockKey::new("batch").part(number)
+}
+
+fn patient_manager(url: &str) -> LockManager {
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
+    builder.connect_timeout(Duration::from_secs(60)).connect_lazy(url).expect("it is a URL")
+}
+
+/// Queues the requests while the server is stopped. A manager that has not connected yet sends them as one batch.
+async fn queue(
+    server: &RedisServer,
+    locks: &LockManager,
+    requests: impl Iterator<Item = (LockKey, LockOptions)>,
+) -> Vec<Call> {
+    server.stop();
+    let mut calls = Vec::new();
+    for (key, options) in requests {
+        let locks = locks.clone();
+        let mut call: Call = Box::pin(async move { locks.acquire(key, &options).await });
+        assert!(poll_once(call.as_mut()).await.is_none());
+        calls.push(call);
+    }
+    server.cont();
+    calls
+}
+
+fn all_keys() -> impl Iterator<Item = (LockKey, LockOptions)> {
+    (0..CALLERS).map(|number| (key(number), ONCE))
+}
+
+async fn results(calls: Vec<Call>) -> Vec<Acquired> {
+    let mut results = Vec::new();
+    for call in calls {
+        results.push(guarded(call).await);
+    }
+    results
+}
+
+fn kind(result: &Acquired) -> Option<BackendErrorKind> {
+    match result {
+        Err(LockError::Backend { source, .. }) => Some(source.kind()),
+        _ => None,
+    }
+}
+
+fn failed(results: &[Acquired]) -> Vec<usize> {
+    (0..results.len()).filter(|place| results[*place].is_err()).collect()
+}
+
+#[tokio::test]
+async fn batch_works_with_the_minimal_rights() {
+    let rules = "resetchannels ~batch:* +eval +evalsha +set +get +del +pttl +pexpire +time";
+    let server = RedisServer::builder().user("app", "word", rules).start();
+    let locks = patient_manager(&server.url_of_user("app"));
+    let guards = results(queue(&server, &locks, all_keys()).await).await;
+    assert_eq!(failed(&guards), [0; 0]);
+    let stats = locks.stats();
+    assert_eq!((stats.batches, stats.batched), (1, CALLERS as u64));
+    assert_eq!(records(&server), CALLERS);
+    drop(guards);
+    wait_until_clean(&server);
+}
+
+#[tokio::test]
+async fn each_caller_keeps_its_own_lease() {
+    let server = RedisServer::start();
+    let locks = patient_manager(&server.url());
+    let expire = |number: usize| if number.is_multiple_of(2) { HOUR } else { 10 * HOUR };
+    let requests = (0..CALLERS).map(|number| (key(number), ONCE.expire(expire(number))));
+    let guards = results(queue(&server, &locks, requests).await).await;
+    assert_eq!((failed(&guards).len(), locks.stats().batches), (0, 2));
+    for number in 0..CALLERS {
+        let left = server.cli(&["PTTL", key(number).as_str()]).parse().expect("a number");
+        assert!((expire(number) / 2..=expire(number)).contains(&Duration::from_millis(left)));
+    }
+}
+
+#[tokio::test]
+async fn forbidden_key_fails_only_its_caller() {
+    let server = RedisServer::builder().user("app", "word", "~batch:* &* +@all").start();
+    let locks = patient_manager(&server.url_of_user("app"));
+    let requests = all_keys().chain([(LockKey::from("forbidden"), ONCE)]);
+    let results = results(queue(&server, &locks, requests).await).await;
+    assert_eq!(failed(&results), [CALLERS]);
+    assert_eq!(kind(&results[CALLERS]), Some(BackendErrorKind::Denied));
+    assert_eq!(locks.stats().batched, CALLERS as u64 + 1);
+}
+
+#[tokio::test]
+async fn bad_record_fails_only_its_caller() {
+    let server = RedisServer::start();
+    server.cli(&["HSET", "batch:10", "not", "a lock"]);
+    server.cli(&["SET", "batch:{batch:20}:fence", "not a number"]);
+    server.cli(&["SET", "batch:30", "another library"]);
+    let locks = patient_manager(&server.url());
+    let results = results(queue(&server, &locks, all_keys()).await).await;
+    assert_eq!((failed(&results), locks.stats().batches), (vec![10, 20, 30], 1));
+    assert_eq!(
+        [10, 20].map(|place| kind(&results[place])),
+        [Some(BackendErrorKind::ForeignRecord); 2]
+    );
+    assert!(matches!(results[30], Err(LockError::Contended { no_expiry: true, .. })));
+    assert_eq!(server.cli(&["EXISTS", "batch:20"]), "0");
+}
+
+/// A server behind a proxy that holds back all replies from the first batch on.
+struct HeldReplies {
+    front: Front,
+    proxy: Arc<Proxy>,
+    /// The number of keys of each script, from that batch on.
+    scripts: Arc<Mutex<Vec<usize>>>,
+}
+
+impl HeldReplies {
+    async fn before(server: &RedisServer) -> Self {
+        // The server knows the script from now on.
+        let other = patient_manager(&server.url());
+        results(queue(server, &other, all_keys()).await).await;
+        wait_until_clean(server);
+        let (proxy, scripts) =
+            (Arc::new(Proxy::start(server.port())), Arc::<Mutex<Vec<_>>>::default());
+        let (holder, seen) = (Arc::clone(&proxy), Arc::clone(&scripts));
+        let front = Front::start(proxy.port(), move |command, _| {
+            let keys = command.get(2).filter(|_| command[0].starts_with("EVAL"));
+            if let Some(keys) = keys.and_then(|keys| keys.parse().ok()).filter(|keys| *keys > 0) {
+                let mut seen = seen.lock().expect("no panic");
+                if seen.is_empty() {
+                    holder.set(Direction::Replies, Fault::Hold);
+                }
+                seen.push(keys);
+            }
+            Verdict::Pass
+        });
+        Self { front, proxy, scripts }
+    }
+}
+
+#[tokio::test]
+async fn cancelled_caller_leaves_the_others_their_locks() {
+    let server = RedisServer::start();
+    let held = HeldReplies::before(&server).await;
+    let locks = patient_manager(&server.url_through(held.front.port()));
+    let mut calls = queue(&server, &locks, all_keys()).await;
+    wait_until("the batch was executed", || records(&server) == CALLERS);
+    drop(calls.remove(7));
+    held.proxy.pass();
+    let guards = results(calls).await;
+    assert_eq!(failed(&guards), [0; 0]);
+    wait_until("its lock is released", || server.cli(&["EXISTS", "batch:7"]) == "0");
+    assert_eq!(records(&server), CALLERS - 1);
+}
+
+#[tokio::test]
+async fn batch_whose_reply_is_lost_is_taken_back_by_one_request() {
+    let server = RedisServer::start();
+    let held = HeldReplies::before(&server).await;
+    // Another holder's lock comes first, so it cannot be what shows that the batch has arrived.
+    server.cli(&["SET", "batch:0", "another library"]);
+    let locks = patient_manager(&server.url_through(held.front.port()));
+    let calls = queue(&server, &locks, all_keys()).await;
+    wait_until("the batch was executed", || records(&server) == CALLERS);
+    drop(calls);
+    held.proxy.cut();
+    held.proxy.pass();
+    wait_until_idle(&locks);
+    assert_eq!(records(&server), 1);
+    assert_eq!(*held.scripts.lock().expect("no panic"), [3 * CALLERS, 2 * CALLERS]);
+}
+
+#[tokio::test]
+async fn full_server_releases_and_refuses_acquisitions() {
+    let server = RedisServer::start();
+    let locks = patient_manager(&server.url());
+    let guards = results(queue(&server, &locks, all_keys()).await).await;
+    server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
+    // Releases and acquisitions queue in turns, so a script that mixed them would write after its first DEL.
+    server.stop();
+    let (mut releases, mut calls) = (Vec::new(), Vec::new());
+    for (number, guard) in guards.into_iter().enumerate() {
+        let locks = locks.clone();
+        let mut call: Call =
+            Box::pin(async move { locks.acquire(key(CALLERS + number), &ONCE).await });
+        let mut release = Box::pin(guard.expect("it is free").release());
+        assert!(
+            poll_once(release.as_mut()).await.is_none() && poll_once(call.as_mut()).await.is_none()
+        );
+        releases.push(release);
+        calls.push(call);
+    }
+    server.cont();
+    for release in releases {
+        assert_eq!(guarded(release).await.expect("it is accepted"), ReleaseOutcome::Released);
+    }
+    let mut refused = results(calls).await;
+    let other = patient_manager(&server.url());
+    refused.extend(results(queue(&server, &other, all_keys()).await).await);
+    assert!(refused.iter().all(|result| kind(result) == Some(BackendErrorKind::OutOfMemory)));
+    assert_eq!((records(&server), other.stats().batches), (0, 1));
+}
+
+#[tokio::test]
+async fn fence_lasts_as_long_as_the_builder_says() {
+    let server = RedisServer::start();
+    let builder =
+        LockManager::builder().attempt_timeout(Duration::from_secs(30)).fence_lifetime(HOUR);
+    let locks = builder.connect_lazy(&server.url()).expect("it is a URL");
+    let _batch = results(queue(&server, &locks, all_keys()).await).await;
+    let _alone = locks.acquire(key(200), &ONCE).await.expect("it is free");
+    let _set = locks.acquire_all([201, 202].map(key), &ONCE).await.expect("they are free");
+    server.cli(&["SET", "batch:203", "another library"]);
+    locks.force_release(key(203)).await.expect("it is held");
+    for number in [0, 200, 201, 203] {
+        let left = server.cli(&["PTTL", &format!("batch:{{batch:{number}}}:fence")]);
+        let left = Duration::from_millis(left.parse().expect("it has an expiry"));
+        assert!((HOUR / 2..=HOUR).contains(&left), "{number}: {left:?}");
+    }
+    let refused = LockManager::builder().fence_lifetime(Duration::ZERO).connect_lazy(&server.url());
+    assert!(matches!(refused, Err(LockError::InvalidOption { option: "fence_lifetime", .. })));
+}
