@@ -130,6 +130,17 @@ async fn bad_record_fails_only_its_caller() {
     assert_eq!(server.cli(&["EXISTS", "batch:20"]), "0");
 }
 
+#[tokio::test]
+async fn missing_replica_fails_only_the_callers_that_got_a_lock() {
+    let server = RedisServer::start();
+    server.cli(&["SET", "batch:0", "another library"]);
+    let builder = LockManager::builder().replicas(1).attempt_timeout(Duration::from_secs(4));
+    let locks = builder.connect_lazy(&server.url()).expect("it is a URL");
+    let results = results(queue(&server, &locks, all_keys().take(3)).await).await;
+    assert!(matches!(results[0], Err(LockError::Contended { .. })), "{results:?}");
+    assert_eq!((failed(&results), locks.stats().batched), (vec![0, 1, 2], 3));
+}
+
 /// A server behind a proxy that holds back all replies from the first batch on.
 struct HeldReplies {
     front: Front,

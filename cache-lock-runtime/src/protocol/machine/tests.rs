@@ -535,3 +535,20 @@ fn tenure_that_is_gone_is_not_handed_over() {
     assert!(next.take_handed().is_none());
     assert_eq!(key.request().kind.old(), Some(&token));
 }
+
+#[test]
+fn unpolled_waiter_keeps_its_lease_longer_while_no_one_waits() {
+    let mut key = Key::new();
+    key.at(START, |machine| machine.join(&waiter(EXPIRE)));
+    let token = key.request().token;
+    let got = AcquireResponse::Got { numbers: Numbers::new(1, 1), sent_at: START, others: false };
+    key.at(START, |machine| machine.answered(&token, Ok(got)));
+    assert_eq!(key.due(), START + EXPIRE / 10);
+
+    let (next, soon) = (waiter(EXPIRE), START + Duration::from_millis(100));
+    key.at(START, |machine| machine.join(&next));
+    assert_eq!(key.due(), soon);
+    key.at(START, |machine| machine.leave(&next));
+    key.at(START, |machine| machine.demanded(token));
+    assert_eq!(key.due(), soon);
+}

@@ -103,12 +103,21 @@ impl Link {
         acquisitions: Vec<Arc<dyn Acquisition>>,
         exchange: Exchange,
     ) {
+        let Exchange { sent_at, connection, .. } = exchange;
+        self.settle(self.read_each(acquisitions, exchange), sent_at, connection);
+    }
+
+    fn read_each(
+        self: &Arc<Self>,
+        acquisitions: Vec<Arc<dyn Acquisition>>,
+        exchange: Exchange,
+    ) -> Vec<(Arc<dyn Acquisition>, Response)> {
         let Exchange { reply, sent_at, connection } = exchange;
-        let responses: Vec<_> = match reply {
+        match reply {
             Ok(Value::Array(each)) => {
                 let each =
                     each.into_iter().map(|value| self.read_acquisition(value, sent_at, connection));
-                // The script stops at the first lock that is taken.
+                // A set's script stops at the first lock that is taken.
                 iter::zip(acquisitions, each.chain(iter::repeat(Ok(AcquireResponse::Taken))))
                     .collect()
             }
@@ -117,8 +126,7 @@ impl Link {
                     for_all.and_then(|value| self.read_acquisition(value, sent_at, connection));
                 iter::zip(acquisitions, iter::repeat(for_all)).collect()
             }
-        };
-        self.settle(responses, sent_at, connection);
+        }
     }
 
     pub(super) fn acquired_batch(
@@ -139,7 +147,14 @@ impl Link {
             Ok(Value::BulkString(_)) | Err(_) => {}
             Ok(value) => exchange.reply = Err(self.out_of_step(value, exchange.connection)),
         }
-        self.acquired_set(acquisitions, exchange);
+        let Exchange { sent_at, connection, .. } = exchange;
+        // The replicas confirm each lock on its own, and a caller without a lock does not wait for them.
+        let (unconfirmed, rest): (Vec<_>, _) = self
+            .read_each(acquisitions, exchange)
+            .into_iter()
+            .partition(|(_, response)| self.replicas.is_some() && is_grant(response));
+        unconfirmed.into_iter().for_each(|one| self.settle(vec![one], sent_at, connection));
+        self.complete_acquisitions(rest, sent_at, connection);
     }
 
     /// Ends a connection whose reply may be that to another request, since all later replies would be as well.
@@ -176,7 +191,6 @@ impl Link {
         sent_at: Instant,
         connection: u64,
     ) {
-        let is_grant = |response: &Response| matches!(response, Ok(AcquireResponse::Got { .. }));
         if self.replicas.is_none() || !responses.iter().any(|(_, response)| is_grant(response)) {
             return self.complete_acquisitions(responses, sent_at, connection);
         }
@@ -260,6 +274,10 @@ impl Link {
             }));
         }
     }
+}
+
+fn is_grant(response: &Response) -> bool {
+    matches!(response, Ok(AcquireResponse::Got { .. }))
 }
 
 fn lease_of(request: &AcquireRequest) -> Extension {
