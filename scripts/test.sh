@@ -116,7 +116,7 @@ applications_alone() {
 newest_redis() {
     local server
     server=$(scripts/fetch-server.sh redis-server=8.8)
-    REDIS_SERVER=$server tests --test it -- store_suite:: sharding::
+    REDIS_SERVER=$server tests --test it -- store_suite:: sharding:: cluster::migration::
 }
 
 faults() {
@@ -151,6 +151,8 @@ releases() {
 applications() {
     step "Booking: a storm inside one process" embedded booking storm --replicas 1 --slots 50
     step "Booking: a storm on two replicas" served booking storm
+    step "Booking: a storm on a cluster" scripts/with-services.sh --cluster "$target/debug/booking" storm
+    step "Seckill on a cluster" scripts/with-services.sh --cluster "$target/debug/seckill" --processes 4
     step "Single flight inside one process" embedded single-flight
     step "Single flight with four processes" served single-flight
     step "Single flight with a process that is killed" served single-flight --kill

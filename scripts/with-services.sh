@@ -1,14 +1,20 @@
 #!/usr/bin/env bash
 # Runs a command with a private Redis and MongoDB beside it:
 #   scripts/with-services.sh cargo run -p seckill
+# With --cluster, Redis is a cluster of three primaries with a replica each.
 # The command finds them in REDIS_URL and MONGODB_URI. One that the environment already names is
-# used as it is. Ends with the command's exit code and stops exactly what it started.
+# used as it is, except with --cluster. Ends with the command's exit code and stops exactly what it started.
 # shellcheck disable=SC2317,SC2329 # Traps and `ready` call the functions that look unreachable.
 set -euo pipefail
 scripts=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 
+cluster=false
+if [ "${1:-}" = --cluster ]; then
+    cluster=true
+    shift
+fi
 if [ $# = 0 ]; then
-    echo "usage: $0 COMMAND [ARGUMENT...]" >&2
+    echo "usage: $0 [--cluster] COMMAND [ARGUMENT...]" >&2
     exit 2
 fi
 
@@ -77,7 +83,7 @@ redis_answers() { # PORT PID
     return 1
 }
 
-start_redis() {
+start_redis() { # NAME [OPTION...]
     if ! command -v redis-server >/dev/null; then
         echo "with-services: redis-server is missing: install it (Debian: redis-server), or set REDIS_URL" >&2
         exit 1
@@ -85,14 +91,33 @@ start_redis() {
     local port
     for _ in 1 2 3 4 5; do
         port=$("$scripts/free-port.sh")
-        start redis redis-server --bind 127.0.0.1 --port "$port" \
-            --save '' --appendonly no --dir "$dir/redis"
+        start "$1" redis-server --bind 127.0.0.1 --port "$port" \
+            --save '' --appendonly no --dir "$dir/$1" "${@:2}"
         if ready "$started" 30 redis_answers "$port" "$started"; then
             export REDIS_URL=redis://127.0.0.1:$port/
             return
         fi
     done
-    fail redis
+    fail "$1"
+}
+
+cluster_is_up() { # ADDRESS...
+    local node
+    for node in "$@"; do
+        [[ $(redis-cli -p "${node##*:}" cluster info) == *cluster_state:ok* ]] || return 1
+    done
+}
+
+start_cluster() {
+    local number nodes=()
+    for number in 1 2 3 4 5 6; do
+        start_redis "redis-$number" --cluster-enabled yes --cluster-node-timeout 3000 --repl-diskless-sync-delay 0
+        nodes+=("127.0.0.1:${REDIS_URL##*:}")
+    done
+    nodes=("${nodes[@]%/}")
+    redis-cli --cluster create "${nodes[@]}" --cluster-replicas 1 --cluster-yes \
+        >"$dir/cluster.out" 2>"$dir/cluster.err" || fail cluster
+    ready "$started" 60 cluster_is_up "${nodes[@]}" || fail cluster
 }
 
 # The first line that the service has printed, once it is complete.
@@ -119,7 +144,7 @@ start_mongodb() {
     fail mongodb
 }
 
-[ -n "${REDIS_URL:-}" ] || start_redis
+if $cluster; then start_cluster; elif [ -z "${REDIS_URL:-}" ]; then start_redis redis; fi
 [ -n "${MONGODB_URI:-}" ] || start_mongodb
 
 # From here on a signal is the command's, and this script ends when the command has.

@@ -8,7 +8,7 @@ use crate::error::Error;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Server {
-    /// The server that stores the locks: redis://, rediss://, unix:// or redis-sentinel://
+    /// The server that stores the locks: redis://, rediss://, unix://, redis-sentinel:// or redis-cluster://
     #[arg(long, global = true, env = "REDIS_URL", hide_env_values = true, value_name = "URL")]
     pub(crate) redis: Option<String>,
     /// Prints JSON, including errors

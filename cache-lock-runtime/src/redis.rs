@@ -2,6 +2,7 @@
 //!
 //! [`route`] finds the server, [`node`] talks to it, and [`wire`] is the format of what they exchange.
 
+mod handle;
 mod node;
 #[cfg(test)]
 pub(crate) mod replay;
@@ -10,22 +11,26 @@ mod route;
 mod tests;
 pub(crate) mod wire;
 
-use std::{fmt, future::poll_fn, sync::Arc};
+use std::{borrow::Cow, fmt, future::poll_fn, iter, sync::Arc};
 
 use redis::{Cmd, Value};
 use tokio::sync::mpsc;
 
-pub use self::node::credentials::Credentials;
 #[cfg(feature = "tls-no-provider")]
 pub use self::node::tls_config::TlsConfig;
 pub(crate) use self::node::{credentials::CredentialsProvider, settings::RedisSettings};
+pub use self::{handle::ServerHandle, node::credentials::Credentials};
 use self::{
     node::{
         failure::unexpected,
         link::{Link, Priority},
         server::Server,
     },
-    route::{sentinel::Sentinels, url},
+    route::{
+        nodes::Nodes,
+        sentinel::Sentinels,
+        url::{self, Parsed},
+    },
     wire::{call::Call, reply},
 };
 use crate::{
@@ -50,7 +55,7 @@ use crate::{
 };
 
 pub(crate) struct RedisStore {
-    link: Arc<Link>,
+    nodes: Arc<Nodes>,
     sentinels: Option<Arc<Sentinels>>,
     driver: Arc<Driver>,
     events: Mutex<mpsc::UnboundedReceiver<Event>>,
@@ -64,24 +69,49 @@ impl RedisStore {
         driver: Arc<Driver>,
         tokens: Arc<TokenSource>,
     ) -> Result<Self, BackendError> {
-        let (endpoint, sentinels) = url::parse(url, &settings)?;
+        let Parsed { endpoint, sentinels, seeds } = url::parse(url, &settings)?;
         let (sender, events) = mpsc::unbounded_channel();
-        let link = Link::new(Server::new(endpoint, settings, tokens), Arc::clone(&driver), sender);
-        Ok(Self { link: Arc::new(link), sentinels, driver, events: Mutex::new(events) })
+        let nodes =
+            Nodes::new(Server::new(endpoint, settings, tokens), seeds, Arc::clone(&driver), sender);
+        Ok(Self { nodes, sentinels, driver, events: Mutex::new(events) })
     }
 
     /// Connects, and checks that the server can hold locks.
     pub(crate) async fn check(&self, give_up: Instant) -> Result<(), BackendError> {
-        self.link.check(give_up).await
+        self.nodes.check(give_up).await
     }
 
-    /// Sends an operator's command.
+    /// Sends an operator's command to any primary.
     pub(crate) async fn command(
         &self,
         command: Cmd,
         give_up: Instant,
     ) -> Result<Value, BackendError> {
-        self.call(Call::plain(command), give_up).await
+        Ok(self
+            .nodes
+            .link("")
+            .call(Call::plain(command), Priority::Acquisition, give_up)
+            .await?
+            .value)
+    }
+
+    /// The only server, or all nodes of a cluster. If they are not known, returns the URL's server and why.
+    pub(crate) async fn servers(
+        &self,
+        give_up: Instant,
+    ) -> (Vec<ServerHandle>, Option<BackendError>) {
+        let (all, error) = match self.nodes.all(give_up).await {
+            Ok(all) => (all, None),
+            Err(error) => ([vec![Arc::clone(&self.nodes.first)], Vec::new()], Some(error)),
+        };
+        let handles = iter::zip(all, [false, true]).flat_map(|(links, is_replica)| {
+            links.into_iter().map(move |link| ServerHandle {
+                link,
+                nodes: Arc::clone(&self.nodes),
+                is_replica,
+            })
+        });
+        (handles.collect(), error)
     }
 
     /// Returns each sentinel's address, and its reply to `SENTINEL <question> <service>`.
@@ -97,16 +127,26 @@ impl RedisStore {
 
     /// Subscribes, and returns whether that worked.
     pub(crate) async fn receives_pushes(&self, give_up: Instant) -> Result<bool, BackendError> {
-        self.link.connect(give_up).await?;
-        self.link.watch();
-        while self.pushes() == Pushes::Possible && Instant::now() < give_up {
+        let link = self.nodes.any();
+        link.connect(give_up).await?;
+        link.watch();
+        while link.pushes() == Pushes::Possible && Instant::now() < give_up {
             self.driver.sleep_until(Instant::now() + std::time::Duration::from_millis(1)).await;
         }
-        Ok(self.pushes() == Pushes::Live)
+        Ok(link.pushes() == Pushes::Live)
     }
 
-    async fn call(&self, call: Call, give_up: Instant) -> Result<Value, BackendError> {
-        Ok(self.link.call(call, Priority::Acquisition, give_up).await?.value)
+    fn link(&self, key: &LockKey) -> Cow<'_, Arc<Link>> {
+        self.nodes.link(key.as_str())
+    }
+
+    async fn call(
+        &self,
+        key: &LockKey,
+        call: Call,
+        give_up: Instant,
+    ) -> Result<Value, BackendError> {
+        Ok(self.link(key).call(call, Priority::Acquisition, give_up).await?.value)
     }
 }
 
@@ -116,19 +156,30 @@ impl Store for RedisStore {
     }
 
     fn acquire(&self, acquisitions: &[Arc<dyn Acquisition>]) {
-        self.link.acquire(acquisitions);
+        if let Some(first) = acquisitions.first() {
+            self.link(&first.request().key).acquire(acquisitions);
+        }
     }
 
     fn release(&self, releases: &[Arc<dyn Release>]) {
-        self.link.release(releases);
+        let Some(first) = releases.first() else { return };
+        let link = self.link(first.key());
+        if releases.len() == 1 || link.supports_set(releases.iter().map(|one| one.key())) {
+            return link.release(releases);
+        }
+        releases.chunks(1).for_each(|one| self.link(one[0].key()).release(one));
     }
 
     fn supports_set(&self, keys: &[LockKey]) -> bool {
-        self.link.supports_set(keys.iter())
+        keys.first().is_none_or(|first| self.link(first).supports_set(keys.iter()))
     }
 
     fn leases_per_request(&self) -> usize {
-        self.link.server.capabilities.sharding.leases_per_script()
+        if self.nodes.is_cluster() {
+            1
+        } else {
+            self.nodes.first.server.capabilities.sharding.leases_per_script()
+        }
     }
 
     fn extend<'a>(
@@ -136,7 +187,8 @@ impl Store for RedisStore {
         leases: &'a [Extension],
         deadline: Deadline<'a>,
     ) -> Response<'a, (Instant, Vec<Extended>)> {
-        Box::pin(self.link.extend(leases, deadline))
+        let link = leases.first().map_or_else(|| self.nodes.any(), |first| self.link(&first.key));
+        Box::pin(async move { link.extend(leases, deadline).await })
     }
 
     fn adopt<'a>(
@@ -144,12 +196,12 @@ impl Store for RedisStore {
         adoption: &'a Adoption,
         give_up: Instant,
     ) -> Response<'a, Option<(FencingToken, Instant)>> {
-        Box::pin(self.link.adopt(adoption, give_up))
+        Box::pin(async move { self.link(&adoption.key).adopt(adoption, give_up).await })
     }
 
     fn find<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, Option<FoundRecord>> {
         Box::pin(async move {
-            match self.call(Call::find(key), give_up).await? {
+            match self.call(key, Call::find(key), give_up).await? {
                 Value::Nil => Ok(None),
                 value => reply::read_record(&value).map(Some).ok_or_else(|| unexpected(&value)),
             }
@@ -163,8 +215,8 @@ impl Store for RedisStore {
         give_up: Instant,
     ) -> Response<'a, Option<FencingToken>> {
         Box::pin(async move {
-            let call = Call::force(key, token, self.link.server.settings.fence_lifetime);
-            let reply = self.link.call(call, Priority::Release, give_up).await?;
+            let call = Call::force(key, token, self.nodes.first.server.settings.fence_lifetime);
+            let reply = self.link(key).call(call, Priority::Release, give_up).await?;
             match reply.value {
                 // The first attempt may have taken the lock away.
                 Value::Int(0) if reply.is_repeated => {
@@ -187,7 +239,7 @@ impl Store for RedisStore {
         give_up: Instant,
     ) -> Response<'a, Option<StoredValue>> {
         Box::pin(async move {
-            match self.call(Call::recorded(name, aged), give_up).await? {
+            match self.call(&name.key, Call::recorded(name, aged), give_up).await? {
                 Value::Nil => Ok(None),
                 value => reply::read_value(value).map(Some).map_err(|value| unexpected(&value)),
             }
@@ -204,19 +256,19 @@ impl Store for RedisStore {
         give_up: Instant,
     ) -> Response<'a, bool> {
         Box::pin(async move {
-            match self.call(Call::record(name, token, text, lasts), give_up).await? {
+            match self.call(&name.key, Call::record(name, token, text, lasts), give_up).await? {
                 Value::Int(recorded) => Ok(recorded == 1),
                 other => Err(unexpected(&other)),
             }
         })
     }
 
-    fn watch(&self) {
-        self.link.watch();
+    fn watch(&self, key: &LockKey) {
+        self.link(key).watch();
     }
 
-    fn pushes(&self) -> Pushes {
-        self.link.pushes()
+    fn pushes(&self, key: &LockKey) -> Pushes {
+        self.link(key).pushes()
     }
 
     fn next_event(&self) -> BoxFuture<'_, Event> {
@@ -227,15 +279,16 @@ impl Store for RedisStore {
     }
 
     fn connections(&self) -> usize {
-        self.link.server.connections()
+        self.nodes.first.server.connections()
     }
 
     fn batches(&self) -> Batches {
-        self.link.batches()
+        // The nodes of a cluster get no batches.
+        self.nodes.first.batches()
     }
 
     fn server(&self) -> &str {
-        self.link.server.name()
+        self.nodes.first.server.name()
     }
 }
 

@@ -97,10 +97,10 @@ pub(crate) trait Store: Debug + Send + Sync {
         give_up: Instant,
     ) -> Response<'a, bool>;
 
-    /// Starts to listen for pushes, if the store has any.
-    fn watch(&self) {}
+    /// Starts to listen for the pushes about a key, if the store has any.
+    fn watch(&self, _: &LockKey) {}
 
-    fn pushes(&self) -> Pushes {
+    fn pushes(&self, _: &LockKey) -> Pushes {
         Pushes::Possible
     }
 

@@ -14,9 +14,9 @@ use cache_lock::{
 };
 use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
 
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_both_stores, records};
+use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_store, records};
 
-on_both_stores!(
+on_each_store!(
     value_of_body_that_was_late_is_returned,
     body_ends_before_its_lock,
     body_that_panics_ends_before_its_lock,

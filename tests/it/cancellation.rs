@@ -11,9 +11,9 @@ use std::{
 use cache_lock::{InHand, LockGuard, LockManager, LockOptions, ReleaseOutcome};
 use test_support::wait_until;
 
-use crate::common::fleet::{Fleet, on_both_stores};
+use crate::common::fleet::{Fleet, on_each_store};
 
-on_both_stores! {
+on_each_store! {
     cancelled_acquire_of_free_lock_leaves_nothing,
     cancelled_acquire_of_held_lock_leaves_nothing,
     cancelled_acquire_of_released_lock_leaves_nothing,

@@ -7,14 +7,9 @@ use test_support::RedisServer;
 
 const ONCE: LockOptions = LockOptions::new().timeout(Duration::ZERO);
 
-fn cluster() -> RedisServer {
-    let [server] = RedisServer::cluster();
-    server
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn lock_and_fence_share_slot() {
-    let server = cluster();
+    let server = RedisServer::cluster_of_one();
     let locks = LockManager::connect(&server.url()).await.expect("the server runs");
     let keys = [
         "room".into(),
@@ -60,7 +55,7 @@ async fn locks_share_no_record() {
 /// Where it is not so, the key is refused before anything is sent.
 #[tokio::test(flavor = "multi_thread")]
 async fn key_whose_slot_fence_cannot_share_is_refused() {
-    let server = cluster();
+    let server = RedisServer::cluster_of_one();
     let locks = LockManager::connect(&server.url()).await.expect("the server runs");
     for key in ["room{", "room}", "{}room", "room:{}:{a}", "}room{a"] {
         let error = locks.acquire(key, &ONCE).await.expect_err(key);

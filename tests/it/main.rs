@@ -10,6 +10,7 @@ mod blocking;
 mod body;
 mod bursts;
 mod cancellation;
+mod cluster;
 mod cluster_slots;
 mod connections;
 mod credentials;

@@ -15,9 +15,9 @@ use metrics::{
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 use test_support::{RedisServer, wait_until};
 
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, on_both_stores, release};
+use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, on_each_store, release};
 
-on_both_stores!(
+on_each_store!(
     calls_count_by_their_outcomes,
     waiters_and_hand_overs_count,
     cancelled_waiter_leaves_the_gauge,
@@ -145,6 +145,7 @@ async fn renewals_count_by_their_outcomes(fleet: Fleet) {
     match &fleet {
         Fleet::Memory(store) => store.fail(),
         Fleet::Redis(server) => server.kill(),
+        Fleet::Cluster(cluster) => cluster.nodes().iter().for_each(RedisServer::kill),
     }
     wait_until("it is not renewed", || count("failed") > 0.0);
     drop(guard);

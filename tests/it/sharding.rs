@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager, ReleaseOutcome};
+use cache_lock::{LockKey, LockManager, ReleaseOutcome};
 use test_support::{Front, RedisServer, Verdict, wait_until};
 
 use crate::common::{
@@ -70,7 +70,7 @@ async fn assert_locks_work(url: &str, server: &RedisServer) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_work_on_cluster_of_one_shard() {
-    let [server] = RedisServer::cluster();
+    let server = RedisServer::cluster_of_one();
     assert_locks_work(&server.url_through(server.port()), &server).await;
     assert_eq!(records(&server), 0);
     let errors = server.cli(&["INFO", "errorstats"]);
@@ -80,7 +80,7 @@ async fn locks_work_on_cluster_of_one_shard() {
 /// Some managed servers check slots, and do not report that in their reply to HELLO.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_work_on_server_that_only_says_crossslot() {
-    let [server] = RedisServer::cluster();
+    let server = RedisServer::cluster_of_one();
     let front = Front::start(server.port(), |command, _| match command {
         [name] if name == "HELLO" => Verdict::Instead(vec!["PING".to_owned()]),
         _ => Verdict::Pass,
@@ -119,7 +119,7 @@ async fn locks_work_behind_sharding_proxy_that_the_url_declares() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_confirm_locks_of_different_slots() {
-    let [server] = RedisServer::cluster();
+    let server = RedisServer::cluster_of_one();
     let replica = RedisServer::builder().config("cluster-enabled", "yes").start();
     server.cli(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
     replica.cli(&["CLUSTER", "MEET", "127.0.0.1", &server.port().to_string()]);
@@ -150,21 +150,6 @@ async fn assert_set_takes_one_request(url: &str, server: &RedisServer, prefix: &
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_with_one_hash_tag_takes_one_request_on_cluster() {
-    let [server] = RedisServer::cluster();
+    let server = RedisServer::cluster_of_one();
     assert_set_takes_one_request(&server.url_through(server.port()), &server, "{eu}:room").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cluster_of_several_shards_is_refused() {
-    let [first, _second] = RedisServer::cluster();
-    let url = first.url_through(first.port());
-    let error = LockManager::connect(&url).await.expect_err("it has two shards");
-    let LockError::Connect { source, .. } = &error else { panic!("{error:?}") };
-    assert_eq!(source.kind(), BackendErrorKind::Configuration, "{error}");
-    assert!(error.to_string().contains("several shards"), "{error}");
-
-    // The slot of this key is on the second node.
-    let lazy = LockManager::builder().connect_lazy(&url).expect("the URL is valid");
-    let error = lazy.acquire("a", &PATIENT).await.expect_err("another node has it");
-    assert!(error.to_string().contains("several shards") && !error.is_retryable(), "{error}");
 }

@@ -9,11 +9,11 @@ use cache_lock::{BackendErrorKind, LockError, LockManager, LockOptions, cache_lo
 use test_support::{Direction, Fault, Proxy, RedisServer};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, guarded, on_both_stores},
+    fleet::{Fleet, PATIENT, guarded, on_each_store},
     waiters::{wait_until_clean, wait_until_idle, wait_until_listed},
 };
 
-on_both_stores!(
+on_each_store!(
     sections_of_both_kinds_exclude_each_other,
     caller_that_needs_number_gets_one,
     lock_without_number_is_held_extended_and_lost_like_others,

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use cache_lock::LockManager;
-use redis::{Cmd, FromRedisValue};
+use cache_lock::{LockManager, private::records::ServerHandle};
+use redis::{Cmd, FromRedisValue, Value};
 
 use crate::{error::Error, server::Server};
 
@@ -16,11 +16,27 @@ pub(super) async fn connect(server: &Server) -> Result<LockManager, Error> {
     Ok(locks.connect(server.url()?).await?)
 }
 
-/// The answer to a command.
-pub(super) async fn ask<T: FromRedisValue>(locks: &LockManager, command: Cmd) -> Result<T, Error> {
-    // A manager that `connect` has made is on a server.
-    let answer = locks.command(command).await.ok_or(Error::NoServer)??;
-    Ok(T::from_redis_value(answer)?)
+/// What takes commands: one server, or a manager, which picks any primary of a cluster.
+pub(super) trait Target {
+    async fn send(&self, command: Cmd) -> Result<Value, Error>;
+}
+
+impl Target for LockManager {
+    async fn send(&self, command: Cmd) -> Result<Value, Error> {
+        // A manager that `connect` has made is on a server.
+        Ok(self.command(command).await.ok_or(Error::NoServer)??)
+    }
+}
+
+impl Target for ServerHandle {
+    async fn send(&self, command: Cmd) -> Result<Value, Error> {
+        Ok(self.command(command).await?)
+    }
+}
+
+/// The reply to a command.
+pub(super) async fn ask<T: FromRedisValue>(target: &impl Target, command: Cmd) -> Result<T, Error> {
+    Ok(T::from_redis_value(target.send(command).await?)?)
 }
 
 /// A command of these words.

@@ -1,6 +1,7 @@
 //! `cache-lock doctor`.
 
 mod clock;
+mod cluster;
 mod info;
 mod keys;
 mod problem;
@@ -16,14 +17,14 @@ use self::{
     report::Report,
 };
 use super::{
-    client::connect,
+    client::{command, connect},
     text::{json, print},
 };
 use crate::{error::Error, server::Server};
 
 const AFTER_HELP: &str = "\
-It acquires and releases a test lock, and leaves nothing behind. The report lists the checks that \
-the user's ACL does not allow.
+It acquires and releases a test lock, and leaves nothing behind. On a cluster it checks each node. The report lists \
+the checks that the user's ACL does not allow.
 
 Exit codes:
   0   no error was found (with --strict, no warning either)
@@ -60,12 +61,35 @@ pub(crate) async fn run(server: &Server, options: Options) -> ExitCode {
 async fn examine(server: &Server, options: &Options) -> Result<ExitCode, Error> {
     let locks = connect(server).await?;
     let mut report = Report::new(locks.server().unwrap_or_default(), &options.ignore);
-    info::check(&locks, &mut report).await;
-    settings::check(&locks, &mut report).await;
+    let (nodes, unknown) = locks.servers().await;
+    if let Some(error) = unknown {
+        report.find(Problem::Cluster, format!("only the URL's node is checked: {error}"));
+    }
+    let mut clocks = Vec::new();
+    for node in &nodes {
+        report.node = (nodes.len() > 1).then(|| node.name().to_owned());
+        if nodes.len() > 1
+            && let Err(error) = node.command(command(&["TIME"])).await
+            && error.is_transient()
+        {
+            report.find(Problem::SilentNode, error.to_string());
+            continue;
+        }
+        info::check(node, &mut report).await;
+        settings::check(node, &mut report).await;
+        clocks.extend(clock::check(node, &mut report).await);
+        if node.is_replica {
+            continue;
+        }
+        if node.is_node() {
+            cluster::check(node, &mut report).await;
+        }
+        trial::check(&locks, node, &options.prefix, &mut report).await;
+        keys::check(node, options.keys, &mut report).await;
+    }
+    report.node = None;
+    clock::compare(&clocks, &mut report);
     sentinels::check(&locks, &mut report).await;
-    clock::check(&locks, &mut report).await;
-    trial::check(&locks, &options.prefix, &mut report).await;
-    keys::check(&locks, options.keys, &mut report).await;
     print(&if server.json { json(&report) } else { report.text() });
     let counts = if options.strict { Severity::Warning } else { Severity::Error };
     let is_sound = report.worst().is_none_or(|worst| worst > counts);

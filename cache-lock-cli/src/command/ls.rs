@@ -4,7 +4,7 @@ use std::{fmt::Write as _, process::ExitCode};
 
 use super::{
     client::connect,
-    records::{LockRecords, Search},
+    records::{Found, LockRecords, Search},
     text::{Shown, aligned, json, print},
 };
 use crate::{error::Error, server::Server};
@@ -14,7 +14,7 @@ With --json, each lock is one line: {\"key\", \"lease\": {\"holder\": {\"host\",
 \"remaining_ms\", \"kept\", \"retainable\"}, \"fence\", \"waiters\": [..]}. `holder` is null for \
 other libraries, and `remaining_ms` is null if the key has no expiry.
 
-The server's user needs `+scan +eval +getrange +get +pttl +zrange`.";
+The server's user needs `+scan +eval +getrange +get +pttl +zrange`, and on a cluster `+cluster|slots`.";
 
 /// Lists the locks that are held.
 #[derive(Debug, clap::Args)]
@@ -36,7 +36,14 @@ pub(crate) async fn run(server: &Server, options: Options) -> ExitCode {
 async fn list(server: &Server, options: &Options) -> Result<ExitCode, Error> {
     let locks = connect(server).await?;
     let search = Search { pattern: &options.pattern, foreign: options.all, most: None };
-    let found = search.run(&locks).await?;
+    let (servers, unknown) = locks.servers().await;
+    if let Some(error) = unknown {
+        eprintln!("cache-lock: the locks on the cluster's other nodes are not listed: {error}");
+    }
+    let mut found = Found::default();
+    for primary in servers.iter().filter(|server| !server.is_replica) {
+        found.add(search.run(primary).await?);
+    }
     if found.denied > 0 {
         let (denied, why) = (found.denied, &found.why);
         eprintln!(

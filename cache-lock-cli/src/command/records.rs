@@ -1,14 +1,14 @@
 //! The locks on a server, by their records.
 
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{collections::BTreeMap, fmt, slice, time::Duration};
 
 use cache_lock::{
     BackendErrorKind, LockKey, LockManager,
-    private::records::{Owner, RecordNames},
+    private::records::{Owner, RecordNames, ServerHandle},
 };
 use serde::Serialize;
 
-use super::client::{ask, command};
+use super::client::{Target, ask, command};
 use crate::error::Error;
 
 /// How many keys one request looks at: a millisecond or two of the server's time, in which it does nothing else.
@@ -28,7 +28,7 @@ pub(super) struct LockRecords {
     pub(super) lease: Option<Lease>,
     /// The last fencing number. `None` if its record has expired, or the user may not read it.
     pub(super) fence: Option<i64>,
-    /// The managers that wait, the next one first. `None` if the user may not read the list.
+    /// The managers that wait, the next one first. `None` if the list cannot be read.
     pub(super) waiters: Option<Vec<Process>>,
 }
 
@@ -111,9 +111,7 @@ impl Lease {
 
 /// Reads one lock.
 pub(super) async fn read(locks: &LockManager, key: &LockKey) -> Result<LockRecords, Error> {
-    let names = RecordNames::of(key)?;
-    let free = LockRecords::free(names.lock.clone());
-    let lock = read_together(locks, &[names]).await?.pop().unwrap_or(free);
+    let lock = read_one(locks, &RecordNames::of(key)?).await?;
     if lock.lease.is_none() {
         // The error if there is a record that is no string, or that the user may not read.
         let _: Option<Vec<u8>> = ask(locks, command(&["GET", key.as_str()])).await?;
@@ -121,21 +119,36 @@ pub(super) async fn read(locks: &LockManager, key: &LockKey) -> Result<LockRecor
     Ok(lock)
 }
 
+async fn read_one(server: &impl Target, names: &RecordNames) -> Result<LockRecords, Error> {
+    let mut read = read_together(server, slice::from_ref(names)).await;
+    if is_unavailable(&read) {
+        // While its slot migrates, a lock can only be read without its fence and its waiting list.
+        let [lock, fence, waiting] = [(); 3].map(|()| names.lock.clone());
+        read = read_together(server, &[RecordNames { lock, fence, waiting }]).await;
+        read.iter_mut().flatten().for_each(|lock| (lock.fence, lock.waiters) = (None, None));
+    }
+    Ok(read?.pop().unwrap_or_else(|| LockRecords::free(names.lock.clone())))
+}
+
+fn is_unavailable<T>(result: &Result<T, Error>) -> bool {
+    matches!(result, Err(Error::Server(error)) if error.kind() == BackendErrorKind::Unavailable)
+}
+
 /// Reads locks with one script, or one by one where the server refuses that, as a cluster does.
-async fn read_all(locks: &LockManager, names: &[RecordNames]) -> Result<Vec<LockRecords>, Error> {
-    match read_together(locks, names).await {
-        Err(Error::Server(error)) if error.kind() == BackendErrorKind::Unavailable => {}
-        read => return read,
+async fn read_all(server: &ServerHandle, names: &[RecordNames]) -> Result<Vec<LockRecords>, Error> {
+    let together = read_together(server, names).await;
+    if !is_unavailable(&together) {
+        return together;
     }
     let mut read = Vec::with_capacity(names.len());
-    for one in names.chunks(1) {
-        read.extend(read_together(locks, one).await?);
+    for one in names {
+        read.push(read_one(server, one).await?);
     }
     Ok(read)
 }
 
 async fn read_together(
-    locks: &LockManager,
+    server: &impl Target,
     names: &[RecordNames],
 ) -> Result<Vec<LockRecords>, Error> {
     if names.is_empty() {
@@ -146,7 +159,7 @@ async fn read_together(
     for RecordNames { lock, fence, waiting } in names {
         read.arg(lock).arg(fence).arg(waiting);
     }
-    let answers: Vec<Answer> = ask(locks, read).await?;
+    let answers: Vec<Answer> = ask(server, read).await?;
     let keys = names.iter().map(|names| names.lock.clone());
     Ok(keys.zip(answers).map(|(key, answer)| LockRecords::new(key, answer)).collect())
 }
@@ -181,12 +194,27 @@ pub(super) struct Found {
     pub(super) fence_name_bytes: u64,
 }
 
+impl Found {
+    /// Adds what another node of a cluster has.
+    pub(super) fn add(&mut self, other: Self) {
+        self.locks.extend(other.locks);
+        self.locks.sort_by(|left, right| left.key.cmp(&right.key));
+        // A migration may move a lock between two searches.
+        self.locks.dedup_by(|left, right| left.key == right.key);
+        self.strings += other.strings;
+        self.denied += other.denied;
+        if other.denied > 0 {
+            self.why = other.why;
+        }
+    }
+}
+
 /// The next cursor, the number of strings, the names that were found, how many were denied, why, the number of
 /// fences, and the total length of their names.
 type Step = (String, u64, Vec<Vec<u8>>, u64, String, u64, u64);
 
 impl Search<'_> {
-    pub(super) async fn run(&self, locks: &LockManager) -> Result<Found, Error> {
+    pub(super) async fn run(&self, server: &ServerHandle) -> Result<Found, Error> {
         let mut found = Found::default();
         // A scan may name a key twice.
         let mut by_key = BTreeMap::new();
@@ -194,10 +222,11 @@ impl Search<'_> {
         while !found.complete && self.most.is_none_or(|most| steps * BATCH < most) {
             let mut step = command(&["EVAL", SEARCH, "0", &cursor, self.pattern]);
             step.arg(BATCH).arg(u8::from(self.foreign));
-            let (next, strings, names, denied, why, fences, bytes): Step = ask(locks, step).await?;
+            let (next, strings, names, denied, why, fences, bytes): Step =
+                ask(server, step).await?;
             let names: Vec<_> = names.into_iter().filter_map(key_names).collect();
-            for lock in read_all(locks, &names).await? {
-                if is_lock(&lock) {
+            for lock in read_all(server, &names).await? {
+                if is_lock(&lock, self.foreign) {
                     by_key.insert(lock.key.clone(), lock);
                 }
             }
@@ -224,8 +253,9 @@ fn key_names(name: Vec<u8>) -> Option<RecordNames> {
 }
 
 /// A string of another library is a lock if it expires, or if managers had the lock of this name.
-fn is_lock(records: &LockRecords) -> bool {
+fn is_lock(records: &LockRecords, foreign: bool) -> bool {
     records.lease.as_ref().is_some_and(|lease| {
-        lease.holder.is_some() || lease.remaining_ms.is_some() || records.fence.is_some()
+        lease.holder.is_some()
+            || foreign && (lease.remaining_ms.is_some() || records.fence.is_some())
     })
 }

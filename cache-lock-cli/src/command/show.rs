@@ -59,7 +59,9 @@ fn described(lock: &LockRecords) -> String {
     }
     line("fence", &lock.fence.map_or("none is known".to_owned(), |fence| fence.to_string()));
     match lock.waiters.as_deref() {
-        None => line("waiters", "the user may not read the list"),
+        None => {
+            line("waiters", "unknown; the user may not read the list, or its slot is migrating")
+        }
         Some([]) => line("waiters", "none"),
         Some(waiters) => {
             for (place, waiter) in waiters.iter().enumerate() {

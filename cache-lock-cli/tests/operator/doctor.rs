@@ -2,7 +2,7 @@ use std::{any::Any, collections::BTreeSet, thread};
 
 use serde_json::Value;
 use test_support::{
-    Front, RedisBuilder, RedisServer, ReplicatedRedis, Running, Verdict, wait_until,
+    Cluster, Front, RedisBuilder, RedisServer, ReplicatedRedis, Running, Verdict, wait_until,
 };
 
 use crate::{cache_lock, json};
@@ -74,14 +74,24 @@ fn after(harm: impl FnOnce(&RedisServer)) -> Stage {
 type Case = (&'static [&'static str], fn() -> Stage);
 
 /// Each problem is made on purpose.
-const CASES: [Case; 27] = [
+const CASES: [Case; 29] = [
     (&["version"], || {
         answering(
             "INFO",
             "return (redis.call('INFO'):gsub('redis_version:[%d.]+', 'redis_version:6.0.16'))",
         )
     }),
-    (&["cluster", "cannot-lock"], || with("cluster-enabled", "yes")),
+    (&["cluster", "cluster", "cannot-lock"], || with("cluster-enabled", "yes")),
+    (&["silent-node"], || {
+        let cluster = Cluster::with(3, 0, sound);
+        cluster.nodes()[2].kill();
+        Stage { url: cluster.url(), _running: vec![Box::new(cluster)] }
+    }),
+    (&["open-slots", "open-slots"], || {
+        let cluster = Cluster::with(3, 0, sound);
+        let _open = cluster.open_migration(42);
+        Stage { url: cluster.url(), _running: vec![Box::new(cluster)] }
+    }),
     (&["read-only"], || {
         let primary = sound().start();
         let replica = sound().replica_of(&primary).start();

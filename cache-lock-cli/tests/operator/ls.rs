@@ -41,7 +41,7 @@ async fn held_locks_have_holders_and_waiters() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_of_different_slots_are_listed() {
-    let [server] = RedisServer::cluster();
+    let server = RedisServer::cluster_of_one();
     let url = server.url_through(server.port());
     let locks = manager(&url).await;
     let _guards = [hold(&locks, "room:1").await, hold(&locks, "room:2").await];

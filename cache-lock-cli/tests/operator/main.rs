@@ -1,5 +1,6 @@
 //! The commands for operators (`ls`, `show`, `release`, `doctor`), as they are run, on real servers.
 
+mod cluster;
 mod doctor;
 mod ls;
 mod release;

@@ -70,6 +70,7 @@ impl LockManager {
     /// | TLS (feature `tls`) | the same with `rediss://` |
     /// | Unix socket | `unix:///path` |
     /// | Sentinel | `redis-sentinel://[user[:password]@]host[:port][/database]?sentinelServiceName=NAME&node=host:port` |
+    /// | Cluster | the URL of any node, or `redis-cluster://[user[:password]@]host[:port]?node=host:port` |
     ///
     /// With Sentinel, add one `node` for each sentinel after the first. The manager connects to the
     /// primary that the sentinels report.
@@ -364,7 +365,8 @@ impl LockManager {
     ///
     /// It takes one round trip on the connection that the caller's locks use, touches no key, and
     /// times out after one attempt (1 s by default). Success does not prove that a lock can be
-    /// acquired: a replica and a server that is out of memory also respond.
+    /// acquired: a replica and a server that is out of memory also respond. On a cluster, it checks
+    /// one primary.
     ///
     /// # Errors
     /// [`LockError::Ping`] if the request fails, and [`LockError::ShutDown`].

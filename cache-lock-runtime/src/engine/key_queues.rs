@@ -147,7 +147,7 @@ impl KeyQueues {
         });
         if contended || retains {
             // A push tells whether other managers wait.
-            self.store.watch();
+            self.store.watch(key);
         }
         Acquire::new(self, entry, waiter, waits)
     }
@@ -317,7 +317,7 @@ impl KeyQueues {
         let EntryState { queue, timer, time, request } = &mut *state;
         // Another event may have come first since the clock was read. The time of a key never goes back.
         *time = now.max(*time);
-        let pushes = self.store.pushes();
+        let pushes = self.store.pushes(&entry.key);
         let env = Env {
             key: &entry.key,
             manager: self.manager,

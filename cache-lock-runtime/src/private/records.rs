@@ -1,5 +1,7 @@
 //! How the `cache-lock` command finds the records of a lock and reads owner tokens.
 
+#[cfg(feature = "redis")]
+pub use crate::redis::ServerHandle;
 use crate::types::{
     error::LockError,
     key::LockKey,

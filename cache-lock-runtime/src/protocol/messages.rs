@@ -211,3 +211,15 @@ pub(crate) enum Push {
     /// Pushes may have been lost.
     Missed,
 }
+
+#[cfg(feature = "redis")]
+impl Push {
+    pub(crate) fn key(&self) -> Option<&LockKey> {
+        match self {
+            Self::Grant { key, .. } | Self::Demand { key, .. } | Self::Yielded { key, .. } => {
+                Some(key)
+            }
+            Self::Missed => None,
+        }
+    }
+}

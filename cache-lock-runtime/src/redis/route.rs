@@ -1,5 +1,9 @@
-//! Which server has the locks: the one in the URL, or the primary that the sentinels name.
+//! Which server has a lock: the one in the URL, the primary that the sentinels name, or the node of a cluster that owns its
+//! slot.
 
+mod discovery;
+pub(super) mod nodes;
 mod query;
 pub(super) mod sentinel;
+mod slot_map;
 pub(super) mod url;

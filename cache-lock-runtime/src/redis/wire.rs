@@ -3,6 +3,7 @@
 //! Processes of earlier releases share the records, so their format is frozen: see `docs/protocol.md#records`.
 
 pub(crate) mod call;
+pub(crate) mod cluster;
 pub(crate) mod reply;
 mod script;
 #[cfg(test)]

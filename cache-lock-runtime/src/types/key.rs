@@ -104,12 +104,6 @@ impl LockKey {
         }
     }
 
-    /// The part of the key from which Redis Cluster computes its slot.
-    #[cfg(feature = "redis")]
-    pub(crate) fn hashed_part(&self) -> &str {
-        hash_tag(&self.text).unwrap_or(&self.text)
-    }
-
     /// The record that keeps the last fencing number: one for each record of a lock, however its
     /// key was put together.
     #[cfg(any(feature = "redis", test))]
@@ -181,6 +175,12 @@ const RESULT_SUFFIX: &str = ":result";
 /// Whether a key that has a hash tag could be a record beside that of another lock.
 fn is_beside(key: &str) -> bool {
     [FENCE_SUFFIX, WAITING_SUFFIX, RESULT_SUFFIX].iter().any(|suffix| key.ends_with(suffix))
+}
+
+/// The part of a key from which Redis Cluster computes its slot.
+#[cfg(feature = "redis")]
+pub(crate) fn hashed_part(key: &str) -> &str {
+    hash_tag(key).unwrap_or(key)
 }
 
 /// The part of a key that Redis Cluster hashes in place of the whole: between the first `{` and

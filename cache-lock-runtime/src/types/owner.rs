@@ -75,6 +75,8 @@ struct Issued {
     over: VecDeque<(u64, u64)>,
     /// The connection that listened to the name has ended, and no other was begun.
     unheard: bool,
+    /// How many connections listen to the name, or are about to. In a cluster there is one for each node.
+    listeners: usize,
 }
 
 impl Issued {
@@ -82,8 +84,11 @@ impl Issued {
         self.identity.get_or_insert_with(|| Arc::new(Identity::draw()))
     }
 
-    /// Has another name drawn if no token is in use: its holder is told by the name that it has.
+    /// Has another name drawn if no token is in use and no connection listens: a holder is told by the name that it has.
     fn leave_name(&mut self) {
+        if self.listeners > 0 {
+            return;
+        }
         self.unheard = false;
         if self.alive.is_empty() {
             self.identity = None;
@@ -215,8 +220,11 @@ impl TokenSource {
     /// A connection is begun that will listen to the name, which is another one if no token is in use: a
     /// copy of this machine has to open a connection as well, and so gets a name of its own.
     #[cfg(feature = "redis")]
-    pub(crate) fn begin_to_listen(&self) {
-        self.issued.lock().leave_name();
+    pub(crate) fn begin_to_listen(self: &Arc<Self>) -> Listening {
+        let mut issued = self.issued.lock();
+        issued.leave_name();
+        issued.listeners += 1;
+        Listening(Arc::clone(self))
     }
 
     /// The connection that listened to the name has ended, if `ended` says so. Other
@@ -278,6 +286,17 @@ impl TokenSource {
         drop(issued);
         let same = written.text == token;
         same.then_some(OwnerToken(TokenForm::Written(written)))
+    }
+}
+
+/// The manager keeps its name for as long as this exists.
+#[cfg(feature = "redis")]
+pub(crate) struct Listening(Arc<TokenSource>);
+
+#[cfg(feature = "redis")]
+impl Drop for Listening {
+    fn drop(&mut self) {
+        self.0.issued.lock().listeners -= 1;
     }
 }
 

@@ -115,6 +115,15 @@ pub(crate) enum Fault {
     FailOver {
         cause: Cause,
     },
+    /// The slot of a lock that is in use moves to another primary. A classic migration stays open until the fault ends.
+    Migrate {
+        key: u8,
+        is_atomic: bool,
+    },
+    /// SIGSTOP for a node of a cluster, too briefly for a failover.
+    StopNode {
+        node: u8,
+    },
 }
 
 /// Why a replica becomes the primary.
@@ -164,6 +173,8 @@ pub(crate) enum Kind {
     Mute,
     LoseReplies,
     FailOver,
+    Migrate,
+    StopNode,
 }
 
 /// What a schedule is drawn for.
@@ -287,6 +298,10 @@ fn draw_fault(kind: Kind, processes: u16, random: &mut ChaCha8Rng) -> (Fault, u6
         Kind::Hold => (Fault::Hold { process }, short),
         Kind::Mute => (Fault::Mute { process }, short),
         Kind::LoseReplies => (Fault::LoseReplies { process }, short),
+        Kind::Migrate => {
+            (Fault::Migrate { key: random.random(), is_atomic: random.random() }, short)
+        }
+        Kind::StopNode => (Fault::StopNode { node: random.random() }, short.min(1_000)),
         Kind::FailOver => {
             let cause = [Cause::Command, Cause::Kill, Cause::Stop].choose(random);
             (Fault::FailOver { cause: *cause.expect("there are some") }, 0)

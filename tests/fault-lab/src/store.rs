@@ -9,6 +9,7 @@ use crate::{
     schedule::{Fault, Kind, Planned},
 };
 
+mod cluster;
 mod memory;
 mod records;
 mod redis;
@@ -33,7 +34,8 @@ pub(crate) struct StoreEntry {
     pub(crate) start: fn(u16) -> Box<dyn Backend>,
 }
 
-pub(crate) const STORES: &[StoreEntry] = &[memory::ENTRY, redis::ENTRY, sentinel::ENTRY];
+pub(crate) const STORES: &[StoreEntry] =
+    &[memory::ENTRY, redis::ENTRY, sentinel::ENTRY, cluster::ENTRY];
 
 pub(crate) fn named(name: &str) -> Option<&'static StoreEntry> {
     STORES.iter().find(|store| store.name == name)
@@ -83,6 +85,13 @@ impl Managers {
         }
         left
     }
+}
+
+/// In every second process, a lock counts once a replica has it.
+fn replicated_managers(url: Option<&str>) -> Result<Managers, LockError> {
+    let replicas = std::process::id() % 2;
+    let locks = builder().replicas(replicas).connect_lazy(url.unwrap_or_default())?;
+    Ok(Managers { managers: vec![locks], memory: None })
 }
 
 fn builder() -> LockManagerBuilder {

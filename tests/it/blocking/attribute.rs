@@ -12,9 +12,9 @@ use std::{
 use cache_lock::{LockError, LockManager, LockOptions, cache_lock};
 use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
 
-use crate::common::fleet::{Fleet, PATIENT, on_both_stores_outside_of_tokio, records};
+use crate::common::fleet::{Fleet, PATIENT, on_each_store_outside_of_tokio, records};
 
-on_both_stores_outside_of_tokio!(
+on_each_store_outside_of_tokio!(
     plain_function_runs_under_lock,
     arguments_are_dropped_under_lock,
     lock_is_released_as_attribute_says,
@@ -132,7 +132,7 @@ fn lock_is_released_as_attribute_says(fleet: Fleet) {
         assert_eq!(fleet.records(), 0);
     }
     // In memory no lease is retained.
-    if fleet.server().is_some() {
+    if !fleet.is_in_memory() {
         wait_until("a retained lease is reused", || {
             retained(&locks).expect("it is free or ours");
             locks.stats().reused > 0

@@ -9,9 +9,9 @@ use std::{
 use cache_lock::{LockError, LockManager, LockOptions, OnLost, ReleaseOutcome};
 use test_support::wait_until;
 
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, on_both_stores_outside_of_tokio};
+use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store_outside_of_tokio};
 
-on_both_stores_outside_of_tokio!(
+on_each_store_outside_of_tokio!(
     threads_and_tasks_take_turns,
     waiting_thread_gets_lock_or_gives_up,
     lock_of_panicking_body_is_free,

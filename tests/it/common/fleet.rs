@@ -5,12 +5,13 @@ use std::time::Duration;
 use cache_lock::{
     LockError, LockGuard, LockManager, LockManagerBuilder, LockOptions, LostReason, MemoryStore,
 };
-use test_support::RedisServer;
+use test_support::{Cluster, RedisServer};
 
-/// A server of its own, or a store in memory of its own.
+/// A server, a cluster or a store in memory of its own.
 pub(crate) enum Fleet {
     Memory(MemoryStore),
     Redis(RedisServer),
+    Cluster(Cluster),
 }
 
 impl Fleet {
@@ -22,6 +23,14 @@ impl Fleet {
         Self::Redis(RedisServer::start())
     }
 
+    pub(crate) fn cluster() -> Self {
+        Self::Cluster(Cluster::start())
+    }
+
+    pub(crate) fn is_in_memory(&self) -> bool {
+        matches!(self, Self::Memory(_))
+    }
+
     pub(crate) async fn manager(&self) -> LockManager {
         self.build(LockManager::builder()).await
     }
@@ -30,6 +39,7 @@ impl Fleet {
         match self {
             Self::Memory(store) => builder.in_memory(store.clone()),
             Self::Redis(server) => builder.connect(&server.url()).await,
+            Self::Cluster(cluster) => builder.connect(&cluster.url()).await,
         }
         .expect("the store is there")
     }
@@ -39,15 +49,22 @@ impl Fleet {
         match self {
             Self::Memory(store) => builder.in_memory(store.clone()),
             Self::Redis(server) => builder.connect_lazy(&server.url()),
+            Self::Cluster(cluster) => builder.connect_lazy(&cluster.url()),
         }
         .expect("the settings are valid")
     }
 
     pub(crate) fn server(&self) -> Option<&RedisServer> {
         match self {
-            Self::Memory(_) => None,
+            Self::Memory(_) | Self::Cluster(_) => None,
             Self::Redis(server) => Some(server),
         }
+    }
+
+    /// The connections that a manager has beside those to a key's server. On a cluster, one leads to the URL's node and one
+    /// loads the slot map.
+    pub(crate) fn other_connections(&self) -> usize {
+        if matches!(self, Self::Cluster(_)) { 2 } else { 0 }
     }
 
     /// The number of lock records.
@@ -55,6 +72,7 @@ impl Fleet {
         match self {
             Self::Memory(store) => store.len(),
             Self::Redis(server) => records(server),
+            Self::Cluster(cluster) => cluster.nodes().iter().map(records).sum(),
         }
     }
 }
@@ -96,7 +114,7 @@ pub(crate) async fn guarded<F: Future>(test: F) -> F::Output {
 }
 
 /// Makes a test of each function, for each store: `async fn(Fleet)`.
-macro_rules! on_both_stores {
+macro_rules! on_each_store {
     ($($test:ident),+ $(,)?) => {
         mod memory {
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -112,12 +130,19 @@ macro_rules! on_both_stores {
                 guarded(super::$test(Fleet::redis())).await;
             })+
         }
+        mod cluster {
+            $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn $test() {
+                use crate::common::fleet::{Fleet, guarded};
+                guarded(super::$test(Fleet::cluster())).await;
+            })+
+        }
     };
 }
-pub(crate) use on_both_stores;
+pub(crate) use on_each_store;
 
 /// Makes a test of each function, for each store: `fn(Fleet)`.
-macro_rules! on_both_stores_outside_of_tokio {
+macro_rules! on_each_store_outside_of_tokio {
     ($($test:ident),+ $(,)?) => {
         mod memory {
             $(#[test]
@@ -131,6 +156,12 @@ macro_rules! on_both_stores_outside_of_tokio {
                 super::$test(crate::common::fleet::Fleet::redis());
             })+
         }
+        mod cluster {
+            $(#[test]
+            fn $test() {
+                super::$test(crate::common::fleet::Fleet::cluster());
+            })+
+        }
     };
 }
-pub(crate) use on_both_stores_outside_of_tokio;
+pub(crate) use on_each_store_outside_of_tokio;

@@ -11,9 +11,9 @@ use std::{
 
 use cache_lock::{LockGuard, LockOptions, LostReason, OnLost};
 
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, loss, on_both_stores};
+use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, loss, on_each_store};
 
-on_both_stores!(
+on_each_store!(
     body_is_cancelled_where_it_stands,
     body_may_be_left_to_finish,
     body_that_is_ready_has_won,

@@ -6,9 +6,9 @@ use cache_lock::{LockGuard, LockManager, LostReason};
 use test_support::{Direction, Fault, wait_until};
 
 use super::{EXPIRE, RENEWED, extensions, proxied};
-use crate::common::fleet::{Fleet, PATIENT, guarded, loss, on_both_stores};
+use crate::common::fleet::{Fleet, PATIENT, guarded, loss, on_each_store};
 
-on_both_stores!(hold_ends_at_its_bound, bound_of_one_lease_is_one_lease);
+on_each_store!(hold_ends_at_its_bound, bound_of_one_lease_is_one_lease);
 
 async fn hold_ends_at_its_bound(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);

@@ -8,9 +8,9 @@ use tokio::{task::JoinSet, time::sleep};
 
 use super::{EXPIRE, RENEWED, extensions};
 use crate::common::cases::at_once;
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_both_stores};
+use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_store};
 
-on_both_stores!(
+on_each_store!(
     body_longer_than_its_lease_keeps_it,
     without_renewal_lease_ends,
     extension_by_hand_counts,

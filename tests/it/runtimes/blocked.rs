@@ -11,10 +11,10 @@ use cache_lock::{LockGuard, LockManager, LockOptions};
 use test_support::wait_until;
 use tokio::{runtime::Runtime, time::sleep};
 
-use super::{current_thread, multi_thread, on_both_stores_outside_of_tokio};
+use super::{current_thread, multi_thread, on_each_store_outside_of_tokio};
 use crate::common::fleet::{Fleet, PATIENT};
 
-on_both_stores_outside_of_tokio!(
+on_each_store_outside_of_tokio!(
     body_that_blocks_its_thread_keeps_its_lease,
     background_release_outlives_its_runtime,
     release_on_blocked_runtime_reaches_waiter,

@@ -6,10 +6,10 @@ use cache_lock::{LockGuard, LockManager};
 use test_support::wait_until;
 use tokio::sync::oneshot;
 
-use super::{current_thread, multi_thread, on_both_stores_outside_of_tokio};
+use super::{current_thread, multi_thread, on_each_store_outside_of_tokio};
 use crate::common::fleet::{Fleet, PATIENT};
 
-on_both_stores_outside_of_tokio!(
+on_each_store_outside_of_tokio!(
     drop_outside_of_runtime_frees_lock,
     drop_in_panicking_task_frees_lock,
     drop_in_runtime_that_ends_frees_lock,

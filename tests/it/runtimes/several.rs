@@ -9,10 +9,10 @@ use cache_lock::{LockGuard, LockManager, ReleaseOutcome};
 use test_support::{Data, RedisServer, wait_until};
 use tokio::runtime::Runtime;
 
-use super::{current_thread, multi_thread, on_both_stores_outside_of_tokio};
+use super::{current_thread, multi_thread, on_each_store_outside_of_tokio};
 use crate::common::fleet::{Fleet, PATIENT};
 
-on_both_stores_outside_of_tokio!(
+on_each_store_outside_of_tokio!(
     one_manager_serves_runtimes_one_after_another,
     one_manager_serves_runtimes_at_once,
     resting_runtime_blocks_no_other,
@@ -33,7 +33,10 @@ fn one_manager_serves_runtimes_one_after_another(fleet: Fleet) {
             last = Some(token);
         }
     }
-    assert!(locks.in_hand().connections <= 1, "all runtimes share one connection");
+    assert!(
+        locks.in_hand().connections <= 1 + fleet.other_connections(),
+        "all runtimes share one connection"
+    );
 }
 
 fn one_manager_serves_runtimes_at_once(fleet: Fleet) {
@@ -60,7 +63,10 @@ fn one_manager_serves_runtimes_at_once(fleet: Fleet) {
         }
     });
     assert_eq!(count.load(Ordering::SeqCst), RUNTIMES * ROUNDS);
-    assert!(locks.in_hand().connections <= 2, "one for requests, and one for pushes");
+    assert!(
+        locks.in_hand().connections <= 2 + fleet.other_connections(),
+        "one for requests, and one for pushes"
+    );
 }
 
 /// The tasks of a current-thread runtime are not polled between two calls of its `block_on`, so it

@@ -6,9 +6,9 @@ use cache_lock::{LockError, LockManager, OnLost, SingleFlightError};
 use test_support::{Data, wait_until};
 
 use super::{LOCAL, LOCKED, Outcome, PATIENT, RECORDED, Work, call, calling, is_contended};
-use crate::common::fleet::{Fleet, guarded, on_both_stores};
+use crate::common::fleet::{Fleet, guarded, on_each_store};
 
-on_both_stores!(
+on_each_store!(
     waiter_gives_up_at_its_deadline,
     caller_with_no_time_tries_once,
     manager_that_was_shut_down_computes_nothing,

@@ -10,9 +10,9 @@ use std::{
 use cache_lock::single_flight::{Kind, Recorded};
 
 use super::RECORDED;
-use crate::common::fleet::{Fleet, on_both_stores};
+use crate::common::fleet::{Fleet, on_each_store};
 
-on_both_stores!(value_that_json_keeps_is_recorded, value_that_json_loses_stays_in_its_process);
+on_each_store!(value_that_json_keeps_is_recorded, value_that_json_loses_stays_in_its_process);
 
 /// How often two processes computed a value that each asked for three times, and what they got.
 async fn asked<T>(fleet: &Fleet, value: &T) -> (usize, Vec<T>)

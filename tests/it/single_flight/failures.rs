@@ -14,11 +14,11 @@ use test_support::wait_until;
 
 use super::{Failed, LOCAL, LOCKED, RECORDED, Work, all, call, calling, never, sorted};
 use crate::common::{
-    fleet::{Fleet, SHORT_LEASE, on_both_stores},
+    fleet::{Fleet, SHORT_LEASE, on_each_store},
     waiters::wait_until_idle,
 };
 
-on_both_stores!(
+on_each_store!(
     error_is_its_callers_alone,
     shared_error_reaches_all_earlier_callers,
     later_caller_starts_afresh,

@@ -5,9 +5,9 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 use cache_lock::{LockKey, LockManager};
 
 use super::{HOUR, LOCAL, LOCKED, Work, all, call, calling, sorted};
-use crate::common::fleet::{Fleet, on_both_stores};
+use crate::common::fleet::{Fleet, on_each_store};
 
-on_both_stores!(value_is_kept, each_process_keeps_its_own);
+on_each_store!(value_is_kept, each_process_keeps_its_own);
 
 async fn value_is_kept(fleet: Fleet) {
     let locks = fleet.manager().await;

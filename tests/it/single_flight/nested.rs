@@ -4,9 +4,9 @@ use cache_lock::{LockError, LockGuard, LockManager, SingleFlightError, single_fl
 use test_support::wait_until;
 
 use super::{LOCAL, LOCKED, Outcome, PATIENT, RECORDED, SingleFlight, Work, call};
-use crate::common::fleet::{Fleet, on_both_stores};
+use crate::common::fleet::{Fleet, on_each_store};
 
-on_both_stores!(
+on_each_store!(
     caller_that_would_wait_for_itself_is_told_at_once,
     local_flight_takes_no_lock,
     flights_inside_of_other_locks,

@@ -7,11 +7,11 @@ use test_support::wait_until;
 
 use super::{LOCAL, LOCKED, RECORDED, Work, all, call, calling, sorted};
 use crate::common::{
-    fleet::{Fleet, on_both_stores},
+    fleet::{Fleet, on_each_store},
     waiters::wait_until_idle,
 };
 
-on_both_stores!(
+on_each_store!(
     one_of_many_computes,
     one_of_many_computes_under_lock,
     one_of_many_computes_and_records,

@@ -6,9 +6,9 @@ use cache_lock::{LockManager, SingleFlight, single_flight::Recorded};
 use test_support::{Direction, Fault, Proxy, wait_until};
 
 use super::{HOUR, LOCKED, RECORDED, Work, call, calling};
-use crate::common::fleet::{Fleet, PATIENT, on_both_stores};
+use crate::common::fleet::{Fleet, PATIENT, on_each_store};
 
-on_both_stores!(
+on_each_store!(
     one_refreshes_and_others_do_not_wait,
     refresh_that_fails_leaves_stale_value,
     refresh_that_is_dropped_leaves_stale_value,
@@ -84,7 +84,7 @@ async fn refresh_that_is_dropped_leaves_stale_value(fleet: Fleet) {
     refreshing.abort();
     assert!(refreshing.await.is_err());
     work.let_go();
-    wait_until("its lock is free", || fleet.records() == usize::from(fleet.server().is_some()));
+    wait_until("its lock is free", || fleet.records() == usize::from(!fleet.is_in_memory()));
     assert_eq!(call(there.clone(), STALE, work.clone()).await.ok(), Some(3));
     assert_eq!(call(here.clone(), STALE, work.clone()).await.ok(), Some(3));
 }

@@ -11,9 +11,9 @@ use cache_lock::{
     single_flight::{Local, Recorded},
 };
 
-use crate::common::fleet::{Fleet, on_both_stores};
+use crate::common::fleet::{Fleet, on_each_store};
 
-on_both_stores!(each_process_connects_once_and_one_migrates);
+on_each_store!(each_process_connects_once_and_one_migrates);
 
 type Pool = usize;
 type Schema = i64;

@@ -8,9 +8,9 @@ use std::sync::{
 use cache_lock::{LockGuard, LockKey, LockManager, LockOptions, ReleaseOutcome};
 use test_support::wait_until;
 
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, on_both_stores};
+use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store};
 
-on_both_stores!(
+on_each_store!(
     critical_sections_neither_overlap_nor_lose_updates,
     keys_do_not_block_each_other,
     try_acquire_does_not_wait,

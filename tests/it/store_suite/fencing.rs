@@ -8,14 +8,14 @@ use std::{
 use cache_lock::{LockGuard, LockKey, LockManager, MemoryStore};
 use test_support::{Data, RedisServer};
 
-use crate::common::fleet::{Fleet, PATIENT, guarded, on_both_stores};
+use crate::common::fleet::{Fleet, PATIENT, guarded, on_each_store};
 
 /// The greatest integer that every JSON client can carry.
 const SAFE: i64 = 1 << 53;
 /// In milliseconds.
 const DAY: i64 = 24 * 3600 * 1000;
 
-on_both_stores!(
+on_each_store!(
     tokens_rise_across_managers,
     tokens_rise_in_order_of_holds,
     token_is_positive_integer,

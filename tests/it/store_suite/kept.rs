@@ -11,13 +11,13 @@ use cache_lock::{
 use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT_LEASE, on_both_stores, release},
+    fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store, release},
     monitor::Monitor,
 };
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-on_both_stores!(
+on_each_store!(
     lock_is_taken_after_its_section,
     lock_is_taken_after_guard_was_dropped,
     lock_is_taken_after_shutdown_inside_its_section,

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use cache_lock::{KeyProblem, LockError, LockGuard, LockManager, LockOptions, MemoryStore};
 
-use crate::common::fleet::{Fleet, PATIENT, on_both_stores};
+use crate::common::fleet::{Fleet, PATIENT, on_each_store};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const MS: Duration = Duration::from_millis(1);
 
-on_both_stores!(
+on_each_store!(
     options_out_of_range_are_refused,
     options_at_their_limits_are_taken,
     keys_that_cannot_be_used_are_refused,

@@ -6,11 +6,11 @@ use cache_lock::{LockError, LockGuard, LockManager};
 use tokio::task::JoinSet;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, on_both_stores},
+    fleet::{Fleet, PATIENT, on_each_store},
     log::Log,
 };
 
-on_both_stores!(
+on_each_store!(
     same_lock_inside_of_its_body_is_error,
     opposite_orders_panic_in_strict_manager,
     nesting_against_the_order_of_sets_panics_in_strict_manager,

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use cache_lock::{LockError, LockManager, LockOptions, LockStats};
 use test_support::{RedisServer, wait_until};
 
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, on_both_stores};
+use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store};
 
-on_both_stores!(how_calls_end_is_counted, guard_knows_how_long_it_was_waited_for, store_is_there);
+on_each_store!(how_calls_end_is_counted, guard_knows_how_long_it_was_waited_for, store_is_there);
 
 async fn how_calls_end_is_counted(fleet: Fleet) {
     let locks = fleet.manager().await;

@@ -5,12 +5,12 @@ use std::{ops::ControlFlow, time::Duration};
 use cache_lock::{LockOptions, LostReason};
 use test_support::wait_until;
 
-use crate::common::fleet::{Fleet, PATIENT, on_both_stores, release};
+use crate::common::fleet::{Fleet, PATIENT, on_each_store, release};
 
 /// Extended often, so a lock that is taken away is soon known to be lost.
 const WATCHED: LockOptions = PATIENT.expire(Duration::from_millis(600));
 
-on_both_stores!(
+on_each_store!(
     holder_is_found,
     lock_is_taken_away_from_its_holder,
     callee_sees_that_its_lock_is_held,
@@ -26,7 +26,7 @@ async fn holder_is_found(fleet: Fleet) {
         let holder = locks.holder("job").await.expect("no failure").expect("it is held");
         assert_eq!(holder.is_here, is_here);
         assert!(holder.remaining.expect("it expires") > Duration::from_secs(10), "{holder:?}");
-        if fleet.server().is_some() {
+        if !fleet.is_in_memory() {
             let process = holder.process.expect("it is a manager's");
             assert!(process.ends_with(&format!(".{}", std::process::id())), "{process}");
         }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use cache_lock::{LockError, LockManager, LostReason, ReleaseOutcome};
 use test_support::{RedisServer, wait_until};
 
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_both_stores};
+use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_store};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-on_both_stores!(
+on_each_store!(
     late_release_leaves_next_holder_alone,
     late_drop_leaves_next_holder_alone,
     late_extension_leaves_next_holder_alone,
@@ -55,8 +55,8 @@ async fn release_after_end_is_quiet(fleet: Fleet) {
     let locks = fleet.manager().await;
     let guard = locks.acquire("job", &SHORT_LEASE).await.expect("free");
     guard.lost().await;
-    if let Some(server) = fleet.server() {
-        wait_until("the record is gone", || server.cli(&["EXISTS", "job"]) == "0");
+    if !fleet.is_in_memory() {
+        wait_until("the record is gone", || fleet.records() == 0);
     } else {
         // There the record stays until a request looks at it.
         drop(locks.acquire("job", &PATIENT).await.expect("the lease before ends"));

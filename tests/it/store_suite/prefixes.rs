@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use cache_lock::{LockError, LockManager, LockOptions, SingleFlight, SingleFlightError};
 
-use crate::common::fleet::{Fleet, PATIENT, on_both_stores};
+use crate::common::fleet::{Fleet, PATIENT, on_each_store};
 
-on_both_stores!(
+on_each_store!(
     longest_prefix_sets_the_lease,
     timeout_of_prefix_bounds_each_kind_of_wait,
     lock_waits_and_try_lock_does_not

@@ -9,11 +9,11 @@ use cache_lock::{LockError, LockKey, LockManager, ReleaseOutcome};
 use test_support::{RedisServer, wait_until};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, on_both_stores, release},
+    fleet::{Fleet, PATIENT, on_each_store, release},
     waiters::{wait_until_clean, wait_until_idle},
 };
 
-on_both_stores!(unpolled_set_stops_no_other_caller);
+on_each_store!(unpolled_set_stops_no_other_caller);
 
 /// The longest time of an attempt.
 const LONG: Duration = Duration::from_secs(60);

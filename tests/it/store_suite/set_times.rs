@@ -9,13 +9,13 @@ use cache_lock::{LockKey, LockManager, LockOptions, LockSet, LostReason, Release
 use test_support::{Link, RedisServer, wait_until};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, guarded, on_both_stores, release},
+    fleet::{Fleet, PATIENT, guarded, on_each_store, release},
     monitor::Monitor,
     poll::poll_once,
     waiters::{wait_until_clean, wait_until_idle},
 };
 
-on_both_stores!(
+on_each_store!(
     hold_at_least_counts_from_completion,
     leases_are_extended_at_completion,
     max_hold_counts_from_completion,

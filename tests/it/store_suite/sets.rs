@@ -17,13 +17,13 @@ use cache_lock::{
 use test_support::wait_until;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, on_both_stores, release},
+    fleet::{Fleet, PATIENT, on_each_store, release},
     monitor::Monitor,
     poll::poll_once,
     waiters::{listed, wait_until_idle, wait_until_listed},
 };
 
-on_both_stores!(
+on_each_store!(
     callers_with_opposite_orders_take_turns,
     set_with_taken_lock_leaves_others_free,
     set_that_is_dropped_while_it_waits_leaves_others_free,

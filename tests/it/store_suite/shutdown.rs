@@ -16,7 +16,7 @@ use cache_lock::{
 use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, guarded, loss, on_both_stores, records, release},
+    fleet::{Fleet, PATIENT, guarded, loss, on_each_store, records, release},
     poll::poll_once,
     waiters::wait_until_idle,
 };
@@ -24,7 +24,7 @@ use crate::common::{
 /// Longer than a test takes: where it is the bound of something, that something did not happen.
 const LONG: Duration = Duration::from_secs(30);
 
-on_both_stores!(
+on_each_store!(
     body_that_runs_is_cancelled,
     body_that_is_to_finish_does,
     term_that_drains_keeps_its_lock,

@@ -6,11 +6,11 @@ use cache_lock::{LockError, LockTicket, LostReason};
 use test_support::wait_until;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_both_stores, release},
+    fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_store, release},
     poll::poll_once,
 };
 
-on_both_stores!(
+on_each_store!(
     lock_goes_to_process_with_its_ticket,
     ticket_is_adopted_once,
     ticket_is_over_with_its_lease,

@@ -11,9 +11,9 @@ use cache_lock::{LockGuard, LockManager, ReleaseOutcome};
 use test_support::wait_until;
 
 use super::{LONG, acquiring, poll_once, wait_until_idle};
-use crate::common::fleet::{Fleet, guarded, on_both_stores};
+use crate::common::fleet::{Fleet, guarded, on_each_store};
 
-on_both_stores! {
+on_each_store! {
     waiter_cancelled_in_middle_of_line_leaves_nothing,
     waiter_cancelled_while_it_asks_leaves_nothing,
     waiter_cancelled_with_grant_leaves_nothing,

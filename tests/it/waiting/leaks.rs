@@ -6,9 +6,9 @@ use cache_lock::{LockGuard, LockManager};
 use test_support::{RedisServer, wait_until};
 
 use super::{LONG, SECOND, wait_until_clean, wait_until_idle};
-use crate::common::fleet::{Fleet, guarded, on_both_stores};
+use crate::common::fleet::{Fleet, guarded, on_each_store};
 
-on_both_stores! { idle_keys_leave_nothing }
+on_each_store! { idle_keys_leave_nothing }
 
 /// As many at a time as one connection carries well.
 const TASKS: usize = 64;

@@ -7,9 +7,9 @@ use test_support::RedisServer;
 use tokio::task::JoinHandle;
 
 use super::{LONG, SECOND, acquiring, poll_once, wait_until_idle};
-use crate::common::fleet::{Fleet, guarded, on_both_stores};
+use crate::common::fleet::{Fleet, guarded, on_each_store};
 
-on_both_stores! {
+on_each_store! {
     first_caller_is_served_first,
     zero_timeouts_end_at_once,
 }

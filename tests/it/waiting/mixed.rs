@@ -7,9 +7,9 @@ use test_support::wait_until;
 use tokio::task::JoinSet;
 
 use super::{LONG, SECOND, acquiring, listed, poll_once, wait_until_idle};
-use crate::common::fleet::{Fleet, guarded, on_both_stores};
+use crate::common::fleet::{Fleet, guarded, on_each_store};
 
-on_both_stores! {
+on_each_store! {
     each_gets_lease_that_it_asks_for,
     each_waits_for_as_long_as_it_said,
 }

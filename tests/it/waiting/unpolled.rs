@@ -17,11 +17,11 @@ use super::{
     wait_until_idle, wait_until_listed,
 };
 use crate::common::{
-    fleet::{Fleet, guarded, on_both_stores},
+    fleet::{Fleet, guarded, on_each_store},
     monitor::Monitor,
 };
 
-on_both_stores! {
+on_each_store! {
     grant_to_unpolled_waiter_passes_on,
     grant_to_unpolled_waiter_passes_to_other_manager,
     unpolled_waiters_stop_no_later_waiter,

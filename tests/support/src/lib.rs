@@ -28,7 +28,9 @@ pub use crate::mongo::MongoServer;
 pub use crate::process::{Process, signal};
 pub use crate::prometheus::Prometheus;
 pub use crate::proxy::{Direction, Fault, Proxy};
-pub use crate::redis::{Data, PatternSubscriber, RedisBuilder, RedisServer, ReplicatedRedis};
+pub use crate::redis::{
+    Cluster, Data, Migration, PatternSubscriber, RedisBuilder, RedisServer, ReplicatedRedis,
+};
 pub use crate::resp::{Reply, Session};
 pub use crate::temp_dir::TempDir;
 pub use crate::wait::wait_until;

@@ -12,6 +12,7 @@ use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use self::builder::RedisBuilder;
+pub use self::cluster::{Cluster, Migration};
 pub use self::patterns::PatternSubscriber;
 pub use self::replicated::ReplicatedRedis;
 use crate::process::Process;
@@ -159,6 +160,16 @@ impl RedisServer {
                 fs::read_to_string(&stat).is_ok_and(|text| text.contains(") T "))
             });
         }
+    }
+
+    /// Whether it is neither down nor frozen.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        let stat = self
+            .process()
+            .as_ref()
+            .map(|process| fs::read_to_string(format!("/proc/{}/stat", process.id())));
+        stat.is_some_and(|stat| !stat.is_ok_and(|text| text.contains(") T ")))
     }
 
     /// Lets a frozen server go on.

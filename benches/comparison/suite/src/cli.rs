@@ -62,10 +62,12 @@ pub(crate) enum Workload {
     OwnKeys,
     /// One caller acquires eight locks at once, alone
     Sets,
+    /// Four of these on a Redis Cluster of three primaries, and on one server
+    Cluster,
 }
 
 impl Workload {
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::Uncontended,
         Self::Seckill,
         Self::HandOff,
@@ -77,6 +79,7 @@ impl Workload {
         Self::Burst,
         Self::OwnKeys,
         Self::Sets,
+        Self::Cluster,
     ];
 
     /// As on the command line.
@@ -93,6 +96,7 @@ impl Workload {
             Self::Burst => "burst",
             Self::OwnKeys => "own-keys",
             Self::Sets => "sets",
+            Self::Cluster => "cluster",
         }
     }
 }

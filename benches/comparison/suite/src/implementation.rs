@@ -10,7 +10,10 @@ mod rslock;
 
 use std::{sync::Arc, time::Duration};
 
-use redis::{AsyncConnectionConfig, Client, ProtocolVersion, io::tcp::TcpSettings};
+use redis::{
+    AsyncConnectionConfig, Client, ProtocolVersion, cluster::ClusterClient,
+    cluster_async::ClusterConnection, io::tcp::TcpSettings,
+};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::raw::{FOREIGN_RELEASE_RUNS, Foreign};
@@ -23,6 +26,9 @@ use crate::{
 pub(crate) const EXPIRE: Duration = Duration::from_secs(10);
 /// The longest wait for a lock, wherever a crate lets it be set.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The pause of polling locks in a quick run, and in workloads in which all pauses would take too long, in ms.
+pub(crate) const RETRY: u64 = 5;
 
 /// Which lock, with which settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -49,6 +55,18 @@ pub(crate) enum Kind {
     InMemory,
     /// Another crate.
     Peer(Peer, Tuning),
+    /// A lock on a Redis Cluster.
+    OnCluster(Clustered),
+}
+
+/// The locks that run on a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) enum Clustered {
+    /// [`Kind::Raw`] over the cluster client of redis-rs.
+    Raw,
+    CacheLock,
+    Unfenced,
+    Rslock,
 }
 
 /// The other crates.
@@ -99,6 +117,10 @@ impl Kind {
             Self::Set => "cache-lock, acquire_all",
             Self::InMemory => "cache-lock, in memory",
             Self::Peer(peer, _) => peer.name(),
+            Self::OnCluster(Clustered::Raw) => "raw SET + EVALSHA, cluster",
+            Self::OnCluster(Clustered::CacheLock) => "cache-lock, cluster",
+            Self::OnCluster(Clustered::Unfenced) => "cache-lock, unfenced, cluster",
+            Self::OnCluster(Clustered::Rslock) => "rslock, cluster",
         }
     }
 
@@ -116,6 +138,7 @@ impl Kind {
             | Self::Retained
             | Self::RawSet
             | Self::Set
+            | Self::OnCluster(_)
             | Self::InMemory => String::new(),
         }
     }
@@ -144,6 +167,7 @@ impl Kind {
         match self {
             Self::Raw { .. } | Self::Unfenced => true,
             Self::Peer(peer, _) => peer != Peer::AsyncRedisLock,
+            Self::OnCluster(lock) => lock != Clustered::CacheLock,
             Self::Numbered
             | Self::DirectGrant { .. }
             | Self::CacheLock { .. }
@@ -172,6 +196,7 @@ fn part(run: u64, key: u32) -> String {
 #[derive(Clone)]
 pub(crate) enum Implementation {
     Raw(raw::Raw),
+    RawOnCluster(raw::Raw<ClusterConnection>),
     Numbered(raw::Raw),
     RawSet(raw::Raw),
     DirectGrant(direct_grant::DirectGrant),
@@ -197,11 +222,19 @@ impl Implementation {
             Kind::CacheLock { background } => {
                 Self::CacheLock(cache_lock::CacheLock::connect(url, background).await?)
             }
-            Kind::BehindSentinel => {
+            Kind::BehindSentinel | Kind::OnCluster(Clustered::CacheLock) => {
                 Self::CacheLock(cache_lock::CacheLock::connect(url, false).await?)
             }
             Kind::Retained => Self::CacheLock(cache_lock::CacheLock::retaining(url).await?),
-            Kind::Unfenced => Self::Unfenced(cache_lock::CacheLock::connect(url, false).await?),
+            Kind::OnCluster(Clustered::Raw) => {
+                Self::RawOnCluster(raw::Raw::on_cluster(url, RETRY).await?)
+            }
+            Kind::OnCluster(Clustered::Rslock) => {
+                Self::Rslock(rslock::Rslock::on_cluster(url, RETRY)?)
+            }
+            Kind::Unfenced | Kind::OnCluster(Clustered::Unfenced) => {
+                Self::Unfenced(cache_lock::CacheLock::connect(url, false).await?)
+            }
             Kind::InMemory => Self::CacheLock(cache_lock::CacheLock::in_memory()),
             Kind::Peer(Peer::Rslock, tuning) => Self::Rslock(rslock::Rslock::new(url, tuning)?),
             Kind::Peer(Peer::RedisLock, tuning) => {
@@ -221,6 +254,7 @@ impl Implementation {
     pub(crate) async fn section(&self, run: u64, key: u32, body: Body) -> Result<Interval, Error> {
         match self {
             Self::Raw(lock) => lock.section(&name(run, key), body).await,
+            Self::RawOnCluster(lock) => lock.section(&name(run, key), body).await,
             Self::Numbered(lock) => lock.numbered_section(&name(run, key), body).await,
             Self::RawSet(lock) => {
                 let names: Vec<_> = (0..SET).map(|lock| name(run, key * SET + lock)).collect();
@@ -278,6 +312,11 @@ impl Held {
 fn client(url: &str) -> Result<Client, Error> {
     let info = Client::open(url)?.get_connection_info().clone();
     Ok(Client::open(info.set_tcp_settings(TcpSettings::default().set_nodelay(true)))?)
+}
+
+fn cluster_client(url: &str) -> Result<ClusterClient, Error> {
+    let builder = ClusterClient::builder([url]).response_timeout(TIMEOUT);
+    Ok(builder.tcp_settings(TcpSettings::default().set_nodelay(true)).build()?)
 }
 
 /// A client with pushes, which need the newer protocol.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
-use test_support::{Link, RedisServer};
+use test_support::{Cluster, Link, RedisServer};
 
 use crate::{
     Error,
@@ -74,6 +74,8 @@ pub(crate) async fn all(plans: &[Plan]) -> Result<Vec<Results<'_>>, Error> {
     let mut runs = 0;
     for plan in plans {
         let servers: Vec<RedisServer> = plan.servers.iter().map(|&keys| server(keys)).collect();
+        let is_on_cluster = |case: &Case| matches!(case.kind, Kind::OnCluster(_));
+        let cluster = plan.cases.iter().any(is_on_cluster).then(Cluster::start);
         let mut cases: Vec<Measured> = plan
             .cases
             .iter()
@@ -90,12 +92,15 @@ pub(crate) async fn all(plans: &[Plan]) -> Result<Vec<Results<'_>>, Error> {
                 }
                 bar.set_message(format!("{}: {}", plan.workload.name(), case.kind.name()));
                 runs += 1;
-                let server = &servers[case.server];
+                let nodes = match &cluster {
+                    Some(cluster) if is_on_cluster(case) => cluster.nodes(),
+                    _ => &servers[case.server..=case.server],
+                };
                 if plan.servers[case.server] == 0 {
-                    server.cli(&["FLUSHALL"]);
+                    nodes.iter().for_each(|node| drop(node.cli(&["FLUSHALL"])));
                 }
                 // One that fails altogether is no reason to lose all others.
-                let sample = run(case, server, runs).await.unwrap_or_else(|error| {
+                let sample = run(case, nodes, runs).await.unwrap_or_else(|error| {
                     let Case { kind, .. } = case;
                     let (name, workload) = (kind.name(), plan.workload.name());
                     bar.suspend(|| eprintln!("{workload}, {name}, {}: {error}", case.settings()));
@@ -124,7 +129,8 @@ fn server(keys: u32) -> RedisServer {
     server
 }
 
-async fn run(case: &Case, server: &RedisServer, run: u64) -> Result<Sample, Error> {
+async fn run(case: &Case, nodes: &[RedisServer], run: u64) -> Result<Sample, Error> {
+    let server = &nodes[0];
     let link = (!case.latency.is_zero()).then(|| Link::start(server.port(), case.latency));
     let url = link.as_ref().map_or_else(|| server.url(), |link| server.url_through(link.port()));
     let sentinel = (case.kind == Kind::BehindSentinel)
@@ -148,7 +154,7 @@ async fn run(case: &Case, server: &RedisServer, run: u64) -> Result<Sample, Erro
             workers.push(starting.await??);
         }
     }
-    let before = Counters::read(server);
+    let before = Counters::read(nodes);
     for worker in &workers {
         worker.tell(&())?;
     }
@@ -157,7 +163,7 @@ async fn run(case: &Case, server: &RedisServer, run: u64) -> Result<Sample, Erro
         outcomes.push(worker::outcome(worker).await?);
     }
     let sends_set = case.kind.sends_set();
-    let mut spent = Counters::read(server).since(&before, sends_set);
+    let mut spent = Counters::read(nodes).since(&before, sends_set);
     for outcome in &outcomes {
         without_foreign(&mut spent, outcome, sends_set);
     }

@@ -38,16 +38,22 @@ pub(crate) struct Spent {
 }
 
 impl Counters {
-    pub(crate) fn read(server: &RedisServer) -> Self {
-        let calls = server.cli(&["INFO", "commandstats"]);
-        let calls = calls.lines().filter_map(calls_of).collect();
-        let cpu = server.cli(&["INFO", "cpu"]);
-        let seconds = |name: &str| {
-            let line = cpu.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-            line.and_then(|text| text.trim().parse().ok()).unwrap_or(0.0)
-        };
-        let cpu = Duration::from_secs_f64(seconds("used_cpu_user") + seconds("used_cpu_sys"));
-        Self { calls, cpu }
+    /// The sums over the nodes of a cluster, or of one server.
+    pub(crate) fn read(nodes: &[RedisServer]) -> Self {
+        let mut sum = Self { calls: HashMap::new(), cpu: Duration::ZERO };
+        for node in nodes {
+            for (command, calls) in node.cli(&["INFO", "commandstats"]).lines().filter_map(calls_of)
+            {
+                *sum.calls.entry(command).or_default() += calls;
+            }
+            let cpu = node.cli(&["INFO", "cpu"]);
+            let seconds = |name: &str| {
+                let line = cpu.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+                line.and_then(|text| text.trim().parse().ok()).unwrap_or(0.0)
+            };
+            sum.cpu += Duration::from_secs_f64(seconds("used_cpu_user") + seconds("used_cpu_sys"));
+        }
+        sum
     }
 
     /// `sends_set`: whether the clients send `SET` and the scripts do not call it.

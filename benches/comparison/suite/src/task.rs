@@ -141,7 +141,10 @@ pub(crate) async fn prepare(
     let lock = Implementation::connect(kind, url).await?;
     // Of a key of its own: those of the run begin with 0.
     let warm_up = u32::MAX - std::process::id();
-    lock.section(run, warm_up, Body::default()).await?;
+    // On a cluster, enough keys to reach every node.
+    for step in 0..if matches!(kind, Kind::OnCluster(_)) { 24 } else { 1 } {
+        lock.section(run, warm_up - (step << 23), Body::default()).await?;
+    }
     let task = match task {
         Task::Cycle { cycles } => Ready::Cycle { cycles, process: None },
         Task::ComeBack { cycles, process } => Ready::Cycle { cycles, process: Some(process) },

@@ -2,6 +2,7 @@
 
 mod alone;
 mod between_processes;
+mod cluster;
 mod crowds;
 mod leases;
 
@@ -9,7 +10,7 @@ use std::{path::Path, time::Duration};
 
 use crate::{
     cli::{Options, ROUNDS, Workload},
-    implementation::{Kind, Peer, Tuning},
+    implementation::{Kind, Peer, RETRY, Tuning},
     task::Task,
     worker::Flavour,
 };
@@ -109,6 +110,7 @@ pub(crate) fn plan(options: &Options, directory: &Path) -> Vec<Plan> {
             Workload::Burst => crowds::burst(options),
             Workload::OwnKeys => alone::own_keys(options),
             Workload::Sets => alone::sets(options),
+            Workload::Cluster => cluster::cluster(options, directory),
         };
         let mut first = true;
         plan.cases
@@ -120,8 +122,6 @@ pub(crate) fn plan(options: &Options, directory: &Path) -> Vec<Plan> {
 
 /// The pauses of those that ask again, in ms.
 const RETRIES: [u64; 3] = [2, 5, 20];
-/// That of a quick run, and of workloads in which all of them would take too long.
-pub(crate) const RETRY: u64 = 5;
 
 fn retries(options: &Options) -> &'static [u64] {
     if options.quick { &[RETRY] } else { &RETRIES }

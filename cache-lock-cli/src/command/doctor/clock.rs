@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use cache_lock::LockManager;
+use cache_lock::private::records::ServerHandle;
 
 use super::{problem::Problem, report::Report};
 use crate::{
@@ -15,6 +15,9 @@ const TRIPS: usize = 5;
 /// Numbers rise after a failover if the clocks differ by less than it takes.
 const APART: Duration = Duration::from_secs(1);
 
+/// In seconds. It is the shortest lease.
+const NODES_APART: f64 = 0.1;
+
 struct Reading {
     trip: Duration,
     server: Duration,
@@ -22,18 +25,22 @@ struct Reading {
     here: Duration,
 }
 
-pub(super) async fn check(locks: &LockManager, report: &mut Report) {
+/// Returns the least and the most that the server's clock may be ahead of this machine's, in seconds.
+pub(super) async fn check(server: &ServerHandle, report: &mut Report) -> Option<(f64, f64)> {
     let mut shortest: Option<Reading> = None;
     for _ in 0..TRIPS {
-        match read(locks).await {
+        match read(server).await {
             Ok(reading) if shortest.as_ref().is_none_or(|least| reading.trip < least.trip) => {
                 shortest = Some(reading);
             }
             Ok(_) => {}
-            Err(error) => return report.miss("the server's clock, by TIME", error),
+            Err(error) => {
+                report.miss("the server's clock, by TIME", error);
+                return None;
+            }
         }
     }
-    let Some(Reading { trip, server, here }) = shortest else { return };
+    let Reading { trip, server, here } = shortest?;
     report.figure("round_trip_microseconds", u64::try_from(trip.as_micros()).unwrap_or(u64::MAX));
     let apart = server.abs_diff(here);
     if apart > APART + trip / 2 {
@@ -44,13 +51,46 @@ pub(super) async fn check(locks: &LockManager, report: &mut Report) {
         );
         report.find(Problem::Clock, fact);
     }
+    let (ahead, doubt) = (server.as_secs_f64() - here.as_secs_f64(), trip.as_secs_f64() / 2.0);
+    Some((ahead - doubt, ahead + doubt))
 }
 
-async fn read(locks: &LockManager) -> Result<Reading, Error> {
+/// Compares the results of [`check`] for the nodes of a cluster.
+pub(super) fn compare(clocks: &[(f64, f64)], report: &mut Report) {
+    let latest = clocks.iter().map(|(least, _)| *least).fold(f64::MIN, f64::max);
+    let earliest = clocks.iter().map(|(_, most)| *most).fold(f64::MAX, f64::min);
+    if latest - earliest > NODES_APART {
+        let fact = format!(
+            "the nodes' clocks differ by {:.1} s, so a failover or an atomic migration can end leases that much early",
+            latest - earliest
+        );
+        report.find(Problem::Clock, fact);
+    }
+}
+
+async fn read(server: &ServerHandle) -> Result<Reading, Error> {
     let sent = Instant::now();
-    let (seconds, microseconds): (u64, u64) = ask(locks, command(&["TIME"])).await?;
+    let (seconds, microseconds): (u64, u64) = ask(server, command(&["TIME"])).await?;
     let trip = sent.elapsed();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let server = Duration::from_secs(seconds) + Duration::from_micros(microseconds);
     Ok(Reading { trip, server, here: now.saturating_sub(trip / 2) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_certain_difference_between_nodes_is_reported() {
+        for (clocks, is_reported) in [
+            (&[(-0.3, -0.29), (0.0, 0.01)][..], true),
+            (&[(-0.3, 0.3), (0.2, 0.21)], false),
+            (&[], false),
+        ] {
+            let mut report = Report::new("", &[]);
+            compare(clocks, &mut report);
+            assert_eq!(report.has(Problem::Clock), is_reported, "{clocks:?}");
+        }
+    }
 }

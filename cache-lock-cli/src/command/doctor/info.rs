@@ -1,6 +1,6 @@
 //! What the server tells of itself by `INFO`.
 
-use cache_lock::LockManager;
+use cache_lock::private::records::ServerHandle;
 use redis::InfoDict;
 
 use super::{problem::Problem, report::Report};
@@ -15,13 +15,15 @@ const LAG: u64 = 10;
 /// Bytes that a replica may be behind: a grant has about 300.
 const BEHIND: u64 = 1 << 20;
 
-pub(super) async fn check(locks: &LockManager, report: &mut Report) {
-    match ask::<InfoDict>(locks, command(&["INFO"])).await {
+pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
+    match ask::<InfoDict>(server, command(&["INFO"])).await {
         Ok(info) => {
-            server(&info, report);
+            version(&info, report);
             memory(&info, report);
             persistence(&info, report);
-            replication(&info, report);
+            if !server.is_replica {
+                replication(&info, report);
+            }
             connections(&info, report);
         }
         Err(error) => {
@@ -30,7 +32,7 @@ pub(super) async fn check(locks: &LockManager, report: &mut Report) {
     }
 }
 
-fn server(info: &InfoDict, report: &mut Report) {
+fn version(info: &InfoDict, report: &mut Report) {
     if let Some(version) = info.get::<String>("redis_version") {
         let numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
         // Other servers may have versions of another form.
@@ -43,12 +45,6 @@ fn server(info: &InfoDict, report: &mut Report) {
         let valkey =
             info.get::<String>("valkey_version").map(|version| format!("Valkey {version}"));
         report.figure("version", valkey.unwrap_or_else(|| format!("Redis {version}")));
-    }
-    if info.get::<u8>("cluster_enabled") == Some(1) {
-        report.find(
-            Problem::Cluster,
-            "the server is a Redis Cluster, which is supported with one shard only",
-        );
     }
     copy(
         info,

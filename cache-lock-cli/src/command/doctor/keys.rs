@@ -1,6 +1,6 @@
 //! Locks that nothing will end, and the memory that fences take.
 
-use cache_lock::LockManager;
+use cache_lock::private::records::ServerHandle;
 
 use super::{problem::Problem, report::Report};
 use crate::command::{
@@ -14,12 +14,12 @@ const NAMED: usize = 3;
 /// What a fence takes on a 64-bit server, apart from its name.
 const FENCE_BYTES: u64 = 105;
 
-pub(super) async fn check(locks: &LockManager, most: u64, report: &mut Report) {
+pub(super) async fn check(server: &ServerHandle, most: u64, report: &mut Report) {
     if most == 0 {
         return;
     }
     let search = Search { pattern: "*", foreign: true, most: Some(most) };
-    let found = match search.run(locks).await {
+    let found = match search.run(server).await {
         Ok(found) => found,
         Err(error) => return report.miss("locks without expiry, by SCAN", error),
     };
@@ -34,7 +34,7 @@ pub(super) async fn check(locks: &LockManager, most: u64, report: &mut Report) {
             ),
         );
     }
-    fences(locks, &found, report).await;
+    fences(server, &found, report).await;
     let leases = found.locks.iter().filter_map(|lock| Some((&lock.key, lock.lease.as_ref()?)));
     let held = leases.clone().filter(|(_, lease)| lease.holder.is_some()).count();
     report.figure("held_locks", held);
@@ -50,10 +50,10 @@ pub(super) async fn check(locks: &LockManager, most: u64, report: &mut Report) {
 }
 
 /// After a partial scan, the figures are extrapolated to all keys.
-async fn fences(locks: &LockManager, found: &Found, report: &mut Report) {
+async fn fences(server: &ServerHandle, found: &Found, report: &mut Report) {
     let mut scale = 1.0;
     if !found.complete {
-        match ask::<u64>(locks, command(&["DBSIZE"])).await {
+        match ask::<u64>(server, command(&["DBSIZE"])).await {
             Ok(keys) => scale = (keys as f64 / found.keys as f64).max(1.0),
             Err(error) => return report.miss("the memory of fences, by DBSIZE", error),
         }

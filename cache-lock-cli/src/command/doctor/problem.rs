@@ -35,8 +35,12 @@ impl fmt::Display for Severity {
 pub(super) enum Problem {
     /// The server is too old
     Version,
-    /// The server is a node of a Redis Cluster
+    /// The cluster is down, or its nodes are not known
     Cluster,
+    /// A node of the cluster does not respond
+    SilentNode,
+    /// Slots of the cluster are migrating
+    OpenSlots,
     /// The server is a replica
     ReadOnly,
     /// A test lock fails
@@ -95,8 +99,13 @@ impl Problem {
         use Severity::{Error, Hint, Warning};
         match self {
             Self::Version => (Error, "Update the server: the scripts need Redis 6.2 or Valkey."),
-            Self::Cluster => {
-                (Warning, "Do not add shards, or move the locks to a standalone server.")
+            Self::Cluster => (Warning, "Inspect the cluster with `redis-cli --cluster check`."),
+            Self::SilentNode => (
+                Warning,
+                "Start the node, and check that clients can reach the address that it announces.",
+            ),
+            Self::OpenSlots => {
+                (Warning, "Wait for the migration, or finish it with `redis-cli --cluster fix`.")
             }
             Self::ReadOnly => {
                 (Error, "Connect to the primary, or through the sentinels: `redis-sentinel://..`.")

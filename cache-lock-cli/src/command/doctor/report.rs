@@ -15,10 +15,18 @@ pub(super) struct Report {
     findings: Vec<Finding>,
     unseen: Vec<Unseen>,
     /// Numbers of the server's. A name says the unit.
-    figures: BTreeMap<&'static str, Value>,
+    figures: Figures,
+    /// The same for each node of a cluster.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    nodes: BTreeMap<String, Figures>,
+    /// The node that is being checked.
+    #[serde(skip)]
+    pub(super) node: Option<String>,
     #[serde(skip)]
     ignored: Vec<Problem>,
 }
+
+type Figures = BTreeMap<&'static str, Value>;
 
 /// A problem of this server.
 #[derive(Debug, Serialize)]
@@ -44,6 +52,8 @@ impl Report {
             findings: Vec::new(),
             unseen: Vec::new(),
             figures: BTreeMap::new(),
+            nodes: BTreeMap::new(),
+            node: None,
             ignored: ignored.to_vec(),
         }
     }
@@ -53,18 +63,31 @@ impl Report {
             return;
         }
         let (severity, advice) = problem.row();
-        let finding = Finding { severity, problem: problem.name(), fact: fact.into(), advice };
+        let finding = Finding {
+            severity,
+            problem: problem.name(),
+            fact: self.about_node(fact.into()),
+            advice,
+        };
         // The worst come first.
         let place = self.findings.partition_point(|other| other.severity <= severity);
         self.findings.insert(place, finding);
     }
 
     pub(super) fn miss(&mut self, what: &'static str, why: impl ToString) {
-        self.unseen.push(Unseen { what, why: why.to_string() });
+        self.unseen.push(Unseen { what, why: self.about_node(why.to_string()) });
     }
 
     pub(super) fn figure(&mut self, name: &'static str, value: impl Into<Value>) {
-        self.figures.insert(name, value.into());
+        let figures = match &self.node {
+            Some(node) => self.nodes.entry(node.clone()).or_default(),
+            None => &mut self.figures,
+        };
+        figures.insert(name, value.into());
+    }
+
+    fn about_node(&self, text: String) -> String {
+        self.node.as_ref().map_or(text.clone(), |node| format!("{node}: {text}"))
     }
 
     pub(super) fn has(&self, problem: Problem) -> bool {
@@ -87,11 +110,19 @@ impl Report {
         for Unseen { what, why } in &self.unseen {
             let _ = writeln!(text, "not checked: {what} ({why})");
         }
-        let mut figures = "\n".to_owned();
-        for (name, value) in &self.figures {
-            let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            let _ = writeln!(figures, "{}\t{value}", name.replace('_', " "));
+        text += &listed(&self.figures);
+        for (node, figures) in &self.nodes {
+            let _ = writeln!(text, "{node}{}", listed(figures));
         }
-        text + &aligned(&figures)
+        text
     }
+}
+
+fn listed(figures: &Figures) -> String {
+    let mut text = "\n".to_owned();
+    for (name, value) in figures {
+        let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let _ = writeln!(text, "{}\t{value}", name.replace('_', " "));
+    }
+    aligned(&text)
 }

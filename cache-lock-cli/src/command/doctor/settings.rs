@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use cache_lock::LockManager;
+use cache_lock::private::records::ServerHandle;
 use redis::Value;
 
 use super::{problem::Problem, report::Report};
@@ -22,19 +22,19 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// The longest time that a script may run before others can end it, in milliseconds. The default is 5 s.
 const BUSY: u64 = 10_000;
 
-pub(super) async fn check(locks: &LockManager, report: &mut Report) {
-    if let Err(error) = settings(locks, report).await {
+pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
+    if let Err(error) = settings(server, report).await {
         report.miss("appendfsync and busy-reply-threshold, by CONFIG GET", error);
     }
-    match ask::<Vec<SlowCommand>>(locks, command(&["SLOWLOG", "GET", LAST])).await {
+    match ask::<Vec<SlowCommand>>(server, command(&["SLOWLOG", "GET", LAST])).await {
         Ok(slow) => slow_commands(&slow, report),
         Err(error) => report.miss("slow commands, by SLOWLOG", error),
     }
 }
 
-async fn settings(locks: &LockManager, report: &mut Report) -> Result<(), Error> {
-    let appends = setting(locks, "appendonly").await?.is_some_and(|value| value == "yes");
-    match setting(locks, "appendfsync").await?.as_deref() {
+async fn settings(server: &ServerHandle, report: &mut Report) -> Result<(), Error> {
+    let appends = setting(server, "appendonly").await?.is_some_and(|value| value == "yes");
+    match setting(server, "appendfsync").await?.as_deref() {
         Some("no") if appends => {
             let fact = "a machine crash loses the locks acquired in the last half minute (`appendfsync no`)";
             report.find(Problem::Fsync, fact);
@@ -46,7 +46,8 @@ async fn settings(locks: &LockManager, report: &mut Report) -> Result<(), Error>
         _ => {}
     }
     // This name is known to all versions.
-    let limit = setting(locks, "lua-time-limit").await?.and_then(|limit| limit.parse::<u64>().ok());
+    let limit =
+        setting(server, "lua-time-limit").await?.and_then(|limit| limit.parse::<u64>().ok());
     if let Some(limit) = limit.filter(|limit| *limit == 0 || *limit > BUSY) {
         let when = if limit == 0 {
             "never be killed".to_owned()
@@ -58,8 +59,8 @@ async fn settings(locks: &LockManager, report: &mut Report) -> Result<(), Error>
     Ok(())
 }
 
-async fn setting(locks: &LockManager, name: &str) -> Result<Option<String>, Error> {
-    let mut found: HashMap<String, String> = ask(locks, command(&["CONFIG", "GET", name])).await?;
+async fn setting(server: &ServerHandle, name: &str) -> Result<Option<String>, Error> {
+    let mut found: HashMap<String, String> = ask(server, command(&["CONFIG", "GET", name])).await?;
     Ok(found.remove(name))
 }
 

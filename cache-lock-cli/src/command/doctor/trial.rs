@@ -7,7 +7,7 @@ use std::{
 
 use cache_lock::{
     BackendError, BackendErrorKind, LockError, LockKey, LockManager, LockOptions,
-    private::records::RecordNames,
+    private::records::{RecordNames, ServerHandle},
 };
 use redis::Value;
 
@@ -19,19 +19,29 @@ use crate::{
 
 /// In milliseconds. If this process dies, the lock goes by itself.
 const LASTS: &str = "10000";
+/// Among this many keys, even a node with few slots has one.
+const SEARCHED: u32 = 100_000;
 /// Tokens of managers begin with it, and so their channels do.
 const CHANNEL: &str = "cl2:doctor";
 
-pub(super) async fn check(locks: &LockManager, prefix: &str, report: &mut Report) {
+pub(super) async fn check(
+    locks: &LockManager,
+    node: &ServerHandle,
+    prefix: &str,
+    report: &mut Report,
+) {
     if report.has(Problem::ReadOnly) {
         return;
     }
-    let key = LockKey::new(prefix).part(unique());
+    // The nodes of a cluster may have different users. A prefix with a hash tag leads to only one of them.
+    let mut keys =
+        (0..SEARCHED).map(|number| LockKey::new(prefix).part(format!("{}-{number}", unique())));
+    let Some(key) = keys.find(|key| node.has(key.as_str())) else { return };
     let names = match RecordNames::of(&key) {
         Ok(names) => names,
         Err(error) => return report.miss("the user's permissions, by a test lock", error),
     };
-    let lacks = match lacking_rules(locks, &names).await {
+    let lacks = match lacking_rules(node, &names).await {
         Ok(lacks) => lacks,
         Err(error) => {
             let why = format!("{error}; set --prefix to a prefix of your locks");
@@ -71,7 +81,7 @@ struct Lacks {
 }
 
 /// Tries each command by itself. An error if the user may not touch the keys.
-async fn lacking_rules(locks: &LockManager, names: &RecordNames) -> Result<Lacks, BackendError> {
+async fn lacking_rules(node: &ServerHandle, names: &RecordNames) -> Result<Lacks, BackendError> {
     let RecordNames { lock, waiting, .. } = names;
     let mut lacks = Lacks::default();
     let unknown = "0".repeat(40);
@@ -86,9 +96,12 @@ async fn lacking_rules(locks: &LockManager, names: &RecordNames) -> Result<Lacks
         // An unknown script is refused after the user's rights were looked at.
         ("+evalsha", &["EVALSHA", &unknown, "0"]),
     ] {
-        if is_denied(locks, words).await? {
+        if is_denied(node, words).await? {
             lacks.to_lock.push(rule);
         }
+    }
+    if node.is_node() && is_denied(node, &["ASKING"]).await? {
+        lacks.to_lock.push("+asking");
     }
     for (rule, words) in [
         ("+zadd", &["ZADD", waiting, "1", "doctor"][..]),
@@ -98,17 +111,17 @@ async fn lacking_rules(locks: &LockManager, names: &RecordNames) -> Result<Lacks
         ("+zrem", &["ZREM", waiting, "doctor"]),
         ("+publish &cl2:*", &["PUBLISH", CHANNEL, "doctor"]),
     ] {
-        if is_denied(locks, words).await? {
+        if is_denied(node, words).await? {
             lacks.to_wait.push(rule);
         }
     }
-    lacks.to_count = is_denied(locks, &["PUBSUB", "NUMSUB", CHANNEL]).await?;
+    lacks.to_count = is_denied(node, &["PUBSUB", "NUMSUB", CHANNEL]).await?;
     Ok(lacks)
 }
 
 /// Whether the user may not run the command. Other errors are those of the trial lock.
-async fn is_denied(locks: &LockManager, words: &[&str]) -> Result<bool, BackendError> {
-    match ask::<Value>(locks, command(words)).await {
+async fn is_denied(node: &ServerHandle, words: &[&str]) -> Result<bool, BackendError> {
+    match ask::<Value>(node, command(words)).await {
         Err(Error::Server(error)) if error.kind() == BackendErrorKind::Denied => {
             let is_of_key =
                 error.to_string().contains("access") && error.to_string().contains("key");

@@ -14,7 +14,10 @@ local step = redis.call('SCAN', ARGV[1], 'MATCH', ARGV[2], 'COUNT', ARGV[3], 'TY
 local found, denied, why, fences, bytes = {}, 0, '', 0, 0
 for _, name in ipairs(step[2]) do
   local record = redis.pcall('GETRANGE', name, 0, LONGEST)
-  if type(record) == 'table' then
+  if type(record) == 'table' and record.err:find('non local key', 1, true) then
+    -- The node is importing its slot.
+    found[#found + 1] = name
+  elseif type(record) == 'table' then
     denied, why = denied + 1, record.err
   elseif name:find('[}:]:fence$') and record:find('^%d+$') then
     fences, bytes = fences + 1, bytes + #name

@@ -100,8 +100,8 @@ impl LockManager {
         forced.map_err(|error| self.unanswered(key, error))
     }
 
-    /// Sends any command to the server that keeps the locks, for the `cache-lock` command. It may be carried out
-    /// twice. `None` without a server.
+    /// Sends any command to the server that keeps the locks, for the `cache-lock` command. It may be executed twice,
+    /// and follows a cluster's redirects. `None` without a server.
     #[cfg(feature = "redis")]
     #[doc(hidden)]
     pub async fn command(&self, command: redis::Cmd) -> Option<Result<redis::Value, BackendError>> {
@@ -110,6 +110,17 @@ impl LockManager {
             return Some(Err(error));
         }
         Some(store.command(command, self.answer_by()).await)
+    }
+
+    /// The only server, or all nodes of a cluster, for the `cache-lock` command. If the nodes are not known, returns the URL's
+    /// server and why.
+    #[cfg(feature = "redis")]
+    #[doc(hidden)]
+    pub async fn servers(&self) -> (Vec<crate::redis::ServerHandle>, Option<BackendError>) {
+        match (&self.core.redis, self.core.start()) {
+            (Some(store), Ok(())) => store.servers(self.answer_by()).await,
+            (_, started) => (Vec::new(), started.err()),
+        }
     }
 
     /// What each sentinel of the URL answers to `SENTINEL <question> <service>`, by their addresses.

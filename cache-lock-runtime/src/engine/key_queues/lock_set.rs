@@ -27,7 +27,7 @@ impl KeyQueues {
             let waiter = Arc::new(waiter());
             if !waiter.settings.retain.is_zero() {
                 // A lease is retained only while demands can arrive.
-                self.store.watch();
+                self.store.watch(key);
             }
             let ((entry, shares_token), acquisition) = self.with_entry(key, |entry, state| {
                 self.decide(entry, state, now, |machine| {

@@ -5,7 +5,7 @@ use redis::{ConnectionAddr, ConnectionInfo};
 use super::settings::RedisSettings;
 #[cfg(feature = "tls-no-provider")]
 use super::tls::Connector;
-use crate::types::error::BackendError;
+use crate::{redis::wire::cluster::Announced, types::error::BackendError};
 
 #[derive(Clone)]
 pub(crate) struct Address {
@@ -51,6 +51,31 @@ impl Address {
         let mut other = self.clone();
         other.info = other.info.set_addr(address);
         other
+    }
+
+    /// The same settings for a node of a cluster, which the server at `from` has announced. A certificate seldom has IP
+    /// addresses, so that of a node without a name has to match the name in the URL.
+    pub(crate) fn node(&self, from: &Self, announced: Announced) -> Option<Self> {
+        let host = announced.host.or_else(|| from.host().map(str::to_owned))?;
+        #[cfg_attr(not(feature = "tls-no-provider"), expect(unused_mut))]
+        let mut node = self.at(host, announced.port);
+        #[cfg(feature = "tls-no-provider")]
+        {
+            let is_name = |host: &&str| host.parse::<std::net::IpAddr>().is_err();
+            let name =
+                node.host().filter(is_name).or(self.host().filter(is_name)).map(str::to_owned);
+            if let Some(tls) = &mut node.tls {
+                tls.server_name = tls.server_name.take().or(name);
+            }
+        }
+        Some(node)
+    }
+
+    fn host(&self) -> Option<&str> {
+        match self.info.addr() {
+            ConnectionAddr::Tcp(host, _) | ConnectionAddr::TcpTls { host, .. } => Some(host),
+            _ => None,
+        }
     }
 
     /// Checks the certificate against the host, even if the TLS settings name another server.

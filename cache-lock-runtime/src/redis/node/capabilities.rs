@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use redis::{RedisError, Value, cmd};
 
-pub(super) use self::sharding::{Sharding, shards};
+pub(super) use self::sharding::Sharding;
 use super::{
     connection::Connection,
     failure::{self, NO_TIME, is_over},

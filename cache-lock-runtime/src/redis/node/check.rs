@@ -4,11 +4,7 @@ use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use redis::cmd;
 
-use super::{
-    capabilities::shards,
-    failure::{Failure, SEVERAL_SHARDS},
-    link::Link,
-};
+use super::{failure::Failure, link::Link};
 use crate::{
     types::error::{BackendError, BackendErrorKind},
     util::clock::Instant,
@@ -25,24 +21,10 @@ impl Link {
             }
         }
         let sharding = &self.server.capabilities.sharding;
-        if sharding.is_cluster() {
-            self.check_cluster(give_up).await
-        } else if sharding.speaks_resp2() {
-            self.check_proxy(give_up).await
-        } else {
-            Ok(())
+        if sharding.speaks_resp2() && !sharding.is_cluster() {
+            self.check_proxy(give_up).await?;
         }
-    }
-
-    /// A user who may not count the shards finds out with the first key of another shard.
-    async fn check_cluster(self: &Arc<Self>, give_up: Instant) -> Result<(), BackendError> {
-        match self.call_once(cmd("CLUSTER").arg("SLOTS").take(), give_up).await {
-            Ok(slots) if shards(&slots) > 1 => {
-                Err(BackendError::new(BackendErrorKind::Configuration, SEVERAL_SHARDS))
-            }
-            Err(Failure::Overdue(error)) => Err(error),
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     /// Some proxies run no script with several keys.

@@ -4,11 +4,6 @@ use redis::{ErrorKind, RedisError, Value};
 
 use crate::types::error::{BackendError, BackendErrorKind};
 
-/// Why a cluster is refused, and what to do.
-pub(super) const SEVERAL_SHARDS: &str = "a Redis Cluster with several shards is not supported yet; \
-                                         connect to a standalone server, to sentinels or to a \
-                                         cluster with one shard";
-
 /// Whether a request that failed may have been executed, or may still be.
 #[derive(Clone, Debug)]
 pub(crate) enum Failure {
@@ -56,7 +51,7 @@ pub(crate) fn refusal(reply: Result<Value, RedisError>) -> Result<Option<RedisEr
 }
 
 /// The user may not run the command, or the server has no such command.
-pub(super) fn is_denied(error: &RedisError) -> bool {
+pub(crate) fn is_denied(error: &RedisError) -> bool {
     error.code() == Some("NOPERM") || is_unknown_command(error)
 }
 
@@ -234,7 +229,12 @@ fn explain(error: &RedisError) -> BackendError {
         _ if detail.starts_with("max number of clients reached") => {
             (Unavailable, "the server has reached its connection limit".to_owned())
         }
-        (_, "MOVED") => (Configuration, SEVERAL_SHARDS.to_owned()),
+        (_, "MOVED" | "ASK") => (
+            Unavailable,
+            said(
+                "the cluster redirects the request to no usable node; while slots migrate, the user needs the ACL rule `+asking`",
+            ),
+        ),
         // The next request names one lock.
         (_, "CROSSSLOT") => {
             (Unavailable, said("the server rejected a script whose keys are in several slots"))

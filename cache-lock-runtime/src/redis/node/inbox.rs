@@ -27,7 +27,10 @@ use crate::{
     protocol::messages::Push,
     redis::wire::reply::read_push,
     store::{Event, Pushes},
-    types::owner::Mute,
+    types::{
+        key::LockKey,
+        owner::{Listening, Mute},
+    },
     util::log,
 };
 
@@ -37,6 +40,9 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_
 const FAILURES_BEFORE_WARNING: u32 = 5;
 
 const NEEDS_RESP3: &str = "the server does not speak RESP3";
+
+/// Whether the pushes about a key count on this connection.
+type Accepts<'a> = &'a (dyn Fn(&LockKey) -> bool + Sync);
 
 pub(super) struct Inbox {
     events: mpsc::UnboundedSender<Event>,
@@ -106,16 +112,21 @@ impl Inbox {
     }
 
     /// Keeps the inbox open until the future is dropped. `dialect` is that of the link's connection.
-    pub(super) async fn run(&self, server: &Server, dialect: Dialect) -> Infallible {
+    pub(super) async fn run(
+        &self,
+        server: &Server,
+        dialect: Dialect,
+        accepts: Accepts<'_>,
+    ) -> Infallible {
         while !self.is_wanted.load(Ordering::Relaxed) {
             self.wanted.notified().await;
         }
         let (mut pause, mut failures) = (PAUSE.0, 0);
         loop {
             match subscribe(server, dialect).await {
-                Ok(session) => {
+                Ok((session, listening)) => {
                     let subscribed = tokio::time::Instant::now();
-                    self.listen(server, session).await;
+                    self.listen(server, session, listening, accepts).await;
                     failures = 0;
                     // Reconnect at once, unless the server closes each subscription right away.
                     pause = PAUSE.0;
@@ -147,25 +158,33 @@ impl Inbox {
     }
 
     /// Reports pushes until the connection breaks, or refuses new credentials.
-    async fn listen(&self, server: &Server, mut session: Session) {
+    async fn listen(
+        &self,
+        server: &Server,
+        mut session: Session,
+        listening: Listening,
+        accepts: Accepts<'_>,
+    ) {
         // The user may have been given rights since. If not, the next reply says so.
         server.tokens.set_mute(Mute::Lists, false);
         self.is_refused.store(false, Ordering::Relaxed);
-        let _live = Live::new(self, server);
+        let _live = Live::new(self, server, listening);
         let mut renewal = Renewal::new(session.renewal);
         loop {
-            let reading = self.read(&mut session.connection);
+            let reading = self.read(&mut session.connection, accepts);
             let renewing = renewal.next(&server.settings, server.name());
             let Some(credentials) = race(renewing, reading).await else { return };
             session.connection.send(&credentials.command());
         }
     }
 
-    async fn read(&self, connection: &mut Connection) {
+    async fn read(&self, connection: &mut Connection, accepts: Accepts<'_>) {
         loop {
             match connection.next().await {
                 Ok(Value::Push { kind: PushKind::Message, data }) => {
-                    if let Some(push) = data.get(1).and_then(read_push) {
+                    if let Some(push) = data.get(1).and_then(read_push)
+                        && push.key().is_none_or(accepts)
+                    {
                         self.report(Event::Push(push));
                     }
                 }
@@ -189,7 +208,7 @@ impl Inbox {
     }
 }
 
-async fn subscribe(server: &Server, dialect: Dialect) -> Result<Session, Refusal> {
+async fn subscribe(server: &Server, dialect: Dialect) -> Result<(Session, Listening), Refusal> {
     if dialect == Dialect::Minimal {
         return Err(Refusal::Final(
             "the connection is closed when HELLO or PUBLISH is sent".to_owned(),
@@ -198,7 +217,7 @@ async fn subscribe(server: &Server, dialect: Dialect) -> Result<Session, Refusal
     if server.capabilities.lacks_resp3.load(Ordering::Relaxed) {
         return Err(Refusal::Final(NEEDS_RESP3.to_owned()));
     }
-    server.tokens.begin_to_listen();
+    let listening = server.tokens.begin_to_listen();
     let mut session =
         server.connect().await.map_err(|error| Refusal::Temporary(error.to_string()))?;
     if session.dialect != Dialect::Resp3 {
@@ -211,23 +230,24 @@ async fn subscribe(server: &Server, dialect: Dialect) -> Result<Session, Refusal
     session.connection.send(cmd("SUBSCRIBE").arg(server.tokens.channel()));
     let confirmation = timeout(server.settings.connect_timeout, session.connection.next()).await;
     confirmation.map_err(|error| Refusal::Temporary(error.to_string()))??.extract_error()?;
-    Ok(session)
+    Ok((session, listening))
 }
 
 /// Marks the inbox as live for as long as it exists. Pushes may have been missed before, and will be after.
-struct Live<'a>(&'a Inbox, &'a Server);
+struct Live<'a>(&'a Inbox, &'a Server, Option<Listening>);
 
 impl<'a> Live<'a> {
-    fn new(inbox: &'a Inbox, server: &'a Server) -> Self {
+    fn new(inbox: &'a Inbox, server: &'a Server, listening: Listening) -> Self {
         inbox.is_live.store(true, Ordering::Release);
         inbox.report(Event::Push(Push::Missed));
-        Self(inbox, server)
+        Self(inbox, server, Some(listening))
     }
 }
 
 impl Drop for Live<'_> {
     fn drop(&mut self) {
-        let Self(inbox, server) = self;
+        let Self(inbox, server, listening) = self;
+        drop(listening.take());
         server.tokens.end_listening(|| inbox.is_live.swap(false, Ordering::AcqRel));
         inbox.report(Event::Push(Push::Missed));
     }

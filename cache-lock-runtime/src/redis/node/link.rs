@@ -7,7 +7,8 @@
 //! - **The [reader](reader)** task reads replies, completes their requests, and writes what has queued meanwhile.
 //! - **The [supervisor](supervisor)** task connects, and ends requests and connections that are overdue.
 //!
-//! The modules `acquire`, `release`, `take_back`, `adopt` and `calls` decide what follows from each kind of reply.
+//! The modules `acquire`, `release`, `take_back`, `adopt`, `calls` and `redirect` decide what follows from each kind of
+//! reply.
 
 mod acquire;
 mod adopt;
@@ -17,26 +18,27 @@ mod limit;
 mod pipeline;
 mod queue;
 mod reader;
+mod redirect;
 mod release;
 mod request;
 mod supervisor;
 mod take_back;
 
 use std::{
-    sync::Arc,
+    sync::{Arc, Weak},
     task::{Context, Poll, Waker},
 };
 
 use tokio::sync::{Notify, mpsc};
 
-pub(crate) use self::request::Priority;
 use self::{
     pipeline::{Finished, Pipeline},
-    queue::Queue,
+    queue::{Queue, Queued},
     reader::Hosting,
     request::Request,
     supervisor::Connectivity,
 };
+pub(crate) use self::{redirect::Router, request::Priority};
 use super::{failure::Failure, inbox::Inbox, replicas::Replicas, server::Server};
 use crate::{
     driver::Driver,
@@ -55,6 +57,8 @@ const CALM: usize = 16;
 pub(crate) struct Link {
     pub(crate) server: Arc<Server>,
     driver: Arc<Driver>,
+    /// `None` behind sentinels.
+    router: Option<Weak<dyn Router>>,
     inbox: Inbox,
     replicas: Option<Replicas>,
     /// Held during system calls. Locked before `state`.
@@ -85,6 +89,7 @@ impl Link {
         server: Server,
         driver: Arc<Driver>,
         events: mpsc::UnboundedSender<Event>,
+        router: Option<Weak<dyn Router>>,
     ) -> Self {
         let state = State {
             queue: Queue::default(),
@@ -98,6 +103,7 @@ impl Link {
             replicas: Replicas::new(server.settings.replicas),
             server: Arc::new(server),
             driver,
+            router,
             inbox: Inbox::new(events),
             pipeline: Mutex::new(None),
             state: Mutex::new(state),
@@ -119,14 +125,22 @@ impl Link {
         self.state.lock().queue.batches
     }
 
+    /// Ends the pauses of the releases that are being retried, since another node has become the primary.
+    pub(crate) fn wake_retries(&self) {
+        self.connected.give();
+    }
+
     /// Takes over a request. Never waits for the network.
     fn submit(self: &Arc<Self>, request: Request) {
+        self.submit_queued(Queued::new(request, &self.server));
+    }
+
+    fn submit_queued(self: &Arc<Self>, queued: Queued) {
         // A forked process shares the socket with its parent, and must not touch it.
         if self.driver.check_process().is_err() {
             return;
         }
-        let priority = request.priority();
-        let queued = queue::Queued::new(request, &self.server);
+        let priority = queued.request.priority();
         let mut state = self.state.lock();
         if !state.connectivity.is_connected() {
             return self.submit_while_disconnected(state, queued);
@@ -192,7 +206,10 @@ impl Link {
     }
 
     fn complete(self: &Arc<Self>, finished: Vec<Finished>) {
-        for Finished { request, exchange } in finished {
+        for finished in finished {
+            let Some(Finished { request, exchange, .. }) = self.follow_redirect(finished) else {
+                continue;
+            };
             // A panic in one completion must not affect the other requests.
             unharmed(|| match request {
                 Request::Acquire(acquisition) => self.acquired(acquisition, exchange),

@@ -42,6 +42,8 @@ pub(super) struct Replicas {
 
 struct Confirmation {
     leases: Vec<Extension>,
+    /// The node is importing their slot.
+    is_asking: bool,
     /// When the request was sent that is to be confirmed. The leases last no longer for being confirmed.
     sent_at: Instant,
     result: Weak<Slot<Confirmed>>,
@@ -70,6 +72,7 @@ impl Replicas {
         server: &Arc<Server>,
         driver: &Driver,
         leases: Vec<Extension>,
+        is_asking: bool,
         sent_at: Instant,
         give_up: Instant,
     ) -> Confirmed {
@@ -86,10 +89,29 @@ impl Replicas {
             sender
         });
         let result = Arc::new(Slot::default());
-        let _ = queue.send(Confirmation { leases, sent_at, result: Arc::downgrade(&result) });
+        let _ = queue.send(Confirmation {
+            leases,
+            is_asking,
+            sent_at,
+            result: Arc::downgrade(&result),
+        });
         let confirmed = driver.within(give_up, result.take()).await;
         confirmed.unwrap_or_else(|| Err(self.failure.lock().clone().unwrap_or_else(silent)))
     }
+}
+
+/// The leases of one `WAIT`, and for each whether it needs `ASKING`.
+struct Leases {
+    leases: Vec<Extension>,
+    asking: Vec<bool>,
+}
+
+fn unless_redirected(confirmed: Vec<Extended>) -> Confirmed {
+    if confirmed.contains(&Extended::Unconfirmed) {
+        let message = "the lock's slot has moved before the replicas confirmed it";
+        return Err(BackendError::new(BackendErrorKind::Unavailable, message));
+    }
+    Ok(confirmed)
 }
 
 struct Confirmer {
@@ -109,7 +131,11 @@ impl Confirmer {
             let queued = iter::once(first).chain(iter::from_fn(|| queue.try_recv().ok()));
             let waiting: Vec<_> = queued.filter(|one| one.result.strong_count() > 0).collect();
             let leases: Vec<_> = waiting.iter().flat_map(Confirmation::remaining).collect();
-            let confirmed = self.confirm(&leases).await;
+            let asking = waiting
+                .iter()
+                .flat_map(|one| iter::repeat_n(one.is_asking, one.leases.len()))
+                .collect();
+            let confirmed = self.confirm(&Leases { leases, asking }).await;
             if let Err(error) = &confirmed {
                 self.backoff.note_failure(Instant::now(), error);
             }
@@ -117,7 +143,7 @@ impl Confirmer {
             let mut confirmed = confirmed.map(Vec::into_iter);
             for Confirmation { leases, result, .. } in waiting {
                 let of_these = match &mut confirmed {
-                    Ok(confirmed) => Ok(confirmed.take(leases.len()).collect()),
+                    Ok(confirmed) => unless_redirected(confirmed.take(leases.len()).collect()),
                     Err(error) => Err(error.clone()),
                 };
                 if let Some(result) = result.upgrade() {
@@ -128,7 +154,7 @@ impl Confirmer {
     }
 
     /// Uses the open connection, or a new one if that was closed meanwhile.
-    async fn confirm(&mut self, leases: &[Extension]) -> Confirmed {
+    async fn confirm(&mut self, leases: &Leases) -> Confirmed {
         let is_usable = |(session, until): &(Session, Instant)| {
             Instant::now() < *until && !self.server.has_moved(&session.address)
         };
@@ -147,11 +173,7 @@ impl Confirmer {
         self.confirm_over((session, until), leases).await
     }
 
-    async fn confirm_over(
-        &mut self,
-        mut open: (Session, Instant),
-        leases: &[Extension],
-    ) -> Confirmed {
+    async fn confirm_over(&mut self, mut open: (Session, Instant), leases: &Leases) -> Confirmed {
         let (server, session) = (&*self.server, &mut open.0);
         let waiting = extend_and_wait(server, &mut session.connection, leases);
         let confirmed = timeout(server.settings.attempt, waiting).await.map_err(|_| silent())??;
@@ -169,18 +191,30 @@ impl Confirmer {
 async fn extend_and_wait(
     server: &Server,
     connection: &mut Connection,
-    leases: &[Extension],
+    leases: &Leases,
 ) -> Confirmed {
     let (sharding, number) = (&server.capabilities.sharding, server.settings.replicas);
-    let batches = leases.chunks(sharding.leases_per_script());
-    for command in batches.clone().filter_map(|batch| Call::extend(batch).in_full()) {
-        connection.send(&command);
+    // In a cluster, each batch has one lease.
+    let size = sharding.leases_per_script();
+    let batches = iter::zip(leases.leases.chunks(size), leases.asking.iter().step_by(size));
+    for (batch, is_asking) in batches.clone() {
+        if *is_asking {
+            connection.send(&cmd("ASKING"));
+        }
+        connection.send(&Call::extend(batch).with_script().command);
     }
     // Half an attempt, so that the reply arrives before the callers give up.
     connection.send(cmd("WAIT").arg(number).arg(milliseconds(server.settings.attempt / 2)));
     let mut kept = Vec::new();
-    for batch in batches {
+    for (batch, is_asking) in batches {
+        if *is_asking {
+            connection.reply().await.map_err(describe)?;
+        }
         let reply = connection.reply().await.inspect_err(|error| sharding.note_error(error));
+        if reply.as_ref().is_err_and(|error| matches!(error.code(), Some("MOVED" | "ASK"))) {
+            kept.extend(iter::repeat_n(Extended::Unconfirmed, batch.len()));
+            continue;
+        }
         let value = reply.map_err(describe)?;
         kept.extend(read_extended(&value, batch.len()).ok_or_else(|| unexpected(&value))?);
     }

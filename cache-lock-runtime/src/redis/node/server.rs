@@ -74,9 +74,9 @@ pub(crate) struct Server {
 }
 
 /// A connection after its handshake.
-pub(super) struct Session {
-    pub(super) connection: Connection,
-    pub(super) address: Address,
+pub(crate) struct Session {
+    pub(crate) connection: Connection,
+    pub(crate) address: Address,
     /// The time after which the connection needs new credentials.
     pub(super) renewal: Option<Duration>,
     /// The server's refusal of PUBLISH.
@@ -104,17 +104,36 @@ impl Server {
         settings: RedisSettings,
         tokens: Arc<TokenSource>,
     ) -> Self {
+        Self::with_metrics(endpoint, settings, tokens, ConnectionMetrics::new())
+    }
+
+    fn with_metrics(
+        endpoint: Endpoint,
+        settings: RedisSettings,
+        tokens: Arc<TokenSource>,
+        metrics: ConnectionMetrics,
+    ) -> Self {
         let protocol = endpoint.address.info.redis_settings().protocol();
         Self {
             capabilities: Capabilities::new(endpoint.sharded, protocol == ProtocolVersion::RESP2),
             endpoint,
             settings,
             tokens,
-            metrics: ConnectionMetrics::new(),
+            metrics,
             has_replied: AtomicBool::new(false),
             is_logging_in: AtomicBool::new(false),
             connections: Arc::default(),
         }
+    }
+
+    /// Another node of the same cluster. Its connections count as this server's.
+    pub(crate) fn node(&self, address: Address, failover: Option<Arc<dyn Failover>>) -> Self {
+        let endpoint = Endpoint { name: address.name(), address, failover, sharded: Some(false) };
+        let (settings, tokens) = (self.settings.clone(), Arc::clone(&self.tokens));
+        let mut node = Self::with_metrics(endpoint, settings, tokens, self.metrics.clone());
+        node.connections = Arc::clone(&self.connections);
+        node.capabilities.sharding.note_cluster();
+        node
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -127,7 +146,7 @@ impl Server {
 
     /// Opens a connection. If that takes longer than one request may, a second attempt starts beside the first, since one
     /// connection that hangs says nothing about the next. The first result counts.
-    pub(super) async fn connect(&self) -> Result<Session, BackendError> {
+    pub(crate) async fn connect(&self) -> Result<Session, BackendError> {
         let end = Instant::now() + self.settings.connect_timeout;
         let mut attempts = FuturesUnordered::new();
         let mut wait = self.settings.attempt;

@@ -11,16 +11,24 @@ use super::{
     sentinel::Sentinels,
 };
 use crate::{
-    redis::node::{address::Address, server::Endpoint, settings::RedisSettings},
+    redis::{
+        node::{address::Address, server::Endpoint, settings::RedisSettings},
+        wire::cluster::Announced,
+    },
     types::error::{BackendError, BackendErrorKind},
     util::log,
 };
 
-/// Reads `redis://`, `rediss://`, `unix://` and `redis-sentinel://` URLs.
-pub(crate) fn parse(
-    url: &str,
-    settings: &RedisSettings,
-) -> Result<(Endpoint, Option<Arc<Sentinels>>), BackendError> {
+/// What a URL says.
+pub(crate) struct Parsed {
+    pub(crate) endpoint: Endpoint,
+    pub(crate) sentinels: Option<Arc<Sentinels>>,
+    /// All servers of a `redis-cluster://` URL.
+    pub(crate) seeds: Vec<Address>,
+}
+
+/// Reads `redis://`, `rediss://`, `unix://`, `redis-sentinel://` and `redis-cluster://` URLs.
+pub(crate) fn parse(url: &str, settings: &RedisSettings) -> Result<Parsed, BackendError> {
     if let Some(why) = unescaped(url) {
         return Err(unreadable(url, why));
     }
@@ -34,7 +42,10 @@ pub(crate) fn parse(
             failover: Some(Arc::new(Arc::clone(&sentinels))),
             sharded: Some(false),
         };
-        return Ok((endpoint, Some(sentinels)));
+        return Ok(Parsed { endpoint, sentinels: Some(sentinels), seeds: Vec::new() });
+    }
+    if let Some((scheme @ ("redis" | "rediss"), rest)) = url.split_once(CLUSTER) {
+        return cluster(url, &format!("{scheme}://{rest}"), settings);
     }
     let (info, query) = (connection_info(url, url, settings)?, Query::of(url));
     let sharded = query.sharded().map_err(refused_url)?;
@@ -47,7 +58,35 @@ pub(crate) fn parse(
             "unknown URL parameters are ignored"
         );
     }
-    Ok((Endpoint { name, address, failover: None, sharded }, None))
+    let endpoint = Endpoint { name, address, failover: None, sharded };
+    Ok(Parsed { endpoint, sentinels: None, seeds: Vec::new() })
+}
+
+/// A URL whose host and `node`s are seeds of a cluster.
+fn cluster(written: &str, url: &str, settings: &RedisSettings) -> Result<Parsed, BackendError> {
+    let address = Address::new(connection_info(written, url, settings)?, settings)?;
+    let mut seeds = vec![address.clone()];
+    for (name, value) in Query::of(url).pairs() {
+        match name {
+            "node" => {
+                let seed = node(value, SERVER_PORT).and_then(|(host, port)| {
+                    address.node(&address, Announced { host: Some(host), port })
+                });
+                seeds.push(seed.ok_or_else(|| unreadable(written, ONE_NODE))?);
+            }
+            "protocol" => {}
+            // It may be a part of a password, and is not shown.
+            _ => {
+                return Err(unreadable(
+                    written,
+                    "it has an unknown parameter; the parameters are `node` and `protocol`",
+                ));
+            }
+        }
+    }
+    let name = address.name().replacen("://", CLUSTER, 1);
+    let endpoint = Endpoint { name, address, failover: None, sharded: Some(false) };
+    Ok(Parsed { endpoint, sentinels: None, seeds })
 }
 
 /// The settings of a connection to the server of a URL, which is a part of what the user has written.
@@ -61,8 +100,10 @@ fn connection_info(
         let why = error.to_string();
         unreadable(written, why.split("- ").next().unwrap_or_default())
     })?;
-    let tls_scheme = if written.contains(SENTINEL) { "rediss-sentinel" } else { "rediss" };
-    query::check(url, &info, tls_scheme, settings.database.is_some()).map_err(refused_url)?;
+    let kind =
+        [SENTINEL, CLUSTER].into_iter().find(|kind| written.contains(kind)).unwrap_or_default();
+    let tls_scheme = format!("rediss{}", kind.trim_end_matches("://"));
+    query::check(url, &info, &tls_scheme, settings.database.is_some()).map_err(refused_url)?;
     let mut redis = info.redis_settings().clone();
     // Unless the URL asks for one of them itself.
     if Query::of(url).get("protocol").is_none() {
@@ -81,6 +122,9 @@ fn refused_url(why: String) -> BackendError {
 /// What tells the URL of sentinels from that of a server, which is the same without it.
 const SENTINEL: &str = "-sentinel://";
 const SENTINEL_PORT: u16 = 26379;
+const CLUSTER: &str = "-cluster://";
+const SERVER_PORT: u16 = 6379;
+const ONE_NODE: &str = "each `node` must be one `host:port`";
 const PARAMETERS: &str = "it has an unknown parameter; the parameters are `sentinelServiceName`, \
                           `node`, `sentinelUsername`, `sentinelPassword` and `protocol`";
 
@@ -105,8 +149,7 @@ fn behind_sentinels(
             "sentinelUsername" => user = Some(value),
             "sentinelPassword" => password = Some(value),
             "node" => {
-                let node =
-                    node(&value).ok_or_else(|| refused("each `node` must be one `host:port`"))?;
+                let node = node(&value, SENTINEL_PORT).ok_or_else(|| refused(ONE_NODE))?;
                 if !nodes.contains(&node) {
                     nodes.push(node);
                 }
@@ -137,11 +180,14 @@ fn behind_sentinels(
     Ok(Sentinels::new(service, sentinels, primary, settings))
 }
 
-fn node(text: &str) -> Option<(String, u16)> {
+fn node(text: &str, default_port: u16) -> Option<(String, u16)> {
     let (host, port) = match text.rsplit_once(':') {
         Some((host, port)) if !text.ends_with(']') => (host, port.parse().ok()?),
-        _ => (text, SENTINEL_PORT),
+        _ => (text, default_port),
     };
+    if host.contains(',') {
+        return None;
+    }
     let host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
         Some(address) => address,
         // An address of IPv6 stands in brackets.
@@ -181,19 +227,23 @@ fn unreadable(url: &str, why: &str) -> BackendError {
         |text: &str| text.split('/').next().is_none_or(|port| port.parse::<u16>().is_ok());
     let is_plain = !url.contains(['@', '?', '#']) && rest.split(':').skip(1).all(is_port);
     let hint = match scheme {
-        "rediss" | "rediss-sentinel" if !cfg!(feature = "tls-no-provider") => {
+        "rediss" | "rediss-sentinel" | "rediss-cluster" if !cfg!(feature = "tls-no-provider") => {
             "for TLS, build cache-lock with the feature `tls`"
         }
         _ if scheme.contains("sentinel") => {
             "expected `redis-sentinel://[user[:password]@]host[:port][/database]?sentinelServiceName=NAME[&node=host:port]..`, with a `node` for each further sentinel"
         }
+        _ if scheme.contains("cluster") => {
+            "expected `redis-cluster://[user[:password]@]host[:port][?node=host:port[&node=host:port]..]`"
+        }
         _ => {
-            "expected `redis://[user[:password]@]host[:port][/database]`, `rediss://..`, `unix:///path` or `redis-sentinel://..`"
+            "expected `redis://[user[:password]@]host[:port][/database]`, `rediss://..`, `unix:///path`, `redis-sentinel://..` or `redis-cluster://..`"
         }
     };
     let shown = match scheme {
         _ if is_plain => format!("`{url}`"),
-        "redis" | "rediss" | "unix" | "redis+unix" | "redis-sentinel" | "rediss-sentinel" => {
+        "redis" | "rediss" | "unix" | "redis+unix" | "redis-sentinel" | "rediss-sentinel"
+        | "redis-cluster" | "rediss-cluster" => {
             format!("this `{scheme}://` URL")
         }
         _ => "this URL".to_owned(),
@@ -209,7 +259,7 @@ mod tests {
     use super::*;
 
     fn parse(url: &str) -> Result<Endpoint, BackendError> {
-        super::parse(url, &RedisSettings::default()).map(|(endpoint, _)| endpoint)
+        super::parse(url, &RedisSettings::default()).map(|parsed| parsed.endpoint)
     }
 
     #[test]

@@ -51,6 +51,10 @@ pub(crate) struct Call {
     pub(crate) may_fail_in_part: bool,
     /// The number of locks, as a measure of the server's work.
     pub(crate) weight: usize,
+    /// The position of its first key among the arguments.
+    first_key: Option<usize>,
+    /// Its last keys are this many waiting lists, and its script also works without them.
+    lists: usize,
 }
 
 impl Call {
@@ -59,11 +63,42 @@ impl Call {
     fn new(script: &'static LuaScript, keys: usize, arguments: usize, text: usize) -> Self {
         let mut command = Cmd::with_capacity(3 + keys + arguments, OVERHEAD + text);
         command.arg("EVALSHA").arg(&script.hash).arg(keys);
-        Self { script: Some(script), command, may_fail_in_part: false, weight: 1 }
+        Self { script: Some(script), first_key: Some(3), ..Self::plain(command) }
     }
 
     pub(crate) fn plain(command: Cmd) -> Self {
-        Self { script: None, command, may_fail_in_part: false, weight: 1 }
+        Self {
+            script: None,
+            command,
+            may_fail_in_part: false,
+            weight: 1,
+            first_key: None,
+            lists: 0,
+        }
+    }
+
+    fn args(&self) -> impl Iterator<Item = &[u8]> {
+        self.command.args_iter().filter_map(|argument| match argument {
+            redis::Arg::Simple(argument) => Some(argument),
+            _ => None,
+        })
+    }
+
+    /// The key that decides which node of a cluster gets the call.
+    pub(crate) fn first_key(&self) -> Option<&str> {
+        str::from_utf8(self.args().nth(self.first_key?)?).ok()
+    }
+
+    /// Names each lock in place of its waiting list. While a slot migrates, a node refuses a script unless it has all of the
+    /// keys, and a list seldom exists. The waiters then go on by their timers.
+    pub(crate) fn without_lists(self) -> Self {
+        let mut arguments: Vec<_> = self.args().collect();
+        if let Some(first) = self.first_key {
+            arguments.copy_within(first..first + self.lists, first + self.lists);
+        }
+        let mut command = Cmd::new();
+        arguments.into_iter().for_each(|argument| command.write_arg(argument));
+        Self { command, ..self }
     }
 
     fn arg(&mut self, argument: impl ToRedisArgs) -> &mut Self {
@@ -200,6 +235,7 @@ impl Call {
         let kept = request.keeps.map(|until| until - Instant::now()).filter(|rest| !rest.is_zero());
         let script = if kept.is_some() { &SCRIPTS.keep } else { &SCRIPTS.release };
         let mut call = Self::new(script, 2, 3, room(key, 1) + TOKEN);
+        call.lists = 1;
         call.arg(key.as_str()).record_names([key.waiting_key()]);
         call.arg(request.token.as_str());
         if let Some((rest, until)) = kept.zip(request.keeps) {
@@ -249,7 +285,7 @@ impl Call {
         let keys = requests.iter().map(|(key, _)| *key);
         let text = keys.clone().map(|key| room(key, 1)).sum::<usize>() + TOKEN * tokens;
         let mut call = Self::new(&SCRIPTS.release_all, 2 * requests.len(), 2 + tokens, text);
-        call.weight = requests.len();
+        (call.weight, call.lists) = (requests.len(), requests.len());
         call.locks(keys.clone()).record_names(keys.map(LockKey::waiting_key));
         call.arg(requests.iter().map(|(_, request)| claim(request)).min().unwrap_or_default());
         call.arg(!rights.counts);
@@ -297,7 +333,7 @@ impl Call {
     pub(crate) fn recorded(name: &ValueName, aged: bool) -> Self {
         let mut call = match aged {
             true => Self::new(&SCRIPTS.recorded, 1, 0, room(&name.key, 1)),
-            false => Self::plain(redis::cmd("GET")),
+            false => Self { first_key: Some(1), ..Self::plain(redis::cmd("GET")) },
         };
         call.arg(name.in_redis());
         Self { weight: VALUE_WEIGHT, ..call }
@@ -314,11 +350,7 @@ impl Call {
     pub(crate) fn in_full(&self) -> Option<Cmd> {
         let mut in_full = redis::cmd("EVAL");
         in_full.arg(self.script?.source);
-        for argument in self.command.args_iter().skip(2) {
-            if let redis::Arg::Simple(argument) = argument {
-                in_full.arg(argument);
-            }
-        }
+        self.args().skip(2).for_each(|argument| in_full.write_arg(argument));
         Some(in_full)
     }
 }

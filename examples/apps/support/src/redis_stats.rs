@@ -28,7 +28,7 @@ pub struct RedisStats {
 }
 
 impl RedisStats {
-    /// `None` if the server lets this user have no statistics: a run does without.
+    /// `None` if the server lets this user have no statistics, or is a cluster: a run does without.
     pub async fn connect(url: &ServerUrl, counted: Counted) -> Option<Self> {
         let client = redis::Client::open(url.secret()).ok()?;
         // INFO is in no hurry, and shares the server with the run.
@@ -36,6 +36,10 @@ impl RedisStats {
             AsyncConnectionConfig::new().set_response_timeout(Some(Duration::from_secs(5)));
         let connection = client.get_multiplexed_async_connection_with_config(&config).await.ok()?;
         let stats = Self { connection, counted };
+        // One node would count only its own share.
+        if stats.info("cluster").await.is_some_and(|info| info.contains("cluster_enabled:1")) {
+            return None;
+        }
         stats.count().await.map(|_| stats)
     }
 

@@ -266,6 +266,8 @@ impl Backend for Redis {
             | Fault::Block { .. }
             | Fault::ProcessClock { .. }
             | Fault::FailOver { .. }
+            | Fault::Migrate { .. }
+            | Fault::StopNode { .. }
             | Fault::Spin => {}
         }
         None

@@ -6,10 +6,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cache_lock::LockError;
 use test_support::{Data, RedisServer, ReplicatedRedis, Reply};
 
-use super::{Backend, Managers, StoreEntry, builder, records};
+use super::{Backend, StoreEntry, records, replicated_managers};
 use crate::{
     clock,
     history::Loss,
@@ -29,16 +28,9 @@ pub(super) const ENTRY: StoreEntry = StoreEntry {
     ],
     in_process: false,
     has_foreigners: false,
-    managers,
+    managers: replicated_managers,
     start: |_| Box::new(Sentinel::start()),
 };
-
-/// In each second process locks count once a replica has them.
-fn managers(url: Option<&str>) -> Result<Managers, LockError> {
-    let replicas = std::process::id() % 2;
-    let locks = builder().replicas(replicas).connect_lazy(url.unwrap_or_default())?;
-    Ok(Managers { managers: vec![locks], memory: None })
-}
 
 /// A replica may lag behind by this much when it becomes the primary.
 const LAG: u64 = 1_000;

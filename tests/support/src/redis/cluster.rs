@@ -1,28 +1,272 @@
-use super::RedisServer;
+use super::{RedisBuilder, RedisServer};
+use crate::resp::Reply;
 use crate::wait::wait_until;
 
 const SLOTS: usize = 16384;
 
 impl RedisServer {
-    /// The primaries of a Redis Cluster, which share the slots evenly. Each serves requests when this returns.
+    /// The only node of a Redis Cluster. It serves requests when this returns.
     ///
     /// # Panics
     /// As [`RedisServer::start`].
     #[must_use]
-    pub fn cluster<const SHARDS: usize>() -> [Self; SHARDS] {
-        let nodes = [(); SHARDS].map(|()| Self::builder().config("cluster-enabled", "yes").start());
+    pub fn cluster_of_one() -> Self {
+        Cluster::with(1, 0, Self::builder).nodes.remove(0)
+    }
+}
+
+/// A Redis Cluster on 127.0.0.1. Its methods panic if it does not do as told within a minute.
+#[derive(Debug)]
+pub struct Cluster {
+    /// At first the primaries, and then their replicas.
+    nodes: Vec<RedisServer>,
+    ids: Vec<String>,
+}
+
+/// A classic migration of a slot that is under way.
+#[derive(Debug)]
+#[must_use = "the slot stays open until `Cluster::finish`"]
+pub struct Migration {
+    slot: usize,
+    from: usize,
+    to: usize,
+}
+
+/// The first slot, the last slot and the primary of each range.
+type SlotMap = Vec<(usize, usize, usize)>;
+
+impl Cluster {
+    /// Three primaries, which share the slots evenly. Each serves requests when this returns.
+    #[must_use]
+    pub fn start() -> Self {
+        Self::with(3, 0, RedisServer::builder)
+    }
+
+    /// The same with `replicas` for each primary, and with settings of your own. A failover waits for `cluster-node-timeout`.
+    #[must_use]
+    pub fn with(primaries: usize, replicas: usize, node: impl Fn() -> RedisBuilder) -> Self {
+        let node = |_| {
+            let node =
+                node().config("cluster-enabled", "yes").config("repl-diskless-sync-delay", "0");
+            // A replica stays with its primary, and may replace it however long it has waited.
+            node.config("cluster-allow-replica-migration", "no")
+                .config("cluster-replica-validity-factor", "0")
+                .start()
+        };
+        let nodes: Vec<_> = (0..primaries * (1 + replicas)).map(node).collect();
+        let ids: Vec<_> = nodes.iter().map(|node| node.cli(&["CLUSTER", "MYID"])).collect();
         // One by one: Redis 6.2 has no command for ranges.
         let slots: Vec<_> = (0..SLOTS).map(|slot| slot.to_string()).collect();
-        for (node, slots) in nodes.iter().zip(slots.chunks(SLOTS.div_ceil(SHARDS))) {
+        for (node, slots) in nodes.iter().zip(slots.chunks(SLOTS.div_ceil(primaries))) {
             let slots = slots.iter().map(String::as_str);
             node.cli(&["CLUSTER", "ADDSLOTS"].into_iter().chain(slots).collect::<Vec<_>>());
         }
-        for node in nodes.iter().skip(1) {
-            node.cli(&["CLUSTER", "MEET", "127.0.0.1", &nodes[0].port().to_string()]);
+        for (place, node) in nodes.iter().enumerate() {
+            node.cli(&["CLUSTER", "SET-CONFIG-EPOCH", &(place + 1).to_string()]);
         }
-        wait_until("the cluster is up", || {
-            nodes.iter().all(|node| node.cli(&["CLUSTER", "INFO"]).contains("cluster_state:ok"))
-        });
-        nodes
+        // Gossip would take seconds to introduce them.
+        for (place, node) in nodes.iter().enumerate() {
+            for other in &nodes[..place] {
+                node.cli(&[
+                    "CLUSTER",
+                    "MEET",
+                    "127.0.0.1",
+                    &other.tls_port.unwrap_or(other.port).to_string(),
+                ]);
+            }
+        }
+        for (place, replica) in nodes.iter().enumerate().skip(primaries) {
+            let primary = &ids[place % primaries];
+            wait_until("the nodes have met", || {
+                replica.command(&["CLUSTER", "REPLICATE", primary]).is_ok()
+            });
+        }
+        let cluster = Self { nodes, ids };
+        cluster.wait_until_settled();
+        cluster
     }
+
+    /// All nodes, in the order in which they were started.
+    #[must_use]
+    pub fn nodes(&self) -> &[RedisServer] {
+        &self.nodes
+    }
+
+    /// `redis://`, of the first node.
+    #[must_use]
+    pub fn url(&self) -> String {
+        self.nodes[0].url_through(self.nodes[0].port)
+    }
+
+    /// `redis-cluster://`, with every node as a seed.
+    #[must_use]
+    pub fn url_with_seeds(&self) -> String {
+        let seeds: Vec<_> =
+            self.nodes[1..].iter().map(|node| format!("node=127.0.0.1:{}", node.port)).collect();
+        format!("{}?{}", self.url().replacen("://", "-cluster://", 1), seeds.join("&"))
+    }
+
+    /// The slot of a key.
+    #[must_use]
+    pub fn slot(&self, key: &str) -> usize {
+        let node = self.running().next().expect("a node runs");
+        node.cli(&["CLUSTER", "KEYSLOT", key]).parse().expect("it is a number")
+    }
+
+    /// The node that has a slot, according to the first node that runs.
+    #[must_use]
+    pub fn primary(&self, slot: usize) -> &RedisServer {
+        &self.nodes[self.owner(slot)]
+    }
+
+    /// The nodes that have slots, in the order of [`nodes`](Self::nodes).
+    #[must_use]
+    pub fn primaries(&self) -> Vec<&RedisServer> {
+        let map = self.map();
+        let has_slots = |place: &usize| map.iter().any(|range| range.2 == *place);
+        (0..self.nodes.len()).filter(has_slots).map(|place| &self.nodes[place]).collect()
+    }
+
+    /// The running replicas of a primary.
+    #[must_use]
+    pub fn replicas(&self, primary: &RedisServer) -> Vec<&RedisServer> {
+        let line = format!("master_port:{}\r", primary.port);
+        self.running().filter(|node| says(node, &["INFO", "replication"]).contains(&line)).collect()
+    }
+
+    /// A key `prefix:N` for each of the [`primaries`](Self::primaries).
+    #[must_use]
+    pub fn key_on_each_primary(&self, prefix: &str) -> Vec<String> {
+        let key_on = |primary: &RedisServer| {
+            let mut keys = (0..SLOTS).map(|number| format!("{prefix}:{number}"));
+            keys.find(|key| self.primary(self.slot(key)).port == primary.port)
+                .expect("it has slots")
+        };
+        self.primaries().into_iter().map(key_on).collect()
+    }
+
+    /// Waits until the running nodes agree on the slots, each slot's primary runs, and each replica follows its primary.
+    pub fn wait_until_settled(&self) {
+        wait_until("the cluster has settled", || {
+            let map = self.map();
+            let is_settled = |node: &RedisServer| {
+                let replication = says(node, &["INFO", "replication"]);
+                let is_primary = map.iter().any(|range| self.nodes[range.2].port == node.port);
+                let role = if is_primary { "role:master" } else { "master_link_status:up" };
+                says(node, &["CLUSTER", "INFO"]).contains("cluster_state:ok")
+                    && self.map_of(node) == map
+                    && replication.contains(role)
+            };
+            map.iter().all(|range| self.nodes[range.2].is_running())
+                && self.running().all(is_settled)
+        });
+    }
+
+    /// Opens a slot for a classic migration to the next primary, and moves no key.
+    pub fn open_migration(&self, slot: usize) -> Migration {
+        let (from, number) = (self.owner(slot), slot.to_string());
+        let to = self.next_primary(from);
+        self.nodes[to].cli(&["CLUSTER", "SETSLOT", &number, "IMPORTING", &self.ids[from]]);
+        self.nodes[from].cli(&["CLUSTER", "SETSLOT", &number, "MIGRATING", &self.ids[to]]);
+        Migration { slot, from, to }
+    }
+
+    /// Moves one key of an open slot, if it exists.
+    pub fn move_key(&self, migration: &Migration, key: &str) {
+        let port = self.nodes[migration.to].port.to_string();
+        self.nodes[migration.from].cli(&["MIGRATE", "127.0.0.1", &port, key, "0", "30000"]);
+    }
+
+    /// The keys of an open slot that have not been moved.
+    #[must_use]
+    pub fn keys_left(&self, migration: &Migration) -> Vec<String> {
+        let keys = ["CLUSTER", "GETKEYSINSLOT", &migration.slot.to_string(), "1000"];
+        self.nodes[migration.from].cli(&keys).lines().map(str::to_owned).collect()
+    }
+
+    /// Moves the other keys, and then the slot.
+    pub fn finish(&self, migration: Migration) {
+        wait_until("all keys are moved", || {
+            let left = self.keys_left(&migration);
+            left.iter().for_each(|key| self.move_key(&migration, key));
+            left.is_empty()
+        });
+        let Migration { slot, from, to } = migration;
+        // The order matters: the new owner must not redirect to the old one.
+        let others = self.primaries().into_iter().filter(|node| node.port != self.nodes[to].port);
+        for node in [&self.nodes[to], &self.nodes[from]].into_iter().chain(others) {
+            node.cli(&["CLUSTER", "SETSLOT", &slot.to_string(), "NODE", &self.ids[to]]);
+        }
+        self.wait_until_settled();
+    }
+
+    /// Moves a slot to the next primary by atomic migration. Returns false if the server has none, as before Redis 8.4 and
+    /// Valkey 9.
+    #[must_use]
+    pub fn migrate_atomically(&self, slot: usize) -> bool {
+        let (from, number) = (self.owner(slot), &*slot.to_string());
+        let to = self.next_primary(from);
+        let of_redis = (to, vec!["CLUSTER", "MIGRATION", "IMPORT", number, number]);
+        let of_valkey = (
+            from,
+            vec!["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", number, number, "NODE", &self.ids[to]],
+        );
+        for (node, command) in [of_redis, of_valkey] {
+            if self.nodes[node].command(&command).is_ok() {
+                wait_until("the slot has moved", || self.owner(slot) == to);
+                self.wait_until_settled();
+                return true;
+            }
+        }
+        false
+    }
+
+    fn running(&self) -> impl Iterator<Item = &RedisServer> {
+        self.nodes.iter().filter(|node| node.is_running())
+    }
+
+    fn owner(&self, slot: usize) -> usize {
+        let range =
+            self.map().into_iter().find(|(first, last, _)| (*first..=*last).contains(&slot));
+        range.expect("the slot has an owner").2
+    }
+
+    fn next_primary(&self, from: usize) -> usize {
+        let others = self.map().into_iter().map(|range| range.2).filter(|place| *place != from);
+        others.min_by_key(|place| (*place < from, *place)).expect("there are several primaries")
+    }
+
+    fn map(&self) -> SlotMap {
+        self.running().map(|node| self.map_of(node)).find(|map| !map.is_empty()).unwrap_or_default()
+    }
+
+    fn map_of(&self, node: &RedisServer) -> SlotMap {
+        let Ok(Ok(Reply::Array(ranges))) = node.try_command(&["CLUSTER", "SLOTS"]) else {
+            return Vec::new();
+        };
+        let read = |range: &Reply| {
+            // The slots, and then the primary's host, port and ID.
+            let lines = range.to_string();
+            let [first, last, _, _, id, ..] = lines.lines().collect::<Vec<_>>()[..] else {
+                return None;
+            };
+            Some((
+                first.parse().ok()?,
+                last.parse().ok()?,
+                self.ids.iter().position(|own| own == id)?,
+            ))
+        };
+        let mut map: SlotMap = ranges.iter().filter_map(read).collect();
+        map.sort_unstable();
+        map
+    }
+}
+
+/// The reply of a node that may close connections, as it does when it becomes a replica.
+fn says(node: &RedisServer, command: &[&str]) -> String {
+    node.try_command(command)
+        .ok()
+        .and_then(Result::ok)
+        .map(|reply| reply.to_string())
+        .unwrap_or_default()
 }

@@ -8,9 +8,13 @@ use std::{
     time::Duration,
 };
 
-use redis::{Script, aio::MultiplexedConnection};
+use redis::{
+    Script,
+    aio::{ConnectionLike, MultiplexedConnection},
+    cluster_async::ClusterConnection,
+};
 
-use super::{EXPIRE, client, patient};
+use super::{EXPIRE, client, cluster_client, patient};
 use crate::{
     Error,
     section::{Body, Interval},
@@ -38,18 +42,12 @@ static TAKE_SCRIPT: LazyLock<Script> = LazyLock::new(|| Script::new(TAKE));
 static OWNERS: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Clone)]
-pub(crate) struct Raw {
-    connection: MultiplexedConnection,
+pub(crate) struct Raw<C = MultiplexedConnection> {
+    connection: C,
     retry: Duration,
 }
 
-impl Raw {
-    pub(super) async fn connect(url: &str, retry_ms: u64) -> Result<Self, Error> {
-        let connection =
-            client(url)?.get_multiplexed_async_connection_with_config(&patient()).await?;
-        Ok(Self { connection, retry: Duration::from_millis(retry_ms) })
-    }
-
+impl<C: ConnectionLike + Clone> Raw<C> {
     pub(super) async fn section(&self, name: &str, body: Body) -> Result<Interval, Error> {
         let (mut connection, owner) = (self.connection.clone(), owner());
         while !set(&mut connection, name, &owner).await? {
@@ -58,6 +56,21 @@ impl Raw {
         let interval = body.run().await;
         release(&mut connection, name, &owner).await?;
         Ok(interval)
+    }
+}
+
+impl Raw<ClusterConnection> {
+    pub(super) async fn on_cluster(url: &str, retry_ms: u64) -> Result<Self, Error> {
+        let connection = cluster_client(url)?.get_async_connection().await?;
+        Ok(Self { connection, retry: Duration::from_millis(retry_ms) })
+    }
+}
+
+impl Raw {
+    pub(super) async fn connect(url: &str, retry_ms: u64) -> Result<Self, Error> {
+        let connection =
+            client(url)?.get_multiplexed_async_connection_with_config(&patient()).await?;
+        Ok(Self { connection, retry: Duration::from_millis(retry_ms) })
     }
 
     pub(super) async fn numbered_section(&self, name: &str, body: Body) -> Result<Interval, Error> {
@@ -101,7 +114,7 @@ fn owner() -> String {
 }
 
 async fn set(
-    connection: &mut MultiplexedConnection,
+    connection: &mut impl ConnectionLike,
     record: &str,
     owner: &str,
 ) -> Result<bool, Error> {
@@ -111,7 +124,7 @@ async fn set(
 }
 
 async fn release(
-    connection: &mut MultiplexedConnection,
+    connection: &mut impl ConnectionLike,
     record: &str,
     owner: &str,
 ) -> Result<(), Error> {

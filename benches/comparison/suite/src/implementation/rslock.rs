@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rslock::LockManager;
 
-use super::{EXPIRE, Tuning, client};
+use super::{EXPIRE, Tuning, client, cluster_client};
 use crate::{
     Error,
     section::{Body, Interval},
@@ -19,13 +19,12 @@ impl Rslock {
     pub(super) fn new(url: &str, tuning: Tuning) -> Result<Self, Error> {
         Ok(Self(match tuning {
             Tuning::Defaults => LockManager::new(vec![url]),
-            Tuning::Retry(ms) => {
-                let mut manager = LockManager::from_clients(vec![client(url)?]);
-                // The count is high because `acquire` does not pause between two series of tries.
-                manager.set_retry(u32::MAX, Duration::from_millis(ms));
-                manager
-            }
+            Tuning::Retry(ms) => retrying(LockManager::from_clients(vec![client(url)?]), ms),
         }))
+    }
+
+    pub(super) fn on_cluster(url: &str, retry_ms: u64) -> Result<Self, Error> {
+        Ok(Self(retrying(LockManager::from_cluster_client(cluster_client(url)?), retry_ms)))
     }
 
     pub(super) async fn section(&self, name: &str, body: Body) -> Result<Interval, Error> {
@@ -34,4 +33,10 @@ impl Rslock {
         guard.release().await;
         Ok(interval)
     }
+}
+
+fn retrying(mut manager: LockManager, retry_ms: u64) -> LockManager {
+    // The count is high because `acquire` does not pause between two series of tries.
+    manager.set_retry(u32::MAX, Duration::from_millis(retry_ms));
+    manager
 }

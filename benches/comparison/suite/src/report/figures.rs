@@ -71,7 +71,11 @@ pub(super) fn draw_all(results: &[Results<'_>], directory: &Path) -> Result<(), 
                 &lines(results, throughput),
                 |locks| format!("{} k", digits(locks / 1e3)),
             )?,
-            Workload::IdleKeys | Workload::Leases | Workload::OwnKeys | Workload::Sets => {}
+            Workload::IdleKeys
+            | Workload::Leases
+            | Workload::OwnKeys
+            | Workload::Sets
+            | Workload::Cluster => {}
         }
     }
     Ok(())
@@ -95,7 +99,11 @@ pub(super) fn of(workload: Workload) -> &'static [(&'static str, &'static str)] 
             &[("foreign-holder", "The time from the release to the section")]
         }
         Workload::Burst => &[("burst", "The throughput over the number of callers")],
-        Workload::IdleKeys | Workload::Leases | Workload::OwnKeys | Workload::Sets => &[],
+        Workload::IdleKeys
+        | Workload::Leases
+        | Workload::OwnKeys
+        | Workload::Sets
+        | Workload::Cluster => &[],
     }
 }
 

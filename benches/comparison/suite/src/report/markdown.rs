@@ -130,5 +130,8 @@ fn about(workload: Workload) -> &'static str {
              as many cycles."
         }
         Workload::Sets => "As (a), with eight fenced locks at once.",
+        Workload::Cluster => {
+            "Rows of (a), (b), (c) and (i). Those without `cluster` in their name run on one server."
+        }
     }
 }

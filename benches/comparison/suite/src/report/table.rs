@@ -24,6 +24,7 @@ fn name(workload: Workload) -> &'static str {
         Workload::Burst => "(i) Many callers at once, each on a free key",
         Workload::OwnKeys => "(j) Processes that reuse their keys",
         Workload::Sets => "(k) Eight locks at once, without contention",
+        Workload::Cluster => "(l) Redis Cluster",
     }
 }
 
@@ -41,6 +42,7 @@ fn waits(results: &Results<'_>, rows: &[Row]) -> Table {
             "time per cycle"
         }
         Workload::HandOff | Workload::ForeignHolder => "time per hand-off",
+        Workload::Cluster => "time",
         _ => "total time",
     };
     let heads = [

@@ -3,9 +3,8 @@
 use super::table::{Table, digits, time};
 use crate::{
     cli::Workload,
-    implementation::Kind,
+    implementation::{Clustered, Kind, RETRY},
     run::{Measured, Results, Sample, median},
-    workload::RETRY,
 };
 
 /// Compares the time of cache-lock with the time of another lock under the same conditions.
@@ -28,10 +27,11 @@ const SERVER_CPU: fn(&Sample) -> f64 =
     |sample| sample.spent.cpu.as_secs_f64() * 1e6 / sample.acquired as f64;
 
 const FENCED: Kind = Kind::CacheLock { background: false };
+const ON_CLUSTER: Kind = Kind::OnCluster(Clustered::CacheLock);
 const RAW: Option<Kind> = Some(Kind::Raw { retry_ms: RETRY });
 
 #[rustfmt::skip]
-const TARGETS: [Target; 14] = {
+const TARGETS: [Target; 18] = {
     use {Kind::*, Workload::*};
     [
         Target { measure: TIME, what: "1,000 callers on two keys", workload: Seckill, variant: "", ours: FENCED, other: None, limit: 0.05 },
@@ -48,6 +48,10 @@ const TARGETS: [Target; 14] = {
         Target { measure: TIME, what: "2,048 callers on separate keys, 25 locks each", workload: Burst, variant: "2048 callers, 25 times", ours: FENCED, other: RAW, limit: 1.0 },
         Target { measure: TIME, what: "50,000 callers at once on separate keys", workload: Burst, variant: "50000 callers, once", ours: FENCED, other: RAW, limit: 1.2 },
         Target { measure: TIME, what: "20,000 callers at once, 50 ms each way to Redis", workload: Burst, variant: "20000 callers, once, over 50 ms each way", ours: FENCED, other: RAW, limit: 2.0 },
+        Target { measure: TIME, what: "one caller on a cluster", workload: Cluster, variant: "one caller", ours: ON_CLUSTER, other: Some(FENCED), limit: 1.05 },
+        Target { measure: TIME, what: "1,000 callers on two keys of a cluster", workload: Cluster, variant: "seckill", ours: ON_CLUSTER, other: Some(FENCED), limit: 1.3 },
+        Target { measure: TIME, what: "hand-off on a cluster", workload: Cluster, variant: "hand-off", ours: ON_CLUSTER, other: Some(FENCED), limit: 1.3 },
+        Target { measure: TIME, what: "256 callers on a cluster, unfenced", workload: Cluster, variant: "256 callers", ours: OnCluster(Clustered::Unfenced), other: Some(OnCluster(Clustered::Raw)), limit: 1.43 },
     ]
 };
 

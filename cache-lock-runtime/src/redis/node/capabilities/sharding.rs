@@ -3,14 +3,11 @@
 //! A cluster refuses a script whose keys lie in different slots. A sharding proxy is worse: it routes the script by its
 //! first key, so the other locks are written to the wrong server, and a second holder gets them on the right one.
 
-use std::{
-    collections::HashSet,
-    sync::atomic::{AtomicBool, Ordering},
-};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use redis::{RedisError, Value};
 
-use crate::types::key::LockKey;
+use crate::types::key::{LockKey, hashed_part};
 
 /// The most leases that one script extends: the server serves no other client meanwhile.
 const BATCH: usize = 256;
@@ -51,7 +48,7 @@ impl Sharding {
 
     pub(crate) fn note_error(&self, error: &RedisError) {
         if error.code() == Some("CROSSSLOT") {
-            self.checks_slots.store(true, Ordering::Relaxed);
+            self.note_slots();
         }
     }
 
@@ -73,7 +70,17 @@ impl Sharding {
         self.declared.unwrap_or(self.has_refused_hello() || is_unknown)
     }
 
-    fn has_slots(&self) -> bool {
+    /// For a server that is known to be a node of a cluster before it is connected.
+    pub(crate) fn note_cluster(&self) {
+        self.is_cluster.store(true, Ordering::Relaxed);
+        self.note_slots();
+    }
+
+    fn note_slots(&self) {
+        self.checks_slots.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_slots(&self) -> bool {
         self.is_cluster() || self.checks_slots.load(Ordering::Relaxed)
     }
 
@@ -87,18 +94,7 @@ impl Sharding {
         if self.may_be_proxy() {
             return false;
         }
-        let mut tags = keys.map(LockKey::hashed_part);
+        let mut tags = keys.map(|key| hashed_part(key.as_str()));
         !self.has_slots() || tags.next().is_none_or(|first| tags.all(|tag| tag == first))
     }
-}
-
-/// The number of primaries in a reply to CLUSTER SLOTS.
-pub(crate) fn shards(slots: &Value) -> usize {
-    // Each range is its first slot, its last slot, and its primary: host, port and id.
-    let primary = |range: &Value| match range.as_sequence()?.get(2)?.as_sequence()?.get(2)? {
-        Value::BulkString(id) => Some(id.clone()),
-        _ => None,
-    };
-    let ranges = slots.as_sequence().unwrap_or_default();
-    ranges.iter().filter_map(primary).collect::<HashSet<_>>().len()
 }

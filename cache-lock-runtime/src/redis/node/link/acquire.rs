@@ -138,8 +138,9 @@ impl Link {
         match &exchange.reply {
             Err(failure) if self.refuses_together(failure, keys) => {
                 for acquisition in acquisitions {
-                    acquisition.progress().requeue();
-                    self.submit(Request::AcquireBatch(vec![acquisition]));
+                    let alone = Request::AcquireBatch(vec![acquisition]);
+                    alone.requeue();
+                    self.submit(alone);
                 }
                 return;
             }
@@ -215,7 +216,7 @@ impl Link {
     ) -> Result<(), BackendError> {
         let give_up = sent_at + attempt(self.server.settings.attempt, leases[0].expire);
         let error = match self
-            .confirm(leases, vec![Extended::Kept; leases.len()], sent_at, give_up)
+            .confirm(leases, vec![Extended::Kept; leases.len()], None, sent_at, give_up)
             .await
         {
             Ok(confirmed) if confirmed.iter().all(|lease| *lease == Extended::Kept) => {

@@ -47,7 +47,7 @@ impl Link {
             Value::Int(0) => None,
             Value::Int(number) => {
                 let lease = Extension { key: key.clone(), token: token.clone(), expire: *expire };
-                if self.confirm(&[lease], vec![Extended::Kept], sent_at, give_up).await?
+                if self.confirm(&[lease], vec![Extended::Kept], None, sent_at, give_up).await?
                     != [Extended::Kept]
                 {
                     let message = "too few replicas have the lock";

@@ -1,6 +1,6 @@
 //! Requests whose replies a future awaits: extensions, and all other commands.
 
-use std::{sync::Arc, time::Duration};
+use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use redis::{Cmd, Value};
 
@@ -17,7 +17,7 @@ use crate::{
     },
     store::{Deadline, Progress},
     types::error::{BackendError, BackendErrorKind},
-    util::{clock::Instant, slot::Slot},
+    util::{clock::Instant, mutex::Mutex, slot::Slot},
 };
 
 /// A call that was submitted. Dropping it withdraws the call if it is still queued.
@@ -85,8 +85,16 @@ impl Link {
         timeout: Duration,
     ) -> Submitted {
         let (progress, exchange) = (Progress::default(), Slot::default());
-        let pending = Arc::new(PendingCall { call, priority, timeout, progress, exchange });
-        self.submit(Request::Call(Arc::clone(&pending)));
+        let link = call.first_key().map_or(Cow::Borrowed(self), |key| self.route(key));
+        let pending = Arc::new(PendingCall {
+            call,
+            priority,
+            timeout,
+            progress,
+            exchange,
+            asked: Mutex::default(),
+        });
+        link.submit(Request::Call(Arc::clone(&pending)));
         Submitted(pending)
     }
 
@@ -157,17 +165,21 @@ impl Link {
     ) -> Result<(Instant, Vec<Extended>), BackendError> {
         let Deadline { overdue, on_overdue, give_up } = deadline;
         let (call, mut retries) = (Call::extend(leases), Retries::default());
-        let (sent_at, value) = loop {
+        let (sent_at, value, asked) = loop {
             let submitted = self.submit_until(&call, Priority::Urgent, overdue);
             let Exchange { reply, sent_at, .. } = self.wait_for(&submitted, overdue).await;
             match reply {
-                Ok(value) => break (sent_at, value),
+                Ok(value) => break (sent_at, value, submitted.0.asked.lock().take()),
                 // A lease counts from the sending, so a late reply is as good as any.
                 Err(Failure::Overdue(error)) => {
                     on_overdue(&error);
                     let lost = give_up.min(sent_at + self.server.settings.longest_flight());
                     let late = self.driver.within(lost, submitted.exchange()).await.ok_or(error)?;
-                    break (sent_at, late.reply.map_err(Failure::into_error)?);
+                    break (
+                        sent_at,
+                        late.reply.map_err(Failure::into_error)?,
+                        submitted.0.asked.lock().take(),
+                    );
                 }
                 Err(failure) => {
                     if matches!(failure, Failure::NotSent(_)) && overdue < give_up {
@@ -179,24 +191,30 @@ impl Link {
         };
         let extended = read_extended(&value, leases.len()).ok_or_else(|| unexpected(&value))?;
         let give_up = give_up.min(Instant::now() + self.server.settings.attempt);
-        Ok((sent_at, self.confirm(leases, extended, sent_at, give_up).await?))
+        Ok((sent_at, self.confirm(leases, extended, asked, sent_at, give_up).await?))
     }
 
-    /// Waits until enough replicas have the leases that the server has extended.
+    /// Waits until enough replicas have the leases that the server has extended. `asked` is the node that did so after an
+    /// `ASK`.
     pub(super) async fn confirm(
-        &self,
+        self: &Arc<Self>,
         leases: &[Extension],
         mut extended: Vec<Extended>,
+        asked: Option<Arc<Self>>,
         sent_at: Instant,
         give_up: Instant,
     ) -> Result<Vec<Extended>, BackendError> {
         let is_kept = |extended: &Extended| *extended == Extended::Kept;
-        let Some(replicas) = self.replicas.as_ref().filter(|_| extended.iter().any(is_kept)) else {
+        if self.replicas.is_none() || !extended.iter().any(is_kept) {
             return Ok(extended);
-        };
+        }
+        let is_asking = asked.is_some();
+        let link = asked.map_or_else(|| self.route(leases[0].key.as_str()), Cow::Owned);
+        let Some(replicas) = &link.replicas else { return Ok(extended) };
         let kept = leases.iter().zip(&extended).filter(|(_, extended)| is_kept(extended));
         let kept = kept.map(|(lease, _)| lease.clone()).collect();
-        let confirmed = replicas.confirm(&self.server, &self.driver, kept, sent_at, give_up).await;
+        let confirmed =
+            replicas.confirm(&link.server, &self.driver, kept, is_asking, sent_at, give_up).await;
         let mut confirmed = match confirmed {
             Ok(confirmed) => confirmed.into_iter(),
             Err(error) if extended.iter().all(is_kept) => return Err(error),

@@ -7,14 +7,14 @@ use std::{
     time::Duration,
 };
 
-use redis::{ErrorKind, RedisError, ServerErrorKind, Value};
+use redis::{ErrorKind, RedisError, ServerErrorKind, Value, cmd};
 
 use super::{
     Link,
     limit::Limit,
     queue::Queued,
     request::Priority,
-    request::{Exchange, Request},
+    request::{Detour, Exchange, Request},
 };
 use crate::{
     redis::{
@@ -23,7 +23,7 @@ use crate::{
             handshake::with_tls_hint,
             server::{Server, Session},
         },
-        wire::call::Call,
+        wire::{call::Call, cluster::Redirect},
     },
     telemetry::metrics::Counted,
     types::error::{BackendError, BackendErrorKind},
@@ -72,6 +72,7 @@ struct Sent {
     sent_at: Instant,
     timeout: Duration,
     is_overdue: bool,
+    detour: Detour,
     _gauge: Counted,
 }
 
@@ -89,11 +90,17 @@ impl Sent {
 pub(super) struct Finished {
     pub(super) request: Request,
     pub(super) exchange: Exchange,
+    /// The redirect in its reply, and those that it has followed before.
+    pub(super) redirect: Option<Box<(Redirect, Detour)>>,
 }
 
 impl Finished {
     pub(super) fn unsent(request: Request, reply: Result<Value, Failure>) -> Self {
-        Self { request, exchange: Exchange { reply, sent_at: Instant::now(), connection: 0 } }
+        Self::new(request, Exchange { reply, sent_at: Instant::now(), connection: 0 })
+    }
+
+    fn new(request: Request, exchange: Exchange) -> Self {
+        Self { request, exchange, redirect: None }
     }
 }
 
@@ -152,9 +159,16 @@ impl Pipeline {
             Request::ReleaseSet(releases, form) => link.encode_release_set(releases, *form),
             Request::Call(pending) => pending.call.clone(),
         };
+        let detour = queued.detour;
+        let call = if detour.is_migrating { call.without_lists() } else { call };
+        if detour.is_asking {
+            self.send_asking(server, sent_at);
+        }
         // A restarted server knows no script, and a holder should learn of its loss in one round trip.
         let may_be_unknown = !self.has_replied && request.priority() == Priority::Urgent;
-        let in_full = may_be_unknown || server.capabilities.lacks_evalsha.load(Relaxed);
+        // A refusal of the script's hash would use up the `ASKING`.
+        let in_full =
+            may_be_unknown || detour.is_asking || server.capabilities.lacks_evalsha.load(Relaxed);
         let in_full = if in_full { call.in_full() } else { None };
         self.session.connection.send(in_full.as_ref().unwrap_or(&call.command));
         let sent = Sent {
@@ -164,6 +178,7 @@ impl Pipeline {
             sent_at,
             timeout: request.timeout(server.settings.attempt),
             is_overdue: false,
+            detour,
             request: Some(request),
             _gauge: server.metrics.requests_in_flight(queued.joined),
         };
@@ -172,6 +187,23 @@ impl Pipeline {
         self.limit.note_load(self.load);
         self.in_flight.push_back(sent);
         due
+    }
+
+    /// Lets the next request use a slot that the node is importing. Nothing waits for the reply.
+    fn send_asking(&mut self, server: &Server, sent_at: Instant) {
+        let call = Call::plain(cmd("ASKING"));
+        self.session.connection.send(&call.command);
+        self.in_flight.push_back(Sent {
+            request: None,
+            call,
+            is_in_full: true,
+            weight: 0,
+            sent_at,
+            timeout: server.settings.attempt,
+            is_overdue: false,
+            detour: Detour::default(),
+            _gauge: server.metrics.requests_in_flight(0),
+        });
     }
 
     pub(super) fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<()> {
@@ -230,6 +262,9 @@ impl Pipeline {
         }
         self.load -= sent.weight;
         let reply = reply.inspect_err(|error| server.capabilities.sharding.note_error(error));
+        // What was reported as overdue may have been taken back, so it goes no further.
+        let redirect = reply.as_ref().err().filter(|_| !sent.is_overdue).and_then(Redirect::of);
+        let redirect = redirect.map(|redirect| Box::new((redirect, sent.detour)));
         let reply = reply.map_err(Failure::from);
         match &reply {
             Err(Failure::Closed(error)) => self.break_off(error.clone()),
@@ -246,7 +281,7 @@ impl Pipeline {
             }
         }
         let exchange = Exchange { reply, sent_at: sent.sent_at, connection: self.number };
-        Some(Finished { request: sent.request?, exchange })
+        Some(Finished { request: sent.request?, exchange, redirect })
     }
 
     pub(super) fn break_off(&mut self, error: BackendError) {
@@ -276,7 +311,7 @@ impl Pipeline {
             };
             let reply = Err(Failure::overdue());
             let exchange = Exchange { reply, sent_at: sent.sent_at, connection: self.number };
-            finished.extend(request.map(|request| Finished { request, exchange }));
+            finished.extend(request.map(|request| Finished::new(request, exchange)));
         }
         finished
     }
@@ -287,10 +322,10 @@ impl Pipeline {
         let take = |sent: &mut Sent| {
             let request = sent.request.take_if(|request| request.is_acquisition())?;
             let reply = Err(Failure::overdue());
-            Some(Finished {
+            Some(Finished::new(
                 request,
-                exchange: Exchange { reply, sent_at: sent.sent_at, connection: self.number },
-            })
+                Exchange { reply, sent_at: sent.sent_at, connection: self.number },
+            ))
         };
         self.in_flight.iter_mut().filter_map(take).collect()
     }
@@ -309,7 +344,7 @@ impl Pipeline {
         let finished = |sent: Sent| {
             let reply = Err(Failure::Closed(error.clone()));
             let exchange = Exchange { reply, sent_at: sent.sent_at, connection: self.number };
-            Some(Finished { request: sent.request?, exchange })
+            Some(Finished::new(sent.request?, exchange))
         };
         self.in_flight.into_iter().filter_map(finished).collect()
     }

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, mem};
 
 use super::{
     batch::{self, Shape},
-    request::Request,
+    request::{Detour, Request},
 };
 use crate::{
     redis::node::server::Server, store::Batches, telemetry::metrics::Counted, util::clock::Instant,
@@ -17,6 +17,7 @@ pub(super) struct Queued {
     pub(super) request: Request,
     /// How many requests were joined into it.
     pub(super) joined: u32,
+    pub(super) detour: Detour,
     shape: Option<Shape>,
     connect_by: Option<Instant>,
     _gauge: Counted,
@@ -28,9 +29,15 @@ impl Queued {
             shape: Shape::of(&request),
             request,
             joined: 1,
+            detour: Detour::default(),
             connect_by: None,
             _gauge: server.metrics.request_in_backlog(),
         }
+    }
+
+    /// A request that another node has refused. It joins no batch.
+    pub(super) fn redirected(request: Request, detour: Detour, server: &Server) -> Self {
+        Self { detour, shape: None, ..Self::new(request, server) }
     }
 
     /// When the request fails if there is still no connection. That is shortly before its caller gives up, so that the caller

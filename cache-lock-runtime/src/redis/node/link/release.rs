@@ -38,10 +38,10 @@ pub(super) type Ended = (LockKey, ReleaseRequest);
 type Outcomes = Result<Vec<ReleaseOutcome>, BackendError>;
 
 impl Link {
+    /// One script must be able to name all of these locks.
     pub(crate) fn release(self: &Arc<Self>, releases: &[Arc<dyn Release>]) {
-        let keys = releases.iter().map(|release| release.key());
-        if releases.len() == 1 || !self.supports_set(keys) {
-            return releases.iter().for_each(|one| self.submit(Request::Release(Arc::clone(one))));
+        if releases.len() == 1 {
+            return self.release_singly(releases.iter().cloned());
         }
         let (plain, others): (Vec<_>, Vec<_>) =
             releases.iter().cloned().partition(|release| release.request().is_plain());
@@ -50,7 +50,14 @@ impl Link {
             let form = if is_marked { ReleaseForm::Full } else { ReleaseForm::Short };
             self.submit(Request::ReleaseSet(plain, form));
         }
-        others.into_iter().for_each(|release| self.submit(Request::Release(release)));
+        self.release_singly(others);
+    }
+
+    pub(super) fn release_singly(
+        self: &Arc<Self>,
+        releases: impl IntoIterator<Item = Arc<dyn Release>>,
+    ) {
+        releases.into_iter().for_each(|release| self.submit(Request::Release(release)));
     }
 
     pub(super) fn encode_release(&self, release: &dyn Release) -> Call {
@@ -161,7 +168,7 @@ impl Link {
             if !std::mem::replace(&mut has_warned, true) {
                 log::warn!(%key, %error, "lock not released yet; trying again");
             }
-            pause.wait(self, lasts).await;
+            pause.wait(&self.route(key.as_str()), lasts).await;
         }
     }
 
@@ -176,10 +183,11 @@ impl Link {
             let reply = self.call_again(&call, Priority::Release, give_up, retries.clone()).await?;
             self.read_releases(&reply.value, ended.len(), reply.is_repeated)
         };
-        if self.supports_set(ended.iter().map(|(key, _)| key)) {
+        let has_slots = self.server.capabilities.sharding.has_slots();
+        if !has_slots && self.supports_set(ended.iter().map(|(key, _)| key)) {
             return send(ended).await;
         }
-        // A refusal has shown that the keys are in several slots.
+        // The keys may be in several slots, or on both sides of a migration.
         let each = join_all(ended.iter().map(|one| send(slice::from_ref(one)))).await;
         Ok(each.into_iter().collect::<Result<Vec<_>, _>>()?.concat())
     }

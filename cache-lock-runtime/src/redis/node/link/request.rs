@@ -1,14 +1,15 @@
 //! The kinds of request that a link carries.
 
-use std::{sync::Arc, time::Duration};
+use std::{slice, sync::Arc, time::Duration};
 
 use redis::Value;
 
+use super::Link;
 use crate::{
     redis::{node::failure::Failure, wire::call::Call},
     store::{Acquisition, Progress, Release},
     types::lease::attempt,
-    util::{clock::Instant, slot::Slot},
+    util::{clock::Instant, mutex::Mutex, slot::Slot},
 };
 
 pub(super) enum Request {
@@ -40,6 +41,21 @@ pub(super) enum ReleaseForm {
     Full,
 }
 
+/// How a request came to a node of a cluster.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Detour {
+    pub(super) hops: u8,
+    /// It follows an `ASK`.
+    pub(super) is_asking: bool,
+    /// Its slot is migrating.
+    pub(super) is_migrating: bool,
+}
+
+impl Detour {
+    /// The most redirects that a request follows.
+    pub(super) const LONGEST: u8 = 5;
+}
+
 pub(super) struct PendingCall {
     pub(super) call: Call,
     pub(super) priority: Priority,
@@ -47,6 +63,8 @@ pub(super) struct PendingCall {
     pub(super) progress: Progress,
     /// Receives [`Failure::Overdue`] first if the reply is late, and then the reply.
     pub(super) exchange: Slot<Exchange>,
+    /// The node that the call went to after an `ASK`.
+    pub(super) asked: Mutex<Option<Arc<Link>>>,
 }
 
 /// What became of a request.
@@ -54,7 +72,7 @@ pub(super) struct PendingCall {
 pub(super) struct Exchange {
     pub(super) reply: Result<Value, Failure>,
     pub(super) sent_at: Instant,
-    /// The number of the connection, or 0 if the request was not sent.
+    /// The number of the connection, which is unique in the process, or 0 if the request was not sent.
     pub(super) connection: u64,
 }
 
@@ -68,7 +86,23 @@ impl Request {
     }
 
     pub(super) fn is_acquisition(&self) -> bool {
-        matches!(self, Self::Acquire(_) | Self::AcquireSet(_) | Self::AcquireBatch(_))
+        !self.acquisitions().is_empty()
+    }
+
+    pub(super) fn acquisitions(&self) -> &[Arc<dyn Acquisition>] {
+        match self {
+            Self::Acquire(one) => slice::from_ref(one),
+            Self::AcquireSet(several) | Self::AcquireBatch(several) => several,
+            Self::Release(_) | Self::ReleaseSet(..) | Self::Call(_) => &[],
+        }
+    }
+
+    /// Undoes [`begin`](Self::begin) for a request that the server has refused.
+    pub(super) fn requeue(&self) {
+        self.acquisitions().iter().for_each(|one| one.progress().requeue());
+        if let Self::Call(call) = self {
+            call.progress.requeue();
+        }
     }
 
     /// The number of locks, as a measure of the server's work.

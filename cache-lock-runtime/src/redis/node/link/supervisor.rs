@@ -4,7 +4,10 @@ use std::{
     convert::Infallible,
     future::poll_fn,
     pin::pin,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     task::{Poll, Waker},
     time::Duration,
 };
@@ -25,7 +28,10 @@ use crate::{
         wire::call::Call,
     },
     store::Event,
-    types::error::{BackendError, BackendErrorKind},
+    types::{
+        error::{BackendError, BackendErrorKind},
+        key::LockKey,
+    },
     util::{clock::Instant, mutex::MutexGuard},
 };
 
@@ -142,7 +148,7 @@ impl Supervisor {
         let link = &self.0;
         let mut backoff = ReconnectBackoff::new();
         let mut was_broken = false;
-        for number in 1.. {
+        loop {
             while !self.is_wanted() {
                 link.changed.notified().await;
             }
@@ -155,7 +161,7 @@ impl Supervisor {
             };
             match either(connecting, self.refuse_overdue()).await {
                 Ok(session) => {
-                    if let Some(error) = self.serve(session, number, was_broken).await {
+                    if let Some(error) = self.serve(session, was_broken).await {
                         backoff.note_useless_server(Instant::now());
                         link.state.lock().connectivity.failure = Some(error);
                     }
@@ -216,8 +222,9 @@ impl Supervisor {
     }
 
     /// Uses a connection until it ends. Returns an error if the server is of no use, so that the next attempt should wait.
-    async fn serve(&self, session: Session, number: u64, was_broken: bool) -> Option<BackendError> {
-        let link = &self.0;
+    async fn serve(&self, session: Session, was_broken: bool) -> Option<BackendError> {
+        static NUMBERS: AtomicU64 = AtomicU64::new(1);
+        let (link, number) = (&self.0, NUMBERS.fetch_add(1, Relaxed));
         let (address, dialect, renewal) =
             (session.address.clone(), session.dialect, session.renewal);
         *link.pipeline.lock() = Some(Pipeline::new(session, number));
@@ -227,6 +234,11 @@ impl Supervisor {
             (state.load, state.has_room) = (0, true);
             state.hosting.recall()
         };
+        if let Some(router) =
+            link.router().filter(|_| link.server.capabilities.sharding.is_cluster())
+        {
+            router.connected();
+        }
         link.spawn_reader(reader);
         link.attempted.give();
         link.connected.give();
@@ -234,7 +246,12 @@ impl Supervisor {
             link.inbox.report(Event::Reconnected);
         }
 
-        let upkeep = either(link.inbox.run(&link.server, dialect), self.renew_credentials(renewal));
+        // In a cluster, each push arrives once from each node on which the inbox is open.
+        let is_in_charge = |key: &LockKey| Arc::ptr_eq(&link.route(key.as_str()), link);
+        let upkeep = either(
+            link.inbox.run(&link.server, dialect, &is_in_charge),
+            self.renew_credentials(renewal),
+        );
         let has_moved =
             race(either(self.watch(), upkeep), link.server.moved(&address)).await.is_none();
 

@@ -106,7 +106,7 @@ impl Link {
                 return;
             }
             let until = if outcomes.is_ok() { arrived } else { lasts };
-            pause.wait(self, until).await;
+            pause.wait(&self.route(tokens[0].0.as_str()), until).await;
             if Instant::now() >= until {
                 return;
             }

@@ -19,7 +19,7 @@ local function take(lock, fence, list, token, block, listed, marked)
   end
   local others = redis.pcall('ZCARD', list)
   if type(others) == 'table' then
-    others = others.err:find('WRONGTYPE', 1, true) and 0 or -1
+    others = is_no_list(others) and 0 or -1
   elseif others > 0 then
     local left = listed and redis.pcall('ZREM', list, token) or 0
     others = type(left) == 'table' and -1 or others - left

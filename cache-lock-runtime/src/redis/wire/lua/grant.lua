@@ -44,6 +44,6 @@ local function grant(lock, list, claim, uncounted, joins)
   if denied then
     return denied
   end
-  return first.err and not first.err:find('WRONGTYPE', 1, true) and 2 or 0
+  return first.err and not is_no_list(first) and 2 or 0
 end
 

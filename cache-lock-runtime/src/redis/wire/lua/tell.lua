@@ -17,3 +17,9 @@ local function tell(what, token, lock, uncounted)
   return heard
 end
 
+-- Whether an error about a waiting list only says that there is none. While a slot migrates, a node refuses a key that the
+-- script itself has just removed.
+local function is_no_list(reply)
+  return reply.err:find('WRONGTYPE', 1, true) or reply.err:find('non local key', 1, true)
+end
+

@@ -4,7 +4,9 @@ use crate::command::{json, number, seckill, sound_row, start};
 use mongodb::Client;
 use mongodb::bson::doc;
 use seckill::model::{Item, Order};
-use test_support::{Data, MongoServer, Output, Proxy, RedisServer, ReplicatedRedis, wait_until};
+use test_support::{
+    Cluster, Data, MongoServer, Output, Proxy, RedisServer, ReplicatedRedis, wait_until,
+};
 
 /// Runs `seckill` on these servers.
 fn on(redis: &RedisServer, arguments: &[&str]) -> Output {
@@ -298,4 +300,29 @@ async fn all<T: serde::de::DeserializeOwned + Send + Sync + Unpin>(
         documents.push(cursor.deserialize_current().expect("it has the shape"));
     }
     documents
+}
+
+#[test]
+fn stock_is_sold_exactly_while_slots_move_and_a_primary_is_killed() {
+    let cluster =
+        Cluster::with(3, 1, || RedisServer::builder().config("cluster-node-timeout", "2000"));
+    let (url, mongodb) = (cluster.url(), MongoServer::start().uri());
+    let arguments = ["--mode", "fenced", "--processes", "4", "--think", "40ms", "--json"];
+    let sale = start(&[&["--redis", &url, "--mongodb", mongodb], &arguments[..]].concat());
+    let mut list = None;
+    wait_until("the sale has begun", || {
+        let lists = cluster.primaries().into_iter().map(|node| node.cli(&["KEYS", "*:waiting"]));
+        list = lists.filter_map(|lists| lists.lines().next().map(str::to_owned)).next();
+        list.is_some()
+    });
+    let slot = cluster.slot(&list.expect("it was found"));
+    for _ in 0..2 {
+        cluster.finish(cluster.open_migration(slot));
+    }
+    let primary = cluster.primary(slot);
+    wait_until("the sale goes on there", || !locks_left(primary).is_empty());
+    primary.kill();
+    let row = sound_row(&sale.finish());
+    let numbers = ["sold", "left", "oversold"].map(|name| number(&row, name));
+    assert_eq!(numbers, [600, 0, 0], "{row}");
 }

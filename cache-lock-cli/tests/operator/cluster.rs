@@ -1,0 +1,52 @@
+use test_support::{Cluster, RedisServer};
+
+use crate::{cache_lock, hold, json, manager};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_cover_all_primaries_also_while_a_slot_migrates() {
+    let cluster = Cluster::start();
+    let (url, locks) = (cluster.url(), manager(&cluster.url()).await);
+    let keys = cluster.key_on_each_primary("room");
+    let mut guards = Vec::new();
+    for key in &keys {
+        guards.push(hold(&locks, key).await);
+    }
+    let listed =
+        || json(&url, &["ls"]).1.iter().map(|lock| lock["key"].clone()).collect::<Vec<_>>();
+    let mut sorted = keys.clone();
+    sorted.sort();
+    assert_eq!(listed(), sorted);
+
+    let migration = cluster.open_migration(cluster.slot(&keys[1]));
+    cluster.move_key(&migration, &keys[1]);
+    assert_eq!(listed(), sorted);
+    assert_eq!(cache_lock(&url, &["show", &keys[1]]).code, Some(0));
+    cluster.finish(migration);
+
+    for key in &keys {
+        let code = |arguments: &[&str]| cache_lock(&url, arguments).code;
+        assert_eq!(code(&["show", key]), Some(0));
+        assert_eq!(code(&["exec", key, "-n", "--", "true"]), Some(75));
+        assert_eq!(code(&["release", key, "--force", "--yes"]), Some(0));
+        assert_eq!(code(&["exec", key, "-n", "--", "true"]), Some(0));
+    }
+}
+
+#[test]
+fn doctor_checks_each_node() {
+    let cluster = Cluster::with(3, 1, || RedisServer::builder().user("app", "word", "~* &* +@all"));
+    let [first, second, _, replica, ..] = cluster.nodes() else { panic!("there are six") };
+    second.cli(&["ACL", "SETUSER", "app", "-del"]);
+    replica.cli(&["CONFIG", "SET", "maxmemory", "100mb"]);
+    replica.cli(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    let (code, report) = json(&first.url_of_user("app"), &["doctor"]);
+    let findings = report[0]["findings"].as_array().expect("a list");
+    let errors: Vec<_> = findings.iter().filter(|finding| finding["severity"] == "error").collect();
+    assert_eq!((code, errors.len()), (Some(1), 2), "{findings:#?}");
+    for (error, problem, node) in [(errors[0], "rights", second), (errors[1], "eviction", replica)]
+    {
+        assert_eq!(error["problem"], problem);
+        assert!(error["fact"].to_string().contains(&format!(":{}: ", node.port())), "{error}");
+    }
+    assert_eq!(report[0]["nodes"].as_object().map(|nodes| nodes.len()), Some(6));
+}

@@ -1,0 +1,132 @@
+//! URLs, rights and TLS.
+
+use cache_lock::{BackendErrorKind, LockError};
+use test_support::Proxy;
+
+use super::*;
+use crate::common::fleet::records;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn url_of_any_node_leads_to_all_locks_without_redirects() {
+    let cluster = Cluster::with(3, 1, RedisServer::builder);
+    let keys = cluster.key_on_each_primary("room");
+    for node in cluster.nodes() {
+        let locks = LockManager::connect(&node.url_through(node.port())).await.expect("it runs");
+        cycle(&locks, &keys).await;
+        let set = locks
+            .acquire_all(keys.iter().map(String::as_str), &PATIENT)
+            .await
+            .expect("all are free");
+        assert!(cluster.primaries().into_iter().all(|primary| records(primary) == 1));
+        set.release().await.expect("the nodes reply");
+    }
+    for node in cluster.nodes() {
+        let errors = node.cli(&["INFO", "errorstats"]);
+        assert!(!errors.contains("MOVED") && !errors.contains("CROSSSLOT"), "{errors}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_or_silent_seed_does_not_matter() {
+    let cluster = Cluster::with(3, 1, RedisServer::builder);
+    let (keys, [.., silent, dead]) = (cluster.key_on_each_primary("room"), cluster.nodes()) else {
+        panic!("there are six")
+    };
+    let early = LockManager::connect(&dead.url_through(dead.port())).await.expect("it runs");
+    dead.kill();
+    silent.stop();
+    let [dead, silent, alive] =
+        [dead, silent, &cluster.nodes()[0]].map(|node| format!("127.0.0.1:{}", node.port()));
+    let url = format!("redis-cluster://{dead}?node={silent}&node={alive}");
+    let late = LockManager::connect(&url).await.expect("one seed runs");
+    let lazy = LockManager::builder().connect_lazy(&url).expect("it is a URL");
+    for locks in [early, late, lazy] {
+        cycle(&locks, &keys).await;
+        locks.ping().await.expect("a primary replies");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn documented_rights_suffice_and_redirects_replace_the_slot_map() {
+    const RULES: &str =
+        "resetchannels ~room:* +eval +evalsha +set +get +del +pttl +pexpire +time +asking";
+    let mapped = format!("{RULES} +cluster|slots");
+    let cluster = Cluster::with(3, 0, || {
+        RedisServer::builder().user("app", "word", &mapped).user("blind", "word", RULES)
+    });
+    let keys = cluster.key_on_each_primary("room");
+    for user in ["app", "blind"] {
+        let locks =
+            LockManager::connect(&cluster.nodes()[0].url_of_user(user)).await.expect("it runs");
+        cycle(&locks, &keys).await;
+        let guard = hold(&locks, &keys[1], &PATIENT).await;
+        let migration = cluster.open_migration(cluster.slot(&keys[1]));
+        cluster.move_key(&migration, &keys[1]);
+        release(guard).await;
+        cluster.finish(migration);
+    }
+    let seeded = cluster.nodes()[0].url_of_user("blind").replace("redis:", "redis-cluster:");
+    let error =
+        LockManager::connect(&seeded).await.expect_err("seeds are of no use without the map");
+    assert!(error.to_string().contains("`+cluster|slots`"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_of_one_shard_is_reached_through_its_tunnel() {
+    let node = RedisServer::cluster_of_one();
+    let tunnel = Proxy::start(node.port());
+    let locks = LockManager::connect(&node.url_through(tunnel.port())).await.expect("it runs");
+    let before = tunnel.commands();
+    cycle(&locks, &["room:1".to_owned()]).await;
+    assert!(tunnel.commands() >= before + 2);
+}
+
+#[tokio::test]
+async fn mistakes_in_a_cluster_url_are_explained() {
+    let server = RedisServer::start();
+    let url = server.url_through(server.port()).replace("redis:", "redis-cluster:");
+    for (url, advice) in [
+        (url.clone(), "not a cluster"),
+        (format!("{url}?node=a:1,b:2"), "one `host:port`"),
+        (format!("{url}?nodes=127.0.0.1:1"), "`node`"),
+        (format!("{url}?ssl=true"), "`rediss-cluster://`"),
+    ] {
+        let error = LockManager::connect(&url).await.expect_err(&url);
+        let LockError::Connect { source, .. } = &error else { panic!("{error:?}") };
+        assert_eq!(source.kind(), BackendErrorKind::Configuration, "{error}");
+        assert!(error.to_string().contains(advice), "{error}");
+    }
+}
+
+/// The nodes announce IP addresses, and their certificate has only a name.
+#[cfg(feature = "tls")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn certificate_of_a_node_is_checked_against_the_name_in_the_url() {
+    let authority = RedisServer::builder().tls().start();
+    let root = authority.ca_certificate();
+    let dir = root.parent().expect("a directory");
+    let generate = "echo 'subjectAltName = DNS:localhost' > named.ext && openssl x509 -req -in server.csr \
+                    -out named.crt -days 2 -extfile named.ext -CA ca.crt -CAkey ca.key -set_serial 3";
+    let generated =
+        std::process::Command::new("sh").args(["-c", generate]).current_dir(dir).output();
+    assert!(generated.expect("there is a shell").status.success());
+    let cluster = Cluster::with(3, 0, || {
+        let node = RedisServer::builder().tls().password("word").config("tls-cluster", "yes");
+        let files = [
+            ("tls-cert-file", "named.crt"),
+            ("tls-key-file", "server.key"),
+            ("tls-ca-cert-file", "ca.crt"),
+        ];
+        files.iter().fold(node, |node, (name, file)| {
+            node.config(name, &dir.join(file).display().to_string())
+        })
+    });
+    let tls =
+        cache_lock::TlsConfig::new().root_certificate(std::fs::read(&root).expect("it exists"));
+    let (builder, by_address) = (LockManager::builder().tls(tls), cluster.nodes()[0].tls_url());
+    let by_name = builder.clone().connect(&by_address.replace("127.0.0.1", "localhost")).await;
+    cycle(&by_name.expect("the name matches"), &cluster.key_on_each_primary("room")).await;
+    let error =
+        builder.connect(&by_address).await.expect_err("the address is not in the certificate");
+    assert!(error.to_string().contains("certificate"), "{error}");
+}
