@@ -39,6 +39,8 @@ pub(crate) enum Error {
     Lost { key: String, reason: LostReason },
     #[error(transparent)]
     Server(#[from] BackendError),
+    #[error("the locks on {name} are not listed: {error}")]
+    Node { name: String, error: Box<Error> },
     #[error("unexpected response from the server: {0}")]
     Unexpected(#[from] redis::ParsingError),
     #[error(
@@ -68,7 +70,7 @@ impl Error {
             Self::Command { error, .. } if error.kind() == io::ErrorKind::NotFound => NOT_FOUND,
             Self::Command { .. } => NOT_EXECUTABLE,
             Self::Lost { .. } => LOST,
-            Self::Server(_) | Self::Unexpected(_) => UNAVAILABLE,
+            Self::Server(_) | Self::Node { .. } | Self::Unexpected(_) => UNAVAILABLE,
             Self::System(_) => SYSTEM,
         }
     }

@@ -40,9 +40,16 @@ async fn list(server: &Server, options: &Options) -> Result<ExitCode, Error> {
     if let Some(error) = unknown {
         eprintln!("cache-lock: the locks on the cluster's other nodes are not listed: {error}");
     }
-    let mut found = Found::default();
+    let (mut found, mut code) = (Found::default(), ExitCode::SUCCESS);
     for primary in servers.iter().filter(|server| !server.is_replica) {
-        found.add(search.run(primary).await?);
+        match search.run(primary).await {
+            Ok(more) => found.add(more),
+            Err(error) if servers.len() == 1 => return Err(error),
+            Err(error) => {
+                code = Error::Node { name: primary.name().to_owned(), error: Box::new(error) }
+                    .end(server.json)
+            }
+        }
     }
     if found.denied > 0 {
         let (denied, why) = (found.denied, &found.why);
@@ -61,7 +68,7 @@ async fn list(server: &Server, options: &Options) -> Result<ExitCode, Error> {
     } else {
         print(&table(&found.locks));
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(code)
 }
 
 fn table(locks: &[LockRecords]) -> String {

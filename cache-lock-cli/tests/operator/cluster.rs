@@ -1,4 +1,4 @@
-use test_support::{Cluster, RedisServer};
+use test_support::{Cluster, RedisServer, wait_until};
 
 use crate::{cache_lock, hold, json, manager};
 
@@ -49,4 +49,25 @@ fn doctor_checks_each_node() {
         assert!(error["fact"].to_string().contains(&format!(":{}: ", node.port())), "{error}");
     }
     assert_eq!(report[0]["nodes"].as_object().map(|nodes| nodes.len()), Some(6));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_nodes_are_named() {
+    let cluster =
+        Cluster::with(3, 1, || RedisServer::builder().config("cluster-node-timeout", "2000"));
+    let (url, keys) = (cluster.url(), cluster.key_on_each_primary("room"));
+    let _guard = hold(&manager(&url).await, &keys[0]).await;
+    let [first, _, primary, .., replica] = cluster.nodes() else { panic!("there are six") };
+    replica.kill();
+    wait_until("it has failed", || first.cli(&["CLUSTER", "NODES"]).contains(",fail "));
+    let report = cache_lock(&url, &["doctor"]).stdout;
+    assert!(report.contains(&format!("have failed: 127.0.0.1:{}", replica.port())), "{report}");
+
+    cluster.nodes()[..2]
+        .iter()
+        .for_each(|node| drop(node.cli(&["CONFIG", "SET", "cluster-require-full-coverage", "no"])));
+    primary.kill();
+    let listed = cache_lock(&url, &["ls"]);
+    assert!(listed.code == Some(69) && listed.stdout.contains(&keys[0]), "{listed:?}");
+    assert!(listed.stderr.contains(&format!(":{} are not listed", primary.port())), "{listed:?}");
 }

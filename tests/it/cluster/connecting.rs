@@ -73,12 +73,28 @@ async fn documented_rights_suffice_and_redirects_replace_the_slot_map() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_of_one_shard_is_reached_through_its_tunnel() {
-    let node = RedisServer::cluster_of_one();
-    let tunnel = Proxy::start(node.port());
-    let locks = LockManager::connect(&node.url_through(tunnel.port())).await.expect("it runs");
-    let before = tunnel.commands();
-    cycle(&locks, &["room:1".to_owned()]).await;
-    assert!(tunnel.commands() >= before + 2);
+    // Each node announces a port on which nothing listens.
+    let closed = RedisServer::start().port().to_string();
+    let nodes = [(); 2].map(|()| {
+        Cluster::with(1, 0, || RedisServer::builder().config("cluster-announce-port", &closed))
+    });
+    let [old, new] = [0, 1].map(|place| &nodes[place].nodes()[0]);
+    let tunnel = Proxy::start(old.port());
+    let locks = LockManager::builder()
+        .attempt_timeout(Duration::from_secs(30))
+        .connect(&old.url_through(tunnel.port()))
+        .await
+        .expect("it runs");
+    let keys = ["room:1".to_owned()];
+    cycle(&locks, &keys).await;
+    tunnel.refuse();
+    locks.try_acquire("room:1", &PATIENT).await.expect_err("the tunnel is down");
+    let loads = || new.calls("cluster|slots") + new.calls("cluster");
+    let before = loads();
+    tunnel.lead_to(new.port());
+    tunnel.pass();
+    wait_until("the manager has loaded the new map", || loads() > before);
+    cycle(&locks, &keys).await;
 }
 
 #[tokio::test]

@@ -13,6 +13,23 @@ pub(super) async fn check(node: &ServerHandle, report: &mut Report) {
     }
     match ask::<String>(node, command(&["CLUSTER", "NODES"])).await {
         Ok(nodes) => {
+            // The fields are the ID, `host:port@bus`, and the flags.
+            let failed = |line: &str| {
+                let [_, address, flags, ..] = line.split(' ').collect::<Vec<_>>()[..] else {
+                    return None;
+                };
+                flags
+                    .split(',')
+                    .any(|flag| flag == "fail")
+                    .then(|| address.split('@').next().unwrap_or(address).to_owned())
+            };
+            let failed: Vec<_> = nodes.lines().filter_map(failed).collect();
+            if !failed.is_empty() && !report.has(Problem::SilentNode) {
+                report.find(
+                    Problem::SilentNode,
+                    format!("these nodes have failed: {}", failed.join(", ")),
+                );
+            }
             // A node lists its own open slots as `[42->-ID]` and `[42-<-ID]`.
             let own = nodes
                 .lines()

@@ -29,6 +29,8 @@ pub(super) struct Topology {
     pub(super) replicas: Vec<Address>,
     /// The ID of the primary, if there is only one.
     pub(super) only_primary: Option<Vec<u8>>,
+    /// The URL's server has reported it.
+    pub(super) is_from_url: bool,
 }
 
 #[derive(Default)]
@@ -91,7 +93,8 @@ async fn ask(
     let ranges = read_slots(&reply).ok_or_else(|| unexpected(&reply))?;
     let only_primary = ranges.first().map(|first| first.primary_id.clone());
     let only_primary = only_primary.filter(|id| ranges.iter().all(|range| range.primary_id == *id));
-    let mut topology = Topology { only_primary, ..Topology::default() };
+    let is_from_url = session.address.is_same(&server.endpoint.address);
+    let mut topology = Topology { only_primary, is_from_url, ..Topology::default() };
     let address = |announced| server.endpoint.address.node(&session.address, announced);
     for range in ranges {
         let Some(primary) = address(range.primary) else { continue };

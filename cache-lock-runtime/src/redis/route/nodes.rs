@@ -207,15 +207,22 @@ impl Nodes {
     }
 
     fn apply(self: &Arc<Self>, topology: &Topology, first_primary: &mut Option<Vec<u8>>) {
-        let mut map = self.map.lock();
         // A cluster of one shard may be behind a tunnel or proxy, where the address that it announces is of no use. So the
-        // URL counts until the first redirect or failover.
-        if let Some(only) = &topology.only_primary
-            && first_primary.get_or_insert_with(|| only.clone()) == only
-            && map.is_empty()
-            && self.seeds.len() <= 1
-        {
-            return;
+        // URL counts until a redirect or failover, and again if that address then fails while the URL works.
+        let only = topology.only_primary.as_ref().filter(|_| self.seeds.len() <= 1);
+        let has_failed =
+            self.suspect_now().is_some_and(|node| node.is_same(&topology.primaries[0]));
+        let mut map = self.map.lock();
+        if let Some(only) = only {
+            if has_failed && topology.is_from_url {
+                *first_primary = Some(only.clone());
+                let ((), retired) = map.change(SlotMap::clear);
+                drop(map);
+                return retired.report();
+            }
+            if first_primary.get_or_insert_with(|| only.clone()) == only && map.is_empty() {
+                return;
+            }
         }
         let new_link = |address, role| self.new_link(address, Some(role));
         let was_empty = map.is_empty();

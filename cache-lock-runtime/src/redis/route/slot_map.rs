@@ -36,6 +36,10 @@ impl SlotMap {
         self.owners.is_empty()
     }
 
+    pub(super) fn clear(&mut self) {
+        self.owners.clear();
+    }
+
     /// Returns the link to a primary, and makes it the owner of these slots.
     pub(super) fn assign(
         &mut self,

@@ -86,6 +86,7 @@ impl Link {
             }
             Redirect::TryAgain => {
                 detour.is_migrating = true;
+                self.explain_migration(&mut finished);
                 (!before.is_migrating && self.server.capabilities.sharding.is_cluster())
                     .then(|| Arc::clone(self))
             }
@@ -110,11 +111,15 @@ impl Link {
     }
 
     fn explain_migration(&self, finished: &mut Finished) {
-        let Some(first) = finished.request.acquisitions().first() else { return };
-        if self.server.capabilities.sharding.is_cluster() {
-            let slot = slot_of(first.request().key.as_str());
+        let key = match &finished.request {
+            Request::Call(pending) => pending.call.first_key(),
+            request => request.acquisitions().first().map(|first| first.request().key.as_str()),
+        };
+        if let Some(slot) =
+            key.filter(|_| self.server.capabilities.sharding.is_cluster()).map(slot_of)
+        {
             let message = format!(
-                "the cluster is migrating slot {slot}, and grants none of its locks meanwhile; if that lasts, finish the \
+                "the cluster is migrating slot {slot}, and refuses this request meanwhile; if that lasts, finish the \
                  migration with `redis-cli --cluster fix`"
             );
             finished.exchange.reply =
