@@ -9,6 +9,8 @@ use std::{
 use cache_lock::{BackendError, BackendErrorKind, LockError, LostReason};
 use serde_json::{Value, json};
 
+use crate::shown::{self, Shown};
+
 /// `EX_USAGE` of sysexits.h, as flock(1) has it.
 pub(crate) const USAGE: u8 = 64;
 /// `EX_UNAVAILABLE`.
@@ -31,6 +33,8 @@ pub(crate) enum Error {
     NoServer,
     #[error("there is no command `{0}`; `cache-lock --help` lists them")]
     NoSuchCommand(String),
+    #[error("{0}")]
+    Usage(String),
     #[error(transparent)]
     Lock(#[from] LockError),
     #[error("cannot run `{}`: {error}", program.display())]
@@ -56,7 +60,11 @@ pub(crate) enum Error {
 impl Error {
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
-            Self::NoServer | Self::NoSuchCommand(_) | Self::NoForce | Self::NoTerminal => USAGE,
+            Self::NoServer
+            | Self::Usage(_)
+            | Self::NoSuchCommand(_)
+            | Self::NoForce
+            | Self::NoTerminal => USAGE,
             Self::Lock(error) => match error {
                 LockError::Contended { .. } => CONTENDED,
                 LockError::InvalidKey { .. } | LockError::InvalidOption { .. } => USAGE,
@@ -112,7 +120,8 @@ impl Warning {
 
 /// Writes to standard error.
 fn report(text: &str, json: Option<Value>) {
-    let line = json.map_or_else(|| format!("cache-lock: {text}"), |json| json.to_string());
+    let line =
+        json.map_or_else(|| format!("cache-lock: {}\n", Shown(text)), |json| shown::json(&json));
     // Without a reader there is nothing else to do.
-    let _ = writeln!(io::stderr(), "{line}");
+    let _ = write!(io::stderr(), "{line}");
 }

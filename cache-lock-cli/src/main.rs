@@ -5,6 +5,7 @@ mod command;
 mod duration;
 mod error;
 mod server;
+mod shown;
 
 use std::process::ExitCode;
 
@@ -24,10 +25,21 @@ fn main() -> ExitCode {
     }
 }
 
+/// For a command line that cannot be parsed.
+fn asks_for_json() -> bool {
+    std::env::args_os().take_while(|argument| argument != "--").any(|argument| argument == "--json")
+}
+
 #[tokio::main(flavor = "current_thread")]
 async fn run() -> ExitCode {
     let options = match Options::try_parse() {
         Ok(options) => options,
+        Err(message) if message.use_stderr() && asks_for_json() => {
+            return error::Error::Usage(
+                message.to_string().trim().trim_start_matches("error: ").to_owned(),
+            )
+            .end(true);
+        }
         Err(message) => {
             let _ = message.print();
             // Help and the version are no errors, and go to standard output.

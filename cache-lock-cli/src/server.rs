@@ -1,8 +1,12 @@
 //! The options that all commands have.
 
+use cache_lock::{LockManager, LockManagerBuilder};
 use clap::Args;
 
 use crate::error::Error;
+
+#[cfg(feature = "tls")]
+mod tls;
 
 /// What all commands have in common.
 #[derive(Debug, Args)]
@@ -14,9 +18,23 @@ pub(crate) struct Server {
     /// Prints JSON, including errors
     #[arg(long, global = true)]
     pub(crate) json: bool,
+    /// How many replicas must confirm a lock, so that it survives a failover to one of them
+    #[arg(long, global = true, value_name = "NUMBER", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=100))]
+    replicas: u32,
+    #[cfg(feature = "tls")]
+    #[command(flatten)]
+    tls: tls::Options,
 }
 
 impl Server {
+    /// A builder with the settings of the command line.
+    pub(crate) fn builder(&self) -> Result<LockManagerBuilder, Error> {
+        let builder = LockManager::builder().client_name("cache-lock").replicas(self.replicas);
+        #[cfg(feature = "tls")]
+        let builder = builder.tls(self.tls.config(self.url()?)?);
+        Ok(builder)
+    }
+
     /// An empty variable is none: so a shell unsets one for a single command.
     pub(crate) fn url(&self) -> Result<&str, Error> {
         self.redis.as_deref().filter(|url| !url.is_empty()).ok_or(Error::NoServer)

@@ -1,4 +1,4 @@
-//! Durations in arguments: `"250ms"`, `"2s"`, `"1m"`, or a bare integer of milliseconds.
+//! Durations in arguments: `"250ms"`, `"1.5s"`, `"1m 30s"`, or a bare integer of milliseconds.
 
 const UNITS: [(&str, u64); 4] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000)];
 
@@ -7,26 +7,31 @@ const EXPIRE_MAX: u64 = 24 * 3_600_000;
 const RETAIN_MAX: u64 = 1_000;
 
 /// Reads `text` as milliseconds. The error names the argument `name`.
+///
+/// The grammar is that of the runtime's `parse_duration`, which a macro crate cannot call.
 pub(crate) fn parse(name: &str, text: &str) -> Result<u64, String> {
-    if text.starts_with('-') {
+    let trimmed = text.trim();
+    if trimmed.starts_with('-') {
         return Err(negative(name));
     }
-    let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-    let (number, unit) = text.split_at(digits);
-    if number.is_empty() {
-        return Err(unreadable(text));
+    if !matches!(trimmed, "" | "0") && trimmed.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err(without_unit(name, trimmed, &format!("{text:?} has no unit")));
     }
-    if unit.is_empty() {
-        return Err(without_unit(name, number, &format!("{text:?} has no unit")));
+    if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
+        return Err(format!("`M` in {text:?} may mean minutes or months; write `m` for minutes"));
     }
-    let Some(&(_, factor)) = UNITS.iter().find(|(known, _)| *known == unit) else {
-        return Err(unreadable(text));
-    };
-    number
-        .parse::<u64>()
-        .ok()
-        .and_then(|number| number.checked_mul(factor))
-        .ok_or_else(|| too_long(name))
+    // humantime overflows before the largest value.
+    if let Some(Ok(millis)) = trimmed.strip_suffix("ms").map(str::parse) {
+        return Ok(millis);
+    }
+    match humantime::parse_duration(&trimmed.to_lowercase()) {
+        Ok(time) if time.subsec_nanos() % 1_000_000 != 0 => {
+            Err(format!("{text:?} is not a whole number of milliseconds"))
+        }
+        Ok(time) => time.as_millis().try_into().map_err(|_| too_long(name)),
+        Err(humantime::DurationError::NumberOverflow) => Err(too_long(name)),
+        Err(_) => Err(unreadable(text)),
+    }
 }
 
 /// Formats milliseconds in the longest unit that leaves no remainder: `10s`, `1500ms`.
@@ -43,7 +48,7 @@ pub(crate) fn negative(name: &str) -> String {
     format!("`{name}` must not be negative")
 }
 
-/// The message for a bare integer that is too small for milliseconds.
+/// The message for a bare integer that is probably not meant as milliseconds.
 pub(crate) fn bare(name: &str, millis: u64) -> String {
     let problem =
         format!("a bare integer counts milliseconds, and {millis}ms is probably a mistake");
@@ -98,7 +103,7 @@ pub(crate) fn too_long(name: &str) -> String {
 
 fn unreadable(text: &str) -> String {
     format!(
-        "cannot read {text:?} as a duration; expected a whole number and one of `ms`, `s`, `m`, `h`, such as \"2s\""
+        "cannot read {text:?} as a duration; expected a number and one of `ms`, `s`, `m`, `h`, `d`, such as \"2s\""
     )
 }
 
@@ -117,6 +122,27 @@ mod tests {
     }
 
     #[test]
+    fn spellings_of_files_are_read() {
+        for (text, millis) in [
+            ("1.5s", 1_500),
+            ("10 s", 10_000),
+            ("30S", 30_000),
+            ("1d", 86_400_000),
+            ("1m30s", 90_000),
+            ("5 Min", 300_000),
+            ("5MS", 5),
+            ("0", 0),
+        ] {
+            assert_eq!(parse("timeout", text), Ok(millis), "{text}");
+        }
+        for (text, why) in
+            [("5M", "minutes or months"), ("1h 5M", "minutes or months"), ("2us", "whole number")]
+        {
+            assert!(parse("timeout", text).expect_err(text).contains(why), "{text}");
+        }
+    }
+
+    #[test]
     fn largest_value_fits_and_the_next_does_not() {
         assert_eq!(parse("timeout", "18446744073709551615ms"), Ok(u64::MAX));
         for text in ["18446744073709551616ms", "18446744073709552s", "9999999999999999999999h"] {
@@ -132,11 +158,9 @@ mod tests {
     fn missing_unit_is_answered_with_accepted_spellings() {
         for (name, text, offered) in [
             ("timeout", "2", &["2s", "2ms"][..]),
-            ("timeout", "0", &["0s", "0ms"]),
             ("expire", "2", &["2s"]),
             ("expire", "250", &["250s", "250ms"]),
             ("expire", "90000", &["90000ms"]),
-            ("expire", "0", &[]),
             ("timeout", "99999999999999999999", &[]),
         ] {
             let error = parse(name, text).expect_err(text);
@@ -153,10 +177,7 @@ mod tests {
 
     #[test]
     fn unreadable_duration_lists_the_units() {
-        for text in [
-            "", " ", "s", "2 sec", "2 s", " 2s", "2s ", "2S", "2.5s", "2us", "2d", "1m30s", "+2s",
-            "２s",
-        ] {
+        for text in ["", " ", "s", "2 secz", "2,5s", "+2s", "２s"] {
             let error = parse("timeout", text).expect_err(text);
             assert!(error.starts_with(&format!("cannot read {text:?} as a duration")), "{error}");
             assert!(error.contains("one of `ms`, `s`, `m`, `h`"), "{error}");

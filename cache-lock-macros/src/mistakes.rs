@@ -31,9 +31,13 @@ pub(crate) fn check(args: &Args, function: &Function, errors: &mut Errors) {
             errors.at(template.span, message);
         }
     }
-    for (name, time) in
-        [("timeout", &args.timeout), ("expire", &args.expire), ("max_hold", &args.max_hold)]
-    {
+    for (name, time) in [
+        ("timeout", &args.timeout),
+        ("expire", &args.expire),
+        ("max_hold", &args.max_hold),
+        ("retain", &args.retain),
+        ("hold_at_least", &args.hold_at_least),
+    ] {
         if let Some(Time::Const(path)) = time {
             check_duration(name, &path.path, function, errors);
         }
@@ -192,7 +196,7 @@ fn check_duration(name: &str, path: &Path, function: &Function, errors: &mut Err
         errors.on(
             path,
             format!(
-                "`{name}` is fixed at compile time, and `{ident}` is a parameter; for a value that differs between calls, use `LockManager::run` with `LockOptions::{name}`"
+                "`{name}` is fixed at compile time, and `{ident}` is a parameter; for a value that differs between calls, write `options = LockOptions::new().{name}({ident})`"
             ),
         );
     }

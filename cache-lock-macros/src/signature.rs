@@ -145,7 +145,7 @@ fn check_duplicate(item: &ItemFn, errors: &mut Errors) {
     for attr in item.attrs.iter().filter(|attr| is_cache_lock(attr)) {
         errors.on(
             attr.path(),
-            "duplicate `#[cache_lock]`; a function holds a single lock, so remove this attribute",
+            "duplicate `#[cache_lock]`; remove this attribute, and write `keys = [a, b]` in the other one for several locks",
         );
     }
 }

@@ -3,7 +3,11 @@
 #[cfg(feature = "mongodb")]
 mod collection;
 mod error;
-
 #[cfg(feature = "mongodb")]
-pub use self::collection::FencedCollection;
+mod fence;
+#[cfg(feature = "mongodb")]
+mod session;
+
 pub use self::error::FenceError;
+#[cfg(feature = "mongodb")]
+pub use self::{collection::FencedCollection, session::FencedSession};

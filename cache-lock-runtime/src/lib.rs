@@ -22,7 +22,7 @@ mod util;
 #[doc(hidden)]
 pub use crate::api::deprecated::Released;
 #[cfg(feature = "mongodb")]
-pub use crate::fenced::FencedCollection;
+pub use crate::fenced::{FencedCollection, FencedSession};
 #[cfg(feature = "redis")]
 pub use crate::redis::Credentials;
 #[cfg(feature = "tls-no-provider")]
@@ -42,7 +42,7 @@ pub use crate::{
     telemetry::counts::LockStats,
     types::{
         error::{BackendError, BackendErrorKind, LockError, LostReason},
-        fence::FencingToken,
+        fence::{FencingToken, InvalidFencingToken},
         key::{KeyProblem, LockKey, LockKeyPart, PartWriter},
         options::{LockOptions, OnLost},
     },

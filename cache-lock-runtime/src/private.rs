@@ -25,6 +25,8 @@ mod report;
 
 pub use self::{check::*, names::*, report::*};
 pub use crate::types::key::KeyBuilder;
+#[cfg(feature = "serde")]
+pub use crate::types::options::configured::parse_duration;
 
 /// The manager of the scope, else the installed one.
 ///

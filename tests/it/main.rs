@@ -19,6 +19,7 @@ mod dns;
 mod docs;
 mod faults;
 mod foreign_records;
+mod input;
 mod interop;
 mod lease;
 mod long_outages;

@@ -12,7 +12,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 /// Connects to the server of the command line.
 pub(super) async fn connect(server: &Server) -> Result<LockManager, Error> {
-    let locks = LockManager::builder().attempt_timeout(ANSWER_WITHIN).client_name("cache-lock");
+    let locks = server.builder()?.attempt_timeout(ANSWER_WITHIN);
     Ok(locks.connect(server.url()?).await?)
 }
 

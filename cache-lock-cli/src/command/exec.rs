@@ -105,7 +105,7 @@ pub(crate) async fn run(server: &Server, options: Options) -> ExitCode {
 }
 
 async fn connect_and_hold(server: &Server, options: &Options) -> Result<Ended, Error> {
-    let locks = LockManager::builder().client_name("cache-lock").connect(server.url()?).await?;
+    let locks = server.builder()?.connect(server.url()?).await?;
     let ended = hold(&locks, server.json, options).await;
     locks.shutdown().await;
     ended

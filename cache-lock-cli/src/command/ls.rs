@@ -52,7 +52,7 @@ async fn list(server: &Server, options: &Options) -> Result<ExitCode, Error> {
         }
     }
     if found.denied > 0 {
-        let (denied, why) = (found.denied, &found.why);
+        let (denied, why) = (found.denied, Shown(&found.why));
         eprintln!(
             "cache-lock: {denied} strings may be locks, but the user may not read them ({why})"
         );
@@ -60,8 +60,8 @@ async fn list(server: &Server, options: &Options) -> Result<ExitCode, Error> {
     if server.json {
         print(&found.locks.iter().map(json).collect::<String>());
     } else if found.locks.is_empty() {
-        let (pattern, strings) = (&options.pattern, found.strings);
-        let is_glob = pattern.contains(['*', '?', '[']);
+        let (pattern, strings) = (Shown(&options.pattern), found.strings);
+        let is_glob = options.pattern.contains(['*', '?', '[']);
         let hint =
             if is_glob { String::new() } else { format!("; for a prefix, write `{pattern}:*`") };
         eprintln!("no lock is held among {strings} strings{hint}");

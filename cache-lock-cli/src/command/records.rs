@@ -9,7 +9,7 @@ use cache_lock::{
 use serde::Serialize;
 
 use super::client::{Target, ask, command};
-use crate::error::Error;
+use crate::{error::Error, shown::Shown};
 
 /// How many keys one request looks at: a millisecond or two of the server's time, in which it does nothing else.
 const BATCH: u64 = 250;
@@ -61,13 +61,18 @@ impl From<Owner<'_>> for Process {
 
 impl fmt::Display for Process {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (process {})", self.host, self.process)
+        write!(f, "{} (process {})", Shown(&self.host), self.process)
     }
 }
 
 impl Lease {
     pub(super) fn remaining(&self) -> Option<Duration> {
         self.remaining_ms.map(Duration::from_millis)
+    }
+
+    /// A warning about a string that this library has not written.
+    pub(super) fn doubt(&self) -> Option<&'static str> {
+        self.holder.is_none().then_some("This key may not be a lock: cache-lock has not written it, and releasing it deletes its value.\n")
     }
 
     /// The holder, for a sentence.

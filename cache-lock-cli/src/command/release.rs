@@ -91,7 +91,8 @@ fn confirmed(key: &str, lease: &Lease) -> Result<bool, Error> {
     if !io::stdin().is_terminal() {
         return Err(Error::NoTerminal);
     }
-    eprint!("{} is held by {}. Take it away? [y/N] ", Shown(key), lease.held_by());
+    let doubt = lease.doubt().unwrap_or_default();
+    eprint!("{doubt}{} is held by {}. Take it away? [y/N] ", Shown(key), lease.held_by());
     let mut answer = String::new();
     let read = io::stdin().read_line(&mut answer);
     Ok(read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes"))

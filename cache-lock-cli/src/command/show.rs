@@ -72,7 +72,8 @@ fn described(lock: &LockRecords) -> String {
     }
     let state = if lock.lease.is_some() { "held" } else { "free" };
     let endless = lock.lease.as_ref().is_some_and(|lease| lease.remaining_ms.is_none());
-    let advice = if endless { ENDLESS } else { "" };
+    let advice =
+        lock.lease.as_ref().and_then(Lease::doubt).unwrap_or(if endless { ENDLESS } else { "" });
     format!("{key} is {state}\n{}{advice}", aligned(&lines))
 }
 

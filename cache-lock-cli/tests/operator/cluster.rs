@@ -36,6 +36,14 @@ async fn commands_cover_all_primaries_also_while_a_slot_migrates() {
 fn doctor_checks_each_node() {
     let cluster = Cluster::with(3, 1, || RedisServer::builder().user("app", "word", "~* &* +@all"));
     let [first, second, _, replica, ..] = cluster.nodes() else { panic!("there are six") };
+    // A replica is listed once it has replicated something.
+    for (primary, key) in cluster.primaries().into_iter().zip(cluster.key_on_each_primary("data")) {
+        primary.cli(&["SET", &key, "1"]);
+    }
+    let is_listed = |node: &RedisServer| {
+        first.cli(&["CLUSTER", "SLOTS"]).contains(&node.cli(&["CLUSTER", "MYID"]))
+    };
+    wait_until("all nodes are listed", || cluster.nodes().iter().all(is_listed));
     second.cli(&["ACL", "SETUSER", "app", "-del"]);
     replica.cli(&["CONFIG", "SET", "maxmemory", "100mb"]);
     replica.cli(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod doctor;
+mod input;
 mod ls;
 mod release;
 mod show;

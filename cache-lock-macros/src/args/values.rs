@@ -71,6 +71,10 @@ pub(super) fn template_literal(input: ParseStream<'_>) -> syn::Result<LitStr> {
     let expected = "expected string literal, such as `key = \"{id}\"`";
     let written = expression("key", input, expected)?;
     let message = match field_path(&written) {
+        _ if matches!(written, Expr::Array(_)) => {
+            let values = unspaced(written.to_token_stream()).replace(',', ", ");
+            format!("`key` names a single lock; write `keys = {values}` for several")
+        }
         Some(path) => format!("expected string literal; write `key = \"{{{path}}}\"`"),
         None => match formatted(&written) {
             Some(template) => format!(
@@ -121,7 +125,7 @@ pub(super) fn time(
 ) -> syn::Result<Time> {
     let expected = || {
         format!(
-            "expected a duration: a string such as \"2s\", an integer for milliseconds, or the path of a `const` of type `Duration`; write `{name} = \"2s\"`"
+            "expected a duration: a string such as \"2s\", an integer for milliseconds, or the path of a `const` of type `Duration`; write `{name} = \"2s\"`, or pass a value that is known only at run time in `options = ..`"
         )
     };
     // `-` comes before the literals, since syn reads `-1` as a literal.
@@ -165,7 +169,8 @@ fn literal_time(
     let millis = match literal {
         Lit::Str(text) => duration::parse(name, &text.value()),
         Lit::Int(int) if int.suffix().is_empty() => match int.base10_parse() {
-            Ok(millis @ 1..BARE_MIN) => {
+            // A job is held for minutes or hours, and other schedulers count seconds.
+            Ok(millis @ 1..) if millis < BARE_MIN || name == "hold_at_least" => {
                 let message = duration::bare(name, millis);
                 if duration::check(name, millis).is_err() {
                     return Err(syn::Error::new(literal.span(), message));
@@ -180,7 +185,7 @@ fn literal_time(
             Err(format!("a duration with a unit needs quotes; write {spelling}"))
         }),
         Lit::Float(_) => Err(format!(
-            "a float is not a duration; write a string such as `{name} = \"2500ms\"`, or an integer for milliseconds"
+            "a float is not a duration; write a string such as `{name} = \"2.5s\"`, or an integer for milliseconds"
         )),
         _ => Err(expected()),
     };

@@ -301,7 +301,7 @@ impl UnfencedGuard {
         let started = Instant::now();
         if started + duration > lease.last_end() {
             let limit = "it would exceed `max_hold`";
-            return Err(LockError::InvalidOption { option: "extend", value: duration, limit });
+            return Err(LockError::invalid_option("extend", duration, limit));
         }
         let give_up = self.manager.attempt_end(started, lease.settings.expire);
         let (key, token) = (lease.key.clone(), lease.owner.clone());

@@ -1,6 +1,13 @@
 //! Locks that go from one process to another: a ticket names the lock, and the process that gets it adopts the lock.
 
-use std::{fmt, slice, str::FromStr, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    hash::{Hash, Hasher},
+    slice,
+    str::FromStr,
+    sync::Arc,
+    time::Duration,
+};
 
 use super::{
     acquire,
@@ -12,13 +19,16 @@ use crate::{
     types::{
         error::{LockError, LostReason},
         fence::Numbers,
-        key::LockKey,
+        key::{LockKey, MAX_LEN},
         options::LockOptions,
         owner::may_have_ticket,
         waiter::Waiter,
     },
     util::clock::Instant,
 };
+
+/// No record is longer, and no key with the whitespace behind it.
+const LONGEST: (usize, usize) = (256, MAX_LEN + 64);
 
 /// A ticket that transfers a held lock to another process.
 ///
@@ -27,9 +37,11 @@ use crate::{
 /// `serde` feature it also serializes as a string.
 ///
 /// The first process that adopts the ticket gets the lock, so keep the ticket as secret as the job.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug)]
 pub struct LockTicket {
     key: LockKey,
+    /// The key with the whitespace that followed it in the text, in case that is a part of it.
+    untrimmed: Option<LockKey>,
     /// The record that keeps the lock.
     record: Arc<str>,
 }
@@ -42,25 +54,47 @@ impl LockTicket {
     }
 }
 
+impl PartialEq for LockTicket {
+    fn eq(&self, other: &Self) -> bool {
+        self.record == other.record && self.key.as_str().trim_end() == other.key.as_str().trim_end()
+    }
+}
+
+impl Eq for LockTicket {}
+
+impl Hash for LockTicket {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.record.hash(state);
+    }
+}
+
 impl fmt::Display for LockTicket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // A record has no space.
-        write!(f, "{} {}", self.record, self.key)
+        write!(f, "{} {}", self.record, self.untrimmed.as_ref().unwrap_or(&self.key))
     }
 }
 
 impl FromStr for LockTicket {
     type Err = LockError;
 
+    /// Whitespace around the ticket does no harm.
+    ///
     /// # Errors
     /// [`LockError::InvalidTicket`] if the string is not a ticket.
     fn from_str(text: &str) -> Result<Self, LockError> {
-        let (record, key) = text.split_once(' ').ok_or(LockError::InvalidTicket)?;
-        let key = LockKey::new(key);
-        if !may_have_ticket(record) || key.validate().is_err() {
-            return Err(LockError::InvalidTicket);
-        }
-        Ok(Self { key, record: record.into() })
+        let text = text.trim_start_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
+        let is_record = |(record, key): &(&str, &str)| {
+            record.len() <= LONGEST.0 && key.len() <= LONGEST.1 && may_have_ticket(record)
+        };
+        let (record, written) =
+            text.split_once(' ').filter(is_record).ok_or(LockError::InvalidTicket)?;
+        let mut keys = [written.trim_end(), written]
+            .map(LockKey::new)
+            .into_iter()
+            .filter(|key| key.validate().is_ok());
+        let key = keys.next().ok_or(LockError::InvalidTicket)?;
+        Ok(Self { untrimmed: keys.find(|untrimmed| *untrimmed != key), key, record: record.into() })
     }
 }
 
@@ -121,6 +155,7 @@ impl LockGuard {
             // After a broken connection the adoption finds out.
             (ReleaseOutcome::Released | ReleaseOutcome::Unknown, true) => Ok(LockTicket {
                 key: lease.key.clone(),
+                untrimmed: None,
                 record: lease.owner.kept(&lease.key, until).into(),
             }),
             (_, in_time) => {
@@ -150,7 +185,25 @@ impl LockManager {
         ticket: &LockTicket,
         options: &LockOptions,
     ) -> Result<LockGuard, LockError> {
-        let (core, LockTicket { key, record }) = (self.core(), ticket);
+        let LockTicket { key, untrimmed, record } = ticket;
+        match (self.adopt_key(key, record, options).await, untrimmed) {
+            (Err(LockError::Lost { reason: LostReason::TicketOver, .. }), Some(untrimmed)) => {
+                let over = LockError::Lost { key: key.clone(), reason: LostReason::TicketOver };
+                Box::pin(self.adopt_key(untrimmed, record, options))
+                    .await
+                    .map_err(|error| if error.is_lost() { over } else { error })
+            }
+            (adopted, _) => adopted,
+        }
+    }
+
+    async fn adopt_key(
+        &self,
+        key: &LockKey,
+        record: &Arc<str>,
+        options: &LockOptions,
+    ) -> Result<LockGuard, LockError> {
+        let core = self.core();
         let mut settings = acquire::settings(core, key, options, true)?;
         (settings.retain, settings.hold_at_least) = (Duration::ZERO, Duration::ZERO);
         let enclosing = acquire::enclosing(core, slice::from_ref(key), Duration::ZERO)?;

@@ -37,6 +37,7 @@ use crate::{
     },
     util::{
         clock::Instant,
+        log,
         signal::wake_all,
         timer_queue::{TimerId, TimerQueue},
         unharmed::unharmed,
@@ -222,9 +223,14 @@ impl KeyQueues {
     /// The record of a lease is gone. By now its tenure may have other leases, which are lost as well.
     pub(crate) fn gone(self: &Arc<Self>, lease: &Lease) {
         lease.lose(LostReason::Gone);
-        let Some(entry) = self.keys.get(&lease.key) else { return };
+        self.record_is_gone(&lease.key, &lease.owner);
+    }
+
+    /// Ends all leases under a token.
+    pub(crate) fn record_is_gone(self: &Arc<Self>, key: &LockKey, token: &OwnerToken) {
+        let Some(entry) = self.keys.get(key) else { return };
         // Outside of the key's lock: a loss runs wakers and the log.
-        for lease in self.at(&entry, |machine| machine.gone(&lease.owner)) {
+        for lease in self.at(&entry, |machine| machine.gone(token)) {
             lease.lose(LostReason::Gone);
         }
         self.at(&entry, |machine| machine.go_on_after_loss());
@@ -364,6 +370,9 @@ impl KeyQueues {
         }
         if let Some(event) = effects.lease_event {
             self.counts.lease_event(&entry.key, event);
+        }
+        if let Some(error) = effects.outage {
+            log::warn!(key = %entry.key, %error, "lock not acquired yet; waiting for the server");
         }
         if let Some(request) = effects.release {
             self.release_in_background(entry, request);

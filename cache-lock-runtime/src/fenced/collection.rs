@@ -2,19 +2,11 @@
 
 use std::fmt;
 
-use bson_2 as bson;
-use mongodb::{
-    Collection,
-    bson::{Document, doc},
-    error::{ErrorKind, WriteFailure},
-    options::ReturnDocument,
-};
+use mongodb::{ClientSession, Collection, bson::Document};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::FenceError;
+use super::{FenceError, FencedSession, fence::Fence};
 use crate::api::guard::LockGuard;
-
-const DUPLICATE_KEY: i32 = 11000;
 
 impl LockGuard {
     /// Wraps a collection so that a write is rejected if a newer holder of the lock has written the
@@ -24,7 +16,7 @@ impl LockGuard {
     where
         T: Send + Sync,
     {
-        FencedCollection { lock: self, collection, field: "fence" }
+        FencedCollection { lock: self, collection, field: "fence", upsert: false }
     }
 }
 
@@ -65,6 +57,10 @@ impl LockGuard {
 /// - **Fence every write.** Replacing the document by other means removes the fence field.
 /// - **A missing document has no fence.** After [`delete_one`](Self::delete_one), an older holder
 ///   can insert the document again. If that is harmful, mark the document as deleted instead.
+/// - **In a transaction, write through [`session`](Self::session).** As with the driver, any other
+///   write is outside of it: an abort does not undo that write, and it waits for a document that
+///   the transaction has written.
+/// - **A type with `deny_unknown_fields` needs a `fence` field**, such as `Option<i64>`.
 /// - **Use `WriteConcern::majority()`.** Otherwise a MongoDB failover may roll back the fence.
 ///
 /// # Lost locks
@@ -85,6 +81,7 @@ pub struct FencedCollection<'a, T: Send + Sync> {
     lock: &'a LockGuard,
     collection: &'a Collection<T>,
     field: &'a str,
+    upsert: bool,
 }
 
 impl<'a, T: Send + Sync> FencedCollection<'a, T> {
@@ -97,7 +94,37 @@ impl<'a, T: Send + Sync> FencedCollection<'a, T> {
         Self { field: name, ..self }
     }
 
-    /// Updates a document and returns the updated document.
+    /// Sets whether an update inserts a document if its filter matches none.
+    ///
+    /// A stale holder gets [`FenceError::Stale`]. As with the driver, the filter needs a unique
+    /// index, or two holders may both insert. An insert takes three requests. Default: `false`.
+    #[must_use]
+    pub fn upsert(self, upsert: bool) -> Self {
+        Self { upsert, ..self }
+    }
+
+    /// Writes in a session, and so in its transaction.
+    ///
+    /// ```
+    /// use cache_lock::{FenceError, LockGuard};
+    /// use mongodb::{Collection, bson::{Document, doc}};
+    ///
+    /// async fn sell(lock: &LockGuard, items: &Collection<Document>, orders: &Collection<Document>)
+    /// -> Result<(), FenceError> {
+    ///     let mut session = items.client().start_session().await?;
+    ///     session.start_transaction().await?;
+    ///     let (item, sold) = (doc! { "_id": 7 }, doc! { "$inc": { "stock": -1 } });
+    ///     // An error drops the session, which aborts the transaction.
+    ///     lock.fenced(items).session(&mut session).update_one(item, sold).await?;
+    ///     orders.insert_one(doc! { "item": 7 }).session(&mut session).await?;
+    ///     Ok(session.commit_transaction().await?)
+    /// }
+    /// ```
+    pub fn session<'s>(&'s self, session: &'s mut ClientSession) -> FencedSession<'s, T> {
+        self.writer(Some(session))
+    }
+
+    /// Updates a document and returns the updated document. The driver's method returns the old one.
     ///
     /// Use it as the first write after acquiring the lock. The update `doc! {}` only raises the
     /// fence.
@@ -116,16 +143,10 @@ impl<'a, T: Send + Sync> FencedCollection<'a, T> {
     where
         T: DeserializeOwned,
     {
-        let update = self.raise(update)?;
-        let found = self.collection.find_one_and_update(self.unless_stale(&filter), update);
-        let found = found.return_document(ReturnDocument::After).await?;
-        if found.is_none() {
-            self.check_stale(filter).await?;
-        }
-        Ok(found)
+        self.writer(None).find_one_and_update(filter, update).await
     }
 
-    /// Updates a document, and returns whether the filter matched one.
+    /// Updates a document, and returns whether the filter matched one or one was inserted.
     ///
     /// Pipeline updates are not supported. Fence them yourself with [`LockGuard::token`].
     ///
@@ -136,12 +157,7 @@ impl<'a, T: Send + Sync> FencedCollection<'a, T> {
     /// # Cancel safety
     /// See the [collection](Self#cancel-safety).
     pub async fn update_one(&self, filter: Document, update: Document) -> Result<bool, FenceError> {
-        let update = self.raise(update)?;
-        let updated = self.collection.update_one(self.unless_stale(&filter), update).await?;
-        if updated.matched_count == 0 {
-            self.check_stale(filter).await?;
-        }
-        Ok(updated.matched_count > 0)
+        self.writer(None).update_one(filter, update).await
     }
 
     /// Inserts a document with the holder's token as its fence.
@@ -161,25 +177,7 @@ impl<'a, T: Send + Sync> FencedCollection<'a, T> {
     where
         T: Serialize,
     {
-        if self.field.contains('.') {
-            let problem = "the fence field is nested in another field; use a top-level field";
-            return Err(FenceError::unfenceable(problem));
-        }
-        let mut document = to_document(document)?;
-        let Some(id) = document.get("_id").cloned() else {
-            let problem =
-                "the document has no `_id`; set an `_id` that is the same for every holder";
-            return Err(FenceError::unfenceable(problem));
-        };
-        document.insert(self.field, self.token());
-        match self.collection.clone_with_type().insert_one(document).await {
-            Ok(_) => Ok(true),
-            Err(error) if is_duplicate_key(&error) => {
-                self.check_stale(doc! { "_id": id }).await?;
-                Ok(false)
-            }
-            Err(error) => Err(error.into()),
-        }
+        self.writer(None).insert_one(document).await
     }
 
     /// Deletes a document together with its fence, and returns whether the filter matched one.
@@ -190,64 +188,12 @@ impl<'a, T: Send + Sync> FencedCollection<'a, T> {
     /// # Cancel safety
     /// See the [collection](Self#cancel-safety).
     pub async fn delete_one(&self, filter: Document) -> Result<bool, FenceError> {
-        let deleted = self.collection.delete_one(self.unless_stale(&filter)).await?;
-        if deleted.deleted_count == 0 {
-            self.check_stale(filter).await?;
-        }
-        Ok(deleted.deleted_count > 0)
+        self.writer(None).delete_one(filter).await
     }
 
-    fn token(&self) -> i64 {
-        self.lock.token().as_i64()
-    }
-
-    /// What holds for a document that no newer holder has written: one of these.
-    fn not_newer(&self) -> Vec<Document> {
-        vec![doc! { self.field: { "$lte": self.token() } }, doc! { self.field: null }]
-    }
-
-    fn unless_stale(&self, filter: &Document) -> Document {
-        // Beside the filter and not in it, as that may have the same operators and the fence's field.
-        doc! { "$and": [filter.clone(), { "$or": self.not_newer() }] }
-    }
-
-    fn raise(&self, mut update: Document) -> Result<Document, FenceError> {
-        for (operator, fields) in &update {
-            let fields = fields.as_document().filter(|_| operator.starts_with('$'));
-            let Some(fields) = fields else {
-                let problem =
-                    "a replacement would remove the fence field; update the fields with `$set`";
-                return Err(FenceError::unfenceable(problem));
-            };
-            if fields.contains_key(self.field) {
-                let problem = "the update writes the fence field; leave that field out";
-                return Err(FenceError::unfenceable(problem));
-            }
-        }
-        match update.get_document_mut("$set") {
-            Ok(set) => set.insert(self.field, self.token()),
-            Err(_) => update.insert("$set", doc! { self.field: self.token() }),
-        };
-        Ok(update)
-    }
-
-    /// After a write that has found no document: fails if a newer holder has written it.
-    async fn check_stale(&self, mut filter: Document) -> Result<(), FenceError> {
-        // The newer holder may have changed all fields but the `_id`.
-        let which = match filter.remove("_id") {
-            Some(id) => doc! { "_id": id },
-            None => {
-                filter.remove(self.field);
-                filter
-            }
-        };
-        let newer = doc! { "$and": [which, { "$nor": self.not_newer() }] };
-        // A write that changes nothing, since a read may go to a replica that lags behind.
-        let nothing = doc! { "$max": { self.field: self.token() } };
-        if self.collection.update_one(newer, nothing).await?.matched_count == 0 {
-            return Ok(());
-        }
-        Err(FenceError::stale(self.lock))
+    fn writer<'s>(&'s self, session: Option<&'s mut ClientSession>) -> FencedSession<'s, T> {
+        let Self { lock, collection, field, upsert } = *self;
+        FencedSession { fence: Fence { lock, field }, collection, upsert, session }
     }
 }
 
@@ -260,18 +206,4 @@ impl<T: Send + Sync> fmt::Debug for FencedCollection<'_, T> {
             .field("field", &self.field)
             .finish()
     }
-}
-
-/// The document as the driver's `insert_one` writes it. The driver's own bson is version 2 or 3, whose functions differ
-/// in their names; both read these bytes.
-fn to_document<T: Serialize>(value: &T) -> Result<Document, FenceError> {
-    let bytes = bson::to_vec(value).map_err(FenceError::unfenceable)?;
-    Document::from_reader(bytes.as_slice()).map_err(FenceError::unfenceable)
-}
-
-fn is_duplicate_key(error: &mongodb::error::Error) -> bool {
-    matches!(
-        error.kind.as_ref(),
-        ErrorKind::Write(WriteFailure::WriteError(write)) if write.code == DUPLICATE_KEY
-    )
 }

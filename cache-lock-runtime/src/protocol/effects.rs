@@ -7,7 +7,7 @@ use super::{
     messages::{AcquireRequest, ReleaseRequest},
 };
 use crate::{
-    types::{key::LockKey, lease::attempt, owner::TokenSource},
+    types::{error::BackendError, key::LockKey, lease::attempt, owner::TokenSource},
     util::clock::Instant,
 };
 
@@ -58,6 +58,8 @@ pub(crate) struct Effects {
     /// Waiters that have news.
     pub(crate) wake: Vec<Waker>,
     pub(crate) lease_event: Option<LeaseEvent>,
+    /// The first failure of an outage that a caller waits out.
+    pub(crate) outage: Option<Box<BackendError>>,
 }
 
 impl Effects {

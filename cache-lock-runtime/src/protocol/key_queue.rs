@@ -14,6 +14,8 @@ pub(crate) struct KeyQueue {
     /// When the manager learned that reason.
     pub(super) refused_at: Instant,
     pub(super) backoff: Backoff,
+    /// The outage that fails the requests has been reported.
+    pub(super) has_reported_outage: bool,
     /// When the last record runs out of a token that the queue holds, has held or asks under. Tokens
     /// whose requests were not answered belong to the store, which has their times.
     pub(super) lasts: Instant,
@@ -31,6 +33,7 @@ impl KeyQueue {
             refusal: None,
             refused_at: lasts,
             backoff,
+            has_reported_outage: false,
             lasts,
             adopted: None,
         }
@@ -39,7 +42,7 @@ impl KeyQueue {
     /// Resets an idle queue for another key.
     pub(crate) fn reset(&mut self) {
         debug_assert!(self.is_idle() && !self.has_waiters());
-        self.refusal = None;
+        (self.refusal, self.has_reported_outage) = (None, false);
         self.backoff.reset();
         self.lasts = Instant::from_nanos(0);
     }

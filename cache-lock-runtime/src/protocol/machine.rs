@@ -131,6 +131,7 @@ impl Machine<'_> {
             }
         };
         let now = self.env.now;
+        self.queue.has_reported_outage &= answer.is_err();
         match answer {
             Ok(AcquireResponse::Got { numbers, sent_at, others }) => {
                 // Between two of its sections a lease that may be retained is hardly ever free.
@@ -209,6 +210,12 @@ impl Machine<'_> {
             return;
         }
         let patient = error.is_transient();
+        // A caller without a timeout, such as a candidate for leadership, would never report the failure.
+        let waits_for_ever =
+            self.queue.waiters.front().is_some_and(|front| front.end == Instant::FAR);
+        if patient && waits_for_ever && !mem::replace(&mut self.queue.has_reported_outage, true) {
+            self.effects.outage = Some(Box::new(error.clone()));
+        }
         let refusal = Refusal::Backend(error);
         if !patient {
             self.refuse_all(&refusal);

@@ -288,7 +288,7 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Kind<T> for Recorded {
             ("stale", stale, Duration::ZERO, "it must be at most 365 days"),
         ] {
             if value < least || value > LONGEST {
-                return Err(LockError::InvalidOption { option, value, limit });
+                return Err(LockError::invalid_option(option, value, limit));
             }
         }
         let record = Some(ValueRecord::json(ttl, stale, max_size));

@@ -109,6 +109,8 @@ pub enum LockError {
         value: Duration,
         /// The rule that the value breaks.
         limit: &'static str,
+        /// The prefix, if the option was passed to `options_for`.
+        prefix: Option<Arc<String>>,
     },
 
     /// The key is invalid.
@@ -160,6 +162,14 @@ pub enum LockError {
 }
 
 impl LockError {
+    pub(crate) fn invalid_option(
+        option: &'static str,
+        value: Duration,
+        limit: &'static str,
+    ) -> Self {
+        Self::InvalidOption { option, value, limit, prefix: None }
+    }
+
     pub(crate) fn backend(key: &LockKey, waited: Duration, source: BackendError) -> Self {
         Self::Backend { key: key.clone(), waited, source: source.into() }
     }

@@ -1,6 +1,6 @@
 //! Fencing tokens.
 
-use std::fmt;
+use std::{fmt, str::FromStr};
 
 /// An integer that is greater for each acquisition of a key than for all earlier ones.
 ///
@@ -23,6 +23,9 @@ use std::fmt;
 ///
 /// Tokens start from the server's clock in microseconds, so they keep increasing after the server
 /// loses its data. They stay below 2^53, so JSON and JavaScript clients represent them exactly.
+///
+/// To get a token back from its integer, use `try_from`, or `parse` on text such as the variable
+/// `CACHE_LOCK_TOKEN`.
 ///
 /// Martin Kleppmann describes fencing tokens in *How to do distributed locking* (2016). Burrows
 /// calls them "sequencers" in *The Chubby lock service* (2006).
@@ -72,6 +75,29 @@ impl Numbers {
 impl fmt::Display for FencingToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
+    }
+}
+
+/// The error for an integer or text that is not a [`FencingToken`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a fencing token is an integer from 1 to 2^53 - 1, as `FencingToken::as_i64` returns it")]
+#[non_exhaustive]
+pub struct InvalidFencingToken;
+
+impl TryFrom<i64> for FencingToken {
+    type Error = InvalidFencingToken;
+
+    fn try_from(number: i64) -> Result<Self, InvalidFencingToken> {
+        (1..1 << 53).contains(&number).then_some(Self(number)).ok_or(InvalidFencingToken)
+    }
+}
+
+impl FromStr for FencingToken {
+    type Err = InvalidFencingToken;
+
+    /// Ignores whitespace around the integer.
+    fn from_str(text: &str) -> Result<Self, InvalidFencingToken> {
+        text.trim().parse::<i64>().map_err(|_| InvalidFencingToken)?.try_into()
     }
 }
 

@@ -1,11 +1,12 @@
 //! How one lock is taken and held.
 
 #[cfg(feature = "serde")]
-mod configured;
+pub(crate) mod configured;
 
 use std::{collections::HashMap, iter, time::Duration};
 
 use super::{error::LockError, key::LockKey};
+use crate::util::log;
 
 /// The shortest lease. A shorter one would not outlive a round trip to a busy server.
 pub(crate) const MIN_EXPIRE: Duration = Duration::from_millis(100);
@@ -226,7 +227,7 @@ impl LockOptions {
             } else {
                 return Ok(settings);
             };
-            return Err(LockError::InvalidOption { option: "max_hold", value: max_hold, limit });
+            return Err(LockError::invalid_option("max_hold", max_hold, limit));
         }
         Ok(settings)
     }
@@ -246,7 +247,7 @@ pub(crate) fn check_lease(option: &'static str, value: Duration) -> Result<(), L
     } else {
         return Ok(());
     };
-    Err(LockError::InvalidOption { option, value, limit })
+    Err(LockError::invalid_option(option, value, limit))
 }
 
 /// Whether a lease of this length may be retained for this time.
@@ -258,7 +259,7 @@ pub(crate) fn check_retain(value: Duration, expire: Duration) -> Result<Duration
     } else {
         return Ok(value);
     };
-    Err(LockError::InvalidOption { option: "retain", value, limit })
+    Err(LockError::invalid_option("retain", value, limit))
 }
 
 /// Whether a lock may be kept for this time.
@@ -270,7 +271,7 @@ fn check_hold_at_least(value: Duration, retain: Option<Duration>) -> Result<(), 
     } else {
         return Ok(());
     };
-    Err(LockError::InvalidOption { option: "hold_at_least", value, limit })
+    Err(LockError::invalid_option("hold_at_least", value, limit))
 }
 
 /// What happens to a body whose lease is lost.
@@ -301,7 +302,17 @@ impl PrefixOptions {
             if let Err(problem) = key.validate() {
                 return Err(LockError::InvalidKey { key, problem });
             }
-            options.resolve(defaults, true)?;
+            options.resolve(defaults, true).map_err(|mut error| {
+                if let LockError::InvalidOption { prefix: named, .. } = &mut error {
+                    *named = Some(prefix.clone().into());
+                }
+                error
+            })?;
+            if let Some(meant) = without_pattern(prefix) {
+                log::warn!(%prefix,
+                    "`options_for` takes a literal prefix instead of a pattern or template; write `options_for({meant:?}, ..)`"
+                );
+            }
         }
         Ok(())
     }
@@ -316,6 +327,16 @@ impl PrefixOptions {
         let mut prefixes = iter::once(text.len()).chain(ends).map(|end| &text[..end]);
         prefixes.find_map(|prefix| self.0.get(prefix)).map_or(*options, |more| options.or(more))
     }
+}
+
+/// The part of a prefix before its `*` or placeholder, if it has one. Braces at the very start are a hash tag.
+fn without_pattern(prefix: &str) -> Option<&str> {
+    let end = prefix.find('*').into_iter().chain(prefix.find(":{")).min()?;
+    Some(
+        Some(prefix[..end].trim_end_matches(':'))
+            .filter(|meant| !meant.is_empty())
+            .unwrap_or("room"),
+    )
 }
 
 /// What a manager says where the options do not.

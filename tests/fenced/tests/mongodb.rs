@@ -365,3 +365,112 @@ async fn body_under_attribute_writes_through_fence() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn upsert_inserts_updates_and_rejects_a_stale_holder() {
+    in_database(async |database| {
+        let items = database.collection::<Document>("items");
+        let [older, newer] = holders().await;
+        let (late, current) =
+            (older.fenced(&items).upsert(true), newer.fenced(&items).upsert(true));
+        // The second filter has no unique index, so a plain upsert would insert a second document.
+        for which in [doc! { "_id": 7 }, doc! { "name": "pen" }] {
+            assert!(late.update_one(which.clone(), set(1)).await.expect("it inserts"));
+            let updated =
+                current.find_one_and_update(which.clone(), set(2)).await.expect("it is newer");
+            assert_eq!(updated.expect("it exists").get_i32("stock"), Ok(2));
+            assert_stale(late.update_one(which.clone(), set(3)).await, &older);
+            assert_stale(late.find_one_and_update(which.clone(), set(3)).await, &older);
+            assert_eq!(items.count_documents(which).await.expect("it answers"), 1);
+        }
+        let inserted =
+            current.find_one_and_update(doc! { "_id": 8 }, set(5)).await.expect("it inserts");
+        assert_eq!(inserted, Some(doc! { "_id": 8, "fence": newer.token().as_i64(), "stock": 5 }));
+        let error = current
+            .update_one(doc! { "_id": 8, "stock": 0 }, doc! {})
+            .await
+            .expect_err("the `_id` is taken");
+        assert!(error.to_string().contains("E11000"), "{error}");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn writes_belong_to_their_transaction() {
+    let Some(server) = MongoServer::member() else { return eprintln!("transactions need mongod") };
+    let client = Client::with_uri_str(format!("{}/?directConnection=true", server.uri()))
+        .await
+        .expect("it is a URI");
+    let admin = client.database("admin");
+    admin.run_command(doc! { "replSetInitiate": {} }).await.expect("it is a member");
+    while admin
+        .run_command(doc! { "hello": 1 })
+        .await
+        .expect("it answers")
+        .get_bool("isWritablePrimary")
+        != Ok(true)
+    {
+        tokio::task::yield_now().await;
+    }
+    let items = client.database("shop").collection::<Item>("items");
+    items.insert_one(ITEM).await.expect("it answers");
+    let mut session = client.start_session().await.expect("it answers");
+    let ([older, newer], which) = (holders().await, || doc! { "_id": ITEM.id });
+    let fenced = newer.fenced(&items).upsert(true);
+
+    for commits in [false, true] {
+        session.start_transaction().await.expect("it is a replica set");
+        // A write outside the transaction would wait for this one.
+        items.update_one(which(), set(30)).session(&mut session).await.expect("it answers");
+        let mut writer = fenced.session(&mut session);
+        let seen = writer.find_one_and_update(which(), doc! {}).await.expect("it is the newest");
+        assert_eq!(seen.map(|item| item.stock), Some(30));
+        assert!(writer.update_one(which(), set(29)).await.expect("it is the newest"));
+        assert!(
+            !writer.insert_one(&ITEM).await.expect("a duplicate does not abort the transaction")
+        );
+        assert!(writer.insert_one(&Item { id: 8, ..ITEM }).await.expect("it is new"));
+        assert!(writer.update_one(doc! { "_id": 9 }, set(1)).await.expect("it inserts"));
+        assert!(writer.delete_one(doc! { "_id": 8 }).await.expect("it is there"));
+        let ended = if commits {
+            session.commit_transaction().await
+        } else {
+            session.abort_transaction().await
+        };
+        ended.expect("it answers");
+        let (stock, count) =
+            (raw(&items).await.get_i32("stock"), items.count_documents(doc! {}).await);
+        assert_eq!(
+            (stock, count.expect("it answers")),
+            if commits { (Ok(29), 2) } else { (Ok(ITEM.stock), 1) }
+        );
+    }
+
+    session.start_transaction().await.expect("it is a replica set");
+    let fenced = older.fenced(&items).upsert(true);
+    let mut late = fenced.session(&mut session);
+    assert_stale(late.update_one(which(), set(0)).await, &older);
+    assert_stale(late.find_one_and_update(which(), set(0)).await, &older);
+    assert_stale(late.insert_one(&ITEM).await, &older);
+    assert_stale(late.delete_one(which()).await, &older);
+    session.commit_transaction().await.expect("it is still open");
+    assert_eq!(raw(&items).await.get_i32("stock"), Ok(29));
+}
+
+/// The filter of docs/fencing.md.
+#[tokio::test]
+async fn filter_for_other_drivers_matches_a_document_without_a_fence() {
+    let page = include_str!("../../../docs/fencing.md");
+    assert!(page.contains("{ _id: id, $or: [{ fence: { $lte: token } }, { fence: null }] }"));
+    in_database(async |database| {
+        let items = database.collection::<Item>("items");
+        items.insert_one(ITEM).await.expect("it answers");
+        for (token, matches) in [(5, 1), (5, 1), (4, 0), (6, 1)] {
+            let filter =
+                doc! { "_id": ITEM.id, "$or": [{ "fence": { "$lte": token } }, { "fence": null }] };
+            let updated = items.update_one(filter, doc! { "$set": { "fence": token } }).await;
+            assert_eq!(updated.expect("it answers").matched_count, matches);
+        }
+    })
+    .await;
+}

@@ -46,9 +46,25 @@ impl MongoServer {
     /// When the machine cannot run a server.
     #[must_use]
     pub fn private() -> Self {
+        Self::with(&[])
+    }
+
+    /// The only member of a replica set, which the test has to initiate. `None` if there is only the stand-in.
+    ///
+    /// # Panics
+    /// When the machine cannot run a server.
+    #[must_use]
+    pub fn member() -> Option<Self> {
+        let server = Self::with(&["--replSet", "test"]);
+        let is_real =
+            server._private.as_ref().is_some_and(|(_, dir)| dir.join("mongod.log").exists());
+        is_real.then_some(server)
+    }
+
+    fn with(options: &[&str]) -> Self {
         let dir = TempDir::new("mongodb");
         let mut command = Command::new(SCRIPT);
-        command.arg(dir.path());
+        command.arg(dir.path()).args(options);
         let mut process = Process::spawn(command, dir.path());
         let mut uri = String::new();
         wait_until("MongoDB listens", || {

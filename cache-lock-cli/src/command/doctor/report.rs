@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::problem::{Problem, Severity};
-use crate::command::text::aligned;
+use crate::command::text::{Shown, aligned};
 
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
@@ -102,13 +102,13 @@ impl Report {
     pub(super) fn text(&self) -> String {
         let mut text = format!("{}\n\n", self.server);
         for Finding { severity, problem, fact, advice } in &self.findings {
-            let _ = writeln!(text, "{severity}: {fact} [{problem}]\n  {advice}");
+            let _ = writeln!(text, "{severity}: {} [{problem}]\n  {advice}", Shown(fact));
         }
         if self.findings.is_empty() {
             text += "no problem was found\n";
         }
         for Unseen { what, why } in &self.unseen {
-            let _ = writeln!(text, "not checked: {what} ({why})");
+            let _ = writeln!(text, "not checked: {what} ({})", Shown(why));
         }
         text += &listed(&self.figures);
         for (node, figures) in &self.nodes {

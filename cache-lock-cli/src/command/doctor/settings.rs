@@ -26,8 +26,8 @@ pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
     if let Err(error) = settings(server, report).await {
         report.miss("appendfsync and busy-reply-threshold, by CONFIG GET", error);
     }
-    match ask::<Vec<SlowCommand>>(server, command(&["SLOWLOG", "GET", LAST])).await {
-        Ok(slow) => slow_commands(&slow, report),
+    match ask::<Vec<Value>>(server, command(&["SLOWLOG", "GET", LAST])).await {
+        Ok(slow) => slow_commands(&slow.iter().filter_map(read_slow).collect::<Vec<_>>(), report),
         Err(error) => report.miss("slow commands, by SLOWLOG", error),
     }
 }
@@ -64,16 +64,24 @@ async fn setting(server: &ServerHandle, name: &str) -> Result<Option<String>, Er
     Ok(found.remove(name))
 }
 
-/// Its number, its time in seconds, its microseconds, its arguments, and the address and name of its client.
-type SlowCommand = (u64, u64, u64, Vec<Value>, Value, Value);
+/// Its time in seconds, its microseconds, and its arguments.
+type SlowCommand<'a> = (u64, u64, &'a [Value]);
 
-fn slow_commands(slow: &[SlowCommand], report: &mut Report) {
+/// Servers differ in the fields that follow the arguments.
+fn read_slow(entry: &Value) -> Option<SlowCommand<'_>> {
+    let [_, Value::Int(time), Value::Int(microseconds), rest @ ..] = entry.as_sequence()? else {
+        return None;
+    };
+    let arguments = rest.iter().find_map(Value::as_sequence).unwrap_or_default();
+    Some((time.unsigned_abs(), microseconds.unsigned_abs(), arguments))
+}
+
+fn slow_commands(slow: &[SlowCommand<'_>], report: &mut Report) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let yesterday = now.saturating_sub(DAY).as_secs();
-    let is_slow = |command: &&SlowCommand| command.1 >= yesterday && command.2 >= SLOW;
+    let is_slow = |command: &&SlowCommand<'_>| command.0 >= yesterday && command.1 >= SLOW;
     let slow: Vec<_> = slow.iter().filter(is_slow).collect();
-    let Some((_, _, microseconds, arguments, ..)) = slow.iter().max_by_key(|command| command.2)
-    else {
+    let Some((_, microseconds, arguments)) = slow.iter().max_by_key(|command| command.1) else {
         return;
     };
     // The other arguments may be secrets.

@@ -4,7 +4,7 @@
 use std::error::Error;
 use std::{
     panic::{RefUnwindSafe, UnwindSafe},
-    sync::{Arc, atomic::AtomicBool},
+    sync::{Arc, Weak, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -122,7 +122,8 @@ impl LockManagerBuilder {
     /// Sets the options for the lock `prefix` and for all locks below it (`prefix:..`).
     ///
     /// Use it for settings that the program reads at startup. An attribute or a call can override
-    /// each option. Only the longest matching prefix applies; the options of shorter prefixes are
+    /// each option. The prefix is literal: write `room`, not `room:*` or `room:{id}`. Only the longest
+    /// matching prefix applies; the options of shorter prefixes are
     /// not merged in. A value that is out of range causes an error when the manager is built.
     ///
     /// ```
@@ -316,7 +317,7 @@ impl LockManagerBuilder {
         self.prefixes.check(&self.defaults())?;
         let between = |option, value, least, most, limit| {
             let fits = (least..=most).contains(&value);
-            if fits { Ok(()) } else { Err(LockError::InvalidOption { option, value, limit }) }
+            if fits { Ok(()) } else { Err(LockError::invalid_option(option, value, limit)) }
         };
         let (least, minute) = (Duration::from_millis(10), Duration::from_secs(60));
         let limit = "it must be from 10ms to 1min";
@@ -334,7 +335,15 @@ impl LockManagerBuilder {
 
     pub(super) fn build_in_memory(self, store: MemoryStore) -> Arc<Core> {
         let (driver, tokens) = (Arc::new(Driver::new()), Arc::new(TokenSource::local()));
-        Arc::new(self.build(Arc::new(store.of_manager()), driver, tokens))
+        Arc::new_cyclic(|core: &Weak<Core>| {
+            let core = core.clone();
+            let on_loss = Arc::new(move |key: &_, token: &_| {
+                if let Some(core) = core.upgrade() {
+                    core.queues.record_is_gone(key, token);
+                }
+            });
+            self.build(Arc::new(store.of_manager(on_loss)), driver, tokens)
+        })
     }
 
     fn defaults(&self) -> Defaults {

@@ -21,7 +21,7 @@ impl LockManager {
     ///
     /// The next leader takes over immediately if the leader stops cleanly, and after `expire` if it
     /// crashes. `options.timeout` is ignored: candidates keep waiting, even while the server is
-    /// unreachable. Each candidate sends one request per second.
+    /// unreachable, and log one warning for each outage. Each candidate sends one request per second.
     ///
     /// In a spawned task, the closure must own what it uses: clone the values and write
     /// `async move`. Otherwise rustc reports that the implementation of `Send` or `AsyncFnMut` "is
@@ -49,6 +49,8 @@ impl LockManager {
     /// # Errors
     /// The errors of [`acquire`](Self::acquire) that are not [retryable](LockError::is_retryable).
     /// After contention, a lost lock or a transient server failure, the call keeps campaigning.
+    /// After a [`shutdown`](Self::shutdown), the leader gets [`LockError::Lost`] and a candidate gets
+    /// [`LockError::ShutDown`].
     ///
     /// # Cancel safety
     /// The same as [`run`](Self::run).

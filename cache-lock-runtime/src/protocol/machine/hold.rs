@@ -76,7 +76,8 @@ impl Machine<'_> {
             }
             _ => {}
         }
-        Vec::new()
+        let adopted = self.queue.adopted.iter().filter(|tenure| tenure.token == *token);
+        adopted.flat_map(|tenure| tenure.leases()).cloned().collect()
     }
 
     /// Decides what follows a section while the tenure lasts.

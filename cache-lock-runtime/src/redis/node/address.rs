@@ -10,6 +10,8 @@ use crate::{redis::wire::cluster::Announced, types::error::BackendError};
 #[derive(Clone)]
 pub(crate) struct Address {
     pub(crate) info: ConnectionInfo,
+    /// The URL has a `%` in its user or password, which may not have been meant as an escape.
+    pub(crate) has_escapes: bool,
     #[cfg(feature = "tls-no-provider")]
     pub(super) tls: Option<Connector>,
 }
@@ -37,6 +39,7 @@ impl Address {
                 _ => None,
             },
             info,
+            has_escapes: false,
         })
     }
 

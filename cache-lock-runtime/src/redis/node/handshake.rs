@@ -145,6 +145,13 @@ impl Refusal {
                 with_tls_hint(describe(error), address)
             }
             Self::Other(error) if is_over(&error) => describe(error),
+            Self::Other(error) if error.code() == Some("WRONGPASS") && address.has_escapes => {
+                let error = greeting::refusal(error);
+                let message = format!(
+                    "{error}; a `%` in a URL begins an escape, so write a literal one as `%25`"
+                );
+                BackendError::new(error.kind(), message)
+            }
             Self::Hello(error) | Self::Other(error) => greeting::refusal(error),
         }
     }

@@ -219,13 +219,25 @@ impl Sentinels {
 
     /// The primary that a sentinel names.
     async fn ask(&self, connection: &mut Connection) -> Result<NamedPrimary, BackendError> {
-        let failed = |error| of_sentinel(error, &self.service);
+        let failed = |rule: &'static str| {
+            move |error: RedisError| match error.code() {
+                Some("NOPERM") => {
+                    let message =
+                        format!("the sentinels' user needs the ACL rule `+sentinel|{rule}`");
+                    BackendError::new(BackendErrorKind::Denied, message)
+                }
+                _ => of_sentinel(error, &self.service),
+            }
+        };
         connection.send(cmd("SENTINEL").arg("MASTER").arg(&self.service));
         // In the middle of a failover, this is already the new primary.
         connection.send(cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(&self.service));
-        let fields =
-            HashMap::<String, String>::from_redis_value(connection.reply().await.map_err(failed)?);
-        let address = <(String, u16)>::from_redis_value(connection.reply().await.map_err(failed)?);
+        let fields = HashMap::<String, String>::from_redis_value(
+            connection.reply().await.map_err(failed("master"))?,
+        );
+        let address = <(String, u16)>::from_redis_value(
+            connection.reply().await.map_err(failed("get-master-addr-by-name"))?,
+        );
         let (host, port) = address.map_err(|_| unreadable_answer())?;
         let epoch = fields.ok().and_then(|fields| fields.get("config-epoch")?.parse().ok());
         Ok(NamedPrimary { epoch: epoch.unwrap_or(0), address: self.template.at(host, port) })

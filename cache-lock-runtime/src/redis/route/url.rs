@@ -29,6 +29,7 @@ pub(crate) struct Parsed {
 
 /// Reads `redis://`, `rediss://`, `unix://`, `redis-sentinel://` and `redis-cluster://` URLs.
 pub(crate) fn parse(url: &str, settings: &RedisSettings) -> Result<Parsed, BackendError> {
+    let url = &*normalized(url);
     if let Some(why) = unescaped(url) {
         return Err(unreadable(url, why));
     }
@@ -49,7 +50,7 @@ pub(crate) fn parse(url: &str, settings: &RedisSettings) -> Result<Parsed, Backe
     }
     let (info, query) = (connection_info(url, url, settings)?, Query::of(url));
     let sharded = query.sharded().map_err(refused_url)?;
-    let address = Address::new(info, settings)?;
+    let address = address(url, info, settings)?;
     let name = address.name();
     if let Some(parameters) = query.ignored(&address.info) {
         log::warn!(
@@ -62,9 +63,22 @@ pub(crate) fn parse(url: &str, settings: &RedisSettings) -> Result<Parsed, Backe
     Ok(Parsed { endpoint, sentinels: None, seeds: Vec::new() })
 }
 
+/// Without the whitespace and quotes that a .env file leaves around it, and with its scheme in lower case.
+fn normalized(url: &str) -> String {
+    let url = url.trim();
+    let url = ['"', '\'']
+        .iter()
+        .find_map(|quote| url.strip_prefix(*quote)?.strip_suffix(*quote))
+        .unwrap_or(url);
+    match url.split_once("://") {
+        Some((scheme, rest)) => format!("{}://{rest}", scheme.to_ascii_lowercase()),
+        None => url.to_owned(),
+    }
+}
+
 /// A URL whose host and `node`s are seeds of a cluster.
 fn cluster(written: &str, url: &str, settings: &RedisSettings) -> Result<Parsed, BackendError> {
-    let address = Address::new(connection_info(written, url, settings)?, settings)?;
+    let address = address(url, connection_info(written, url, settings)?, settings)?;
     let mut seeds = vec![address.clone()];
     for (name, value) in Query::of(url).pairs() {
         match name {
@@ -98,7 +112,15 @@ fn connection_info(
     let info = url.into_connection_info().map_err(|error| {
         // Behind a dash comes the kind of the error, which is no news.
         let why = error.to_string();
-        unreadable(written, why.split("- ").next().unwrap_or_default())
+        let why = why.split("- ").next().unwrap_or_default();
+        unreadable(
+            written,
+            if why.contains("UTF-8") {
+                "a `%` in a user or password is written `%25`"
+            } else {
+                why
+            },
+        )
     })?;
     let kind =
         [SENTINEL, CLUSTER].into_iter().find(|kind| written.contains(kind)).unwrap_or_default();
@@ -115,6 +137,17 @@ fn connection_info(
     Ok(info.set_redis_settings(redis))
 }
 
+fn address(
+    url: &str,
+    info: ConnectionInfo,
+    settings: &RedisSettings,
+) -> Result<Address, BackendError> {
+    let has_escapes = url.rsplit_once('@').is_some_and(|(login, _)| login.contains('%'));
+    let mut address = Address::new(info, settings)?;
+    address.has_escapes = has_escapes;
+    Ok(address)
+}
+
 fn refused_url(why: String) -> BackendError {
     BackendError::new(BackendErrorKind::Configuration, format!("invalid URL: {why}"))
 }
@@ -126,7 +159,7 @@ const CLUSTER: &str = "-cluster://";
 const SERVER_PORT: u16 = 6379;
 const ONE_NODE: &str = "each `node` must be one `host:port`";
 const PARAMETERS: &str = "it has an unknown parameter; the parameters are `sentinelServiceName`, \
-                          `node`, `sentinelUsername`, `sentinelPassword` and `protocol`";
+                          `node`, `sentinelUsername`, `sentinelPassword`, `sentinelTls` and `protocol`";
 
 /// The service of a URL whose host and `node`s are sentinels. Their own credentials are in the query; those before
 /// the host are for the servers.
@@ -139,7 +172,7 @@ fn behind_sentinels(
     let primary = connection_info(written, url, settings)?;
     let parsed = redis::parse_redis_url(url).ok_or_else(|| refused("it is not a URL"))?;
     let (mut service, mut user, mut password) = (None, None, None);
-    let mut nodes = Vec::new();
+    let (mut nodes, mut has_tls) = (Vec::new(), true);
     if let ConnectionAddr::Tcp(host, _) | ConnectionAddr::TcpTls { host, .. } = primary.addr() {
         nodes.push((host.clone(), parsed.port().unwrap_or(SENTINEL_PORT)));
     }
@@ -148,6 +181,12 @@ fn behind_sentinels(
             "sentinelServiceName" => service = Some(value.into_owned()),
             "sentinelUsername" => user = Some(value),
             "sentinelPassword" => password = Some(value),
+            "sentinelTls" => {
+                has_tls = value
+                    .to_ascii_lowercase()
+                    .parse()
+                    .map_err(|_| refused("`sentinelTls` is `true` or `false`"))?
+            }
             "node" => {
                 let node = node(&value, SENTINEL_PORT).ok_or_else(|| refused(ONE_NODE))?;
                 if !nodes.contains(&node) {
@@ -169,9 +208,12 @@ fn behind_sentinels(
     if let Some(password) = password {
         own = own.set_password(password);
     }
-    let primary = Address::new(primary, settings)?;
-    let sentinel = |(host, port)| {
-        let mut address = primary.at(host, port);
+    let primary = address(url, primary, settings)?;
+    let sentinel = |(host, port): (String, u16)| {
+        let mut address = primary.at(host.clone(), port);
+        if !has_tls {
+            address.info = address.info.set_addr(ConnectionAddr::Tcp(host, port));
+        }
         address.info = address.info.set_redis_settings(own.clone());
         address.ignore_server_name();
         address
@@ -200,8 +242,21 @@ fn node(text: &str, default_port: u16) -> Option<(String, u16)> {
 /// A user or password in which a character stands that ends its part of a URL. The rest would be taken
 /// for something else, and shown.
 fn unescaped(url: &str) -> Option<&'static str> {
-    if url.contains('#') {
-        return Some("a `#` in a user or password is written `%23`");
+    if !url.contains("://") && url.contains(',') && url.contains('=') {
+        return Some(
+            "it is a connection string for StackExchange.Redis; write `rediss://:PASSWORD@host:6380` for `ssl=True`, and otherwise `redis://`",
+        );
+    }
+    if url.starts_with(['"', '\'']) || url.ends_with(['"', '\'']) && !url.contains('?') {
+        return Some("it has a quote at only one end");
+    }
+    if let Some((before, after)) = url.split_once('#') {
+        let is_in_secret = after.contains('@') || before.to_ascii_lowercase().contains("pass");
+        return Some(if is_in_secret {
+            "a `#` in a user or password is written `%23`"
+        } else {
+            "a Redis URL has no part after a `#`; remove it, or name a Sentinel service with `sentinelServiceName`"
+        });
     }
     let (scheme, rest) = url.split_once("://")?;
     if scheme.ends_with("unix") {

@@ -10,6 +10,7 @@ use crate::{
     types::{
         error::{BackendError, BackendErrorKind},
         key::LockKey,
+        owner::OwnerToken,
     },
 };
 
@@ -18,8 +19,11 @@ pub(super) struct Faults {
     /// Releases that were sent in vain. They are carried out when the store is up again.
     pub(super) unsent: Vec<(LockKey, ReleaseRequest)>,
     /// Told when records may be gone, each manager on its own.
-    managers: Vec<Weak<Notify>>,
+    managers: Vec<(Weak<Notify>, OnLoss)>,
 }
+
+/// Ends a manager's leases under a token.
+type OnLoss = Arc<dyn Fn(&LockKey, &OwnerToken) + Send + Sync>;
 
 impl MemoryStore {
     /// Makes all requests fail as if the server were unreachable, until [`recover`](Self::recover)
@@ -58,7 +62,7 @@ impl MemoryStore {
 
     /// Deletes a lock, as if the server had restarted without its data.
     ///
-    /// The holder is notified immediately, and another caller can acquire the lock.
+    /// The holder's guard is lost when this returns, and another caller can acquire the lock.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -72,16 +76,22 @@ impl MemoryStore {
     /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
     /// ```
     pub fn lose(&self, key: impl Into<LockKey>) {
-        self.records.lock().by_key.remove(&key.into());
+        let (key, mut records) = (key.into(), self.records.lock());
+        let token = records.by_key.remove(&key).and_then(|record| record.token);
+        let managers = records.faults.managers.clone();
+        drop(records);
+        if let Some(token) = token {
+            managers.iter().for_each(|(_, on_loss)| on_loss(&key, &token));
+        }
         self.tell_managers();
     }
 
     /// The store as a manager has it.
-    pub(crate) fn of_manager(self) -> Self {
+    pub(crate) fn of_manager(self, on_loss: OnLoss) -> Self {
         let lost = Arc::new(Notify::new());
         let mut records = self.records.lock();
-        records.faults.managers.retain(|manager| manager.strong_count() > 0);
-        records.faults.managers.push(Arc::downgrade(&lost));
+        records.faults.managers.retain(|(manager, _)| manager.strong_count() > 0);
+        records.faults.managers.push((Arc::downgrade(&lost), on_loss));
         drop(records);
         Self { lost, ..self }
     }
@@ -89,7 +99,10 @@ impl MemoryStore {
     fn tell_managers(&self) {
         let managers = self.records.lock().faults.managers.clone();
         // A permit is kept for a manager that is busy.
-        managers.iter().filter_map(Weak::upgrade).for_each(|manager| manager.notify_one());
+        managers
+            .iter()
+            .filter_map(|(manager, _)| manager.upgrade())
+            .for_each(|manager| manager.notify_one());
     }
 
     pub(crate) async fn reconnected(&self) {

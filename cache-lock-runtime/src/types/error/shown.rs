@@ -4,7 +4,8 @@ use std::{error::Error, fmt, time::Duration};
 
 use super::LockError;
 
-const NO_EXPIRY: &str = "; its key has no expiry, so delete the key if nothing holds the lock";
+const NO_EXPIRY: &str =
+    "; its key has no expiry, so it is either other data or a lock that was never released";
 
 const NESTED: &str = "is already held by an enclosing body of this task, so waiting would \
                       deadlock; call the inner code without its lock";
@@ -46,7 +47,10 @@ impl fmt::Display for LockError {
             Self::Lost { key, reason } => write!(f, "lock `{key}` was lost: {reason}"),
             Self::Nested { key } => write!(f, "lock `{key}` {NESTED}"),
             Self::InAsyncCode => f.write_str(IN_ASYNC_CODE),
-            Self::InvalidOption { option, value, limit } => {
+            Self::InvalidOption { option, value, limit, prefix: Some(prefix) } => {
+                write!(f, "`{option}` of the prefix `{prefix}` is {value:?}; {limit}")
+            }
+            Self::InvalidOption { option, value, limit, prefix: None } => {
                 write!(f, "`{option}` is {value:?}; {limit}")
             }
             Self::InvalidKey { key, problem } => write!(f, "lock key `{key}` {problem}"),
@@ -168,7 +172,7 @@ pub(crate) mod tests {
             LockError::Lost { key: key.clone(), reason: LostReason::Expired },
             LockError::Nested { key: key.clone() },
             LockError::InAsyncCode,
-            LockError::InvalidOption { option: "expire", value: waited, limit: "it must be more" },
+            LockError::invalid_option("expire", waited, "it must be more"),
             LockError::InvalidKey { key, problem: KeyProblem::Braces },
             LockError::NoManager,
             LockError::AlreadyInstalled,

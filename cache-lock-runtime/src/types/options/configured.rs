@@ -1,30 +1,44 @@
 //! Options that are read from a configuration.
 
-use std::{borrow::Cow, time::Duration};
+use std::{fmt, time::Duration};
 
-use serde::{Deserialize, Deserializer, de::Error};
+use serde::{
+    Deserialize, Deserializer,
+    de::{Error, Visitor},
+};
 
 use super::{LockOptions, OnLost};
 
-/// The names are those of the attribute's arguments.
+/// Reads a duration as files, the command and the attribute write it.
+///
+/// # Errors
+/// What is wrong with the text, and an example.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
+        return Err(format!("`M` in {text:?} may mean minutes or months; write `m` for minutes"));
+    }
+    humantime::parse_duration(&text.trim().to_lowercase()).map_err(|error| {
+        format!("{text:?} is not a duration such as \"10s\" or \"250ms\": {error}")
+    })
+}
+
+/// The names are those of the attribute's arguments and of the setters.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Configured {
     timeout: Option<Time>,
     expire: Option<Time>,
     renew: Option<bool>,
+    #[serde(alias = "max-hold")]
     max_hold: Option<Time>,
-    on_lost: Option<ConfiguredOnLost>,
+    #[serde(alias = "on-lost")]
+    on_lost: Option<String>,
+    #[serde(alias = "background-release")]
     background_release: Option<bool>,
     retain: Option<Time>,
+    #[serde(alias = "hold-at-least")]
     hold_at_least: Option<Time>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum ConfiguredOnLost {
-    Cancel,
-    Finish,
+    release: Option<String>,
 }
 
 /// A duration as people write it.
@@ -32,29 +46,76 @@ struct Time(Duration);
 
 impl<'de> Deserialize<'de> for Time {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = Cow::<str>::deserialize(deserializer)?;
-        humantime::parse_duration(&text).map(Self).map_err(|error| {
-            D::Error::custom(format_args!(
-                "{text:?} is not a duration such as \"10s\" or \"250ms\": {error}"
-            ))
-        })
+        // A binary format may not say which type comes next.
+        if deserializer.is_human_readable() {
+            deserializer.deserialize_any(TimeVisitor)
+        } else {
+            deserializer.deserialize_str(TimeVisitor)
+        }
     }
+}
+
+struct TimeVisitor;
+
+impl Visitor<'_> for TimeVisitor {
+    type Value = Time;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a duration with a unit, such as \"10s\" or \"250ms\"")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Time, E> {
+        parse_duration(text).map(Time).map_err(E::custom)
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<Time, E> {
+        let without_unit = || {
+            E::custom(format_args!("{number} has no unit; write \"{number}s\" or \"{number}ms\""))
+        };
+        (number == 0).then_some(Time(Duration::ZERO)).ok_or_else(without_unit)
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<Time, E> {
+        let negative =
+            |_| E::custom(format_args!("{number} is negative; write a duration such as \"10s\""));
+        self.visit_u64(number.try_into().map_err(negative)?)
+    }
+}
+
+/// One of two words, in any letter case.
+fn choice<T, E: Error>(
+    name: &str,
+    word: Option<String>,
+    choices: [(&str, T); 2],
+) -> Result<Option<T>, E> {
+    let Some(word) = word else { return Ok(None) };
+    let unknown = format!("`{name}` is {word:?}; write {:?} or {:?}", choices[0].0, choices[1].0);
+    let found = choices.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(word.trim()));
+    found.map(|(_, choice)| Some(choice)).ok_or_else(|| E::custom(unknown))
 }
 
 impl<'de> Deserialize<'de> for LockOptions {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let configured = Configured::deserialize(deserializer)?;
+        let release =
+            choice("release", configured.release, [("background", true), ("wait", false)])?;
+        if release.is_some() && configured.background_release.is_some() {
+            return Err(D::Error::custom(
+                "`release` and `background_release` are the same option; remove one",
+            ));
+        }
         let time = |time: Option<Time>| time.map(|Time(time)| time);
         Ok(Self {
             timeout: time(configured.timeout),
             expire: time(configured.expire),
             renew: configured.renew,
             max_hold: time(configured.max_hold),
-            on_lost: configured.on_lost.map(|on_lost| match on_lost {
-                ConfiguredOnLost::Cancel => OnLost::Cancel,
-                ConfiguredOnLost::Finish => OnLost::Finish,
-            }),
-            background_release: configured.background_release,
+            on_lost: choice(
+                "on_lost",
+                configured.on_lost,
+                [("cancel", OnLost::Cancel), ("finish", OnLost::Finish)],
+            )?,
+            background_release: release.or(configured.background_release),
             retain: time(configured.retain),
             hold_at_least: time(configured.hold_at_least),
         })
@@ -82,5 +143,39 @@ mod tests {
         assert!(no_unit.contains("\"10\" is not a duration such as \"10s\""), "{no_unit}");
         let unknown = read(r#"{ "expires": "10s" }"#).expect_err("a typing mistake");
         assert!(unknown.contains("unknown field `expires`"), "{unknown}");
+    }
+
+    #[test]
+    fn ordinary_spellings_are_read_or_explained() {
+        let read = |text: &str| {
+            serde_json::from_str::<LockOptions>(&format!("{{ {text} }}"))
+                .map_err(|error| error.to_string())
+        };
+        for (written, clean) in [
+            (r#""timeout": "30S""#, r#""timeout": "30s""#),
+            (r#""timeout": "1.5 Min""#, r#""timeout": "90s""#),
+            (r#""timeout": "2 weeks""#, r#""timeout": "14d""#),
+            (r#""timeout": 0"#, r#""timeout": "0s""#),
+            (r#""release": "Background""#, r#""background_release": true"#),
+            (r#""release": "wait""#, r#""background-release": false"#),
+            (
+                r#""on-lost": "FINISH", "max-hold": "1h""#,
+                r#""on_lost": "finish", "max_hold": "1h""#,
+            ),
+            (r#""hold-at-least": "1h""#, r#""hold_at_least": "1h""#),
+        ] {
+            assert_eq!(read(written).expect(written), read(clean).expect(clean));
+        }
+        for (written, advice) in [
+            (r#""timeout": "5M""#, "write `m` for minutes"),
+            (r#""timeout": 30"#, r#"write "30s" or "30ms""#),
+            (r#""timeout": -1"#, "negative"),
+            (r#""timeout": 1.5"#, r#"such as "10s""#),
+            (r#""on_lost": "abort""#, r#"write "cancel" or "finish""#),
+            (r#""release": "wait", "background_release": true"#, "remove one"),
+        ] {
+            let error = read(written).expect_err(written);
+            assert!(error.contains(advice), "{error}");
+        }
     }
 }

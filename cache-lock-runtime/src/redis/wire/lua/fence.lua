@@ -9,6 +9,10 @@ local function microseconds()
     -- Servers refuse it in many words, and some do not name the command.
     return {err = 'NOTIME ' .. time.err}
   end
+  if type(time[2]) == 'number' then
+    -- Dragonfly returns integers.
+    return string.format('%d%06d', time[1], time[2])
+  end
   return time[1] .. (#time[2] == 6 and '' or ('000000'):sub(#time[2] + 1)) .. time[2]
 end
 

@@ -1,0 +1,30 @@
+//! Text from a server or a command line, made safe for a terminal.
+
+use std::fmt::{self, Write as _};
+
+/// Escapes the characters that a terminal obeys, or that would end a column.
+pub(crate) struct Shown<'a>(pub(crate) &'a str);
+
+impl fmt::Display for Shown<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.chars().try_for_each(|character| match character {
+            control if is_control(control) => write!(f, "{}", control.escape_default()),
+            other => f.write_char(other),
+        })
+    }
+}
+
+/// One line of JSON, with the same characters escaped.
+pub(crate) fn json(value: &impl serde::Serialize) -> String {
+    // Our types have nothing that JSON lacks.
+    let text = serde_json::to_string(value).unwrap_or_default();
+    let escaped =
+        |c: char| if is_control(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() };
+    text.chars().map(escaped).chain(["\n".to_owned()]).collect()
+}
+
+/// Control characters, those that change the direction of text, and those that break a line or have no width.
+fn is_control(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
+}

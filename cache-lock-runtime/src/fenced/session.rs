@@ -1,0 +1,231 @@
+//! The requests of a fenced write, with or without a session.
+
+use std::fmt;
+
+use bson_2 as bson;
+use mongodb::{
+    ClientSession, Collection,
+    action::Action as _,
+    bson::{Document, doc},
+    error::{ErrorKind, WriteFailure},
+    options::{ReadPreference, ReturnDocument},
+};
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::{FenceError, fence::Fence};
+
+const DUPLICATE_KEY: i32 = 11000;
+
+/// Fenced writes in a MongoDB session, returned by
+/// [`FencedCollection::session`](super::FencedCollection::session).
+///
+/// Each method works as that of [`FencedCollection`](super::FencedCollection) does.
+///
+/// # Errors
+/// The collection's [errors](super::FencedCollection#errors). After [`FenceError::Stale`], abort the
+/// transaction. If a newer holder writes while the transaction is open, MongoDB reports a write
+/// conflict instead, and a retry of the transaction is stale. A duplicate in a unique index other
+/// than `_id` aborts a transaction, so there it is a [`FenceError::MongoDb`].
+///
+/// # Cancel safety
+/// After a cancelled write, abort the transaction or drop the session.
+#[must_use]
+pub struct FencedSession<'a, T: Send + Sync> {
+    pub(super) fence: Fence<'a>,
+    pub(super) collection: &'a Collection<T>,
+    pub(super) upsert: bool,
+    pub(super) session: Option<&'a mut ClientSession>,
+}
+
+/// Runs an action of the driver in the session, if there is one.
+macro_rules! in_session {
+    ($writer:ident, $action:expr) => {
+        $action
+            .optional($writer.session.as_deref_mut(), |action, session| action.session(session))
+            .await
+    };
+}
+
+/// The attempts of an update.
+enum Stage {
+    /// Without an upsert, which would take a newer holder's document for a missing one.
+    First,
+    Upsert,
+    /// An older holder may have inserted the document at the same moment.
+    AfterDuplicate(mongodb::error::Error),
+}
+
+impl<T: Send + Sync> FencedSession<'_, T> {
+    /// Updates a document and returns the updated document.
+    ///
+    /// # Errors
+    /// See the [session](Self#errors).
+    pub async fn find_one_and_update(
+        &mut self,
+        filter: Document,
+        update: Document,
+    ) -> Result<Option<T>, FenceError>
+    where
+        T: DeserializeOwned,
+    {
+        let (unless_stale, update) = (self.fence.unless_stale(&filter), self.fence.raise(update)?);
+        let mut stage = Stage::First;
+        loop {
+            let action = self.collection.find_one_and_update(unless_stale.clone(), update.clone());
+            let action = action
+                .upsert(matches!(stage, Stage::Upsert))
+                .return_document(ReturnDocument::After);
+            let found = match in_session!(self, action) {
+                Ok(Some(found)) => return Ok(Some(found)),
+                none => none.map(drop),
+            };
+            let Some(next) = self.after_miss(stage, found, &filter).await? else { return Ok(None) };
+            stage = next;
+        }
+    }
+
+    /// Updates a document, and returns whether the filter matched one or one was inserted.
+    ///
+    /// # Errors
+    /// See the [session](Self#errors).
+    pub async fn update_one(
+        &mut self,
+        filter: Document,
+        update: Document,
+    ) -> Result<bool, FenceError> {
+        let (unless_stale, update) = (self.fence.unless_stale(&filter), self.fence.raise(update)?);
+        let mut stage = Stage::First;
+        loop {
+            let action = self.collection.update_one(unless_stale.clone(), update.clone());
+            let updated = match in_session!(self, action.upsert(matches!(stage, Stage::Upsert))) {
+                Ok(updated) if updated.matched_count > 0 || updated.upserted_id.is_some() => {
+                    return Ok(true);
+                }
+                none => none.map(drop),
+            };
+            let Some(next) = self.after_miss(stage, updated, &filter).await? else {
+                return Ok(false);
+            };
+            stage = next;
+        }
+    }
+
+    /// Inserts a document with the holder's token as its fence. Returns `false` if it exists.
+    ///
+    /// # Errors
+    /// See the [session](Self#errors).
+    pub async fn insert_one(&mut self, document: &T) -> Result<bool, FenceError>
+    where
+        T: Serialize,
+    {
+        if self.fence.field.contains('.') {
+            let problem = "the fence field is nested in another field; use a top-level field";
+            return Err(FenceError::unfenceable(problem));
+        }
+        let mut document = to_document(document)?;
+        let Some(which) = document.get("_id").map(|id| doc! { "_id": id }) else {
+            let problem =
+                "the document has no `_id`; set an `_id` that is the same for every holder";
+            return Err(FenceError::unfenceable(problem));
+        };
+        document.insert(self.fence.field, self.fence.token());
+        let documents = self.collection.clone_with_type::<Document>();
+        // A duplicate would abort the transaction.
+        if self.session.is_some() {
+            let find = documents.find_one(which.clone()).projection(doc! { "_id": 1 });
+            if in_session!(self, find.selection_criteria(ReadPreference::Primary.into()))?.is_some()
+            {
+                return self.check_stale(&which).await.map(|()| false);
+            }
+        }
+        match in_session!(self, documents.insert_one(document)) {
+            Ok(_) => Ok(true),
+            Err(error) => self.check_duplicate(error, &which).await.map(|_| false),
+        }
+    }
+
+    /// Deletes a document together with its fence, and returns whether the filter matched one.
+    ///
+    /// # Errors
+    /// See the [session](Self#errors).
+    pub async fn delete_one(&mut self, filter: Document) -> Result<bool, FenceError> {
+        let deleted =
+            in_session!(self, self.collection.delete_one(self.fence.unless_stale(&filter)))?;
+        if deleted.deleted_count == 0 {
+            self.check_stale(&filter).await?;
+        }
+        Ok(deleted.deleted_count > 0)
+    }
+
+    /// Decides what follows an update that has changed nothing. `None`: there is no such document.
+    async fn after_miss(
+        &mut self,
+        stage: Stage,
+        result: mongodb::error::Result<()>,
+        filter: &Document,
+    ) -> Result<Option<Stage>, FenceError> {
+        match (stage, result) {
+            (Stage::Upsert, Err(error)) => {
+                Ok(Some(Stage::AfterDuplicate(self.check_duplicate(error, filter).await?)))
+            }
+            (_, Err(error)) => Err(error.into()),
+            (Stage::AfterDuplicate(error), Ok(())) => {
+                self.check_stale(filter).await.and(Err(error.into()))
+            }
+            (stage, Ok(())) => {
+                self.check_stale(filter).await?;
+                Ok((self.upsert && matches!(stage, Stage::First)).then_some(Stage::Upsert))
+            }
+        }
+    }
+
+    /// Returns the error if it is a duplicate of a document that no newer holder has written, and fails otherwise.
+    async fn check_duplicate(
+        &mut self,
+        error: mongodb::error::Error,
+        filter: &Document,
+    ) -> Result<mongodb::error::Error, FenceError> {
+        if !is_duplicate_key(&error) {
+            return Err(error.into());
+        }
+        match self.check_stale(filter).await {
+            // The duplicate has aborted the transaction.
+            Err(FenceError::MongoDb(_)) if self.session.is_some() => Err(error.into()),
+            checked => checked.map(|()| error),
+        }
+    }
+
+    /// After a write that has found no document: fails if a newer holder has written it.
+    async fn check_stale(&mut self, filter: &Document) -> Result<(), FenceError> {
+        // A write that changes nothing, since a read may go to a replica that lags behind.
+        let nothing = doc! { "$max": { self.fence.field: self.fence.token() } };
+        let newer =
+            in_session!(self, self.collection.update_one(self.fence.if_stale(filter), nothing))?;
+        if newer.matched_count == 0 { Ok(()) } else { Err(FenceError::stale(self.fence.lock)) }
+    }
+}
+
+/// Omits the collection's documents, which may contain secrets.
+impl<T: Send + Sync> fmt::Debug for FencedSession<'_, T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FencedSession")
+            .field("fence", &self.fence)
+            .field("collection", &self.collection.namespace())
+            .finish_non_exhaustive()
+    }
+}
+
+/// The document as the driver's `insert_one` writes it. The driver's own bson is version 2 or 3, whose functions differ
+/// in their names; both read these bytes.
+fn to_document<T: Serialize>(value: &T) -> Result<Document, FenceError> {
+    let bytes = bson::to_vec(value).map_err(FenceError::unfenceable)?;
+    Document::from_reader(bytes.as_slice()).map_err(FenceError::unfenceable)
+}
+
+fn is_duplicate_key(error: &mongodb::error::Error) -> bool {
+    match error.kind.as_ref() {
+        ErrorKind::Write(WriteFailure::WriteError(write)) => write.code == DUPLICATE_KEY,
+        ErrorKind::Command(command) => command.code == DUPLICATE_KEY,
+        _ => false,
+    }
+}
