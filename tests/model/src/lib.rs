@@ -12,6 +12,7 @@ mod message;
 mod model;
 pub mod properties;
 mod scripts;
+pub mod shares;
 mod state;
 mod step;
 mod trace;

@@ -1,0 +1,286 @@
+//! A model of readers and permits beside writers, on one key.
+//!
+//! Each client stands for one owner token. A request may be executed at any later time, or never, and a client may stop
+//! at any point. A reply arrives at once: a lease counts from the sending, so a later reply would only shorten a section.
+
+use std::collections::BTreeMap;
+
+use stateright::{Model, Property};
+
+/// The number of permits.
+const PERMITS: usize = 2;
+/// In ticks: how long a grant waits for its claim, and how long a bar stands.
+const CLAIM: u8 = 1;
+const BAR: u8 = 1;
+
+/// The name of a property.
+pub const WRITER_IS_ALONE: &str = "no writer runs beside another holder";
+/// The name of a property.
+pub const PERMITS_ARE_BOUNDED: &str = "permits stay within their bound";
+
+/// How a client wants the key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Role {
+    /// Alone.
+    Writer,
+    /// Beside any number of readers.
+    Reader,
+    /// With one of two permits.
+    Permit,
+}
+
+/// A rule that is broken on purpose, to show that the checker notices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BrokenRule {
+    /// The record expires with the share that was written last.
+    ShortShareEndsTheRecord,
+    /// An extension adds a share that has ended.
+    ExtensionRevives,
+    /// A writer takes a barred record that still has shares.
+    WriterTakesBarredRecord,
+    /// A release admits waiters without counting them.
+    AdmissionIgnoresTheBound,
+    /// A reader that joins its process's share gets a full lease.
+    LocalReaderGetsFullLease,
+}
+
+/// The clients, each with its role and its lease in ticks.
+#[derive(Clone, Debug)]
+pub struct SharesModel {
+    /// The role and the lease of each client.
+    pub clients: Vec<(Role, u8)>,
+    /// The last tick.
+    pub ticks: u8,
+    /// The rule to break.
+    pub broken: Option<BrokenRule>,
+}
+
+/// The server and all clients.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct SharesState {
+    now: u8,
+    /// The ends of the record's entries, by client. An exclusive record has one.
+    record: BTreeMap<usize, u8>,
+    /// The end of the bar, and its writer.
+    bar: Option<(u8, usize)>,
+    waiting: Vec<usize>,
+    clients: Vec<Client>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct Client {
+    /// A section runs until this tick.
+    valid_until: u8,
+    /// The request that is on its way, and when it was sent.
+    request: Option<(Request, u8)>,
+    has_acquired: bool,
+    has_released: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Request {
+    Acquire,
+    Extend,
+}
+
+/// One step, with the number of its client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SharesAction {
+    /// Time passes.
+    Tick,
+    /// A client requests the key, claims a grant, or extends its lease.
+    Send(usize),
+    /// The server executes a client's request.
+    Execute(usize),
+    /// Another reader of the same process joins a share without a request.
+    Join(usize),
+    /// A client ends its lease or its wait.
+    Release(usize),
+}
+
+impl SharesModel {
+    fn role(&self, client: usize) -> Role {
+        self.clients[client].0
+    }
+
+    fn breaks(&self, rule: BrokenRule) -> bool {
+        self.broken == Some(rule)
+    }
+
+    fn running(&self, state: &SharesState) -> Vec<Role> {
+        let clients = state.clients.iter().enumerate();
+        clients
+            .filter(|(_, one)| state.now < one.valid_until)
+            .map(|(at, _)| self.role(at))
+            .collect()
+    }
+
+    fn fits(&self, state: &SharesState, client: usize) -> bool {
+        let role = self.role(client);
+        let is_alike = state.record.keys().all(|holder| self.role(*holder) == role);
+        match role {
+            Role::Writer => {
+                state.record.is_empty()
+                    || self.breaks(BrokenRule::WriterTakesBarredRecord) && state.bar.is_some()
+            }
+            Role::Reader => state.bar.is_none() && is_alike,
+            Role::Permit => state.bar.is_none() && is_alike && state.record.len() < PERMITS,
+        }
+    }
+
+    fn has_shares(&self, state: &SharesState) -> bool {
+        state.record.keys().any(|holder| self.role(*holder) != Role::Writer)
+    }
+
+    fn put(&self, state: &mut SharesState, client: usize, end: u8) {
+        if self.role(client) == Role::Writer {
+            (state.record, state.bar) = (BTreeMap::new(), None);
+        }
+        state.waiting.retain(|waiter| *waiter != client);
+        state.record.insert(client, end);
+        if self.breaks(BrokenRule::ShortShareEndsTheRecord) {
+            state.record.values_mut().for_each(|other| *other = end.min(*other));
+        }
+    }
+
+    /// Grants shares to the first waiters that fit, and bars the record for a writer that is next.
+    fn admit(&self, state: &mut SharesState) {
+        while let Some(&first) = state.waiting.first().filter(|_| self.has_shares(state)) {
+            if self.role(first) == Role::Writer {
+                state.bar = state.bar.or(Some((state.now + BAR, first)));
+                return;
+            }
+            if !self.fits(state, first) && !self.breaks(BrokenRule::AdmissionIgnoresTheBound) {
+                return;
+            }
+            self.put(state, first, state.now + CLAIM);
+        }
+    }
+
+    /// Returns whether the client has the key.
+    fn execute(&self, state: &mut SharesState, client: usize, request: Request) -> bool {
+        let end = state.now + self.clients[client].1;
+        let own = state.record.get(&client).copied();
+        match request {
+            Request::Extend if own.is_some() || self.breaks(BrokenRule::ExtensionRevives) => {
+                self.put(state, client, end.max(own.unwrap_or(0)));
+                true
+            }
+            Request::Extend => false,
+            Request::Acquire if own.is_some() || self.fits(state, client) => {
+                self.put(state, client, end);
+                self.admit(state);
+                true
+            }
+            Request::Acquire => {
+                if self.role(client) == Role::Writer && self.has_shares(state) {
+                    state.bar = Some((state.now + BAR, client));
+                }
+                if !state.waiting.contains(&client) {
+                    state.waiting.push(client);
+                }
+                false
+            }
+        }
+    }
+
+    fn release(&self, state: &mut SharesState, client: usize) {
+        state.record.remove(&client);
+        state.waiting.retain(|waiter| *waiter != client);
+        state.bar.take_if(|(_, writer)| *writer == client);
+        match state.waiting.first() {
+            Some(&first) if state.record.is_empty() => {
+                state.bar = None;
+                self.put(state, first, state.now + CLAIM);
+            }
+            _ => self.admit(state),
+        }
+    }
+}
+
+impl Model for SharesModel {
+    type State = SharesState;
+    type Action = SharesAction;
+
+    fn init_states(&self) -> Vec<SharesState> {
+        let clients = vec![Client::default(); self.clients.len()];
+        vec![SharesState { clients, ..SharesState::default() }]
+    }
+
+    fn actions(&self, state: &SharesState, actions: &mut Vec<SharesAction>) {
+        if state.now < self.ticks {
+            actions.push(SharesAction::Tick);
+        }
+        for (at, client) in state.clients.iter().enumerate() {
+            let runs = state.now < client.valid_until;
+            if client.request.is_some() {
+                actions.push(SharesAction::Execute(at));
+            } else if runs || !client.has_acquired && !client.has_released {
+                actions.push(SharesAction::Send(at));
+            }
+            if runs && self.role(at) == Role::Reader {
+                actions.push(SharesAction::Join(at));
+            }
+            if !client.has_released {
+                actions.push(SharesAction::Release(at));
+            }
+        }
+    }
+
+    fn next_state(&self, state: &SharesState, action: SharesAction) -> Option<SharesState> {
+        let (mut state, now) = (state.clone(), state.now);
+        match action {
+            SharesAction::Tick => {
+                state.now += 1;
+                state.record.retain(|_, end| *end > now + 1);
+                state.bar.take_if(|(end, _)| *end <= now + 1);
+            }
+            SharesAction::Send(at) => {
+                let client = &mut state.clients[at];
+                let request = if client.has_acquired { Request::Extend } else { Request::Acquire };
+                client.request = Some((request, now));
+            }
+            SharesAction::Execute(at) => {
+                let (request, sent) = state.clients[at].request.take()?;
+                let has_key = self.execute(&mut state, at, request);
+                let client = &mut state.clients[at];
+                // A lease that has ended stays ended.
+                let counts = request == Request::Acquire || now < client.valid_until;
+                if has_key && counts && !client.has_released {
+                    client.valid_until = client.valid_until.max(sent + self.clients[at].1);
+                    client.has_acquired = true;
+                }
+            }
+            SharesAction::Join(at) => {
+                let (client, full) = (&mut state.clients[at], now + self.clients[at].1);
+                let is_capped = !self.breaks(BrokenRule::LocalReaderGetsFullLease);
+                let joined = if is_capped { full.min(client.valid_until) } else { full };
+                client.valid_until = client.valid_until.max(joined);
+            }
+            SharesAction::Release(at) => {
+                (state.clients[at].valid_until, state.clients[at].has_released) = (0, true);
+                self.release(&mut state, at);
+            }
+        }
+        Some(state)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always(WRITER_IS_ALONE, |model: &Self, state| {
+                let running = model.running(state);
+                running.len() < 2 || !running.contains(&Role::Writer)
+            }),
+            Property::always(PERMITS_ARE_BOUNDED, |model: &Self, state: &SharesState| {
+                let running = model.running(state);
+                let entries = state.record.keys().filter(|at| model.role(**at) == Role::Permit);
+                let is_alike = running.iter().all(|role| *role == Role::Permit);
+                entries.count() <= PERMITS
+                    && (!running.contains(&Role::Permit) || is_alike && running.len() <= PERMITS)
+            }),
+            Property::sometimes("two holders overlap", |model: &Self, state| {
+                model.running(state).len() > 1
+            }),
+        ]
+    }
+}

@@ -1,0 +1,40 @@
+//! Checks the model of readers and permits, and that it notices each broken rule.
+
+use lock_model::shares::{
+    BrokenRule, PERMITS_ARE_BOUNDED,
+    Role::{self, Permit, Reader, Writer},
+    SharesModel, WRITER_IS_ALONE,
+};
+use stateright::{Checker, HasDiscoveries, Model};
+
+const READERS: &[(Role, u8)] = &[(Reader, 1), (Reader, 2), (Writer, 2)];
+const PERMITS: &[(Role, u8)] = &[(Permit, 1), (Permit, 2), (Permit, 2)];
+
+fn model(clients: &[(Role, u8)], ticks: u8, broken: Option<BrokenRule>) -> SharesModel {
+    SharesModel { clients: clients.to_vec(), ticks, broken }
+}
+
+#[test]
+fn writers_run_alone_and_permits_stay_within_their_bound() {
+    let mixed = [(Permit, 1), (Permit, 2), (Reader, 2), (Writer, 1)];
+    for (clients, ticks) in [(READERS, 3), (PERMITS, 3), (&mixed, 1)] {
+        let checked = model(clients, ticks, None).checker().spawn_bfs().join();
+        println!("{clients:?}: {} states", checked.unique_state_count());
+        checked.assert_properties();
+    }
+}
+
+#[test]
+fn each_broken_rule_is_found() {
+    for (rule, clients, property) in [
+        (BrokenRule::ShortShareEndsTheRecord, READERS, WRITER_IS_ALONE),
+        (BrokenRule::WriterTakesBarredRecord, READERS, WRITER_IS_ALONE),
+        (BrokenRule::LocalReaderGetsFullLease, READERS, WRITER_IS_ALONE),
+        (BrokenRule::ExtensionRevives, PERMITS, PERMITS_ARE_BOUNDED),
+        (BrokenRule::AdmissionIgnoresTheBound, &[(Permit, 1); 4], PERMITS_ARE_BOUNDED),
+    ] {
+        let checker = model(clients, 3, Some(rule)).checker();
+        let checked = checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
+        assert!(checked.discovery(property).is_some(), "{rule:?}");
+    }
+}
