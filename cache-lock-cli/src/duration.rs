@@ -7,9 +7,12 @@ use cache_lock::private::parse_duration;
 /// The longest lease that the library grants. No other time needs to be longer.
 const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Reads `500ms`, `1.5s`, `5m` or `1h`; a bare integer counts seconds, as with flock(1).
+/// Reads `500ms`, `1.5s`, `5m` or `1h`; a bare number counts seconds, as with flock(1).
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let duration = text.parse().map(Duration::from_secs).or_else(|_| parse_duration(text))?;
+    let duration = parse_duration(text).or_else(|error| {
+        let is_bare = text.chars().all(|c| c.is_ascii_digit() || c == '.');
+        parse_duration(&format!("{text}s")).ok().filter(|_| is_bare).ok_or(error)
+    })?;
     if duration > LONGEST { Err("the maximum is 24h".to_owned()) } else { Ok(duration) }
 }
 
@@ -24,6 +27,7 @@ mod tests {
             ("500ms", 500),
             ("10s", 10_000),
             ("10", 10_000),
+            ("0.5", 500),
             ("5m", 300_000),
             ("24h", 86_400_000),
             ("1.5s", 1_500),

@@ -34,16 +34,19 @@ fn asks_for_json() -> bool {
 async fn run() -> ExitCode {
     let options = match Options::try_parse() {
         Ok(options) => options,
-        Err(message) if message.use_stderr() && asks_for_json() => {
-            return error::Error::Usage(
-                message.to_string().trim().trim_start_matches("error: ").to_owned(),
-            )
-            .end(true);
+        Err(message) if message.use_stderr() => {
+            let text = shown::usage_error(&message.to_string());
+            if asks_for_json() {
+                return error::Error::Usage(text.trim_start_matches("error: ").to_owned())
+                    .end(true);
+            }
+            eprintln!("{text}");
+            return ExitCode::from(error::USAGE);
         }
+        // Help and the version are no errors, and go to standard output.
         Err(message) => {
             let _ = message.print();
-            // Help and the version are no errors, and go to standard output.
-            return ExitCode::from(if message.use_stderr() { error::USAGE } else { 0 });
+            return ExitCode::SUCCESS;
         }
     };
     match options.command {

@@ -14,6 +14,20 @@ impl fmt::Display for Shown<'_> {
     }
 }
 
+/// A usage error, which quotes the arguments: escaped, and without a misplaced URL's password.
+pub(crate) fn usage_error(message: &str) -> String {
+    let mut message = message.trim().to_owned();
+    for argument in std::env::args_os() {
+        let argument = argument.to_string_lossy();
+        if let Some((_, rest)) = argument.split_once("://")
+            && rest.contains(['@', '='])
+        {
+            message = message.replace(rest, "..");
+        }
+    }
+    message.lines().map(|line| Shown(line).to_string()).collect::<Vec<_>>().join("\n")
+}
+
 /// One line of JSON, with the same characters escaped.
 pub(crate) fn json(value: &impl serde::Serialize) -> String {
     // Our types have nothing that JSON lacks.

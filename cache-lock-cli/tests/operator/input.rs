@@ -112,3 +112,17 @@ fn tls_options_are_those_of_redis_cli() {
     assert!(cache_lock(&server.tls_url(), &["ls", "--cert", &cert]).stderr.contains("--key"));
     assert!(cache_lock(&server.url(), &["ls", "--cacert", &root]).stderr.contains("rediss://"));
 }
+
+#[test]
+fn usage_errors_show_no_password() {
+    for (url, last) in [
+        ("redis://127.0.0.1:1,password=hunter2", "*"),
+        ("password=hunter2,127.0.0.1:1", "*"),
+        ("redis://127.0.0.1:1", "--wrong=redis://:hunter2@127.0.0.1:1"),
+    ] {
+        let output = cache_lock(url, &["ls", "*", last][..if last == "*" { 2 } else { 3 }]);
+        assert!(!output.stderr.is_empty() && !output.stderr.contains("hunter2"), "{output:?}");
+    }
+    let output = cache_lock("redis://127.0.0.1:1", &["redis://:hunter2@127.0.0.1:1", "ls"]);
+    assert!(!output.stderr.contains("hunter2"), "{output:?}");
+}

@@ -73,6 +73,7 @@ pub(super) fn template_literal(input: ParseStream<'_>) -> syn::Result<LitStr> {
     let message = match field_path(&written) {
         _ if matches!(written, Expr::Array(_)) => {
             let values = unspaced(written.to_token_stream()).replace(',', ", ");
+            let values = values.replace("\"{", "").replace("}\"", "");
             format!("`key` names a single lock; write `keys = {values}` for several")
         }
         Some(path) => format!("expected string literal; write `key = \"{{{path}}}\"`"),
@@ -159,6 +160,8 @@ pub(super) fn limited_time(
 /// A bare integer below this limit is reported, since the user probably means seconds. 0 is the same
 /// in any unit.
 const BARE_MIN: u64 = 100;
+/// In seconds. A larger `hold_at_least` can only mean milliseconds.
+const DAY: u64 = 86_400;
 
 fn literal_time(
     name: &'static str,
@@ -170,7 +173,7 @@ fn literal_time(
         Lit::Str(text) => duration::parse(name, &text.value()),
         Lit::Int(int) if int.suffix().is_empty() => match int.base10_parse() {
             // A job is held for minutes or hours, and other schedulers count seconds.
-            Ok(millis @ 1..) if millis < BARE_MIN || name == "hold_at_least" => {
+            Ok(millis @ 1..) if millis < BARE_MIN || name == "hold_at_least" && millis <= DAY => {
                 let message = duration::bare(name, millis);
                 if duration::check(name, millis).is_err() {
                     return Err(syn::Error::new(literal.span(), message));

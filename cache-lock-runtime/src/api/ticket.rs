@@ -27,8 +27,9 @@ use crate::{
     util::clock::Instant,
 };
 
-/// No record is longer, and no key with the whitespace behind it.
-const LONGEST: (usize, usize) = (256, MAX_LEN + 64);
+const LONGEST_RECORD: usize = 256;
+/// Leaves room for trailing whitespace.
+const LONGEST_KEY: usize = MAX_LEN + 64;
 
 /// A ticket that transfers a held lock to another process.
 ///
@@ -85,10 +86,12 @@ impl FromStr for LockTicket {
     fn from_str(text: &str) -> Result<Self, LockError> {
         let text = text.trim_start_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
         let is_record = |(record, key): &(&str, &str)| {
-            record.len() <= LONGEST.0 && key.len() <= LONGEST.1 && may_have_ticket(record)
+            record.len() <= LONGEST_RECORD && key.len() <= LONGEST_KEY && may_have_ticket(record)
         };
         let (record, written) =
             text.split_once(' ').filter(is_record).ok_or(LockError::InvalidTicket)?;
+        // A key may end in a space, but a line ending is more likely to come from a file.
+        let written = written.trim_end_matches(['\r', '\n']);
         let mut keys = [written.trim_end(), written]
             .map(LockKey::new)
             .into_iter()

@@ -16,7 +16,7 @@ impl Fence<'_> {
         self.lock.token().as_i64()
     }
 
-    /// What holds for a document that no newer holder has written: one of these.
+    /// A document that no newer holder has written matches one of these filters.
     fn not_newer(&self) -> Vec<Document> {
         vec![doc! { self.field: { "$lte": self.token() } }, doc! { self.field: null }]
     }

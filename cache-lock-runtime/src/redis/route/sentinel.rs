@@ -342,7 +342,10 @@ fn of_sentinel(error: RedisError, service: &str) -> BackendError {
 }
 
 fn silent() -> BackendError {
-    BackendError::new(BackendErrorKind::Timeout, "no sentinel responded")
+    BackendError::new(
+        BackendErrorKind::Timeout,
+        "no sentinel responded; check the addresses, and `sentinelTls` if only the servers use TLS",
+    )
 }
 
 fn unreadable_answer() -> BackendError {

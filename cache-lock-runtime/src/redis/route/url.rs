@@ -142,7 +142,8 @@ fn address(
     info: ConnectionInfo,
     settings: &RedisSettings,
 ) -> Result<Address, BackendError> {
-    let has_escapes = url.rsplit_once('@').is_some_and(|(login, _)| login.contains('%'));
+    let has_escapes =
+        url.rsplit_once('@').is_some_and(|(login, _)| login.replace("%25", "").contains('%'));
     let mut address = Address::new(info, settings)?;
     address.has_escapes = has_escapes;
     Ok(address)
@@ -242,13 +243,21 @@ fn node(text: &str, default_port: u16) -> Option<(String, u16)> {
 /// A user or password in which a character stands that ends its part of a URL. The rest would be taken
 /// for something else, and shown.
 fn unescaped(url: &str) -> Option<&'static str> {
-    if !url.contains("://") && url.contains(',') && url.contains('=') {
+    // Neither character belongs in a host or a port.
+    let address = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let host = address.split(['/', '?']).next().unwrap_or_default();
+    let host = if url.contains("://") && url.contains('@') {
+        host.rsplit_once('@').map_or("", |(_, host)| host)
+    } else {
+        host
+    };
+    if host.contains(',') && address.contains('=') {
         return Some(
             "it is a connection string for StackExchange.Redis; write `rediss://:PASSWORD@host:6380` for `ssl=True`, and otherwise `redis://`",
         );
     }
     if url.starts_with(['"', '\'']) || url.ends_with(['"', '\'']) && !url.contains('?') {
-        return Some("it has a quote at only one end");
+        return Some("it has a quote that does not enclose all of it");
     }
     if let Some((before, after)) = url.split_once('#') {
         let is_in_secret = after.contains('@') || before.to_ascii_lowercase().contains("pass");
@@ -280,7 +289,7 @@ fn unreadable(url: &str, why: &str) -> BackendError {
     // Without an `@` what follows a colon is a port, or else a password that lacks its `@`.
     let is_port =
         |text: &str| text.split('/').next().is_none_or(|port| port.parse::<u16>().is_ok());
-    let is_plain = !url.contains(['@', '?', '#']) && rest.split(':').skip(1).all(is_port);
+    let is_plain = !url.contains(['@', '?', '#', '=']) && rest.split(':').skip(1).all(is_port);
     let hint = match scheme {
         "rediss" | "rediss-sentinel" | "rediss-cluster" if !cfg!(feature = "tls-no-provider") => {
             "for TLS, build cache-lock with the feature `tls`"
