@@ -32,6 +32,7 @@
 //!   across processes.
 //! - [`LockManager::acquire_all`] acquires several locks, [`LockManager::lead`] elects a leader,
 //!   and [`LockManager::holder`] returns the holder of a lock.
+//! - [`LockManager::acquire_read`] and [`LockManager::acquire_permit`] acquire shared locks.
 //! - [`LockError`] distinguishes contention, server failures and lost locks.
 //! - [`FencingToken`] protects your data from a stale holder, such as a process that is paused for
 //!   longer than its lease and then finishes its write.

@@ -5,6 +5,7 @@ use syn::{Expr, ExprClosure, ExprPath, Ident, LitBool, LitStr, Path, spanned::Sp
 
 use crate::key::Segment;
 
+mod kind;
 mod parse;
 mod table;
 mod values;
@@ -15,6 +16,9 @@ pub(crate) struct Args {
     pub(crate) key: Option<Template>,
     /// The values of several keys.
     pub(crate) keys: Option<Expr>,
+    pub(crate) read: Option<Span>,
+    pub(crate) permits: Option<Expr>,
+    pub(crate) reentrant: Option<Span>,
     pub(crate) timeout: Option<Time>,
     pub(crate) expire: Option<Time>,
     pub(crate) renew: Option<LitBool>,
@@ -78,6 +82,11 @@ impl Args {
     /// Whether the attribute has a `key`, valid or not.
     pub(crate) fn has_key(&self) -> bool {
         self.has_seen("key")
+    }
+
+    /// Whether the function is a reader or holds a permit.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.has_seen("read") || self.has_seen("permits")
     }
 
     fn has_seen(&self, name: &str) -> bool {

@@ -45,11 +45,15 @@ pub(crate) fn bind_only(
     let cache_lock = crate_path.at(site);
     let guard = match &args.keys {
         Some(_) => "LockSet",
-        None if is_plain => "BlockingGuard",
+        None if args.is_shared() => "SharedGuard",
         None => "LockGuard",
     };
     let guard = Ident::new(guard, site);
-    let ty = quote_spanned!(site=> &#cache_lock::#guard);
+    let ty = if is_plain && args.keys.is_none() {
+        quote_spanned!(site=> &#cache_lock::BlockingGuard<#cache_lock::#guard>)
+    } else {
+        quote_spanned!(site=> &#cache_lock::#guard)
+    };
     let ty = if args.when.is_some() { quote_spanned!(site=> #private::Option<#ty>) } else { ty };
     Some(quote_spanned!(site=> let #bind = (|| -> #ty { loop {} })();))
 }
@@ -149,11 +153,14 @@ impl Expansion<'_> {
         // A body that cannot see its guard reads no number.
         let name = match &self.args.keys {
             Some(_) => "acquire_all",
+            None if self.args.read.is_some() => "acquire_read",
+            None if self.args.permits.is_some() => "acquire_permit",
             None if self.args.bind.is_some() => "acquire",
             None => "acquire_unfenced",
         };
-        let acquired =
-            self.wait_for(name, quote_spanned!(Span::mixed_site()=> #manager, key, options));
+        let permits = self.args.permits.iter().map(|permits| self.expression(permits));
+        let arguments = quote_spanned!(Span::mixed_site()=> #manager, key, #(#permits,)* options);
+        let acquired = self.wait_for(name, arguments);
         let acquire = |some: TokenStream| {
             quote_spanned! {Span::mixed_site()=>
                 match #acquired {
@@ -324,7 +331,9 @@ impl Expansion<'_> {
             OrElse::Path(path) => path.to_token_stream(),
             OrElse::Closure(closure) => closure.to_token_stream(),
         });
-        let expressions = [&args.keys, &args.options, &args.when, &args.with].into_iter().flatten();
+        let expressions = [&args.keys, &args.permits, &args.options, &args.when, &args.with]
+            .into_iter()
+            .flatten();
         let expressions = expressions.map(|expr| self.expression(expr));
         let values = self.key.iter().filter_map(|part| match part {
             Part::Value(value, _) => Some(value.clone()),
@@ -337,14 +346,14 @@ impl Expansion<'_> {
         let guard = self.guard();
         let site = Span::mixed_site();
         let private = self.crate_path.private(site);
-        let (hold, hold_all, unlocked) = if !self.function.is_async {
-            ("hold_to_end", "hold_to_end", quote_spanned!(site=> body()))
+        let (ending, unlocked) = if !self.function.is_async {
+            ("_to_end", quote_spanned!(site=> body()))
         } else if self.runs_to_its_end() {
-            ("hold_to_end", "hold_all_to_end", quote_spanned!(site=> body.await))
+            ("_to_end", quote_spanned!(site=> body.await))
         } else {
-            ("hold", "hold_all", quote_spanned!(site=> #private::Ok(body.await)))
+            ("", quote_spanned!(site=> #private::Ok(body.await)))
         };
-        let hold = if self.args.keys.is_some() { hold_all } else { hold };
+        let hold = &format!("hold{}{ending}", self.suffix());
         if self.args.when.is_none() {
             return self.wait_for(hold, quote_spanned!(site=> &#guard, body));
         }
@@ -357,6 +366,15 @@ impl Expansion<'_> {
         }
     }
 
+    /// What follows `hold` and `release` in the names of the functions for this kind of guard.
+    fn suffix(&self) -> &'static str {
+        match &self.args.keys {
+            Some(_) => "_all",
+            None if self.args.is_shared() => "_shared",
+            None => "",
+        }
+    }
+
     /// Whether the body runs to its end after the lock is lost.
     fn runs_to_its_end(&self) -> bool {
         self.args.on_lost == Some(OnLostArg::Finish)
@@ -364,8 +382,7 @@ impl Expansion<'_> {
 
     fn release(&self) -> TokenStream {
         let guard = self.guard();
-        let release = if self.args.keys.is_some() { "release_all" } else { "release" };
-        let release = self.wait_for(release, guard.to_token_stream());
+        let release = self.wait_for(&format!("release{}", self.suffix()), guard.to_token_stream());
         let release = quote_spanned!(Span::mixed_site()=> #release;);
         if self.args.when.is_none() {
             return release;

@@ -62,6 +62,7 @@ fn check_forgotten_key(args: &Args, function: &Function, errors: &mut Errors) {
     // Any other error comes first, since it may be about the key.
     if args.has_key()
         || args.keys.is_some()
+        || args.permits.is_some()
         || !function.lock_keys.is_empty()
         || function.runs_once()
         || !errors.is_empty()
@@ -190,15 +191,18 @@ fn float(ty: &Type) -> Option<&'static str> {
 }
 
 fn check_duration(name: &str, path: &Path, function: &Function, errors: &mut Errors) {
-    if let Some(ident) = path.get_ident()
-        && function.parameter(&ident.to_string()).is_some()
-    {
+    let Some(ident) = path.get_ident() else { return };
+    let advice = format!(
+        "for a value that differs between calls, write `options = LockOptions::new().{name}({ident})`"
+    );
+    if function.parameter(&ident.to_string()).is_some() {
         errors.on(
             path,
-            format!(
-                "`{name}` is fixed at compile time, and `{ident}` is a parameter; for a value that differs between calls, write `options = LockOptions::new().{name}({ident})`"
-            ),
+            format!("`{name}` is fixed at compile time, and `{ident}` is a parameter; {advice}"),
         );
+    } else if !key::is_constant_name(&ident.unraw().to_string()) {
+        // Only a warning, since a constant may have such a name.
+        errors.warn(path.span(), format!("`{name}` must be a constant; {advice}"));
     }
 }
 

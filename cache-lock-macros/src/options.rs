@@ -59,6 +59,9 @@ fn written(args: &Args, crate_path: &CratePath) -> TokenStream {
     if let Some(renew) = &args.renew {
         set("renew", renew.to_token_stream());
     }
+    if args.reentrant.is_some() {
+        set("reentrant", LitBool::new(true, site).to_token_stream());
+    }
     if let Some(on_lost) = args.on_lost {
         let variant = match on_lost {
             OnLostArg::Cancel => "Cancel",

@@ -77,7 +77,7 @@ pub(crate) fn check(
     };
     check_duplicate(item, errors);
     check_qualifiers(item, errors);
-    if !args.has_key() && args.keys.is_none() && !has_lock_key(item) {
+    if !args.has_key() && args.keys.is_none() && args.permits.is_none() && !has_lock_key(item) {
         check_generics(item, errors);
     }
     check_return_type(&written, args, errors);

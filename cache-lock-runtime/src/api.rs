@@ -6,4 +6,6 @@ pub(crate) mod deprecated;
 pub(crate) mod guard;
 pub(crate) mod lock_set;
 pub(crate) mod manager;
+mod reentry;
+pub(crate) mod shared;
 pub(crate) mod ticket;

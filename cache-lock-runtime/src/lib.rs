@@ -33,6 +33,7 @@ pub use crate::{
         guard::{LockGuard, UnfencedGuard},
         lock_set::LockSet,
         manager::{Holder, InHand, LockManager, LockManagerBuilder},
+        shared::SharedGuard,
         ticket::LockTicket,
     },
     fenced::FenceError,
@@ -44,6 +45,7 @@ pub use crate::{
         error::{BackendError, BackendErrorKind, LockError, LostReason},
         fence::{FencingToken, InvalidFencingToken},
         key::{KeyProblem, LockKey, LockKeyPart, PartWriter},
+        kind::LockKind,
         options::{LockOptions, OnLost},
     },
 };

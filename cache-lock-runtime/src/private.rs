@@ -4,10 +4,11 @@ use std::pin::Pin;
 
 use crate::{
     api::{
-        acquire,
+        acquire::{self, Access},
         guard::{LockGuard, UnfencedGuard},
         lock_set::LockSet,
         manager::LockManager,
+        shared::SharedGuard,
     },
     types::{
         error::LockError,
@@ -48,7 +49,9 @@ pub async fn acquire(
     key: LockKey,
     options: &LockOptions,
 ) -> Result<LockGuard, LockError> {
-    LockGuard::new(acquire::acquire(manager?.core(), key, options, true).await?)
+    LockGuard::new(
+        acquire::acquire(manager?.core(), key, options, Access::FENCED.for_body()).await?,
+    )
 }
 
 /// The same without a fencing number.
@@ -63,7 +66,70 @@ pub async fn acquire_unfenced(
     key: LockKey,
     options: &LockOptions,
 ) -> Result<UnfencedGuard, LockError> {
-    acquire::acquire(manager?.core(), key, options, false).await
+    acquire::acquire(manager?.core(), key, options, Access::UNFENCED.for_body()).await
+}
+
+/// Acquires a read lock.
+///
+/// # Errors
+/// Those of `acquire`.
+///
+/// # Cancel safety
+/// That of `acquire`.
+pub async fn acquire_read(
+    manager: Result<LockManager, LockError>,
+    key: LockKey,
+    options: &LockOptions,
+) -> Result<SharedGuard, LockError> {
+    SharedGuard::acquire(manager?.core(), key, options, Access::READ.for_body()).await
+}
+
+/// Acquires a permit.
+///
+/// # Errors
+/// Those of `acquire`, and [`LockError::InvalidPermits`].
+///
+/// # Cancel safety
+/// That of `acquire`.
+pub async fn acquire_permit(
+    manager: Result<LockManager, LockError>,
+    key: LockKey,
+    permits: usize,
+    options: &LockOptions,
+) -> Result<SharedGuard, LockError> {
+    let manager = manager?;
+    let access = Access::permit(manager.core(), permits)?.for_body();
+    SharedGuard::acquire(manager.core(), key, options, access).await
+}
+
+/// Polls a body for as long as its share lasts.
+///
+/// # Errors
+/// [`LockError::Lost`].
+///
+/// # Cancel safety
+/// That of the body.
+pub async fn hold_shared<F: Future>(
+    share: &SharedGuard,
+    body: Pin<&mut F>,
+) -> Result<F::Output, LockError> {
+    share.guard.hold(body).await
+}
+
+/// Polls a body to its end, whatever becomes of its share.
+///
+/// # Cancel safety
+/// That of the body.
+pub async fn hold_shared_to_end<F: Future>(share: &SharedGuard, body: Pin<&mut F>) -> F::Output {
+    share.guard.hold_to_end(body).await
+}
+
+/// Releases a share after its body has ended.
+///
+/// # Cancel safety
+/// The share is released in the background.
+pub async fn release_shared(share: SharedGuard) {
+    release(share.guard).await;
 }
 
 /// The locks that `keys` names.

@@ -20,7 +20,7 @@ use crate::{
         AcquireRequest, AcquireResponse, Adoption, Extended, Extension, Push, ReleaseOutcome,
         ReleaseRequest,
     },
-    types::{error::BackendError, fence::FencingToken, key::LockKey},
+    types::{error::BackendError, fence::FencingToken, key::LockKey, kind::LockKind},
     util::clock::Instant,
 };
 
@@ -174,4 +174,6 @@ pub(crate) struct FoundRecord {
     pub(crate) token: Vec<u8>,
     pub(crate) process: Option<String>,
     pub(crate) remaining: Option<Duration>,
+    pub(crate) kind: LockKind,
+    pub(crate) count: usize,
 }

@@ -3,7 +3,10 @@
 pub(crate) mod error;
 pub(crate) mod fence;
 pub(crate) mod key;
+pub(crate) mod kind;
 pub(crate) mod lease;
 pub(crate) mod options;
 pub(crate) mod owner;
+#[cfg(feature = "redis")]
+pub(crate) mod shares;
 pub(crate) mod waiter;

@@ -105,6 +105,23 @@ async fn redis_py_sees_our_lock_and_we_see_its() {
     drop(guard);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn redis_py_and_shares_exclude_each_other() {
+    let Some(python) = python() else { return };
+    let (server, locks) = start().await;
+    let reading = locks.acquire_read("room:42", &ONCE).await.expect("it is free");
+    assert_eq!(try_from_python(python, &server), "False");
+    reading.release().await.expect("the server runs");
+    let permit = locks.acquire_permit("room:42", 8, &ONCE).await.expect("it is free");
+    assert_eq!(try_from_python(python, &server), "False");
+    permit.release().await.expect("the server runs");
+
+    let mut holder = RedisPy::start(python, &server, &["hold"]);
+    assert_eq!(holder.line(), "held");
+    assert!(locks.try_acquire_read("room:42", &ONCE).await.expect("the server runs").is_none());
+    holder.wait();
+}
+
 /// Both count in a file, in a way that loses counts if two do it at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn redis_py_and_managers_take_turns() {

@@ -35,6 +35,7 @@ mod runtimes;
 mod secrets;
 mod sentinel;
 mod sharding;
+mod shares;
 #[cfg(feature = "serde")]
 mod single_flight;
 mod store_suite;

@@ -21,6 +21,7 @@ on_each_store!(
     calls_count_by_their_outcomes,
     waiters_and_hand_overs_count,
     cancelled_waiter_leaves_the_gauge,
+    shares_count_by_their_kind,
     shutdown_leaves_no_waiter_and_counts_lost_locks,
     renewals_count_by_their_outcomes,
     label_values_are_bounded,
@@ -101,6 +102,21 @@ async fn waiters_and_hand_overs_count(fleet: Fleet) {
     assert_eq!(numbers.get(WAITERS), None);
     assert_eq!(numbers.get("cache_lock_handed_over_total{prefix=job}"), Some(&1.0));
     assert_eq!(locks.stats().handed_over, 1);
+}
+
+async fn shares_count_by_their_kind(fleet: Fleet) {
+    let recorder = recorder();
+    let _local = set_default_local_recorder(&recorder);
+    let locks = fleet.manager().await;
+    let shares = |kind| number(&recorder, &format!("cache_lock_shares{{prefix=job,kind={kind}}}"));
+    let held = [
+        locks.acquire_read("job:1", &PATIENT).await,
+        locks.acquire_read("job:1", &PATIENT).await,
+        locks.acquire_permit("job:2", 8, &PATIENT).await,
+    ];
+    assert_eq!((shares("read"), shares("permit")), (2.0, 1.0));
+    drop(held);
+    assert_eq!((shares("read"), shares("permit")), (0.0, 0.0));
 }
 
 async fn cancelled_waiter_leaves_the_gauge(fleet: Fleet) {

@@ -11,8 +11,9 @@ use crate::{error::Error, server::Server};
 
 const AFTER_HELP: &str = "\
 With --json, each lock is one line: {\"key\", \"lease\": {\"holder\": {\"host\", \"process\"}, \
-\"remaining_ms\", \"kept\", \"retainable\"}, \"fence\", \"waiters\": [..]}. `holder` is null for \
-other libraries, and `remaining_ms` is null if the key has no expiry.
+\"remaining_ms\", \"kept\", \"retainable\", \"kind\", \"count\", \"shares\": [..]}, \"fence\", \
+\"waiters\": [..]}. `kind` is exclusive, read or permit. `holder` is null for other libraries, and \
+`remaining_ms` is null if the key has no expiry.
 
 The server's user needs `+scan +eval +getrange +get +pttl +zrange`, and on a cluster `+cluster|slots`.";
 
@@ -76,6 +77,7 @@ fn table(locks: &[LockRecords]) -> String {
     for lock in locks {
         let Some(lease) = &lock.lease else { continue };
         let holder = match &lease.holder {
+            _ if !lease.shares.is_empty() => lease.held_by(),
             Some(holder) if lease.kept => format!("{holder}, kept"),
             Some(holder) => holder.to_string(),
             None => "foreign".to_owned(),

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, fmt, slice, time::Duration};
 
 use cache_lock::{
-    BackendErrorKind, LockKey, LockManager,
-    private::records::{Owner, RecordNames, ServerHandle},
+    BackendErrorKind, LockKey, LockKind, LockManager,
+    private::records::{Owner, RecordNames, ServerHandle, Shares},
 };
 use serde::Serialize;
 
@@ -34,7 +34,7 @@ pub(super) struct LockRecords {
 
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Lease {
-    /// `None` if another library has the lock.
+    /// `None` if another library has the lock. Of a shared lock, the holder whose lease ends last.
     pub(super) holder: Option<Process>,
     /// `None` if the record has no expiry.
     pub(super) remaining_ms: Option<u64>,
@@ -42,9 +42,25 @@ pub(super) struct Lease {
     pub(super) kept: bool,
     /// The manager may retain the lease between two sections.
     pub(super) retainable: bool,
+    #[serde(serialize_with = "as_text")]
+    pub(super) kind: LockKind,
+    /// The number of permits in use, or of managers that have readers.
+    pub(super) count: usize,
+    /// The holders of a shared lock.
+    pub(super) shares: Vec<Share>,
     /// What tells this lease from the next one.
     #[serde(skip)]
     pub(super) token: Vec<u8>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Share {
+    pub(super) holder: Process,
+    pub(super) remaining_ms: u64,
+}
+
+fn as_text<S: serde::Serializer>(kind: &LockKind, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(kind)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -77,7 +93,13 @@ impl Lease {
 
     /// The holder, for a sentence.
     pub(super) fn held_by(&self) -> String {
-        self.holder.as_ref().map_or_else(|| "another library".to_owned(), Process::to_string)
+        let plural = if self.count == 1 { "" } else { "s" };
+        match (self.kind, &self.holder) {
+            (LockKind::Read, _) => format!("the readers of {} manager{plural}", self.count),
+            (LockKind::Permit, _) => format!("{} permit{plural}", self.count),
+            (_, Some(holder)) => holder.to_string(),
+            (_, None) => "another library or program".to_owned(),
+        }
     }
 }
 
@@ -90,7 +112,7 @@ impl LockRecords {
         let process = |token: &Vec<u8>| Some(Owner::read(str::from_utf8(token).ok()?)?.into());
         Self {
             key,
-            lease: record.map(|record| Lease::new(record, remaining)),
+            lease: record.and_then(|record| Lease::new(record, remaining)),
             fence: fence.and_then(|fence| str::from_utf8(&fence).ok()?.parse().ok()),
             waiters: waiting.map(|tokens| tokens.iter().filter_map(process).collect()),
         }
@@ -98,19 +120,45 @@ impl LockRecords {
 }
 
 impl Lease {
-    fn new(mut record: Vec<u8>, remaining: i64) -> Self {
+    /// `None` if the record only reserves the lock for a writer.
+    fn new(mut record: Vec<u8>, remaining: i64) -> Option<Self> {
         // A waiter may mark the record at any time.
         if record.ends_with(b"+") {
             record.pop();
         }
-        let owner = str::from_utf8(&record).ok().and_then(Owner::read);
-        Self {
+        let text = str::from_utf8(&record).unwrap_or_default();
+        let (owner, remaining_ms) = (Owner::read(text), u64::try_from(remaining).ok());
+        let exclusive = Self {
             kept: owner.as_ref().is_some_and(|owner| owner.kept),
             retainable: owner.as_ref().is_some_and(|owner| owner.retainable),
             holder: owner.map(Process::from),
-            remaining_ms: remaining.try_into().ok(),
-            token: record,
-        }
+            remaining_ms,
+            kind: LockKind::Exclusive,
+            count: 1,
+            shares: Vec::new(),
+            token: record.clone(),
+        };
+        let Some(Shares { kind, holders }) =
+            Shares::read(text, exclusive.remaining().unwrap_or(Duration::MAX))
+        else {
+            return Some(exclusive);
+        };
+        let share = |(token, left): (&str, Duration)| {
+            Some(Share {
+                holder: Owner::read(token)?.into(),
+                remaining_ms: left.as_millis().try_into().ok()?,
+            })
+        };
+        let shares: Vec<_> = holders.into_iter().filter_map(share).collect();
+        let Share { holder, remaining_ms } = shares.last()?.clone();
+        Some(Self {
+            holder: Some(holder),
+            remaining_ms: Some(remaining_ms),
+            kind,
+            count: shares.len(),
+            shares,
+            ..exclusive
+        })
     }
 }
 

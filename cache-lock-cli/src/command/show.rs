@@ -1,6 +1,6 @@
 //! `cache-lock show`.
 
-use std::{fmt::Write as _, process::ExitCode};
+use std::{fmt::Write as _, process::ExitCode, time::Duration};
 
 use cache_lock::LockKey;
 
@@ -55,6 +55,16 @@ fn described(lock: &LockRecords) -> String {
     };
     if let Some(lease) = &lock.lease {
         line("holder", &lease.held_by());
+        for share in &lease.shares {
+            line(
+                "",
+                &format!(
+                    "{}, {:.1?} left",
+                    share.holder,
+                    Duration::from_millis(share.remaining_ms)
+                ),
+            );
+        }
         line("lease", &left(lease));
     }
     line("fence", &lock.fence.map_or("none is known".to_owned(), |fence| fence.to_string()));

@@ -5,6 +5,7 @@ mod doctor;
 mod input;
 mod ls;
 mod release;
+mod shares;
 mod show;
 
 use std::time::Duration;

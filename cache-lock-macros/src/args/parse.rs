@@ -8,7 +8,7 @@ use syn::{
 };
 
 use super::{
-    Args, OnLostArg, Time,
+    Args, OnLostArg, Time, kind,
     table::{ARGUMENTS, Argument},
     values,
 };
@@ -64,8 +64,14 @@ impl Args {
         self.seen.push(text);
 
         let eq = input.parse::<Option<Token![=]>>()?;
-        if known == "skip_if_locked" {
-            self.skip_if_locked = Some(name.span());
+        let flag = match known {
+            "skip_if_locked" => Some(&mut self.skip_if_locked),
+            "read" => Some(&mut self.read),
+            "reentrant" => Some(&mut self.reentrant),
+            _ => None,
+        };
+        if let Some(flag) = flag {
+            *flag = Some(name.span());
             let Some(eq) = eq else { return Ok(()) };
             return Err(syn::Error::new(
                 eq.span,
@@ -95,6 +101,7 @@ impl Args {
                 let expected = "`keys` must be an expression that yields one value for each lock, such as `keys = items`";
                 self.keys = Some(values::expression(name, input, expected)?);
             }
+            "permits" => self.permits = Some(kind::permits(input)?),
             "timeout" => self.timeout = Some(values::time(name, input, errors)?),
             "expire" => self.expire = Some(values::limited_time(name, input, errors)?),
             "renew" => self.renew = Some(values::boolean(input)?),
@@ -156,6 +163,10 @@ impl Args {
 
     fn unknown(&mut self, name: &Ident, input: ParseStream<'_>) -> syn::Error {
         let text = name.unraw().to_string();
+        if text == "write" {
+            let message = "a lock without `read` is the write lock; remove `write`";
+            return syn::Error::new(name.span(), message);
+        }
         let names = || ARGUMENTS.iter().map(|argument| argument.name);
         let known = ARGUMENTS
             .iter()
@@ -192,7 +203,9 @@ impl Args {
                 "missing required argument `prefix`, as in `#[cache_lock(prefix = \"orders\", ..)]`",
             );
         }
-        self.check_retain(errors);
+        if self.check_kind(errors) {
+            self.check_retain(errors);
+        }
         let Some(max_hold) = &self.max_hold else { return };
         if let Some(renew) = self.renew.as_ref().filter(|renew| !renew.value) {
             errors.at(

@@ -18,10 +18,13 @@ const fn row(
 }
 
 /// Every argument, in the order of the documentation.
-pub(super) const ARGUMENTS: [Argument; 18] = [
+pub(super) const ARGUMENTS: [Argument; 21] = [
     row("prefix", "prefix = \"orders\"", &["lockedPrefix", "namespace", "name", "resource"]),
     row("key", "key = \"{id}\"", &["id"]),
     row("keys", "keys = items", &["ids", "multi"]),
+    row("read", "read", &["shared", "reader", "read_only", "readonly"]),
+    row("permits", "permits = 8", &["semaphore", "limit", "concurrency", "max"]),
+    row("reentrant", "reentrant", &["recursive", "nested"]),
     row(
         "timeout",
         "timeout = \"2s\"",

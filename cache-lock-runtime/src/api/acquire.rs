@@ -4,13 +4,14 @@ use std::{pin::pin, slice, sync::Arc, time::Duration};
 
 use tracing::field::Empty;
 
-use super::guard::UnfencedGuard;
+use super::{guard::UnfencedGuard, reentry};
 use crate::{
     driver::Running,
     engine::{key_queues::Acquire, manager_core::Core, scope},
     types::{
         error::{BackendError, BackendErrorKind, LockError},
         key::LockKey,
+        kind::{Lane, LockKind},
         lease::Lease,
         options::{LockOptions, Settings},
         waiter::{Refusal, Waiter},
@@ -21,18 +22,67 @@ use crate::{
     },
 };
 
+/// What a caller wants of a key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Access {
+    lane: Lane,
+    /// The caller needs a fencing token.
+    fenced: bool,
+    /// The guard ends with a body, so the call may be reentrant.
+    is_for_body: bool,
+}
+
+impl Access {
+    pub(crate) const FENCED: Self = Self::exclusive(true);
+    pub(crate) const UNFENCED: Self = Self::exclusive(false);
+    pub(crate) const READ: Self = Self { lane: Lane::Read, ..Self::UNFENCED };
+
+    pub(crate) const fn exclusive(fenced: bool) -> Self {
+        Self { lane: Lane::Exclusive, fenced, is_for_body: false }
+    }
+
+    pub(crate) fn permit(manager: &Core, permits: usize) -> Result<Self, LockError> {
+        Ok(Self { lane: manager.permits.lane(permits)?, ..Self::UNFENCED })
+    }
+
+    pub(crate) fn kind(self) -> LockKind {
+        self.lane.kind()
+    }
+
+    pub(crate) const fn for_body(self) -> Self {
+        Self { is_for_body: true, ..self }
+    }
+}
+
 /// Acquires `key`, or says why not. All of it ends by `timeout`, or by the bound of one attempt if
-/// that is longer. `fenced`: the grant has a number.
+/// that is longer.
 pub(crate) async fn acquire(
     manager: &Arc<Core>,
     key: LockKey,
     options: &LockOptions,
-    fenced: bool,
+    access: Access,
 ) -> Result<UnfencedGuard, LockError> {
     let started = Instant::now();
-    let settings = settings(manager, &key, options, fenced)?;
+    let mut settings = match access.lane {
+        Lane::Exclusive => settings(manager, &key, options, access.fenced)?,
+        lane => Settings { lane, ..settings(manager, &key, &options.for_share()?, false)? },
+    };
+    if settings.reentrant && access.is_for_body {
+        if let Some(outer) = reentry::enclosing(manager, &key, settings.lane) {
+            // Boxed, since a lock must not make its user's own future large.
+            return Box::pin(reentry::reenter(manager, outer, settings, started)).await;
+        }
+        // An inner call may need the token.
+        settings.fenced = settings.lane == Lane::Exclusive;
+    }
     let enclosing = enclosing(manager, slice::from_ref(&key), settings.timeout)?;
-    let guard = wait(manager, key, settings, enclosing, started).await?;
+    let guard = match settings.lane {
+        Lane::Permit { limit, .. } => {
+            let call = Acquisition::new(manager, key, settings, enclosing, started);
+            Box::pin(call.wait_for_permit(limit)).await?
+        }
+        Lane::Exclusive | Lane::Read => wait(manager, key, settings, enclosing, started).await?,
+    };
     // The task may have yielded since the grant, for so long that a shutdown has released the lock.
     if manager.is_closed() {
         return Err(LockError::ShutDown);
@@ -87,9 +137,7 @@ pub(crate) async fn wait(
     enclosing: Option<Arc<Lease>>,
     started: Instant,
 ) -> Result<UnfencedGuard, LockError> {
-    // A shutdown waits for it, and so for what it takes back.
-    let running = manager.driver.running();
-    let call = Acquisition { manager, key, settings, enclosing, started, _running: running };
+    let call = Acquisition::new(manager, key, settings, enclosing, started);
     // A lock of a set may be requested late, and still gets one attempt.
     let now = Instant::now();
     let mut acquire = call.begin(now, call.end().max(now + manager.attempt(settings.expire)));
@@ -119,6 +167,18 @@ struct Acquisition<'a> {
 }
 
 impl<'a> Acquisition<'a> {
+    fn new(
+        manager: &'a Arc<Core>,
+        key: LockKey,
+        settings: Settings,
+        enclosing: Option<Arc<Lease>>,
+        started: Instant,
+    ) -> Self {
+        // A shutdown waits for it, and so for what it takes back.
+        let _running = manager.driver.running();
+        Self { manager, key, settings, enclosing, started, _running }
+    }
+
     /// Waiting for another holder ends then.
     fn patience(&self) -> Instant {
         self.started + self.settings.timeout
@@ -133,6 +193,20 @@ impl<'a> Acquisition<'a> {
         let enclosing = self.enclosing.clone();
         let waiter = Waiter::new(self.settings, enclosing, self.patience(), end);
         self.manager.queues.acquire(&self.key, waiter, now)
+    }
+
+    /// Queues in this process before it requests the permit. A caller whose time runs out there sends its own request, since
+    /// only the reply tells contention from an outage.
+    async fn wait_for_permit(self, limit: u16) -> Result<UnfencedGuard, LockError> {
+        let Core { permits, driver, counts, .. } = &**self.manager;
+        let last_try =
+            self.patience().min(self.end() - self.manager.attempt(self.settings.expire) / 4);
+        let (place, waiter) = (permits.join(&self.key, limit), counts.waiter(&self.key));
+        let _turn = driver.within(last_try, place.turn()).await;
+        drop(waiter);
+        tokio::task::coop::consume_budget().await;
+        let acquire = self.begin(Instant::now(), self.end());
+        self.wait(acquire).await
     }
 
     async fn wait(self, acquire: Acquire<'a>) -> Result<UnfencedGuard, LockError> {

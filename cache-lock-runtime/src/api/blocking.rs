@@ -2,11 +2,12 @@
 
 mod park;
 mod polled;
+mod shared;
 
 use std::{borrow::Borrow, fmt, ops::Deref, pin::pin, sync::Arc, time::Duration};
 
 use super::{
-    acquire,
+    acquire::{self, Access},
     guard::{LockGuard, UnfencedGuard},
     manager::LockManager,
     ticket::LockTicket,
@@ -87,8 +88,7 @@ impl BlockingLockManager {
         key: impl Into<LockKey>,
         options: &LockOptions,
     ) -> Result<BlockingGuard, LockError> {
-        let guard = wait(self.manager.core(), self.manager.acquire(key, options))?;
-        Ok(BlockingGuard { guard })
+        self.acquire_fenced(key.into(), options, Access::FENCED)
     }
 
     /// Acquires a lock without a fencing token, like [`LockManager::acquire_unfenced`].
@@ -100,9 +100,26 @@ impl BlockingLockManager {
         key: impl Into<LockKey>,
         options: &LockOptions,
     ) -> Result<BlockingGuard<UnfencedGuard>, LockError> {
+        self.acquire_as(key.into(), options, Access::UNFENCED)
+    }
+
+    pub(crate) fn acquire_as(
+        &self,
+        key: LockKey,
+        options: &LockOptions,
+        access: Access,
+    ) -> Result<BlockingGuard<UnfencedGuard>, LockError> {
         let core = self.manager.core();
-        let guard = wait(core, acquire::acquire(core, key.into(), options, false))?;
-        Ok(BlockingGuard { guard })
+        Ok(BlockingGuard { guard: wait(core, acquire::acquire(core, key, options, access))? })
+    }
+
+    pub(crate) fn acquire_fenced(
+        &self,
+        key: LockKey,
+        options: &LockOptions,
+        access: Access,
+    ) -> Result<BlockingGuard, LockError> {
+        Ok(BlockingGuard { guard: LockGuard::new(self.acquire_as(key, options, access)?.guard)? })
     }
 
     /// Acquires a lock without waiting, or returns `None` if it is held.
@@ -161,7 +178,7 @@ impl BlockingLockManager {
         options: &LockOptions,
         body: impl FnOnce(&BlockingGuard) -> T,
     ) -> Result<T, LockError> {
-        let guard = self.acquire(key, options)?;
+        let guard = self.acquire_fenced(key.into(), options, Access::FENCED.for_body())?;
         let value = guard.hold_to_end(|| body(&guard));
         guard.finish();
         Ok(value)
@@ -189,8 +206,8 @@ impl BlockingLockManager {
 /// A held lock with blocking methods. Dropping the guard releases the lock without waiting for the
 /// server.
 ///
-/// It dereferences to a [`LockGuard`], or to an [`UnfencedGuard`] if it came from
-/// [`acquire_unfenced`](BlockingLockManager::acquire_unfenced).
+/// It dereferences to the guard that the async method returns: a [`LockGuard`], an
+/// [`UnfencedGuard`] or a [`SharedGuard`](crate::SharedGuard).
 #[must_use = "the lock is released when the guard is dropped"]
 pub struct BlockingGuard<G = LockGuard> {
     guard: G,

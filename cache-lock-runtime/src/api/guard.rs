@@ -7,9 +7,11 @@ use std::{
     panic::{RefUnwindSafe, UnwindSafe},
     pin::{Pin, pin},
     sync::Arc,
+    task::{Context, Poll},
     time::Duration,
 };
 
+use tokio::sync::OwnedSemaphorePermit;
 use tracing::field::Empty;
 
 #[cfg(feature = "serde")]
@@ -18,16 +20,16 @@ use crate::{
     engine::{
         key_queues::{Acquired, Ending, ReleaseSlot},
         manager_core::Core,
-        scope,
+        scope::{self, Reentered},
     },
-    protocol::messages::{Extended, Extension, ReleaseOutcome, ReleaseRequest},
+    protocol::messages::{Extension, ReleaseOutcome, ReleaseRequest},
     store::{Deadline, Release},
     telemetry::metrics::Prefix,
     types::{
         error::{BackendError, BackendErrorKind, LockError, LostReason},
         fence::FencingToken,
         key::LockKey,
-        lease::Lease,
+        lease::{Busy, Lease},
         options::{OnLost, check_lease},
     },
     util::{
@@ -188,12 +190,20 @@ pub struct UnfencedGuard {
 impl UnwindSafe for UnfencedGuard {}
 impl RefUnwindSafe for UnfencedGuard {}
 
-#[derive(Debug)]
 enum GuardState {
     Held,
     /// The lease has ended on this side, and the server is to be told.
     Releasing(ReleaseRequest),
+    /// The lease is that of an enclosing body, whose guard releases it.
+    Reentered(Box<Reentry>),
     Done,
+}
+
+/// What a reentrant call has of its own.
+pub(super) struct Reentry {
+    pub(super) body: Arc<Reentered>,
+    pub(super) on_lost: OnLost,
+    pub(super) _turn: Option<OwnedSemaphorePermit>,
 }
 
 impl UnfencedGuard {
@@ -201,6 +211,16 @@ impl UnfencedGuard {
         let prefix = manager.counts.acquired(&acquired.lease.key, waited);
         manager.renewer.enter(&acquired.lease);
         Self { manager, acquired, waited, prefix, state: GuardState::Held }
+    }
+
+    pub(super) fn reentered(
+        manager: Arc<Core>,
+        acquired: Acquired,
+        waited: Duration,
+        reentry: Reentry,
+    ) -> Self {
+        let prefix = manager.counts.prefix(&acquired.lease.key);
+        Self { manager, acquired, waited, prefix, state: GuardState::Reentered(Box::new(reentry)) }
     }
 
     pub(crate) fn manager(&self) -> &Arc<Core> {
@@ -311,7 +331,7 @@ impl UnfencedGuard {
         let extended = self.manager.store.extend(&extension, Deadline::at(give_up)).await;
         let (sent_at, kept) =
             extended.map_err(|source| LockError::backend(&lease.key, started.elapsed(), source))?;
-        if kept == [Extended::Kept] {
+        if kept.iter().all(|extended| extended.is_kept()) {
             lease.extended(Instant::now(), sent_at, duration);
         } else {
             self.manager.queues.gone(lease);
@@ -390,7 +410,7 @@ impl UnfencedGuard {
         let _running = self.manager.driver.running();
         let (outcome, in_time) = match self.state {
             GuardState::Held => self.let_go(now),
-            GuardState::Releasing(_) | GuardState::Done => (None, true),
+            GuardState::Releasing(_) | GuardState::Reentered(_) | GuardState::Done => (None, true),
         };
         let GuardState::Releasing(request) = mem::replace(&mut self.state, GuardState::Done) else {
             return (Releasing::Done(outcome.unwrap_or(ReleaseOutcome::Released)), in_time);
@@ -443,15 +463,16 @@ impl UnfencedGuard {
         mut body: Pin<&mut F>,
     ) -> Result<F::Output, LockError> {
         let lease = &self.acquired.lease;
-        if lease.settings.on_lost == OnLost::Finish {
+        let on_lost = self.reentry().map_or(lease.settings.on_lost, |reentry| reentry.on_lost);
+        if on_lost == OnLost::Finish {
             return Ok(self.hold_to_end(body).await);
         }
         let mut loss = None;
         std::future::poll_fn(|context| {
-            let _busy = lease.busy();
+            let _busy = self.busy();
             let now = Instant::now();
             lease.check(now)?;
-            let polled = scope::poll_in(lease, body.as_mut(), context);
+            let polled = self.poll_body(body.as_mut(), context);
             if polled.is_pending() {
                 lease.watch(&mut loss, now, context)?;
             }
@@ -466,14 +487,39 @@ impl UnfencedGuard {
 
     /// Polls a body to its end, whatever becomes of the lease.
     pub(crate) async fn hold_to_end<F: Future>(&self, mut body: Pin<&mut F>) -> F::Output {
-        let _busy = self.acquired.lease.busy();
-        std::future::poll_fn(|context| scope::poll_in(&self.acquired.lease, body.as_mut(), context))
-            .await
+        let _busy = self.busy();
+        std::future::poll_fn(|context| self.poll_body(body.as_mut(), context)).await
+    }
+
+    fn poll_body<F: Future>(
+        &self,
+        body: Pin<&mut F>,
+        context: &mut Context<'_>,
+    ) -> Poll<F::Output> {
+        match self.reentry() {
+            Some(reentry) => scope::poll_reentered(&reentry.body, body, context),
+            None => scope::poll_in(&self.acquired.lease, body, context),
+        }
+    }
+
+    /// A reentrant body runs only while its enclosing body does.
+    fn busy(&self) -> Option<Busy<'_>> {
+        self.reentry().is_none().then(|| self.acquired.lease.busy())
+    }
+
+    fn reentry(&self) -> Option<&Reentry> {
+        match &self.state {
+            GuardState::Reentered(reentry) => Some(reentry),
+            _ => None,
+        }
     }
 
     /// Releases as the options or the manager say, after a body has ended, as far as that goes without
     /// waiting. Returns the guard if it has to be [released](Self::finish).
     pub(crate) fn finish_at_once(mut self) -> Option<Self> {
+        if self.reentry().is_some() {
+            return None;
+        }
         let lease = &self.acquired.lease;
         // A retained lock is not free when the call returns, so there is no answer to wait for.
         let background = lease.settings.background_release || lease.owner.is_retainable();

@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{
-    acquire,
+    acquire::{self, Access},
     guard::{LockGuard, UnfencedGuard},
     lock_set::{self, LockSet},
 };
@@ -197,7 +197,7 @@ impl LockManager {
         key: impl Into<LockKey>,
         options: &LockOptions,
     ) -> Result<LockGuard, LockError> {
-        LockGuard::new(acquire::acquire(&self.core, key.into(), options, true).await?)
+        LockGuard::new(acquire::acquire(&self.core, key.into(), options, Access::FENCED).await?)
     }
 
     /// Acquires a lock without a fencing token.
@@ -225,7 +225,7 @@ impl LockManager {
         key: impl Into<LockKey>,
         options: &LockOptions,
     ) -> Result<UnfencedGuard, LockError> {
-        acquire::acquire(&self.core, key.into(), options, false).await
+        acquire::acquire(&self.core, key.into(), options, Access::UNFENCED).await
     }
 
     /// Acquires a lock without waiting, or returns `None` if it is held.
@@ -240,11 +240,7 @@ impl LockManager {
         key: impl Into<LockKey>,
         options: &LockOptions,
     ) -> Result<Option<LockGuard>, LockError> {
-        match self.acquire(key, &options.timeout(Duration::ZERO)).await {
-            Ok(guard) => Ok(Some(guard)),
-            Err(error) if error.is_contended() => Ok(None),
-            Err(error) => Err(error),
-        }
+        unless_contended(self.acquire(key, &options.timeout(Duration::ZERO)).await)
     }
 
     /// Acquires several locks, either all of them or none.
@@ -320,7 +316,9 @@ impl LockManager {
         options: &LockOptions,
         body: impl AsyncFnOnce(&LockGuard) -> T,
     ) -> Result<T, LockError> {
-        let guard = self.acquire(key, options).await?;
+        let access = Access::FENCED.for_body();
+        let guard =
+            LockGuard::new(acquire::acquire(&self.core, key.into(), options, access).await?)?;
         let outcome = guard.hold(pin!(body(&guard))).await;
         UnfencedGuard::from(guard).finish().await;
         outcome
@@ -347,13 +345,15 @@ impl LockManager {
     /// ```
     ///
     /// # Panics
-    /// Panics if no enclosing body holds the lock, or if its lease has ended.
+    /// Panics if no enclosing body holds the lock exclusively, or if its lease has ended.
     #[track_caller]
     pub fn assert_held(&self, key: impl Into<LockKey>) {
         let key = key.into();
         let enclosing = scope::enclosing();
         let held = scope::enclosing_on(enclosing.as_ref(), self.core.id, &key);
-        let is_held = held.is_some_and(|lease| lease.is_valid(Instant::now()));
+        let is_held = held.is_some_and(|lease| {
+            !lease.settings.lane.is_shared() && lease.is_valid(Instant::now())
+        });
         assert!(
             is_held,
             "lock `{key}` is not held by an enclosing body of this task; call this function inside \
@@ -454,6 +454,14 @@ impl LockManager {
 
     pub(crate) fn core(&self) -> &Arc<Core> {
         &self.core
+    }
+}
+
+/// `None` if the lock is held.
+pub(super) fn unless_contended<G>(acquired: Result<G, LockError>) -> Result<Option<G>, LockError> {
+    match acquired {
+        Err(error) if error.is_contended() => Ok(None),
+        acquired => acquired.map(Some),
     }
 }
 

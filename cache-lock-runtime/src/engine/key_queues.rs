@@ -31,6 +31,7 @@ use crate::{
         error::LostReason,
         fence::Numbers,
         key::LockKey,
+        kind::{Lane, LockKind},
         lease::Lease,
         owner::{OwnerToken, TokenSource},
         waiter::{Refusal, Waiter},
@@ -133,19 +134,20 @@ impl KeyQueues {
     ) -> Acquire<'_> {
         let waiter = Arc::new(waiter);
         let retains = !waiter.settings.retain.is_zero();
-        let (entry, contended, waits) = self.at_key(key, now, |entry, machine| {
-            // Looked at under the lock of the key: a shutdown that comes later finds the waiter.
-            if self.closed.load(Ordering::SeqCst) {
-                machine.effects.wake.extend(waiter.resolve(Err(Refusal::ShutDown)));
-                return (Arc::clone(entry), false, false);
-            }
-            let contended = !machine.queue.is_idle();
-            machine.join(&waiter);
-            // The caller runs, so it takes at once what it has at once.
-            self.answer_now(machine);
-            machine.polled(&waiter);
-            (Arc::clone(entry), contended, !waiter.is_resolved())
-        });
+        let (entry, contended, waits) =
+            self.at_key(key, waiter.settings.lane, now, |entry, machine| {
+                // Looked at under the lock of the key: a shutdown that comes later finds the waiter.
+                if self.closed.load(Ordering::SeqCst) {
+                    machine.effects.wake.extend(waiter.resolve(Err(Refusal::ShutDown)));
+                    return (Arc::clone(entry), false, false);
+                }
+                let contended = !machine.queue.is_idle();
+                machine.join(&waiter);
+                // The caller runs, so it takes at once what it has at once.
+                self.answer_now(machine);
+                machine.polled(&waiter);
+                (Arc::clone(entry), contended, !waiter.is_resolved())
+            });
         if contended || retains {
             // A push tells whether other managers wait.
             self.store.watch(key);
@@ -191,7 +193,7 @@ impl KeyQueues {
         numbers: Numbers,
         sent_at: Instant,
     ) -> Acquired {
-        self.at_key(&adoption.key, Instant::now(), |entry, machine| {
+        self.at_key(&adoption.key, Lane::Exclusive, Instant::now(), |entry, machine| {
             let lease = machine.adopt(&Arc::new(adopter), adoption.token, numbers, sent_at);
             Acquired { lease, entry: Arc::clone(entry) }
         })
@@ -209,15 +211,22 @@ impl KeyQueues {
     }
 
     /// The lease of a section may have been lost. The waiters do not wait for the end of the section.
-    pub(crate) fn lost(self: &Arc<Self>, lease: &Lease) {
-        if let Some(entry) = self.keys.get(&lease.key) {
-            self.at(&entry, |machine| machine.go_on_after_loss());
+    pub(crate) fn lost(self: &Arc<Self>, lease: &Arc<Lease>) {
+        if let Some(entry) = self.keys.get(&lease.key, lease.settings.lane) {
+            self.at(&entry, |machine| machine.lost(lease));
         }
     }
 
     /// A caller of this manager has the lock.
-    pub(crate) fn holds(&self, key: &LockKey) -> bool {
-        self.keys.get(key).is_some_and(|entry| entry.lock().queue.has_section(Instant::now()))
+    pub(crate) fn holds(&self, key: &LockKey, kind: LockKind) -> bool {
+        let entries = match kind {
+            LockKind::Exclusive => Vec::from_iter(self.keys.get(key, Lane::Exclusive)),
+            LockKind::Read => Vec::from_iter(self.keys.get(key, Lane::Read)),
+            // Each permit has a lane of its own.
+            LockKind::Permit => self.keys.all(),
+        };
+        let mut of_key = entries.iter().filter(|entry| entry.key == *key);
+        of_key.any(|entry| entry.lock().queue.has_section(Instant::now()))
     }
 
     /// The record of a lease is gone. By now its tenure may have other leases, which are lost as well.
@@ -228,7 +237,7 @@ impl KeyQueues {
 
     /// Ends all leases under a token.
     pub(crate) fn record_is_gone(self: &Arc<Self>, key: &LockKey, token: &OwnerToken) {
-        let Some(entry) = self.keys.get(key) else { return };
+        let Some(entry) = self.keys.get(key, token.lane()) else { return };
         // Outside of the key's lock: a loss runs wakers and the log.
         for lease in self.at(&entry, |machine| machine.gone(token)) {
             lease.lose(LostReason::Gone);
@@ -238,7 +247,7 @@ impl KeyQueues {
 
     /// The lease with the entry of its key. `None` if the key has no entry.
     pub(crate) fn acquired(&self, lease: &Arc<Lease>) -> Option<Acquired> {
-        let entry = self.keys.get(&lease.key)?;
+        let entry = self.keys.get(&lease.key, lease.settings.lane)?;
         Some(Acquired { lease: Arc::clone(lease), entry })
     }
 
@@ -264,10 +273,11 @@ impl KeyQueues {
     fn at_key<R>(
         self: &Arc<Self>,
         key: &LockKey,
+        lane: Lane,
         now: Instant,
         event: impl FnOnce(&Arc<KeyEntry>, &mut Machine<'_>) -> R,
     ) -> R {
-        self.with_entry(key, |entry, state| {
+        self.with_entry(key, lane, |entry, state| {
             self.apply_event(entry, state, now, |machine| event(entry, machine))
         })
     }
@@ -276,10 +286,11 @@ impl KeyQueues {
     fn with_entry<R>(
         &self,
         key: &LockKey,
+        lane: Lane,
         then: impl FnOnce(&Arc<KeyEntry>, MutexGuard<'_, EntryState>) -> R,
     ) -> R {
         loop {
-            let entry = self.keys.get_or_insert(key);
+            let entry = self.keys.get_or_insert(key, lane);
             let state = entry.lock();
             if !entry.is_removed() {
                 return then(&entry, state);
@@ -326,6 +337,7 @@ impl KeyQueues {
         let pushes = self.store.pushes(&entry.key);
         let env = Env {
             key: &entry.key,
+            lane: entry.lane,
             manager: self.manager,
             tokens: &self.tokens,
             attempt: self.attempt,
@@ -377,6 +389,9 @@ impl KeyQueues {
         if let Some(request) = effects.release {
             self.release_in_background(entry, request);
         }
+        if let Some(check) = effects.check {
+            self.check_share(entry, *check, env.now);
+        }
         wake_all(effects.wake);
         (result, acquisition.map(|acquisition| acquisition as _))
     }
@@ -384,12 +399,13 @@ impl KeyQueues {
     /// Gives the machine the responses of a store in this process.
     fn answer_now(&self, machine: &mut Machine<'_>) {
         let Some(store) = self.store.local() else { return };
-        while let Some(request) = machine.effects.acquire.take() {
+        loop {
+            if let Some(request) = machine.effects.release.take() {
+                store.release_now(machine.env.key, &request);
+                machine.released(&request.token);
+            }
+            let Some(request) = machine.effects.acquire.take() else { return };
             machine.answered(&request.token, Ok(store.acquire_now(&request)));
-        }
-        if let Some(request) = machine.effects.release.take() {
-            store.release_now(machine.env.key, &request);
-            machine.released(&request.token);
         }
     }
 

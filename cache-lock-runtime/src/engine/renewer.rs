@@ -2,7 +2,8 @@
 //! one is over.
 
 use std::{
-    mem,
+    collections::HashMap,
+    mem, slice,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -18,6 +19,8 @@ use crate::{
     telemetry::counts::Counts,
     types::{
         error::{BackendError, BackendErrorKind, LostReason},
+        key::LockKey,
+        kind::Lane,
         lease::{Lease, Schedule, attempt, drift},
     },
     util::{
@@ -143,8 +146,11 @@ impl Renewer {
     }
 
     fn send(self: &Arc<Self>, leases: &[Arc<Lease>]) {
-        for batch in leases.chunks(self.store.leases_per_request()) {
-            let (renewer, batch) = (Arc::clone(self), batch.to_vec());
+        let (readers, others): (Vec<_>, Vec<_>) =
+            leases.iter().cloned().partition(|lease| lease.settings.lane == Lane::Read);
+        let batches = others.chunks(self.store.leases_per_request()).map(<[_]>::to_vec);
+        for batch in batches.chain(by_share(readers)) {
+            let renewer = Arc::clone(self);
             self.driver.spawn(async move { renewer.extend(&batch).await });
         }
     }
@@ -164,8 +170,12 @@ impl Renewer {
         let on_overdue = |error: &BackendError| self.try_again(leases, error);
         let deadline =
             Deadline { overdue: now + soonest, on_overdue: &on_overdue, give_up: latest };
-        match self.store.extend(&extensions, deadline).await {
+        // The readers of a batch have one share, so the longest extension serves all.
+        let longest = extensions.iter().max_by_key(|extension| extension.expire);
+        let shared = longest.filter(|longest| longest.token.lane() == Lane::Read);
+        match self.store.extend(shared.map_or(&extensions, slice::from_ref), deadline).await {
             Ok((sent_at, kept)) => {
+                let kept = kept.into_iter().cycle();
                 for ((lease, extension), kept) in leases.iter().zip(&extensions).zip(kept) {
                     self.extended(lease, extension, sent_at, kept);
                 }
@@ -202,7 +212,7 @@ impl Renewer {
         kept: Extended,
     ) {
         match kept {
-            Extended::Kept => {
+            Extended::Kept | Extended::Barred => {
                 lease.extended(Instant::now(), sent_at, extension.expire);
                 if lease.settings.renew {
                     self.counts.renewed(&lease.key, true);
@@ -217,7 +227,7 @@ impl Renewer {
             Extended::Unconfirmed => {
                 let message = "too few replicas have the lock";
                 let error = BackendError::new(BackendErrorKind::Unavailable, message);
-                self.try_again(std::slice::from_ref(lease), &error);
+                self.try_again(slice::from_ref(lease), &error);
             }
             Extended::Gone => self.queues.gone(lease),
         }
@@ -279,6 +289,19 @@ impl Renewer {
     pub(crate) fn still_held(&self) -> Vec<Arc<Lease>> {
         self.draining.lock().clone()
     }
+}
+
+/// Groups the leases of readers by their share.
+fn by_share(readers: Vec<Arc<Lease>>) -> impl Iterator<Item = Vec<Arc<Lease>>> {
+    let mut by_key = HashMap::<LockKey, Vec<Vec<Arc<Lease>>>>::new();
+    for lease in readers {
+        let shares = by_key.entry(lease.key.clone()).or_default();
+        match shares.iter_mut().find(|share| share[0].owner == lease.owner) {
+            Some(share) => share.push(lease),
+            None => shares.push(vec![lease]),
+        }
+    }
+    by_key.into_values().flatten()
 }
 
 /// When something has to be done next: a renewal as soon as a third of the lease is used up, so

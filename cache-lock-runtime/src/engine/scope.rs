@@ -11,6 +11,8 @@ use std::{
     task::{Context, Poll},
 };
 
+use tokio::sync::Semaphore;
+
 use super::manager_core::Core;
 use crate::types::{error::LockError, key::LockKey, lease::Lease};
 
@@ -19,6 +21,15 @@ static INSTALLED: OnceLock<Arc<Core>> = OnceLock::new();
 thread_local! {
     static MANAGER: RefCell<Option<Arc<Core>>> = const { RefCell::new(None) };
     static ENCLOSING: RefCell<Option<Arc<Lease>>> = const { RefCell::new(None) };
+    static REENTERED: RefCell<Option<Arc<Reentered>>> = const { RefCell::new(None) };
+}
+
+/// A reentrant body, which runs under the lease of an enclosing one.
+pub(crate) struct Reentered {
+    lease: Arc<Lease>,
+    /// Its own reentrant calls take turns here.
+    turns: Arc<Semaphore>,
+    outer: Option<Arc<Reentered>>,
 }
 
 pub(crate) fn install(manager: &Arc<Core>) -> Result<(), LockError> {
@@ -49,6 +60,33 @@ pub(crate) fn poll_in<F: Future>(
 ) -> Poll<F::Output> {
     let _entered = Scoped::new(&ENCLOSING, Arc::clone(lease));
     body.poll(context)
+}
+
+/// Polls a reentrant body. The enclosing leases stay as they are.
+pub(crate) fn poll_reentered<F: Future>(
+    reentered: &Arc<Reentered>,
+    body: std::pin::Pin<&mut F>,
+    context: &mut Context<'_>,
+) -> Poll<F::Output> {
+    let _entered = Scoped::new(&REENTERED, Arc::clone(reentered));
+    body.poll(context)
+}
+
+impl Reentered {
+    /// A body that the innermost one calls.
+    pub(crate) fn new(lease: &Arc<Lease>) -> Self {
+        let outer = REENTERED.try_with(|outer| outer.borrow().clone()).ok().flatten();
+        Self { lease: Arc::clone(lease), turns: Arc::new(Semaphore::new(1)), outer }
+    }
+
+    /// Where it takes turns with the other calls of the innermost body under its lease.
+    pub(crate) fn turns_of_caller(&self) -> Arc<Semaphore> {
+        let mut outer = iter::successors(self.outer.as_deref(), |body| body.outer.as_deref());
+        Arc::clone(match outer.find(|body| Arc::ptr_eq(&body.lease, &self.lease)) {
+            Some(caller) => &caller.turns,
+            None => self.lease.turns.get_or_init(|| Arc::new(Semaphore::new(1))),
+        })
+    }
 }
 
 /// The lease of the innermost enclosing body.

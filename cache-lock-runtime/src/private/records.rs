@@ -2,6 +2,7 @@
 
 #[cfg(feature = "redis")]
 pub use crate::redis::ServerHandle;
+pub use crate::types::shares::Shares;
 use crate::types::{
     error::LockError,
     key::LockKey,

@@ -17,9 +17,9 @@ const IN_YIELD: Duration = Duration::from_millis(4);
 /// The manager that yielded asks later than that.
 const AFTER_YIELD: Duration = Duration::from_millis(2);
 
-/// The shortest pause after a failure, and its part of the wait so far.
-const SHORTEST_AFTER_FAILURE: Duration = Duration::from_millis(4);
-const PART_AFTER_FAILURE: u32 = 16;
+/// The shortest pause of slow polling, and its part of the wait so far.
+const SLOW_SHORTEST: Duration = Duration::from_millis(4);
+const SLOW_PART: u32 = 16;
 
 /// A manager on the waiting list asks again when the holder's lease is over, but within these bounds: a lost
 /// grant must not cost more than the upper one.
@@ -51,8 +51,9 @@ impl Backoff {
         now + self.upper_half(pause).min(end)
     }
 
-    pub(crate) fn after_failure(&mut self, now: Instant) -> Instant {
-        let pause = (self.waited(now) / PART_AFTER_FAILURE).clamp(SHORTEST_AFTER_FAILURE, LONGEST);
+    /// The pause after a failure, and that of a permit's waiters, several of which poll in one process.
+    pub(crate) fn slowly(&mut self, now: Instant) -> Instant {
+        let pause = (self.waited(now) / SLOW_PART).clamp(SLOW_SHORTEST, LONGEST);
         now + self.upper_half(pause)
     }
 

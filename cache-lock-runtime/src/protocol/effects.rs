@@ -4,10 +4,10 @@ use std::{sync::Arc, task::Waker, time::Duration};
 
 use super::{
     cohort::YieldTimes,
-    messages::{AcquireRequest, ReleaseRequest},
+    messages::{AcquireRequest, Extension, ReleaseRequest},
 };
 use crate::{
-    types::{error::BackendError, key::LockKey, lease::attempt, owner::TokenSource},
+    types::{error::BackendError, key::LockKey, kind::Lane, lease::attempt, owner::TokenSource},
     util::clock::Instant,
 };
 
@@ -18,6 +18,7 @@ pub(super) const POLLED_WITHIN: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct Env<'a> {
     pub(crate) key: &'a LockKey,
+    pub(crate) lane: Lane,
     /// The manager's number.
     pub(crate) manager: u64,
     pub(crate) tokens: &'a Arc<TokenSource>,
@@ -55,6 +56,8 @@ pub(crate) struct Effects {
     pub(crate) acquire: Option<AcquireRequest>,
     /// A token whose lease or wait is to be ended.
     pub(crate) release: Option<ReleaseRequest>,
+    /// An extension whose reply decides whether more readers may join the share.
+    pub(crate) check: Option<Box<Extension>>,
     /// Waiters that have news.
     pub(crate) wake: Vec<Waker>,
     pub(crate) lease_event: Option<LeaseEvent>,

@@ -13,6 +13,7 @@ use super::{
 use crate::{
     types::{
         error::{BackendError, BackendErrorKind},
+        kind::Lane,
         options::MIN_EXPIRE,
         owner::OwnerToken,
         waiter::{Refusal, Waiter},
@@ -24,6 +25,7 @@ mod adopt;
 mod hold;
 mod keep;
 mod pushes;
+mod readers;
 mod retain;
 #[cfg(test)]
 mod tests;
@@ -41,7 +43,8 @@ impl Machine<'_> {
     /// A waiter comes.
     pub(crate) fn join(&mut self, waiter: &Arc<Waiter>) {
         let now = self.env.now;
-        if self.queue.waiters.is_empty() && self.queue.phase.pending().is_some() {
+        let is_first = self.queue.waiters.is_empty();
+        if is_first && self.queue.phase.pending().is_some() {
             // The last refusal was for waiters that have cancelled.
             self.queue.refusal = None;
         }
@@ -55,8 +58,8 @@ impl Machine<'_> {
                 } else {
                     // The release and the pass may be carried out in either order: the lock goes to the
                     // waiting list, or to this waiter.
-                    let token = token.clone();
-                    self.ask_first(Some(token));
+                    let token = (!self.env.lane.is_shared()).then(|| token.clone());
+                    self.ask_first(token);
                 }
             }
             Phase::Yielded(until) if now < *until && *until < waiter.patience => {
@@ -64,6 +67,7 @@ impl Machine<'_> {
                 self.wait_out_yield(waiter, due);
             }
             Phase::Yielded(_) => self.ask_first(None),
+            Phase::Holding(_) if self.env.lane == Lane::Read => self.join_readers(is_first),
             Phase::Holding(_) => self.go_on_after_loss(),
             Phase::Retaining(_) => self.reuse(waiter),
             Phase::Asking(_) | Phase::Passing(_) | Phase::Registered(_) | Phase::Keeping(..) => {}
@@ -154,6 +158,8 @@ impl Machine<'_> {
                 self.refuse_late(Some(Refusal::Busy { no_expiry: remaining.is_none(), holder }));
                 let due = if kept || listed && hands_over {
                     self.queue.backoff.listed(now, remaining)
+                } else if matches!(self.env.lane, Lane::Permit { .. }) {
+                    self.queue.backoff.slowly(now)
                 } else {
                     self.queue.backoff.polling(now, remaining)
                 };
@@ -182,6 +188,9 @@ impl Machine<'_> {
                 return self.release(tenure, false);
             }
             return self.ask(tenure.token, RequestKind::Again);
+        }
+        if self.env.lane == Lane::Read {
+            return self.got_share(tenure);
         }
         match self.queue.waiters.front() {
             Some(front) if front.settings.expire == tenure.expire => {
@@ -221,7 +230,7 @@ impl Machine<'_> {
             self.refuse_all(&refusal);
         }
         self.refuse_late(Some(refusal));
-        let due = self.queue.backoff.after_failure(self.env.now);
+        let due = self.queue.backoff.slowly(self.env.now);
         let Pending { token, kind, expire, .. } = pending;
         let (token, kind) = match fate {
             Fate::Refused => (token, kind.retried()),
@@ -238,14 +247,19 @@ impl Machine<'_> {
         let lasts = self.queue.lasts;
         self.queue.phase = Phase::Releasing(Releasing { token: token.clone(), yields });
         let request = ReleaseRequest::new(token, expire, lasts);
-        self.effects.release =
-            Some(ReleaseRequest { yields, likely_marked: cohort.others, ..request });
+        let likely_marked = request.likely_marked || cohort.others;
+        self.effects.release = Some(ReleaseRequest { yields, likely_marked, ..request });
     }
 
     /// `was_free`: callers on no list could have had the lock, too.
     fn cohort(&self, asked: Instant, others: bool, was_free: bool) -> Cohort {
         let Env { may_receive_pushes, yield_times, .. } = *self.env;
-        let from = Cohort::yields_from(asked, may_receive_pushes, was_free, yield_times);
+        let from = match self.env.lane {
+            Lane::Exclusive => {
+                Cohort::yields_from(asked, may_receive_pushes, was_free, yield_times)
+            }
+            Lane::Read | Lane::Permit { .. } => Instant::FAR,
+        };
         Cohort::new(asked, others, from)
     }
 
@@ -317,7 +331,12 @@ impl Machine<'_> {
             Phase::Registered(registered) => Some(registered.due),
             Phase::Yielded(until) => Some(*until),
             Phase::Retaining(retained) => Some(retained.until),
-            Phase::Holding(tenure) => tenure.due(!self.queue.waiters.is_empty()),
+            Phase::Holding(tenure) => {
+                let has_waiters = !self.queue.waiters.is_empty();
+                let check =
+                    tenure.check.due().filter(|_| has_waiters && self.env.lane == Lane::Read);
+                tenure.due(has_waiters).into_iter().chain(check).min()
+            }
             Phase::Idle
             | Phase::Asking(_)
             | Phase::Passing(_)
@@ -344,6 +363,8 @@ impl Machine<'_> {
                 if let Some(lease) = tenure.take_unpolled(now, !self.queue.waiters.is_empty()) {
                     let in_time = lease.release(now);
                     self.end(&lease, in_time);
+                } else if self.env.lane == Lane::Read {
+                    self.check_share();
                 }
             }
             Phase::Yielded(_) => self.queue.phase = Phase::Idle,
@@ -401,6 +422,12 @@ impl Machine<'_> {
     /// Asks under a new token; in one step with the release of the old one, if there is one.
     fn ask_anew(&mut self, old: Option<OwnerToken>) {
         match old {
+            Some(old) if self.env.lane.is_shared() => {
+                // The store has no pass for a share.
+                self.effects.release =
+                    Some(ReleaseRequest::new(old, self.env.attempt, self.queue.lasts));
+                self.ask_anew(None);
+            }
             Some(old) => self.pass(old, false),
             None => self.ask(self.new_token(), RequestKind::New),
         }
@@ -410,7 +437,7 @@ impl Machine<'_> {
     /// taken after all, has the time to ask again.
     fn suits_plain(&self) -> bool {
         let unfenced = self.queue.waiters.front().is_some_and(|front| !front.settings.fenced);
-        unfenced && self.queue.waiters.is_patient(self.env.now)
+        unfenced && !self.env.lane.is_shared() && self.queue.waiters.is_patient(self.env.now)
     }
 
     /// `yields`: the lock is left free for a moment.

@@ -16,11 +16,7 @@ pub(crate) struct AcquireRequest {
     pub(crate) expire: Duration,
     /// The number of fencing numbers to reserve; 0 if no caller needs one.
     pub(crate) block: u32,
-    /// The token joins the waiting list if the lock is taken.
-    #[cfg_attr(
-        not(feature = "redis"),
-        expect(dead_code, reason = "only Redis has a waiting list")
-    )]
+    /// If the lock is taken, the token joins the waiting list, and a writer bars new shares.
     pub(crate) wait: bool,
 }
 
@@ -138,11 +134,19 @@ pub(crate) struct Extension {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Extended {
     Kept,
+    /// A share is kept, but a writer waits, so no further reader may join it.
+    Barred,
     /// The record is missing, or another holder's.
     Gone,
     /// The server has extended it, and too few replicas know.
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has replicas"))]
     Unconfirmed,
+}
+
+impl Extended {
+    pub(crate) fn is_kept(self) -> bool {
+        matches!(self, Self::Kept | Self::Barred)
+    }
 }
 
 /// A request for the lock of a ticket.
@@ -167,14 +171,15 @@ pub(crate) struct ReleaseRequest {
     pub(crate) yields: bool,
     /// The lock is no holder's, and is taken until then.
     pub(crate) keeps: Option<Instant>,
-    /// Another manager is known to wait for the lock.
+    /// The record is not just the token: another manager is known to wait, or the lock is shared.
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has marks"))]
     pub(crate) likely_marked: bool,
 }
 
 impl ReleaseRequest {
     pub(crate) fn new(token: OwnerToken, expire: Duration, lasts: Instant) -> Self {
-        Self { token, expire, lasts, yields: false, keeps: None, likely_marked: false }
+        let likely_marked = token.lane().is_shared();
+        Self { token, expire, lasts, yields: false, keeps: None, likely_marked }
     }
 
     /// The lock is granted to the next waiter, or free.

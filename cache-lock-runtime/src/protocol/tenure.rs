@@ -1,8 +1,12 @@
 //! A tenure: the lock as a manager has it from the server, and the leases that its callers hold of it.
 //!
-//! A tenure carries any number of leases. The machine decides how many: for an exclusive lock, one at a time.
+//! A tenure carries any number of leases. Readers share a tenure, and other callers hold one lease of it at a time.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use super::{
     cohort::Cohort,
@@ -11,6 +15,7 @@ use super::{
 use crate::{
     types::{
         fence::Numbers,
+        kind::Lane,
         lease::{Lease, LeaseTerms, valid_until},
         options::Settings,
         owner::OwnerToken,
@@ -31,16 +36,31 @@ pub(super) struct Tenure {
     pub(super) cohort: Cohort,
     /// The server has answered that the record is not the token's.
     pub(super) is_gone: bool,
+    pub(super) check: Check,
     /// Apart from the rest, so that an exclusive lock allocates nothing.
-    first: Option<Lent>,
-    rest: Vec<Lent>,
+    first: Option<Arc<Lease>>,
+    /// By their addresses, since thousands of readers may end in any order.
+    rest: BTreeMap<usize, Arc<Lease>>,
+    last_handed: Option<Handed>,
+    earlier_handed: VecDeque<Handed>,
 }
 
-/// A lease that a caller holds, or is about to take.
-#[derive(Debug)]
-struct Lent {
-    lease: Arc<Lease>,
-    handed: Option<Handed>,
+/// The extension by which waiting readers find out whether they may join.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Check {
+    /// The next one may be sent from this time on.
+    Due(Instant),
+    /// One was submitted at this time.
+    Sent(Instant),
+}
+
+impl Check {
+    pub(super) fn due(self) -> Option<Instant> {
+        match self {
+            Self::Due(due) => Some(due),
+            Self::Sent(_) => None,
+        }
+    }
 }
 
 /// A waiter that was handed a lease, and has not been polled since.
@@ -67,8 +87,19 @@ impl Tenure {
         cohort: Cohort,
     ) -> Self {
         let valid_until = valid_until(cohort.asked, expire);
-        let (first, rest) = (None, Vec::new());
-        Self { token, expire, valid_until, numbers, cohort, is_gone: false, first, rest }
+        Self {
+            token,
+            expire,
+            valid_until,
+            numbers,
+            cohort,
+            is_gone: false,
+            check: Check::Due(Instant::FAR),
+            first: None,
+            rest: BTreeMap::new(),
+            last_handed: None,
+            earlier_handed: VecDeque::new(),
+        }
     }
 
     /// Makes a lease for a waiter, which counts as a holder from `acquired` on.
@@ -78,22 +109,29 @@ impl Tenure {
         acquired: Instant,
         env: &Env<'_>,
     ) -> Arc<Lease> {
+        let valid_until = match env.lane {
+            // Another reader may have requested a longer lease.
+            Lane::Read => self.valid_until.min(valid_until(env.now, waiter.settings.expire)),
+            Lane::Exclusive | Lane::Permit { .. } => self.valid_until,
+        };
         let terms = LeaseTerms {
             key: env.key.clone(),
             owner: self.token.clone(),
             fence: if waiter.settings.fenced { self.numbers.take() } else { None },
             settings: waiter.settings,
-            valid_until: self.valid_until,
+            valid_until,
             manager: env.manager,
             enclosing: waiter.enclosing.clone(),
         };
         let lease = Arc::new(Lease::new(terms, acquired));
         let polled_within = env.polled_within(waiter.settings.expire);
-        let handed = Some(Handed { waiter: Arc::clone(waiter), at: env.now, polled_within });
-        let lent = Lent { lease: Arc::clone(&lease), handed };
+        let handed = Handed { waiter: Arc::clone(waiter), at: env.now, polled_within };
+        if let Some(earlier) = self.last_handed.replace(handed) {
+            self.earlier_handed.push_back(earlier);
+        }
         match self.first {
-            None => self.first = Some(lent),
-            Some(_) => self.rest.push(lent),
+            None => self.first = Some(Arc::clone(&lease)),
+            Some(_) => drop(self.rest.insert(Arc::as_ptr(&lease).addr(), Arc::clone(&lease))),
         }
         self.cohort.handed_over();
         lease
@@ -101,12 +139,14 @@ impl Tenure {
 
     /// Takes back a lease whose section has ended. False if the lease is of another tenure.
     pub(super) fn take_back(&mut self, lease: &Arc<Lease>) -> bool {
-        let Some(place) = self.leases().position(|own| Arc::ptr_eq(own, lease)) else {
+        if self.first.as_ref().is_some_and(|first| Arc::ptr_eq(first, lease)) {
+            self.first = self.rest.pop_last().map(|(_, next)| next);
+        } else if self.rest.remove(&Arc::as_ptr(lease).addr()).is_none() {
             return false;
-        };
-        match place.checked_sub(1) {
-            None => self.first = self.rest.pop(),
-            Some(place) => drop(self.rest.swap_remove(place)),
+        }
+        if self.first.is_none() {
+            self.last_handed = None;
+            self.earlier_handed.clear();
         }
         self.valid_until = self.valid_until.max(lease.deadline());
         true
@@ -117,45 +157,44 @@ impl Tenure {
     }
 
     pub(super) fn leases(&self) -> impl Iterator<Item = &Arc<Lease>> {
-        self.lent().map(|lent| &lent.lease)
+        self.first.iter().chain(self.rest.values())
     }
 
-    /// A waiter is being polled, so it takes its lease.
+    /// A waiter that has just come is being polled, so it takes its lease.
     pub(super) fn polled(&mut self, waiter: &Arc<Waiter>) {
-        for lent in self.lent_mut() {
-            lent.handed.take_if(|handed| Arc::ptr_eq(&handed.waiter, waiter));
-        }
+        self.last_handed.take_if(|handed| Arc::ptr_eq(&handed.waiter, waiter));
     }
 
     /// When the next unpolled waiter loses its turn. `has_waiters`: other callers of this manager wait.
     pub(super) fn due(&self, has_waiters: bool) -> Option<Instant> {
-        let others_wait = has_waiters || self.cohort.others;
-        self.lent().filter_map(|lent| Some(lent.handed.as_ref()?.due(others_wait))).min()
+        let oldest = self.earlier_handed.front().or(self.last_handed.as_ref())?;
+        Some(oldest.due(has_waiters || self.cohort.others))
     }
 
     /// Takes the lease from one waiter that was not polled in time.
     pub(super) fn take_unpolled(&mut self, now: Instant, has_waiters: bool) -> Option<Arc<Lease>> {
-        let others_wait = has_waiters || self.cohort.others;
-        let is_due = |handed: &mut Handed| handed.due(others_wait) <= now;
-        self.lent_mut().find_map(|lent| lent.handed.take_if(is_due)?.waiter.take_handed())
-    }
-
-    fn lent(&self) -> impl Iterator<Item = &Lent> {
-        self.first.iter().chain(&self.rest)
-    }
-
-    fn lent_mut(&mut self) -> impl Iterator<Item = &mut Lent> {
-        self.first.iter_mut().chain(&mut self.rest)
+        while self.due(has_waiters)? <= now {
+            let oldest = self.earlier_handed.pop_front().or_else(|| self.last_handed.take())?;
+            if let Some(lease) = oldest.waiter.take_handed() {
+                return Some(lease);
+            }
+        }
+        None
     }
 
     /// Whether the rest of the tenure suits a waiter. A longer rest than it asks for would keep the lock from
-    /// others for longer if it crashes. The renewal, which begins at once, makes up for a shorter one;
-    /// without renewal nearly all must be left.
+    /// others for longer if it crashes.
     pub(super) fn suits(&self, settings: &Settings, now: Instant) -> bool {
+        self.has_number_for(settings)
+            && self.lasts_for(settings, now)
+            && self.valid_until - now <= settings.expire
+    }
+
+    /// Whether enough of the tenure is left for a waiter. Renewal, which begins at once, makes up for a shorter rest;
+    /// without renewal nearly all must be left.
+    pub(super) fn lasts_for(&self, settings: &Settings, now: Instant) -> bool {
         let asked = valid_until(now, settings.expire) - now;
-        let least = if settings.renew { asked / 2 } else { asked / 10 * 9 };
-        let left = self.valid_until - now;
-        self.has_number_for(settings) && left >= least && left <= settings.expire
+        self.valid_until - now >= if settings.renew { asked / 2 } else { asked / 10 * 9 }
     }
 
     /// Whether there is a number for a waiter, if it needs one.

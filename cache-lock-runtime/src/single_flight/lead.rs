@@ -119,7 +119,9 @@ where
     async fn acquire(&self, leader: &Leader<'_>) -> Result<UnfencedGuard, LockError> {
         let options = self.options.lock_options().timeout(self.deadline - Instant::now());
         let (key, fenced) = (self.id.key.clone(), self.settings.fenced);
-        match acquire::acquire(self.manager, key, &options, fenced).await {
+        match acquire::acquire(self.manager, key, &options, acquire::Access::exclusive(fenced))
+            .await
+        {
             Ok(guard) => {
                 leader.begin();
                 Ok(guard)

@@ -9,6 +9,7 @@ use std::{
 
 use tokio::sync::Notify;
 
+use self::shares::Shares;
 use super::FoundRecord;
 use crate::{
     protocol::messages::{
@@ -18,6 +19,7 @@ use crate::{
     types::{
         fence::{FencingToken, Numbers},
         key::LockKey,
+        kind::LockKind,
         owner::{OwnerToken, kept_in_memory},
     },
     util::{clock::Instant, mutex::Mutex},
@@ -25,6 +27,7 @@ use crate::{
 
 mod faults;
 mod seam;
+mod shares;
 #[cfg(feature = "serde")]
 mod values;
 
@@ -54,6 +57,8 @@ pub struct MemoryStore {
 #[derive(Default)]
 struct Records {
     by_key: HashMap<LockKey, LockRecord>,
+    /// A key is in at most one of the two maps.
+    shared: HashMap<LockKey, Shares>,
     /// The locks that are kept after their sections, by the ends of their times.
     kept: BTreeSet<(Instant, LockKey)>,
     /// The last fencing number, of all keys together: so nothing is kept of idle ones.
@@ -81,7 +86,7 @@ impl MemoryStore {
     pub fn len(&self) -> usize {
         let mut records = self.records.lock();
         records.drop_kept();
-        records.by_key.len()
+        records.by_key.len() + records.shared.len()
     }
 
     /// Returns `true` if the store has no lock records.
@@ -94,6 +99,9 @@ impl MemoryStore {
         let AcquireRequest { key, token, kind, expire, block, .. } = request;
         let now = Instant::now();
         let mut records = self.records.lock();
+        if let Some(response) = records.acquire_among_shares(request, now) {
+            return response;
+        }
         let entry = records.by_key.entry(key.clone());
         if let Entry::Occupied(entry) = &entry
             && let record = entry.get()
@@ -116,7 +124,12 @@ impl MemoryStore {
             }
             return AcquireResponse::Free { listed: false };
         }
-        entry.insert_entry(LockRecord { token: Some(token.clone()), ends: now + *expire });
+        if token.lane().is_shared() {
+            records.by_key.remove(key);
+            records.shared.entry(key.clone()).or_default().acquire(token, now + *expire);
+        } else {
+            entry.insert_entry(LockRecord { token: Some(token.clone()), ends: now + *expire });
+        }
         AcquireResponse::Got { numbers: records.reserve(*block), sent_at: now, others: false }
     }
 
@@ -128,7 +141,11 @@ impl MemoryStore {
                 record.ends = record.ends.max(now + lease.expire);
                 Extended::Kept
             }
-            _ => Extended::Gone,
+            _ => records
+                .with_shares(&lease.key, now, |shares| {
+                    shares.extend(&lease.token, now + lease.expire)
+                })
+                .unwrap_or(Extended::Gone),
         });
         (now, kept.collect())
     }
@@ -137,6 +154,9 @@ impl MemoryStore {
         let ReleaseRequest { token, keeps, .. } = request;
         let now = Instant::now();
         let mut records = self.records.lock();
+        if records.with_shares(key, now, |shares| shares.remove(token)) == Some(true) {
+            return ReleaseOutcome::Released;
+        }
         match records.by_key.entry(key.clone()) {
             Entry::Occupied(mut record) if record.get().token.as_ref() == Some(token) => {
                 let in_time = now < record.get().ends;
@@ -159,19 +179,28 @@ impl MemoryStore {
 impl MemoryStore {
     pub(crate) fn find(&self, key: &LockKey) -> Option<FoundRecord> {
         let now = Instant::now();
-        let records = self.records.lock();
+        let mut records = self.records.lock();
+        if let Some(found) = records.with_shares(key, now, |shares| shares.found(now)) {
+            return found;
+        }
         let record = records.by_key.get(key).filter(|record| now < record.ends)?;
         Some(FoundRecord {
             token: record.name().into_bytes(),
             process: None,
             remaining: Some(record.ends - now),
+            kind: LockKind::Exclusive,
+            count: 1,
         })
     }
 
     pub(crate) fn force_release(&self, key: &LockKey, token: &[u8]) -> Option<FencingToken> {
         let mut records = self.records.lock();
-        records.by_key.get(key).filter(|record| record.name().as_bytes() == token)?;
-        records.by_key.remove(key);
+        if token == shares::NAME {
+            records.shared.remove(key)?;
+        } else {
+            records.by_key.get(key).filter(|record| record.name().as_bytes() == token)?;
+            records.by_key.remove(key);
+        }
         records.reserve(1).take()
     }
 }
@@ -199,6 +228,54 @@ impl LockRecord {
 }
 
 impl Records {
+    /// Changes the shares of a key, if it has any.
+    fn with_shares<R>(
+        &mut self,
+        key: &LockKey,
+        now: Instant,
+        change: impl FnOnce(&mut Shares) -> R,
+    ) -> Option<R> {
+        let shares = self.shared.get_mut(key)?;
+        shares.drop_expired(now);
+        let result = change(shares);
+        if shares.is_unused() {
+            self.shared.remove(key);
+        }
+        Some(result)
+    }
+
+    /// The response to a request for a key that has shares. `None` if it has none, or if a writer may take it.
+    fn acquire_among_shares(
+        &mut self,
+        request: &AcquireRequest,
+        now: Instant,
+    ) -> Option<AcquireResponse> {
+        let AcquireRequest { key, token, expire, wait, .. } = request;
+        // A writer counts as listed, so that it lifts its bar when it gives up.
+        let busy = |listed| AcquireResponse::Busy {
+            remaining: Some(*expire),
+            holder: None,
+            listed,
+            retains: false,
+            kept: false,
+        };
+        self.with_shares(key, now, |shares| {
+            if token.lane().is_shared() {
+                let got =
+                    AcquireResponse::Got { numbers: Numbers::NONE, sent_at: now, others: false };
+                return Some(if shares.acquire(token, now + *expire) { got } else { busy(false) });
+            }
+            if !shares.is_held() {
+                *shares = Shares::default();
+                return None;
+            }
+            if *wait {
+                shares.bar(token, now);
+            }
+            Some(busy(*wait))
+        })?
+    }
+
     /// Removes the records of locks whose time is over: no request may ever look at them.
     fn drop_kept(&mut self) {
         let now = Instant::now();

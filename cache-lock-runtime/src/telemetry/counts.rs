@@ -8,7 +8,7 @@ use std::{
 use super::metrics::{Counted, LockMetrics, Prefix};
 use crate::{
     protocol::effects::LeaseEvent,
-    types::{key::LockKey, lease::Lease},
+    types::{key::LockKey, kind::LockKind, lease::Lease},
     util::clock::Instant,
 };
 
@@ -65,6 +65,15 @@ impl Counts {
     /// A caller waits for as long as the value lives.
     pub(crate) fn waiter(&self, key: &LockKey) -> Counted {
         self.metrics.waiter(self.metrics.prefix(key))
+    }
+
+    /// A caller holds a read lock or a permit for as long as the value lives.
+    pub(crate) fn share(&self, key: &LockKey, kind: LockKind) -> Counted {
+        self.metrics.share(self.metrics.prefix(key), kind)
+    }
+
+    pub(crate) fn prefix(&self, key: &LockKey) -> Prefix {
+        self.metrics.prefix(key)
     }
 
     /// A caller has a lock. Returns the prefix under which its release counts.

@@ -87,8 +87,19 @@ pub enum LockError {
     },
 
     /// An enclosing body in the same task already holds this lock, so waiting would deadlock.
+    ///
+    /// Make the inner call [reentrant](crate::LockOptions::reentrant). Even then, a reader or a
+    /// permit cannot become a lock of another kind.
     #[non_exhaustive]
     Nested {
+        /// The key of the lock.
+        key: LockKey,
+    },
+
+    /// A reentrant call needs a fencing token, but the enclosing body has acquired the lock without
+    /// one. Add `bind` or `reentrant` to the attribute of the enclosing function.
+    #[non_exhaustive]
+    NestedWithoutToken {
         /// The key of the lock.
         key: LockKey,
     },
@@ -130,6 +141,13 @@ pub enum LockError {
     InvalidSet {
         /// The number of distinct keys in the set.
         locks: usize,
+    },
+
+    /// The number of permits is not between 1 and 1,000.
+    #[non_exhaustive]
+    InvalidPermits {
+        /// The rejected number.
+        permits: usize,
     },
 
     /// No manager is installed, and the code does not run in a manager's
@@ -218,6 +236,7 @@ impl LockError {
             | Self::Backend { key, .. }
             | Self::Lost { key, .. }
             | Self::Nested { key }
+            | Self::NestedWithoutToken { key }
             | Self::InvalidKey { key, .. } => Some(key),
             _ => None,
         }

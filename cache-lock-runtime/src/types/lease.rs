@@ -11,6 +11,8 @@ use std::{
     time::Duration,
 };
 
+use tokio::sync::Semaphore;
+
 use super::{
     error::{LockError, LostReason},
     fence::FencingToken,
@@ -81,6 +83,8 @@ pub(crate) struct Lease {
     begun: AtomicBool,
     /// Until when the lock waits for the process that gets its ticket.
     ticket: OnceLock<Instant>,
+    /// The reentrant calls of its body take turns here.
+    pub(crate) turns: OnceLock<Arc<Semaphore>>,
 }
 
 /// Where the lease stands in the renewer's timers.
@@ -133,6 +137,7 @@ impl Lease {
             doubtful: AtomicBool::new(false),
             begun: AtomicBool::new(false),
             ticket: OnceLock::new(),
+            turns: OnceLock::new(),
         }
     }
 

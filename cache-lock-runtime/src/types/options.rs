@@ -5,7 +5,7 @@ pub(crate) mod configured;
 
 use std::{collections::HashMap, iter, time::Duration};
 
-use super::{error::LockError, key::LockKey};
+use super::{error::LockError, key::LockKey, kind::Lane};
 use crate::util::log;
 
 /// The shortest lease. A shorter one would not outlive a round trip to a busy server.
@@ -47,6 +47,7 @@ pub struct LockOptions {
     background_release: Option<bool>,
     retain: Option<Duration>,
     hold_at_least: Option<Duration>,
+    reentrant: Option<bool>,
 }
 
 impl LockOptions {
@@ -61,6 +62,7 @@ impl LockOptions {
             background_release: None,
             retain: None,
             hold_at_least: None,
+            reentrant: None,
         }
     }
 
@@ -178,6 +180,43 @@ impl LockOptions {
         self
     }
 
+    /// Sets whether a body that holds the key may call this one. Default: `false`.
+    ///
+    /// The inner body then runs under the outer body's lease and fencing token, without a request,
+    /// instead of failing with [`LockError::Nested`](crate::LockError::Nested). It applies to the
+    /// attribute and [`LockManager::run`](crate::LockManager::run), because a guard could outlive
+    /// the outer body. A lock set is never reentrant.
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// use cache_lock::{LockManager, LockOptions};
+    ///
+    /// const AGAIN: LockOptions = LockOptions::new().reentrant(true);
+    ///
+    /// let locks = LockManager::in_memory();
+    /// let inner = async || locks.run("cart:7", &AGAIN, async |lock| lock.token()).await;
+    /// let (outer, inner) =
+    ///     locks.run("cart:7", &AGAIN, async |lock| (lock.token(), inner().await)).await?;
+    /// assert_eq!(outer, inner?);
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    pub const fn reentrant(mut self, reentrant: bool) -> Self {
+        self.reentrant = Some(reentrant);
+        self
+    }
+
+    /// Refuses the options that only an exclusive lock has, and turns off those that a share would inherit.
+    pub(crate) fn for_share(&self) -> Result<Self, LockError> {
+        for (option, value) in [("retain", self.retain), ("hold_at_least", self.hold_at_least)] {
+            if let Some(value) = value.filter(|value| !value.is_zero()) {
+                let limit =
+                    "it applies only to exclusive locks, so remove it for a reader or a permit";
+                return Err(LockError::invalid_option(option, value, limit));
+            }
+        }
+        Ok(self.retain(Duration::ZERO).hold_at_least(Duration::ZERO))
+    }
+
     /// These options, with the others' where these leave one out. `hold_at_least` turns the others' `retain` off. The
     /// reverse would drop a guarantee for speed, so [`resolve`](Self::resolve) refuses that pair.
     pub(crate) fn or(&self, others: &Self) -> Self {
@@ -191,6 +230,7 @@ impl LockOptions {
             background_release: self.background_release.or(others.background_release),
             retain: self.retain.or(others.retain.filter(|_| !holds)),
             hold_at_least: self.hold_at_least.or(others.hold_at_least),
+            reentrant: self.reentrant.or(others.reentrant),
         }
     }
 
@@ -217,6 +257,8 @@ impl LockOptions {
             retain,
             hold_at_least,
             fenced,
+            lane: Lane::Exclusive,
+            reentrant: self.reentrant.unwrap_or(false),
         };
         check_lease("expire", settings.expire)?;
         if let Some(max_hold) = settings.max_hold {
@@ -310,7 +352,7 @@ impl PrefixOptions {
             })?;
             if let Some(meant) = without_pattern(prefix) {
                 log::warn!(%prefix,
-                    "`options_for` takes a literal prefix instead of a pattern or template; write `options_for({meant:?}, ..)`"
+                    "`options_for` takes a literal prefix instead of a pattern or template; unless the keys contain this very text, write `options_for({meant:?}, ..)`"
                 );
             }
         }
@@ -363,6 +405,8 @@ pub(crate) struct Settings {
     pub(crate) hold_at_least: Duration,
     /// The caller needs a fencing number.
     pub(crate) fenced: bool,
+    pub(crate) lane: Lane,
+    pub(crate) reentrant: bool,
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use super::key::LockKey;
+use super::{key::LockKey, kind::Lane};
 use crate::util::{clock::Instant, mutex::Mutex, number_hasher::BuildNumberHasher};
 
 #[cfg(test)]
@@ -25,6 +25,8 @@ const TOLD: &str = "cl2";
 const MUTE: &str = "cl0";
 /// Last character of the token of a lease that may be retained; `ask.lua` looks for it. No hexadecimal digit.
 const RETAINABLE: &str = "r";
+/// Stands before the [limit](Lane::limit) that ends the token of a share; `shares.lua` looks for it.
+const SHARE: char = 's';
 /// Prefix of the record that keeps a lock in a store of this process.
 const KEPT_IN_MEMORY: &str = "kept:";
 /// A map with more capacity than this shrinks when it is less than an eighth full.
@@ -169,31 +171,37 @@ impl TokenSource {
 
     #[cfg(test)]
     pub(crate) fn next(self: &Arc<Self>) -> OwnerToken {
-        self.next_with(Retention::Never)
+        self.next_with(Lane::Exclusive, Retention::Never)
     }
 
     /// A new token of a lease that is not handed over.
     pub(crate) fn next_mute(self: &Arc<Self>) -> OwnerToken {
-        self.make_in(MUTE, Retention::Never)
+        self.make_in(MUTE, Lane::Exclusive, Retention::Never)
     }
 
     /// A token that no tenure and no wait has had.
-    pub(crate) fn next_with(self: &Arc<Self>, retention: Retention) -> OwnerToken {
+    pub(crate) fn next_with(self: &Arc<Self>, lane: Lane, retention: Retention) -> OwnerToken {
         let is_mute = self.mute.load(Ordering::Relaxed) != 0;
-        self.make_in(if is_mute { MUTE } else { TOLD }, retention)
+        self.make_in(if is_mute { MUTE } else { TOLD }, lane, retention)
     }
 
-    fn make_in(self: &Arc<Self>, form: &str, retention: Retention) -> OwnerToken {
+    fn make_in(self: &Arc<Self>, form: &str, lane: Lane, retention: Retention) -> OwnerToken {
         /// Counts for all managers, as two of them may share a store.
         static LOCAL: AtomicU64 = AtomicU64::new(0);
         if !self.shared {
-            return OwnerToken(TokenForm::Local(LOCAL.fetch_add(1, Ordering::Relaxed)));
+            return OwnerToken(TokenForm::Local(LOCAL.fetch_add(1, Ordering::Relaxed), lane));
         }
         let serial = self.serial.fetch_add(1, Ordering::Relaxed);
-        OwnerToken(TokenForm::Written(self.write(serial, form, retention)))
+        OwnerToken(TokenForm::Written(self.write(serial, form, lane, retention)))
     }
 
-    fn write(self: &Arc<Self>, serial: u64, form: &str, retention: Retention) -> Arc<Written> {
+    fn write(
+        self: &Arc<Self>,
+        serial: u64,
+        form: &str,
+        lane: Lane,
+        retention: Retention,
+    ) -> Arc<Written> {
         // A call of the system, so before others are kept waiting.
         let drawn = Drawn::new();
         let mut issued = self.issued.lock();
@@ -209,10 +217,13 @@ impl TokenSource {
         }
         push_hexadecimal(&mut text, random, 16);
         push_hexadecimal(&mut text, serial, 1);
-        if retention == Retention::Allowed {
+        if let Some(limit) = lane.limit() {
+            text.push(SHARE);
+            text.push_str(&limit.to_string());
+        } else if retention == Retention::Allowed {
             text.push_str(RETAINABLE);
         }
-        let written = Arc::new(Written { source: Arc::clone(self), serial, random, text });
+        let written = Arc::new(Written { source: Arc::clone(self), serial, random, lane, text });
         issued.alive.insert(serial, Arc::downgrade(&written));
         written
     }
@@ -265,6 +276,7 @@ impl TokenSource {
         let (name, number) = token.rsplit_once(':')?;
         let (random, serial) = (number.get(..16)?, number.get(16..)?);
         let serial = serial.strip_suffix(RETAINABLE).unwrap_or(serial);
+        let serial = serial.split_once(SHARE).map_or(serial, |(serial, _)| serial);
         let random = u64::from_str_radix(random, 16).ok()?;
         let serial = u64::from_str_radix(serial, 16).ok()?;
         let mut issued = self.issued.lock();
@@ -277,7 +289,9 @@ impl TokenSource {
                     return None;
                 }
                 let (source, text) = (Arc::clone(self), token.to_owned());
-                let written = Arc::new(Written { source, serial, random, text });
+                // A token that is over is only released, which any lane can do.
+                let lane = Lane::Exclusive;
+                let written = Arc::new(Written { source, serial, random, lane, text });
                 issued.alive.insert(serial, Arc::downgrade(&written));
                 written
             }
@@ -317,7 +331,7 @@ pub(crate) struct OwnerToken(TokenForm);
 #[derive(Clone, PartialEq)]
 enum TokenForm {
     /// In a store of this process a number suffices.
-    Local(u64),
+    Local(u64, Lane),
     Written(Arc<Written>),
 }
 
@@ -325,6 +339,7 @@ struct Written {
     source: Arc<TokenSource>,
     serial: u64,
     random: u64,
+    lane: Lane,
     text: String,
 }
 
@@ -349,8 +364,16 @@ impl Drop for Written {
 impl OwnerToken {
     fn written(&self) -> Option<&Written> {
         match &self.0 {
-            TokenForm::Local(_) => None,
+            TokenForm::Local(..) => None,
             TokenForm::Written(written) => Some(written),
+        }
+    }
+
+    /// The lane whose queue knows the token.
+    pub(crate) fn lane(&self) -> Lane {
+        match &self.0 {
+            TokenForm::Local(_, lane) => *lane,
+            TokenForm::Written(written) => written.lane,
         }
     }
 
@@ -421,7 +444,7 @@ impl PartialEq for Written {
 impl fmt::Display for OwnerToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            TokenForm::Local(number) => write!(f, "memory:{number:x}"),
+            TokenForm::Local(number, _) => write!(f, "memory:{number:x}"),
             TokenForm::Written(written) => f.write_str(&written.text),
         }
     }

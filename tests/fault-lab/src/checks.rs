@@ -1,6 +1,6 @@
 //! What must hold in every history.
 
-use std::collections::HashMap;
+use std::{cmp::Reverse, collections::HashMap};
 
 use serde::Serialize;
 
@@ -9,6 +9,7 @@ use crate::{
     history::{History, Loss, Section},
     key::{Group, Key},
     schedule::{FURTHEST_JUMP, LEAD_IN, LONG_LEASE, Schedule},
+    wire::{Kind, PERMITS},
 };
 
 /// How much later than its bound a call may return on a busy machine, beside the time for which its process was
@@ -168,9 +169,20 @@ fn check_overlaps(history: &History, of_key: &[&Section], found: &mut Vec<Violat
             continue;
         }
         active.retain(|earlier| earlier.relies_until() > section.begin);
-        for earlier in &active {
+        // Readers may overlap, and so may the holders of the permits. Of these, the one that ends first is in excess.
+        let (mut alike, mut others): (Vec<_>, Vec<_>) = active
+            .iter()
+            .copied()
+            .partition(|earlier| section.kind.is_shared() && earlier.kind == section.kind);
+        if section.kind == Kind::Permit {
+            alike.sort_by_key(|earlier| Reverse(earlier.relies_until()));
+            others.extend(alike.get(PERMITS - 1));
+        }
+        // Any of the holders may have the lease that was lost with the server's data.
+        let longest = alike.iter().map(|earlier| earlier.expire).fold(section.expire, u64::max);
+        for earlier in others {
             let until = earlier.relies_until().min(section.relies_until());
-            let expire = earlier.expire.max(section.expire);
+            let expire = earlier.expire.max(longest);
             if let Some(at) = not_excused(&history.losses, section.begin, until, expire) {
                 let text = format!(
                     "{} us at once: {} and {}",
@@ -382,7 +394,9 @@ pub(crate) fn hand_overs(history: &History) -> HandOvers {
     let mut times = Vec::new();
     for section in sections {
         let Some(earlier) = last.insert(section.key, section) else { continue };
-        let Some(end) = earlier.end.filter(|_| !earlier.lost) else { continue };
+        let Some(end) = earlier.end.filter(|_| !earlier.lost && !earlier.kind.is_shared()) else {
+            continue;
+        };
         let waited = section.called < end && end <= section.begin;
         let disturbed = history
             .faults
@@ -474,8 +488,9 @@ pub(crate) fn describe(history: &History, section: &Section) -> String {
     let token = section.token.map_or("no token".to_owned(), |token| format!("token {token}"));
     let end = section.end.map_or("no end".to_owned(), |end| format!("ended {:.3}", ms(end)));
     format!(
-        "[{} process {}.{}, {token}: called {:.3}, began {:.3}, valid until {:.3}, {end}{}]",
+        "[{} {:?} process {}.{}, {token}: called {:.3}, began {:.3}, valid until {:.3}, {end}{}]",
         section.key,
+        section.kind,
         section.process,
         section.incarnation,
         ms(section.called),

@@ -149,9 +149,22 @@ pub(crate) enum Kind {
     /// For a time at least.
     Kept,
     Flight,
+    Read,
+    /// With one of [`PERMITS`].
+    Permit,
+    /// One of two calls at once inside a body that holds the key.
+    Reentrant,
     /// By another program.
     #[value(skip)]
     Foreign,
+}
+
+pub(crate) const PERMITS: usize = 2;
+
+impl Kind {
+    pub(crate) fn is_shared(self) -> bool {
+        matches!(self, Self::Read | Self::Permit)
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

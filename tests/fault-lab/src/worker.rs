@@ -20,7 +20,7 @@ use crate::{
     link::{Link, Running},
     schedule::LONG_LEASE,
     store::{self, ATTEMPT, Managers},
-    wire::{Assignment, Begun, Kind, Order, Report, Stats, Value},
+    wire::{Assignment, Begun, Kind, Order, PERMITS, Report, Stats, Value},
 };
 
 /// How long the value of a flight is recorded.
@@ -258,6 +258,13 @@ impl Caller {
             (_, 66..84) => Kind::Body,
             _ => Kind::Guard,
         };
+        let kind = match (kind, random.random_range(0..10)) {
+            (Kind::Flight | Kind::Set | Kind::Kept, _) | (_, 4..) => kind,
+            (_, 0) => Kind::Reentrant,
+            (_, 1) => Kind::Permit,
+            _ => Kind::Read,
+        };
+        let retain = if kind.is_shared() { Duration::ZERO } else { retain };
         Plan { kind, key, expire, timeout, renew, retain, hold_at_least, hold, cancel }
     }
 
@@ -273,6 +280,8 @@ impl Caller {
                 let other = (plan.key.number + random.random_range(1..PAIRED)) % PAIRED;
                 return self.lock_both(other, options, plan, random.random()).await;
             }
+            Kind::Read | Kind::Permit => self.share(key, &options, plan, random.random()).await,
+            Kind::Reentrant => self.reenter(key, options.reentrant(true), plan).await,
             Kind::Leader => self.lead(key, &options, plan).await,
             Kind::Blocking => self.block(key, options, plan).await,
             Kind::Body => {
@@ -325,6 +334,46 @@ impl Caller {
         self.link.send(&Report::Refused { key, called, returned, bound, reason });
     }
 
+    /// `releases`: by the call, not by the drop.
+    async fn share(
+        &self,
+        key: LockKey,
+        options: &LockOptions,
+        plan: Plan,
+        releases: bool,
+    ) -> Result<(), LockError> {
+        let called = clock::now();
+        let guard = match plan.kind {
+            Kind::Read => self.locks.acquire_read(key, options).await?,
+            _ => self.locks.acquire_permit(key, PERMITS, options).await?,
+        };
+        self.section_while(|| guard.remaining(), None, plan, called, false).await;
+        if releases {
+            let _ = guard.release().await;
+        }
+        Ok(())
+    }
+
+    /// The two inner sections must take turns. They would share a fencing token, so they use none.
+    async fn reenter(
+        &self,
+        key: LockKey,
+        options: LockOptions,
+        plan: Plan,
+    ) -> Result<(), LockError> {
+        let inner = async || {
+            let called = clock::now();
+            let body =
+                async |guard: &LockGuard| self.section(guard, None, plan, called, false).await;
+            let _ = self.locks.run(key.clone(), &options, body).await;
+        };
+        self.locks
+            .run(key.clone(), &options, async |_| {
+                tokio::join!(inner(), inner());
+            })
+            .await
+    }
+
     /// For one term. A candidate has no timeout of its own.
     async fn lead(&self, key: LockKey, options: &LockOptions, plan: Plan) -> Result<(), LockError> {
         let (called, caller) = (clock::now(), self.clone());
@@ -371,6 +420,18 @@ impl Caller {
         called: u64,
         reckless: bool,
     ) {
+        self.section_while(|| guard.remaining(), token, plan, called, reckless).await;
+    }
+
+    /// `remaining` returns the rest of the lease, or zero if it is lost.
+    async fn section_while(
+        &self,
+        remaining: impl Fn() -> Duration,
+        token: Option<i64>,
+        plan: Plan,
+        called: u64,
+        reckless: bool,
+    ) {
         let (mut running, answer) = self.link.begin(Begun {
             kind: plan.kind,
             key: plan.key,
@@ -378,7 +439,7 @@ impl Caller {
             called,
             begin: clock::now(),
             bound: bound(called, plan),
-            valid_until: valid_until(guard),
+            valid_until: valid_until(&remaining),
             // The time counts from the acquisition, which came later than the call.
             kept_until: if plan.hold_at_least.is_zero() {
                 0
@@ -391,7 +452,7 @@ impl Caller {
         let until = clock::now() + nanos(plan.hold);
         loop {
             let now = clock::now();
-            if guard.is_lost() {
+            if remaining().is_zero() {
                 running.lost();
                 if !reckless {
                     return;
@@ -401,9 +462,11 @@ impl Caller {
                 break;
             }
             sleep(Duration::from_nanos(until - now).min(Duration::from_millis(50))).await;
-            running.claim(valid_until(guard));
+            running.claim(valid_until(&remaining));
         }
-        let _ = running.write(read, valid_until(guard)).await;
+        if !plan.kind.is_shared() {
+            let _ = running.write(read, valid_until(&remaining)).await;
+        }
     }
 
     /// Two locks at once, each with a section of its own. `releases`: by the call, not by the drop.
@@ -480,9 +543,9 @@ fn bound(called: u64, plan: Plan) -> u64 {
 }
 
 /// Read before the guard is asked, so never too late. Zero if the lease is lost: then the earlier claims stand.
-fn valid_until(guard: &UnfencedGuard) -> u64 {
+fn valid_until(remaining: impl Fn() -> Duration) -> u64 {
     let now = clock::now();
-    match nanos(guard.remaining()) {
+    match nanos(remaining()) {
         0 => 0,
         left => now + left,
     }

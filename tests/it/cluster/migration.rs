@@ -44,6 +44,24 @@ async fn lease_survives_each_state_of_an_open_migration() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn shares_survive_an_open_migration() {
+    let cluster = Cluster::start();
+    let locks = manager(&cluster).await;
+    let mut permits = Vec::new();
+    for _ in 0..2 {
+        permits.push(locks.acquire_permit(KEY, 2, &PATIENT).await.expect("it is free"));
+    }
+    let migration = cluster.open_migration(cluster.slot(KEY));
+    cluster.move_key(&migration, KEY);
+    for permit in permits {
+        permit.extend(Duration::from_secs(90)).await.expect("the share has moved");
+        assert_eq!(permit.release().await.ok(), Some(ReleaseOutcome::Released));
+    }
+    assert_eq!(cluster.primaries().into_iter().map(records).sum::<usize>(), 0);
+    cluster.finish(migration);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_confirm_a_lease_on_the_importing_node() {
     let cluster = Cluster::with(3, 1, RedisServer::builder);
     let holder = LockManager::builder().replicas(1).connect(&cluster.url()).await.expect("it runs");

@@ -17,6 +17,7 @@ mod attribute {}
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/expire-and-timeout.md")]
 #[doc = include_str!("../../../docs/first-steps.md")]
+#[doc = include_str!("../../../docs/kinds.md")]
 #[doc = include_str!("../../../docs/migrating.md")]
 #[doc = include_str!("../../../docs/recipes.md")]
 #[doc = include_str!("../../../docs/redis.md")]

@@ -64,10 +64,12 @@ pub(crate) enum Workload {
     Sets,
     /// Four of these on a Redis Cluster of three primaries, and on one server
     Cluster,
+    /// Readers, a writer among them, and permits
+    Shared,
 }
 
 impl Workload {
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::Uncontended,
         Self::Seckill,
         Self::HandOff,
@@ -80,6 +82,7 @@ impl Workload {
         Self::OwnKeys,
         Self::Sets,
         Self::Cluster,
+        Self::Shared,
     ];
 
     /// As on the command line.
@@ -97,6 +100,7 @@ impl Workload {
             Self::OwnKeys => "own-keys",
             Self::Sets => "sets",
             Self::Cluster => "cluster",
+            Self::Shared => "shared",
         }
     }
 }

@@ -15,6 +15,7 @@ use redis::{
     cluster_async::ClusterConnection, io::tcp::TcpSettings,
 };
 use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
 
 pub(crate) use self::raw::{FOREIGN_RELEASE_RUNS, Foreign};
 use crate::{
@@ -57,7 +58,22 @@ pub(crate) enum Kind {
     Peer(Peer, Tuning),
     /// A lock on a Redis Cluster.
     OnCluster(Clustered),
+    /// tokio's semaphore, which loses no time between two holders.
+    LocalSemaphore,
 }
+
+/// How a caller holds a key that others share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Role {
+    Reader,
+    /// A reader of which only the errors count.
+    SteadyReader,
+    /// Pauses before each section, so that the readers are back.
+    Writer,
+    Permit,
+}
+
+const PERMITS: usize = 8;
 
 /// The locks that run on a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -106,6 +122,7 @@ impl Kind {
         match self {
             Self::Raw { .. } => "raw SET + EVALSHA",
             Self::Numbered => "raw, fenced",
+            Self::LocalSemaphore => "tokio semaphore, one process",
             Self::DirectGrant { raise: true } => "raw direct grant",
             Self::DirectGrant { raise: false } => "raw direct grant, unsafe",
             Self::CacheLock { background: false } => "cache-lock",
@@ -139,6 +156,7 @@ impl Kind {
             | Self::RawSet
             | Self::Set
             | Self::OnCluster(_)
+            | Self::LocalSemaphore
             | Self::InMemory => String::new(),
         }
     }
@@ -175,6 +193,7 @@ impl Kind {
             | Self::Retained
             | Self::RawSet
             | Self::Set
+            | Self::LocalSemaphore
             | Self::InMemory => false,
         }
     }
@@ -203,6 +222,7 @@ pub(crate) enum Implementation {
     CacheLock(cache_lock::CacheLock),
     Unfenced(cache_lock::CacheLock),
     Set(cache_lock::CacheLock),
+    LocalSemaphore(Arc<Semaphore>),
     Rslock(rslock::Rslock),
     RedisLock(redis_lock::RedisLock),
     AsyncRedisLock(Arc<async_redis_lock::AsyncRedisLock>),
@@ -235,6 +255,7 @@ impl Implementation {
             Kind::Unfenced | Kind::OnCluster(Clustered::Unfenced) => {
                 Self::Unfenced(cache_lock::CacheLock::connect(url, false).await?)
             }
+            Kind::LocalSemaphore => Self::LocalSemaphore(Arc::new(Semaphore::new(PERMITS))),
             Kind::InMemory => Self::CacheLock(cache_lock::CacheLock::in_memory()),
             Kind::Peer(Peer::Rslock, tuning) => Self::Rslock(rslock::Rslock::new(url, tuning)?),
             Kind::Peer(Peer::RedisLock, tuning) => {
@@ -267,10 +288,33 @@ impl Implementation {
             Self::DirectGrant(lock) => lock.section(&name(run, key), body).await,
             Self::CacheLock(lock) => lock.section(part(run, key), body).await,
             Self::Unfenced(lock) => lock.unfenced_section(part(run, key), body).await,
+            Self::LocalSemaphore(permits) => {
+                let _permit = permits.acquire().await?;
+                Ok(body.run().await)
+            }
             Self::Rslock(lock) => lock.section(&name(run, key), body).await,
             Self::RedisLock(lock) => lock.section(&name(run, key), body).await,
             Self::AsyncRedisLock(lock) => lock.section(&name(run, key), body).await,
             Self::DistributedLock(lock) => lock.section(&name(run, key), body).await,
+        }
+    }
+
+    /// The same on a key that others share.
+    pub(crate) async fn shared_section(
+        &self,
+        role: Role,
+        run: u64,
+        body: Body,
+    ) -> Result<Interval, Error> {
+        match (self, role) {
+            (Self::LocalSemaphore(_), Role::Permit) | (Self::CacheLock(_), Role::Writer) => {
+                self.section(run, 0, body).await
+            }
+            (Self::CacheLock(lock), _) => lock.shared_section(role, part(run, 0), body).await,
+            (Self::DistributedLock(lock), Role::Reader) => {
+                lock.read_section(&name(run, 0), body).await
+            }
+            _ => Err("it has no such lock".into()),
         }
     }
 

@@ -7,7 +7,7 @@ use tokio::{sync::Barrier, task::JoinSet};
 
 use crate::{
     Error, clock,
-    implementation::{Foreign, Held, Implementation, Kind, name},
+    implementation::{Foreign, Held, Implementation, Kind, Role, name},
     section::{Body, Interval, Signal, Word, Work},
 };
 
@@ -28,6 +28,17 @@ pub(crate) enum Task {
     TakeTurnsAsForeigner(Turns),
     /// Holds that many locks for some time.
     Hold { leases: u32, milliseconds: u64 },
+    /// Callers that come at the same moment, and share one key.
+    Share(Sharing),
+}
+
+/// See [`Task::Share`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Sharing {
+    pub(crate) role: Role,
+    pub(crate) callers: u32,
+    pub(crate) sections: u32,
+    pub(crate) hold_ms: u64,
 }
 
 /// See [`Task::TakeTurns`].
@@ -149,6 +160,7 @@ pub(crate) async fn prepare(
         Task::Cycle { cycles } => Ready::Cycle { cycles, process: None },
         Task::ComeBack { cycles, process } => Ready::Cycle { cycles, process: Some(process) },
         Task::Crowd { callers, keys, sections } => gather(&lock, run, callers, keys, sections),
+        Task::Share(sharing) => share(&lock, run, sharing),
         Task::TakeTurns(turns) => {
             let signal = Arc::new(Signal::open(&turns.directory, turns.process)?);
             Ready::TakeTurns(turns, signal, Player::With(lock.clone(), run))
@@ -230,6 +242,34 @@ fn gather(lock: &Implementation, run: u64, number: u32, keys: Range<u32>, sectio
                 let asked = clock::now();
                 let body = Body { work: Work::Yield, ..Body::default() };
                 outcomes.push((key, asked, lock.section(run, key, body).await));
+            }
+            outcomes
+        });
+    }
+    Ready::Crowd { callers, doors }
+}
+
+fn share(lock: &Implementation, run: u64, sharing: Sharing) -> Ready {
+    let Sharing { role, sections, hold_ms, .. } = sharing;
+    let doors = Arc::new(Barrier::new(sharing.callers as usize + 1));
+    let mut callers = JoinSet::new();
+    for caller in 0..sharing.callers {
+        let (lock, doors) = (lock.clone(), Arc::clone(&doors));
+        // Sections may overlap here, so each caller reports a key of its own.
+        let reported = std::process::id().wrapping_mul(1000).wrapping_add(caller);
+        callers.spawn(async move {
+            doors.wait().await;
+            let mut outcomes = Vec::new();
+            for _ in 0..sections {
+                if role == Role::Writer {
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+                let asked = clock::now();
+                let body = Body { work: Work::Sleep(Duration::from_millis(hold_ms)), tell: None };
+                let section = lock.shared_section(role, run, body).await;
+                if role != Role::SteadyReader || section.is_err() {
+                    outcomes.push((reported, asked, section));
+                }
             }
             outcomes
         });

@@ -5,6 +5,7 @@ mod between_processes;
 mod cluster;
 mod crowds;
 mod leases;
+mod shared;
 
 use std::{path::Path, time::Duration};
 
@@ -111,6 +112,7 @@ pub(crate) fn plan(options: &Options, directory: &Path) -> Vec<Plan> {
             Workload::OwnKeys => alone::own_keys(options),
             Workload::Sets => alone::sets(options),
             Workload::Cluster => cluster::cluster(options, directory),
+            Workload::Shared => shared::shared(options),
         };
         let mut first = true;
         plan.cases

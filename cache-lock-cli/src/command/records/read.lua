@@ -2,7 +2,7 @@
 --
 -- KEYS  for each lock: the lock, the fence, the waiting list
 --
--- Returns for each lock its owner token, its remaining milliseconds (-1 without an end), the last fencing number, and
+-- Returns for each lock its owner token or its shares, its remaining milliseconds (-1 without an end), the last fencing number, and
 -- the tokens that wait, the next one first. What is not there, or may not be read, is nil.
 
 local function answer(value)
@@ -13,7 +13,7 @@ local locks = {}
 for first = 1, #KEYS, 3 do
   local token = answer(redis.pcall('GET', KEYS[first]))
   locks[#locks + 1] = {
-    token and token:sub(1, 256),
+    token and (token:sub(1, 4) == 'cl3:' and token or token:sub(1, 256)),
     redis.call('PTTL', KEYS[first]),
     answer(redis.pcall('GET', KEYS[first + 1])),
     answer(redis.pcall('ZRANGE', KEYS[first + 2], 0, -1)),

@@ -21,7 +21,8 @@ for _, name in ipairs(step[2]) do
     denied, why = denied + 1, record.err
   elseif name:find('[}:]:fence$') and record:find('^%d+$') then
     fences, bytes = fences + 1, bytes + #name
-  elseif record:find('^cl%d+:[^:]+:[^:]+$') or ARGV[4] == '1' and record ~= '' and #record <= LONGEST then
+  elseif record:find('^cl%d+:[^:]+:[^:]+$') or record:find('^cl3:[rp]%d+,')
+    or ARGV[4] == '1' and record ~= '' and #record <= LONGEST then
     found[#found + 1] = name
   end
 end

@@ -13,7 +13,10 @@ use super::LockManager;
 use crate::redis::TlsConfig;
 use crate::{
     driver::Driver,
-    engine::{key_queues::KeyQueues, lock_order::LockOrder, manager_core::Core, renewer::Renewer},
+    engine::{
+        key_queues::KeyQueues, lock_order::LockOrder, manager_core::Core,
+        permit_queues::PermitQueues, renewer::Renewer,
+    },
     store::{Store, memory::MemoryStore},
     telemetry::counts::Counts,
     types::{
@@ -378,6 +381,7 @@ impl LockManagerBuilder {
             store,
             driver,
             queues,
+            permits: PermitQueues::default(),
             renewer: Arc::new(renewer),
             flights: Arc::default(),
             #[cfg(feature = "redis")]

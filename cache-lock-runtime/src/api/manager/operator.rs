@@ -9,6 +9,7 @@ use crate::{
         error::{BackendError, LockError},
         fence::FencingToken,
         key::LockKey,
+        kind::LockKind,
     },
     util::clock::Instant,
 };
@@ -19,12 +20,17 @@ use crate::{
 pub struct Holder {
     /// The host and process ID, such as `app-7.4242`. `None` if the holder uses another library, or
     /// the store is in memory. While [`hold_at_least`](crate::LockOptions::hold_at_least) keeps a
-    /// released lock, this is the process that released it.
+    /// released lock, this is the process that released it. For a shared lock, it is the holder
+    /// whose lease ends last.
     pub process: Option<String>,
     /// The time until the lease expires, unless it is extended. `None` if the key has no expiry.
     pub remaining: Option<Duration>,
     /// Whether a caller of this manager holds the lock.
     pub is_here: bool,
+    /// Whether the lock is held alone, by readers, or with permits.
+    pub kind: LockKind,
+    /// The number of permits in use, or of managers that have readers. 1 for an exclusive lock.
+    pub count: usize,
 }
 
 impl LockManager {
@@ -53,15 +59,16 @@ impl LockManager {
     pub async fn holder(&self, key: impl Into<LockKey>) -> Result<Option<Holder>, LockError> {
         let key = key.into();
         let found = self.find(&key).await?;
-        let is_here = self.core.queues.holds(&key);
-        Ok(found.map(|FoundRecord { process, remaining, .. }| Holder {
+        Ok(found.map(|FoundRecord { process, remaining, kind, count, .. }| Holder {
             process,
             remaining,
-            is_here,
+            is_here: self.core.queues.holds(&key, kind),
+            kind,
+            count,
         }))
     }
 
-    /// Takes a lock away from its holder, for use by an operator.
+    /// Takes a lock away from its holder, or from all readers or permits, for use by an operator.
     ///
     /// The lock goes to the next waiter, or becomes free. The call returns a fencing token greater
     /// than the holder's, or `None` if the lock was free or changed holders during the call.
@@ -163,7 +170,8 @@ impl LockManager {
         }
         self.core.start().map_err(|error| self.unanswered(key, error))?;
         let found = self.core.store.find(key, self.answer_by()).await;
-        found.map_err(|error| self.unanswered(key, error))
+        // A record without holders only reserves the lock for a writer.
+        Ok(found.map_err(|error| self.unanswered(key, error))?.filter(|found| found.count > 0))
     }
 
     fn answer_by(&self) -> Instant {

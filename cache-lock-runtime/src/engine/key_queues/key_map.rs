@@ -17,7 +17,7 @@ use super::requests::KeyAcquisition;
 use crate::{
     driver::Running,
     protocol::key_queue::KeyQueue,
-    types::key::LockKey,
+    types::{key::LockKey, kind::Lane},
     util::{
         clock::Instant,
         mutex::{Mutex, MutexGuard},
@@ -32,9 +32,10 @@ const SHARDS: usize = 16;
 /// A shard with more capacity than this shrinks when it is less than an eighth full.
 const ROOM: usize = 128;
 
-/// The entry of a key.
+/// The entry of a key in one lane.
 pub(crate) struct KeyEntry {
     pub(super) key: LockKey,
+    pub(super) lane: Lane,
     hash: u64,
     /// It is in the map no longer: the next caller gets another entry. Written under the lock.
     gone: AtomicBool,
@@ -53,16 +54,16 @@ pub(super) struct EntryState {
 }
 
 impl KeyEntry {
-    fn new(HashedKey { hash, key }: HashedKey) -> Self {
+    fn new(HashedKey { hash, key, lane }: HashedKey) -> Self {
         let time = Instant::now();
         let queue = KeyQueue::new(hash ^ time.as_nanos());
         let state = Mutex::new(EntryState { queue, timer: None, time, request: None });
-        Self { key, hash, gone: AtomicBool::new(false), state }
+        Self { key, lane, hash, gone: AtomicBool::new(false), state }
     }
 
     /// Resets an entry that has left the map, and so is idle, for another key.
-    fn reset(&mut self, HashedKey { hash, key }: HashedKey) {
-        (self.key, self.hash) = (key, hash);
+    fn reset(&mut self, HashedKey { hash, key, lane }: HashedKey) {
+        (self.key, self.lane, self.hash) = (key, lane, hash);
         self.state.get_mut().queue.reset();
         *self.gone.get_mut() = false;
     }
@@ -93,6 +94,7 @@ impl fmt::Debug for KeyEntry {
 struct HashedKey {
     hash: u64,
     key: LockKey,
+    lane: Lane,
 }
 
 impl Hash for HashedKey {
@@ -128,14 +130,14 @@ pub(super) struct KeyMap {
 }
 
 impl KeyMap {
-    pub(super) fn get(&self, key: &LockKey) -> Option<Arc<KeyEntry>> {
-        let key = self.hashed(key);
+    pub(super) fn get(&self, key: &LockKey, lane: Lane) -> Option<Arc<KeyEntry>> {
+        let key = self.hashed(key, lane);
         self.shard(key.hash).entries.get(&key).cloned()
     }
 
     /// By the time that the entry is locked it may be gone.
-    pub(super) fn get_or_insert(&self, key: &LockKey) -> Arc<KeyEntry> {
-        let key = self.hashed(key);
+    pub(super) fn get_or_insert(&self, key: &LockKey, lane: Lane) -> Arc<KeyEntry> {
+        let key = self.hashed(key, lane);
         let Shard { entries, spare } = &mut *self.shard(key.hash);
         match entries.entry(key) {
             Entry::Occupied(place) if !place.get().is_removed() => Arc::clone(place.get()),
@@ -148,7 +150,7 @@ impl KeyMap {
 
     /// Takes out an entry that is gone.
     pub(super) fn remove(&self, gone: &Arc<KeyEntry>) {
-        let key = HashedKey { hash: gone.hash, key: gone.key.clone() };
+        let key = HashedKey { hash: gone.hash, key: gone.key.clone(), lane: gone.lane };
         let mut shard = self.shard(gone.hash);
         // A caller that came meanwhile has inserted another one.
         if let Entry::Occupied(place) = shard.entries.entry(key)
@@ -173,8 +175,12 @@ impl KeyMap {
         self.shards.iter().flat_map(entries).collect()
     }
 
-    fn hashed(&self, key: &LockKey) -> HashedKey {
-        HashedKey { hash: self.hasher.hash_one(key), key: key.clone() }
+    fn hashed(&self, key: &LockKey, lane: Lane) -> HashedKey {
+        let hash = match lane {
+            Lane::Exclusive => self.hasher.hash_one(key),
+            shared => self.hasher.hash_one((key, shared)),
+        };
+        HashedKey { hash, key: key.clone(), lane }
     }
 
     fn shard(&self, hash: u64) -> MutexGuard<'_, Shard> {

@@ -6,6 +6,7 @@ use super::{Acquire, KeyQueues};
 use crate::{
     types::{
         key::LockKey,
+        kind::Lane,
         waiter::{Refusal, Waiter},
     },
     util::clock::Instant,
@@ -29,18 +30,19 @@ impl KeyQueues {
                 // A lease is retained only while demands can arrive.
                 self.store.watch(key);
             }
-            let ((entry, shares_token), acquisition) = self.with_entry(key, |entry, state| {
-                self.decide(entry, state, now, |machine| {
-                    if self.closed.load(Ordering::SeqCst) {
-                        machine.effects.wake.extend(waiter.resolve(Err(Refusal::ShutDown)));
-                        return (Arc::clone(entry), false);
-                    }
-                    let shares_token = machine.join_set(&waiter, &mut token);
-                    self.answer_now(machine);
-                    machine.polled(&waiter);
-                    (Arc::clone(entry), shares_token)
-                })
-            });
+            let ((entry, shares_token), acquisition) =
+                self.with_entry(key, Lane::Exclusive, |entry, state| {
+                    self.decide(entry, state, now, |machine| {
+                        if self.closed.load(Ordering::SeqCst) {
+                            machine.effects.wake.extend(waiter.resolve(Err(Refusal::ShutDown)));
+                            return (Arc::clone(entry), false);
+                        }
+                        let shares_token = machine.join_set(&waiter, &mut token);
+                        self.answer_now(machine);
+                        machine.polled(&waiter);
+                        (Arc::clone(entry), shares_token)
+                    })
+                });
             match acquisition {
                 Some(acquisition) if shares_token => together.push(acquisition),
                 Some(acquisition) => self.store.acquire(&[acquisition]),

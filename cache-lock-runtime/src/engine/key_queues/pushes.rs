@@ -37,7 +37,7 @@ impl KeyQueues {
         event: impl FnOnce(&mut Machine<'_>, OwnerToken),
     ) {
         if let Some(token) = self.tokens.read(token) {
-            self.at_key(key, Instant::now(), |_, machine| event(machine, token));
+            self.at_key(key, token.lane(), Instant::now(), |_, machine| event(machine, token));
         }
     }
 }

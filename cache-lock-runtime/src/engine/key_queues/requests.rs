@@ -1,16 +1,17 @@
 //! The requests that the engine hands to the store, and the events that their responses become.
 
-use std::sync::Arc;
+use std::{slice, sync::Arc};
 
 use super::{KeyEntry, KeyQueues};
 use crate::{
     driver::Running,
     protocol::messages::{
-        AcquireError, AcquireRequest, AcquireResponse, ReleaseOutcome, ReleaseRequest,
+        AcquireError, AcquireRequest, AcquireResponse, Extended, Extension, ReleaseOutcome,
+        ReleaseRequest,
     },
-    store::{Acquisition, Progress, Release},
-    types::{error::BackendError, key::LockKey},
-    util::{log, mutex::Mutex, slot::Slot},
+    store::{Acquisition, Deadline, Progress, Release},
+    types::{error::BackendError, key::LockKey, lease::attempt},
+    util::{clock::Instant, log, mutex::Mutex, slot::Slot},
 };
 
 pub(super) struct KeyAcquisition {
@@ -85,6 +86,25 @@ impl Release for KeyRelease {
 }
 
 impl KeyQueues {
+    /// Extends the readers' share, to find out whether more may join it.
+    pub(super) fn check_share(
+        self: &Arc<Self>,
+        entry: &Arc<KeyEntry>,
+        check: Extension,
+        now: Instant,
+    ) {
+        let (queues, entry) = (Arc::clone(self), Arc::clone(entry));
+        self.driver.spawn(async move {
+            let deadline = Deadline::at(now + attempt(queues.attempt, check.expire));
+            let result = queues.store.extend(slice::from_ref(&check), deadline).await;
+            let result = result.map(|(sent_at, extended)| (sent_at, extended[0]));
+            if matches!(result, Ok((_, Extended::Gone))) {
+                queues.record_is_gone(&check.key, &check.token);
+            }
+            queues.at(&entry, |machine| machine.checked(&check, now, result));
+        });
+    }
+
     pub(crate) fn release_in_background(
         self: &Arc<Self>,
         entry: &Arc<KeyEntry>,

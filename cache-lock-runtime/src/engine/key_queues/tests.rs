@@ -27,6 +27,8 @@ fn waiter() -> Waiter {
         retain: Duration::ZERO,
         hold_at_least: Duration::ZERO,
         fenced: true,
+        lane: crate::types::kind::Lane::Exclusive,
+        reentrant: false,
     };
     let end = Instant::now() + settings.timeout;
     Waiter::new(settings, None, end, end)

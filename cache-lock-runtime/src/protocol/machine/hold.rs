@@ -6,6 +6,7 @@ use super::Machine;
 use crate::{
     protocol::{cohort::Succession, effects::LeaseEvent, phase::Phase, tenure::Tenure},
     types::{
+        kind::Lane,
         lease::Lease,
         owner::OwnerToken,
         waiter::{Refusal, Waiter},
@@ -51,6 +52,15 @@ impl Machine<'_> {
         }
     }
 
+    /// A lease is lost while its section may still run.
+    pub(crate) fn lost(&mut self, lease: &Arc<Lease>) {
+        // Otherwise the share would outlast the other readers' sections.
+        if self.env.lane == Lane::Read {
+            self.end(lease, false);
+        }
+        self.go_on_after_loss();
+    }
+
     /// If all leases are lost, the waiters do not wait for the ends of the sections.
     pub(crate) fn go_on_after_loss(&mut self) {
         if let Phase::Holding(tenure) = &self.queue.phase
@@ -92,6 +102,9 @@ impl Machine<'_> {
             let yields = tenure.cohort.yields(now);
             return self.release(tenure, yields);
         };
+        if self.env.lane.is_shared() {
+            return self.ask_anew(Some(tenure.token));
+        }
         match tenure.cohort.succession(now) {
             Succession::HandOver if tenure.suits(&front.settings, now) => {
                 self.hand_over(tenure, now)

@@ -7,7 +7,7 @@ use crate::{
         messages::{ReleaseRequest, RequestKind},
         phase::{Phase, Registered},
     },
-    types::{options::MAX_EXPIRE, owner::OwnerToken},
+    types::{kind::Lane, options::MAX_EXPIRE, owner::OwnerToken},
 };
 
 impl Machine<'_> {
@@ -44,6 +44,9 @@ impl Machine<'_> {
     /// A push told that another manager waits.
     pub(crate) fn demanded(&mut self, token: OwnerToken) {
         match &mut self.queue.phase {
+            Phase::Holding(tenure) if tenure.token == token && self.env.lane == Lane::Read => {
+                self.barred();
+            }
             Phase::Holding(tenure) if tenure.token == token => tenure.cohort.others = true,
             Phase::Retaining(retained) if retained.tenure.token == token => {
                 self.stop_retaining();
@@ -77,6 +80,8 @@ impl Machine<'_> {
             Phase::Releasing(releasing) => releasing.yields = false,
             // A manager that waits may not be able to tell, or may have told.
             Phase::Retaining(_) => self.stop_retaining(),
+            // A reader's next check finds the bar.
+            Phase::Holding(_) if self.env.lane == Lane::Read => {}
             Phase::Holding(tenure) => tenure.cohort.others = true,
             _ => {}
         }

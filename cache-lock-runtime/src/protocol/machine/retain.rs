@@ -100,7 +100,7 @@ impl Machine<'_> {
     /// A new token, which says whether its lease may be retained.
     pub(super) fn new_token(&self) -> OwnerToken {
         let retention = if self.leader_retains() { Retention::Allowed } else { Retention::Never };
-        self.env.tokens.next_with(retention)
+        self.env.tokens.next_with(self.env.lane, retention)
     }
 
     /// How many fencing numbers are reserved: one for each waiter that needs one, and more where others may come

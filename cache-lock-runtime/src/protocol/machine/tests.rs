@@ -35,6 +35,8 @@ fn waiter_with(expire: Duration, patience: Duration, fenced: bool) -> Arc<Waiter
         retain: Duration::ZERO,
         hold_at_least: Duration::ZERO,
         fenced,
+        lane: crate::types::kind::Lane::Exclusive,
+        reentrant: false,
     };
     Arc::new(Waiter::new(settings, None, START + patience, START + EXPIRE))
 }
@@ -59,6 +61,7 @@ impl Key {
         let Self { name, tokens, queue, effects, sent } = self;
         let env = Env {
             key: name,
+            lane: crate::types::kind::Lane::Exclusive,
             manager: 1,
             tokens,
             attempt: EXPIRE / 10,

@@ -99,6 +99,7 @@ impl ReplayedManager {
         let Self { key, source: tokens, queue, effects, largest_block, .. } = self;
         let env = Env {
             key,
+            lane: crate::types::kind::Lane::Exclusive,
             manager: 1,
             tokens,
             attempt: ATTEMPT,
@@ -140,6 +141,8 @@ impl ReplayedManager {
             retain: self.retain,
             hold_at_least,
             fenced,
+            lane: crate::types::kind::Lane::Exclusive,
+            reentrant: false,
         };
         let waiter = Arc::new(Waiter::new(settings, None, Instant::FAR, Instant::FAR));
         let end = self.section.as_ref().map_or(Instant::FAR, |lease| lease.deadline());

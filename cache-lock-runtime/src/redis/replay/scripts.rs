@@ -72,7 +72,12 @@ fn replay(
         let mut real = |token: Token| {
             let sources = &sources[usize::from(token.manager)];
             let retention = if config.retains > 0 { Retention::Allowed } else { Retention::Never };
-            tokens.entry(token).or_insert_with(|| sources.next_with(retention)).clone()
+            tokens
+                .entry(token)
+                .or_insert_with(|| {
+                    sources.next_with(crate::types::kind::Lane::Exclusive, retention)
+                })
+                .clone()
         };
         let asked = match served.request {
             Request::Set { token, expire, block } => {

@@ -117,16 +117,22 @@ impl Call {
         self
     }
 
-    /// A request for a lock. `wait`: its token joins the waiting list if the lock is taken. A user without the
+    /// A request for a lock. `joins`: its token joins the waiting list if the lock is taken. A user without the
     /// right to read the record could not release it, so the script reads it first, as for a token on the
     /// list.
     pub(crate) fn acquire(
         request: &AcquireRequest,
-        wait: bool,
+        joins: bool,
         rights: Rights,
         fence_lifetime: Duration,
     ) -> Self {
         let AcquireRequest { key, token, kind, expire, block, .. } = request;
+        if token.lane().is_shared() {
+            let mut call = Self::new(&SCRIPTS.share, 2, 4, room(key, 1) + TOKEN);
+            call.arg(key.as_str()).record_names([key.waiting_key()]).arg(token.as_str());
+            call.arg(milliseconds(*expire)).arg(joins).arg(!rights.counts);
+            return call;
+        }
         if matches!(kind, RequestKind::Plain) && rights.reads {
             return Self::set(key, token, *expire);
         }
@@ -141,10 +147,10 @@ impl Call {
         call.arg(token.as_str()).arg(milliseconds(*expire));
         let listed = matches!(kind, RequestKind::Again | RequestKind::Claim) || !rights.reads;
         // Each argument costs the server as much as a tenth of a command.
-        if *block == 1 && wait && !listed && old.is_none() {
+        if *block == 1 && joins && !listed && old.is_none() {
             return call.with_fence_lifetime(fence_lifetime);
         }
-        call.arg(*block).arg(wait);
+        call.arg(*block).arg(patience(request, joins));
         match old {
             Some(old) => {
                 call.arg(old.token.as_str()).arg(claim(old)).uncounted(rights);
@@ -160,7 +166,7 @@ impl Call {
     /// The first requests of several callers, which differ only in their keys and tokens.
     pub(crate) fn acquire_batch(
         requests: &[&AcquireRequest],
-        wait: bool,
+        joins: bool,
         fence_lifetime: Duration,
     ) -> Self {
         let keys = requests.iter().map(|request| &request.key);
@@ -174,7 +180,7 @@ impl Call {
             call.arg(request.token.as_str());
         }
         if let Some(first) = requests.first() {
-            call.arg(milliseconds(first.expire)).arg(first.block).arg(wait);
+            call.arg(milliseconds(first.expire)).arg(first.block).arg(patience(first, joins));
         }
         call.with_fence_lifetime(fence_lifetime)
     }
@@ -361,6 +367,11 @@ fn distinct_tokens<'a, K>(
 ) -> &'a [(K, &'a ReleaseRequest)] {
     let is_shared = requests.windows(2).all(|pair| pair[0].1.token == pair[1].1.token);
     if is_shared { &requests[..requests.len().min(1)] } else { requests }
+}
+
+/// What the scripts do if the lock is taken: 0 nothing, 1 list the token, 2 only bar new shares.
+fn patience(request: &AcquireRequest, joins: bool) -> u8 {
+    if joins { 1 } else { 2 * u8::from(request.wait) }
 }
 
 /// About what a key and so many names beside it take.

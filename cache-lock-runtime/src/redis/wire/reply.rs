@@ -12,7 +12,9 @@ use crate::{
     types::{
         fence::Numbers,
         key::LockKey,
+        kind::LockKind,
         owner::{is_kept, is_retainable, process_in, process_of},
+        shares::Shares,
     },
     util::clock::Instant,
 };
@@ -61,6 +63,7 @@ fn read_numbers(high: &[u8], count: i64) -> Option<Numbers> {
 pub(crate) fn read_extended(value: &Value, leases: usize) -> Option<Vec<Extended>> {
     let extended = |value: &Value| match value {
         Value::Int(1) => Some(Extended::Kept),
+        Value::Int(2) => Some(Extended::Barred),
         Value::Int(0) => Some(Extended::Gone),
         _ => None,
     };
@@ -109,9 +112,19 @@ pub(crate) fn read_record(value: &Value) -> Option<FoundRecord> {
     };
     // A waiter may mark the record at any time.
     let token = record.strip_suffix(b"+").unwrap_or(record).to_vec();
-    let process = str::from_utf8(&token).ok().and_then(process_in).map(str::to_owned);
     let remaining = u64::try_from(*remaining).ok().map(Duration::from_millis);
-    Some(FoundRecord { token, process, remaining })
+    let text = str::from_utf8(&token).unwrap_or_default();
+    let (kind, count, (holder, remaining)) =
+        match Shares::read(text, remaining.unwrap_or(Duration::MAX)) {
+            Some(Shares { kind, holders }) => (
+                kind,
+                holders.len(),
+                holders.last().map_or(("", None), |(last, left)| (*last, Some(*left))),
+            ),
+            None => (LockKind::Exclusive, 1, (text, remaining)),
+        };
+    let process = process_in(holder).map(str::to_owned);
+    Some(FoundRecord { token, process, remaining, kind, count })
 }
 
 /// The reply to `recorded` for a value that exists. Gives back a reply that it cannot read.

@@ -16,6 +16,7 @@ pub(super) struct Scripts {
     pub(super) acquire: LuaScript,
     pub(super) acquire_all: LuaScript,
     pub(super) acquire_batch: LuaScript,
+    pub(super) share: LuaScript,
     pub(super) pass: LuaScript,
     pub(super) extend: LuaScript,
     pub(super) release: LuaScript,
@@ -41,7 +42,8 @@ impl Scripts {
     fn new() -> Self {
         Self {
             acquire: script!(
-                "fence", "free", "claim", "drop", "tell", "waiting", "mark", "ask", "acquire"
+                "fence", "free", "claim", "drop", "tell", "waiting", "mark", "shares", "bar",
+                "busy", "ask", "acquire"
             ),
             acquire_all: script!("drop", "fence", "acquire_all"),
             acquire_batch: script!(
@@ -50,13 +52,31 @@ impl Scripts {
                 "fence",
                 "waiting",
                 "mark",
+                "shares",
+                "bar",
+                "busy",
                 "ask",
                 "acquire_batch"
             ),
-            pass: script!("drop", "tell", "grant", "fence", "waiting", "mark", "ask", "pass"),
-            extend: script!("extend"),
-            release: script!("unmarked", "drop", "tell", "grant", "release"),
-            release_all: script!("drop", "tell", "grant", "release_all"),
+            share: script!("tell", "waiting", "mark", "shares", "bar", "admit", "busy", "share"),
+            pass: script!(
+                "drop", "tell", "grant", "fence", "waiting", "mark", "shares", "bar", "busy",
+                "ask", "pass"
+            ),
+            extend: script!("shares", "extend"),
+            release: script!(
+                "unmarked", "drop", "tell", "grant", "shares", "bar", "admit", "leave", "release"
+            ),
+            release_all: script!(
+                "drop",
+                "tell",
+                "grant",
+                "shares",
+                "bar",
+                "admit",
+                "leave",
+                "release_all"
+            ),
             release_unmarked: script!("release_unmarked"),
             keep: script!("keep"),
             find: script!("find"),

@@ -91,7 +91,9 @@ where
         // A caller of this process that is at it is known without asking the server.
         let options = self.options.lock_options().timeout(Duration::ZERO);
         let (key, fenced) = (self.id.key.clone(), self.settings.fenced);
-        let Ok(guard) = acquire::acquire(self.manager, key, &options, fenced).await else {
+        let Ok(guard) =
+            acquire::acquire(self.manager, key, &options, acquire::Access::exclusive(fenced)).await
+        else {
             return stale;
         };
         let fresh = self.refresh_under(record, &guard, compute).await;

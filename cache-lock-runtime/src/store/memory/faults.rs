@@ -78,9 +78,10 @@ impl MemoryStore {
     pub fn lose(&self, key: impl Into<LockKey>) {
         let (key, mut records) = (key.into(), self.records.lock());
         let token = records.by_key.remove(&key).and_then(|record| record.token);
+        let shares = records.shared.remove(&key).unwrap_or_default();
         let managers = records.faults.managers.clone();
         drop(records);
-        if let Some(token) = token {
+        for token in shares.into_tokens().chain(token) {
             managers.iter().for_each(|(_, on_loss)| on_loss(&key, &token));
         }
         self.tell_managers();

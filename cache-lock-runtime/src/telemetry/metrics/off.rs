@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{
     protocol::effects::LeaseEvent,
-    types::{error::LostReason, key::LockKey},
+    types::{error::LostReason, key::LockKey, kind::LockKind},
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +26,10 @@ impl LockMetrics {
     }
 
     pub(crate) fn waiter(&self, _: Prefix) -> Counted {
+        Counted
+    }
+
+    pub(crate) fn share(&self, _: Prefix, _: LockKind) -> Counted {
         Counted
     }
 

@@ -12,7 +12,7 @@ use ::metrics::{
 use super::prefixes::{Prefix, Prefixes};
 use crate::{
     protocol::effects::LeaseEvent,
-    types::{error::LostReason, key::LockKey},
+    types::{error::LostReason, key::LockKey, kind::LockKind},
     util::unharmed::unharmed,
 };
 
@@ -31,6 +31,8 @@ struct PrefixMetrics {
     waited: Histogram,
     held: Histogram,
     waiters: Gauge,
+    readers: Gauge,
+    permits: Gauge,
     lost: [Counter; 4],
     renewed: Counter,
     not_renewed: Counter,
@@ -49,6 +51,11 @@ impl LockMetrics {
 
     pub(crate) fn waiter(&self, prefix: Prefix) -> Counted {
         Counted::new(self.of(prefix).map(|metrics| &metrics.waiters))
+    }
+
+    pub(crate) fn share(&self, prefix: Prefix, kind: LockKind) -> Counted {
+        let is_read = kind == LockKind::Read;
+        Counted::new(self.of(prefix).map(|of| if is_read { &of.readers } else { &of.permits }))
     }
 
     pub(crate) fn acquired(&self, prefix: Prefix, waited: Duration) {
@@ -124,6 +131,8 @@ impl PrefixMetrics {
             waited: histogram!("cache_lock_wait_seconds", "prefix" => prefix()),
             held: histogram!("cache_lock_hold_seconds", "prefix" => prefix()),
             waiters: gauge!("cache_lock_waiters", "prefix" => prefix()),
+            readers: gauge!("cache_lock_shares", "prefix" => prefix(), "kind" => "read"),
+            permits: gauge!("cache_lock_shares", "prefix" => prefix(), "kind" => "permit"),
             lost,
             renewed: renewals("renewed"),
             not_renewed: renewals("failed"),
@@ -223,6 +232,10 @@ fn describe() {
         "Time from the granted request to the end of the critical section"
     );
     describe_gauge!("cache_lock_waiters", "Callers that are waiting for a lock");
+    describe_gauge!(
+        "cache_lock_shares",
+        "Callers that hold a shared lock, by kind: read or permit"
+    );
     describe_counter!(
         "cache_lock_lost_total",
         "Leases that ended before their critical sections: expired, gone (the server no longer has the lease), max_hold, shut_down"

@@ -8,7 +8,11 @@ const NO_EXPIRY: &str =
     "; its key has no expiry, so it is either other data or a lock that was never released";
 
 const NESTED: &str = "is already held by an enclosing body of this task, so waiting would \
-                      deadlock; call the inner code without its lock";
+                      deadlock; make the inner call `reentrant`, or if the outer body is a reader \
+                      and the inner one writes, make the outer body the writer";
+
+const WITHOUT_TOKEN: &str = "is held by an enclosing body without a fencing token, but the inner \
+                             call needs one; add `bind` or `reentrant` to the outer attribute";
 
 const IN_ASYNC_CODE: &str = "a blocking call in async code would block the runtime's thread; write \
                              `locks.acquire(..).await` instead, make the function under \
@@ -46,6 +50,7 @@ impl fmt::Display for LockError {
             }
             Self::Lost { key, reason } => write!(f, "lock `{key}` was lost: {reason}"),
             Self::Nested { key } => write!(f, "lock `{key}` {NESTED}"),
+            Self::NestedWithoutToken { key } => write!(f, "lock `{key}` {WITHOUT_TOKEN}"),
             Self::InAsyncCode => f.write_str(IN_ASYNC_CODE),
             Self::InvalidOption { option, value, limit, prefix: Some(prefix) } => {
                 write!(f, "`{option}` of the prefix `{prefix}` is {value:?}; {limit}")
@@ -56,6 +61,9 @@ impl fmt::Display for LockError {
             Self::InvalidKey { key, problem } => write!(f, "lock key `{key}` {problem}"),
             Self::InvalidSet { locks } => {
                 write!(f, "a lock set must have 1 to 1000 distinct keys; this one has {locks}")
+            }
+            Self::InvalidPermits { permits } => {
+                write!(f, "`permits` is {permits}; it must be between 1 and 1000")
             }
             Self::InvalidTicket => f.write_str(INVALID_TICKET),
             Self::NoManager => f.write_str(NO_MANAGER),
@@ -91,10 +99,12 @@ impl fmt::Debug for LockError {
                 f.debug_struct("Lost").field("key", key).field("reason", reason).finish()
             }
             Self::Nested { .. } => says(f, "Nested"),
+            Self::NestedWithoutToken { .. } => says(f, "NestedWithoutToken"),
             Self::InAsyncCode => says(f, "InAsyncCode"),
             Self::InvalidOption { .. } => says(f, "InvalidOption"),
             Self::InvalidKey { .. } => says(f, "InvalidKey"),
             Self::InvalidSet { .. } => says(f, "InvalidSet"),
+            Self::InvalidPermits { .. } => says(f, "InvalidPermits"),
             Self::InvalidTicket => says(f, "InvalidTicket"),
             Self::NoManager => says(f, "NoManager"),
             Self::AlreadyInstalled => says(f, "AlreadyInstalled"),

@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use serde::{
     Deserialize, Deserializer,
-    de::{Error, Visitor},
+    de::{EnumAccess, Error, VariantAccess as _, Visitor},
 };
 
 use super::{LockOptions, OnLost};
@@ -32,13 +32,14 @@ struct Configured {
     #[serde(alias = "max-hold")]
     max_hold: Option<Time>,
     #[serde(alias = "on-lost")]
-    on_lost: Option<String>,
+    on_lost: Option<Word>,
     #[serde(alias = "background-release")]
     background_release: Option<bool>,
     retain: Option<Time>,
     #[serde(alias = "hold-at-least")]
     hold_at_least: Option<Time>,
-    release: Option<String>,
+    release: Option<Word>,
+    reentrant: Option<bool>,
 }
 
 /// A duration as people write it.
@@ -82,13 +83,47 @@ impl Visitor<'_> for TimeVisitor {
     }
 }
 
+/// Read as the variant of an enum, which some formats write without quotes.
+struct Word(String);
+
+#[derive(Deserialize)]
+#[serde(field_identifier)]
+enum Variant {
+    Any(String),
+}
+
+impl<'de> Deserialize<'de> for Word {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_enum(
+            "Word",
+            &["cancel", "finish", "background", "wait"],
+            WordVisitor,
+        )
+    }
+}
+
+struct WordVisitor;
+
+impl<'de> Visitor<'de> for WordVisitor {
+    type Value = Word;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a word")
+    }
+
+    fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<Word, A::Error> {
+        let (Variant::Any(word), variant) = data.variant()?;
+        variant.unit_variant().map(|()| Word(word))
+    }
+}
+
 /// One of two words, in any letter case.
 fn choice<T, E: Error>(
     name: &str,
-    word: Option<String>,
+    word: Option<Word>,
     choices: [(&str, T); 2],
 ) -> Result<Option<T>, E> {
-    let Some(word) = word else { return Ok(None) };
+    let Some(Word(word)) = word else { return Ok(None) };
     let unknown = format!("`{name}` is {word:?}; write {:?} or {:?}", choices[0].0, choices[1].0);
     let found = choices.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(word.trim()));
     found.map(|(_, choice)| Some(choice)).ok_or_else(|| E::custom(unknown))
@@ -118,6 +153,7 @@ impl<'de> Deserialize<'de> for LockOptions {
             background_release: release.or(configured.background_release),
             retain: time(configured.retain),
             hold_at_least: time(configured.hold_at_least),
+            reentrant: configured.reentrant,
         })
     }
 }

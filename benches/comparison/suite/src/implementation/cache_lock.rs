@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cache_lock::{LockGuard, LockKey, LockManager, LockOptions};
 
-use super::{EXPIRE, TIMEOUT};
+use super::{EXPIRE, PERMITS, Role, TIMEOUT};
 use crate::{
     Error,
     section::{Body, Interval},
@@ -56,6 +56,22 @@ impl CacheLock {
         let interval = body.run().await;
         // As `section` does: a release that fails is tried again in the background.
         let _ = set.release().await;
+        Ok(interval)
+    }
+
+    pub(super) async fn shared_section(
+        &self,
+        role: Role,
+        part: String,
+        body: Body,
+    ) -> Result<Interval, Error> {
+        let key = LockKey::new("bench").part(part);
+        let guard = match role {
+            Role::Permit => self.0.acquire_permit(key, PERMITS, &OPTIONS).await?,
+            _ => self.0.acquire_read(key, &OPTIONS).await?,
+        };
+        let interval = body.run().await;
+        let _ = guard.release().await;
         Ok(interval)
     }
 

@@ -5,7 +5,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use distributed_lock_core::traits::{DistributedLock as _, LockHandle as _, LockProvider as _};
+use distributed_lock_core::traits::{
+    DistributedLock as _, DistributedReaderWriterLock as _, LockHandle as _, LockProvider as _,
+    ReaderWriterLockProvider as _,
+};
 use distributed_lock_redis::{RedisLockHandle, RedisLockProvider};
 use fred::{
     interfaces::ClientLike,
@@ -51,6 +54,14 @@ impl DistributedLock {
 
     pub(super) async fn section(&self, name: &str, body: Body) -> Result<Interval, Error> {
         let handle = self.hold(name).await?;
+        let interval = body.run().await;
+        handle.release().await?;
+        Ok(interval)
+    }
+
+    pub(super) async fn read_section(&self, name: &str, body: Body) -> Result<Interval, Error> {
+        let handle =
+            self.provider.create_reader_writer_lock(name).acquire_read(Some(TIMEOUT)).await?;
         let interval = body.run().await;
         handle.release().await?;
         Ok(interval)

@@ -75,6 +75,7 @@ pub(super) fn draw_all(results: &[Results<'_>], directory: &Path) -> Result<(), 
             | Workload::Leases
             | Workload::OwnKeys
             | Workload::Sets
+            | Workload::Shared
             | Workload::Cluster => {}
         }
     }
@@ -103,6 +104,7 @@ pub(super) fn of(workload: Workload) -> &'static [(&'static str, &'static str)] 
         | Workload::Leases
         | Workload::OwnKeys
         | Workload::Sets
+        | Workload::Shared
         | Workload::Cluster => &[],
     }
 }

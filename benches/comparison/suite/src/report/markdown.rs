@@ -130,6 +130,12 @@ fn about(workload: Workload) -> &'static str {
              as many cycles."
         }
         Workload::Sets => "As (a), with eight fenced locks at once.",
+        Workload::Shared => {
+            "1,000 readers in one process each run 20 sections of 1 ms. Four processes share eight \
+             permits for 1,000 sections of 5 ms. The writer's time is its median wait while four \
+             processes each have eight readers with sections of 5 ms; its commands and CPU include \
+             theirs. tokio's timer adds about 1 ms to each section."
+        }
         Workload::Cluster => {
             "Rows of (a), (b), (c) and (i). Those without `cluster` in their name run on one server."
         }

@@ -25,6 +25,7 @@ fn name(workload: Workload) -> &'static str {
         Workload::OwnKeys => "(j) Processes that reuse their keys",
         Workload::Sets => "(k) Eight locks at once, without contention",
         Workload::Cluster => "(l) Redis Cluster",
+        Workload::Shared => "(m) Readers and permits",
     }
 }
 
@@ -42,7 +43,7 @@ fn waits(results: &Results<'_>, rows: &[Row]) -> Table {
             "time per cycle"
         }
         Workload::HandOff | Workload::ForeignHolder => "time per hand-off",
-        Workload::Cluster => "time",
+        Workload::Cluster | Workload::Shared => "time",
         _ => "total time",
     };
     let heads = [

@@ -219,7 +219,7 @@ impl Link {
             .confirm(leases, vec![Extended::Kept; leases.len()], None, sent_at, give_up)
             .await
         {
-            Ok(confirmed) if confirmed.iter().all(|lease| *lease == Extended::Kept) => {
+            Ok(confirmed) if confirmed.iter().all(|lease| lease.is_kept()) => {
                 return Ok(());
             }
             Ok(_) => {

@@ -22,8 +22,8 @@ const LARGEST: usize = 128;
 /// What the requests of a batch have in common.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shape {
-    /// A first request that needs a script. A plain `SET` is cheap enough alone.
-    Acquisition { expire: Duration, block: u32, waits: bool },
+    /// A first request for an exclusive lock that needs a script. A plain `SET` is cheap enough alone.
+    Acquisition { expire: Duration, block: u32, waits: bool, may_join: bool },
     /// No other manager is known to wait, and the release neither yields nor keeps the lock.
     Release,
 }
@@ -34,11 +34,13 @@ impl Shape {
         match request {
             Request::Acquire(acquisition) => {
                 let request = acquisition.request();
-                let (expire, block, waits) = (request.expire, request.block, request.may_join());
-                matches!(request.kind, RequestKind::New).then_some(Self::Acquisition {
+                let (expire, block, waits) = (request.expire, request.block, request.wait);
+                let is_first = matches!(request.kind, RequestKind::New);
+                (is_first && !request.token.lane().is_shared()).then(|| Self::Acquisition {
                     expire,
                     block,
                     waits,
+                    may_join: request.may_join(),
                 })
             }
             Request::Release(release) => {

@@ -204,7 +204,7 @@ impl Link {
         sent_at: Instant,
         give_up: Instant,
     ) -> Result<Vec<Extended>, BackendError> {
-        let is_kept = |extended: &Extended| *extended == Extended::Kept;
+        let is_kept = |extended: &Extended| extended.is_kept();
         if self.replicas.is_none() || !extended.iter().any(is_kept) {
             return Ok(extended);
         }

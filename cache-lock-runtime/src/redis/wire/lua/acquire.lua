@@ -8,11 +8,11 @@
 -- ARGV[1]  the owner token of the asker
 -- ARGV[2]  how long the lease lasts, in milliseconds
 -- ARGV[3]  how many numbers to reserve, 0 if none are wanted; 1 if left out
--- ARGV[4]  0 not to join the waiting list; 1, or left out, to join it if the lock is taken
+-- ARGV[4]  if the lock is taken: 0 not to wait; 1, or left out, to join the waiting list; 2 to poll
 -- ARGV[5]  1 if the token may be on the waiting list, 2 if a push has told of its grant; otherwise left out
 --
 -- Returns what `ask` does.
 
 -- `mine` is false if free.lua, which stands before this part, has found the lock taken.
-local block, waits = ARGV[3] or '1', ARGV[4] ~= '0'
-return ask(KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2], block, waits, ARGV[5], mine == false)
+local block, patience = ARGV[3] or '1', ARGV[4] or '1'
+return ask(KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2], block, patience, ARGV[5], mine == false)

@@ -8,7 +8,7 @@
 
 -- The loop reads locals faster than globals.
 local call, keys, tokens, locks = redis.pcall, KEYS, ARGV, #KEYS / 3
-local expire, block, waits = ARGV[locks + 1], ARGV[locks + 2], ARGV[locks + 3] == '1'
+local expire, block, patience = ARGV[locks + 1], ARGV[locks + 2], ARGV[locks + 3]
 local now = block == '1' and microseconds()
 -- False as well if the user may not call TIME or EXISTS.
 local is_usual = type(now) == 'string' and call('EXISTS', unpack(keys, 2 * locks + 1)) == 0
@@ -20,7 +20,7 @@ for place = 1, locks do
   if not reply then
     -- A refused command fails only this request.
     local has_ended
-    has_ended, reply = pcall(ask, lock, fence, keys[2 * locks + place], token, expire, block, waits, false, true)
+    has_ended, reply = pcall(ask, lock, fence, keys[2 * locks + place], token, expire, block, patience, false, true)
     if not has_ended then
       reply = {err = reply.err or reply}
     end

@@ -33,14 +33,12 @@ local function take(lock, fence, list, token, block, listed, marked)
   return {1, high, count, others}
 end
 
--- `listed`: the token may be on the waiting list, or may have been granted the lock. `taken`: the lock is known
--- to have a record.
+-- `patience` is ARGV[4] of acquire.lua. `listed`: the token may be on the waiting list, or may have been granted the lock.
+-- `taken`: the lock is known to have a record.
 --
--- Returns what `take` does if the lock is the asker's. Returns {0, remaining milliseconds, the holder's token if
--- its manager hands the lock over, or keeps it after a section, the result of `wait` or 0} if the lock is taken; -1 milliseconds
--- mean a record without an end. A failure, such as a record that is not a lock, leaves nothing behind and is
--- returned as an error.
-local function ask(lock, fence, list, token, expire, block, waits, listed, taken)
+-- Returns what `take` does if the lock is the asker's, and what `busy` does if it is taken. A failure, such as a record that
+-- is not a lock, leaves nothing behind and is returned as an error.
+local function ask(lock, fence, list, token, expire, block, patience, listed, taken)
   local record = (listed or taken) and redis.pcall('GET', lock)
   if not record then
     local mine = redis.pcall('SET', lock, token, 'NX', 'PX', expire)
@@ -59,18 +57,20 @@ local function ask(lock, fence, list, token, expire, block, waits, listed, taken
     redis.call('PEXPIRE', lock, expire)
     return take(lock, fence, list, token, block, listed, marked)
   end
-  local remaining = redis.call('PTTL', lock)
-  local ours = holder:sub(1, 4) == 'cl2:'
-  local kept = not ours and holder:sub(1, 4) == 'cl0:' and holder:sub(-1) == 'k'
-  -- A foreign holder hands nothing over, so a place on the list has no use.
-  local joins = waits and ours and (marked or mark(lock, holder))
-  local retains = holder:sub(-1) == 'r'
-  local waiting = joins and wait(list, token, listed) or 0
-  -- The holder hands the lock from one of its own callers to the next until it knows this. If the message is
-  -- lost, the holder learns of it when it next asks. A retained lease has no section, so its holder also releases
-  -- it for an asker that does not wait.
-  if joins or retains then
-    tell('demand', holder, lock, true)
+  local shares = read_shares(lock, record)
+  if not shares then
+    return busy(lock, list, token, holder, marked, patience == '1', listed)
+  elseif shares.count == 0 then
+    local mine = redis.pcall('SET', lock, token, 'PX', expire)
+    return mine.err and mine or take(lock, fence, list, token, block, listed, false)
   end
-  return {0, remaining, (ours or kept) and holder, waiting}
+  local first, remaining = shares.first()
+  local holder = first:sub(1, 4) == 'cl2:' and first
+  if patience == '0' then
+    return {0, remaining, holder, 0}
+  end
+  bar(lock, shares, token)
+  local refused = shares.changed and shares.save()
+  -- A writer that polls is given no holder. It counts as listed all the same, so that it lifts its bar when it gives up.
+  return refused or {0, remaining, patience == '1' and holder and wait(list, token, listed) == 1 and holder, 1}
 end

@@ -1,11 +1,12 @@
+
 -- Extends leases to a time from now. A lease that ends later stays as it is.
 --
 -- KEYS[i]        a lock
 -- ARGV[2i - 1]   its owner token
 -- ARGV[2i]       how long the lease is to last, in milliseconds
 --
--- Returns for each lock 1 if it is the owner's, 0 if it is gone or another owner's. An expired lock is never
--- made again.
+-- Returns for each lock 1 if it is the owner's, 2 if it is a share and a writer waits, and 0 if it is gone or another
+-- owner's. An expired lock or share is never made again.
 
 local kept = {}
 for i, lock in ipairs(KEYS) do
@@ -19,6 +20,18 @@ for i, lock in ipairs(KEYS) do
     kept[i] = 1
     -- A write in any case: replicas acknowledge nothing else.
     redis.call('PEXPIRE', lock, math.max(redis.call('PTTL', lock), tonumber(ARGV[2 * i])))
+  else
+    local shares = read_shares(lock, holder)
+    local remaining = shares and shares.remove(token)
+    if remaining then
+      shares.add(token, math.max(remaining, tonumber(ARGV[2 * i])))
+      shares.allow_writes()
+      local refused = shares.save()
+      if refused then
+        return refused
+      end
+      kept[i] = shares.barred_for() > 0 and 2 or 1
+    end
   end
 end
 return kept

@@ -9,7 +9,9 @@
 -- Returns a number that is greater than the holder's, or 0 if the record has changed.
 
 local holder = redis.call('GET', KEYS[1])
-if holder ~= ARGV[1] and holder ~= ARGV[1] .. '+' then
+-- Shares come and go, so one record of them counts as any other.
+local is_shared = holder and holder:sub(1, 4) == 'cl3:' and ARGV[1]:sub(1, 4) == 'cl3:'
+if holder ~= ARGV[1] and holder ~= ARGV[1] .. '+' and not is_shared then
   return 0
 end
 local number = reserve(KEYS[2], 1)

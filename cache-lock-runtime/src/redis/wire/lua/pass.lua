@@ -16,7 +16,7 @@ local record = redis.pcall('GET', KEYS[1])
 local marked = record == ARGV[5] .. '+'
 if record ~= ARGV[5] and not marked then
   redis.pcall('ZREM', KEYS[3], ARGV[5])
-  return ask(KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2], block, waits)
+  return ask(KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2], block, ARGV[4])
 end
 
 local waiting = ARGV[6] == '0' or marked and redis.pcall('ZCARD', KEYS[3]) or 0
@@ -35,7 +35,7 @@ if type(granted) == 'table' then
 end
 -- No manager on the list listens, and the list is empty now.
 if granted == 0 and ARGV[6] ~= '0' then
-  return ask(KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2], block, waits)
+  return ask(KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2], block, ARGV[4])
 end
 local listed = waits and wait(KEYS[3], ARGV[1], false) or 0
 if granted == 1 then

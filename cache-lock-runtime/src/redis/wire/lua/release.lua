@@ -20,6 +20,10 @@ if record == ARGV[1] or record == ARGV[1] .. '+' then
   local granted = grant(KEYS[1], KEYS[2], claim, ARGV[3])
   return granted == 0 and 1 or granted
 end
+local shares = read_shares(KEYS[1], record)
+if shares then
+  return leave(KEYS[1], KEYS[2], shares, ARGV[1], claim, ARGV[3])
+end
 redis.pcall('ZREM', KEYS[2], ARGV[1])
 -- The owner may have been told of a yield, with its own turn after that.
 if not record then

@@ -18,11 +18,12 @@ for place = 1, locks do
     local granted = grant(lock, list, ARGV[1], uncounted)
     answers[place] = granted == 0 and 1 or granted
   else
+    local shares = read_shares(lock, record)
+    answers[place] = shares and leave(lock, list, shares, token, ARGV[1], uncounted) or 0
     redis.pcall('ZREM', list, token)
     if not record then
       grant(lock, list, ARGV[1], uncounted)
     end
-    answers[place] = 0
   end
 end
 return answers

@@ -1,0 +1,32 @@
+//! Readers and permits, as the command shows and releases them.
+
+use cache_lock::LockOptions;
+use serde_json::Value;
+use test_support::RedisServer;
+
+use crate::{cache_lock, manager};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kind_and_count_are_shown_and_all_shares_are_released() {
+    let (server, options) = (RedisServer::start(), LockOptions::new());
+    let (url, locks) = (server.url(), manager(&server.url()).await);
+    let _reader = locks.acquire_read("doc:1", &options).await.expect("it is free");
+    let mut permits = Vec::new();
+    for _ in 0..7 {
+        permits.push(locks.acquire_permit("gateway", 8, &options).await.expect("one is free"));
+    }
+    let listed = cache_lock(&url, &["ls"]).stdout;
+    assert!(
+        listed.contains("the readers of 1 manager") && listed.contains("7 permits"),
+        "{listed}"
+    );
+    let shown = cache_lock(&url, &["show", "gateway"]).stdout;
+    assert_eq!(shown.matches(&format!("(process {})", std::process::id())).count(), 7, "{shown}");
+    let shown: Value =
+        cache_lock(&url, &["--json", "show", "gateway"]).stdout.parse().expect("it is JSON");
+    assert_eq!((&shown["lease"]["kind"], &shown["lease"]["count"]), (&"permit".into(), &7.into()));
+
+    let released = cache_lock(&url, &["release", "gateway", "--force", "--yes"]).stdout;
+    assert!(released.contains("7 permits"), "{released}");
+    assert_eq!(server.cli(&["EXISTS", "gateway"]), "0");
+}

@@ -1,0 +1,56 @@
+//! The arguments that choose the kind of lock, and those that they exclude.
+
+use proc_macro2::Span;
+use syn::{Expr, ExprLit, ExprUnary, Lit, UnOp, parse::ParseStream, spanned::Spanned as _};
+
+use super::{Args, Time, values};
+use crate::errors::Errors;
+
+/// Reads `permits = ..`. The runtime checks a value that is no literal.
+pub(super) fn permits(input: ParseStream<'_>) -> syn::Result<Expr> {
+    let expected = "`permits` must be a number from 1 to 1000, such as `permits = 8`";
+    let permits = values::expression("permits", input, expected)?;
+    let is_valid = match &permits {
+        Expr::Lit(ExprLit { lit: Lit::Int(number), .. }) => {
+            number.base10_parse().is_ok_and(|number: usize| (1..=1000).contains(&number))
+        }
+        Expr::Lit(_) | Expr::Unary(ExprUnary { op: UnOp::Neg(_), .. }) => false,
+        _ => true,
+    };
+    if is_valid { Ok(permits) } else { Err(syn::Error::new_spanned(permits, expected)) }
+}
+
+impl Args {
+    /// Reports the first argument that the kind of lock excludes. Returns whether there is none.
+    pub(super) fn check_kind(&self, errors: &mut Errors) -> bool {
+        let conflict = self.conflict();
+        conflict.iter().for_each(|(span, message)| errors.at(*span, message));
+        conflict.is_none()
+    }
+
+    fn conflict(&self) -> Option<(Span, String)> {
+        let shared = match (self.read, &self.permits) {
+            (Some(read), Some(_)) => {
+                let message = "`read` admits any number of callers, but `permits` limits them; remove one of the two";
+                return Some((read, message.to_owned()));
+            }
+            (Some(_), None) => "read",
+            (None, Some(_)) => "permits",
+            (None, None) => {
+                let message =
+                    "a lock set cannot be `reentrant`; remove `reentrant`, or lock a single `key`";
+                return Some((self.reentrant.filter(|_| self.keys.is_some())?, message.to_owned()));
+            }
+        };
+        let exclusive = [
+            ("keys", self.keys.as_ref().map(Expr::span)),
+            ("retain", self.retain.as_ref().map(Time::span)),
+            ("hold_at_least", self.hold_at_least.as_ref().map(Time::span)),
+        ];
+        let (name, span) = exclusive.into_iter().find_map(|(name, span)| Some((name, span?)))?;
+        Some((
+            span,
+            format!("`{name}` applies only to exclusive locks; remove `{name}` or `{shared}`"),
+        ))
+    }
+}

@@ -1,0 +1,203 @@
+//! Locks that several callers hold at once: readers and permits.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use super::{
+    acquire::{self, Access},
+    guard::UnfencedGuard,
+    manager::{LockManager, unless_contended},
+};
+use crate::{
+    engine::manager_core::Core,
+    protocol::messages::ReleaseOutcome,
+    telemetry::metrics::Counted,
+    types::{
+        error::{LockError, LostReason},
+        key::LockKey,
+        options::LockOptions,
+    },
+};
+
+impl LockManager {
+    /// Acquires a read lock, which shares the key with other readers and excludes writers.
+    ///
+    /// The writer is the ordinary lock on the same key. New readers wait behind a waiting writer,
+    /// so a task that holds a read guard must not wait for a second guard on that key: that call
+    /// would time out. Overlapping readers of one manager need no request.
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// use cache_lock::{LockManager, LockOptions};
+    ///
+    /// let (locks, options) = (LockManager::in_memory(), LockOptions::new());
+    /// let reading = locks.acquire_read("doc:7", &options).await?;
+    /// assert!(locks.try_acquire_read("doc:7", &options).await?.is_some());
+    /// assert!(locks.try_acquire("doc:7", &options).await?.is_none());
+    /// reading.release().await?;
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    ///
+    /// # Errors
+    /// The same as [`acquire`](Self::acquire). The options must not set `retain` or
+    /// `hold_at_least`.
+    ///
+    /// # Cancel safety
+    /// The same as [`acquire`](Self::acquire).
+    pub async fn acquire_read(
+        &self,
+        key: impl Into<LockKey>,
+        options: &LockOptions,
+    ) -> Result<SharedGuard, LockError> {
+        SharedGuard::acquire(self.core(), key.into(), options, Access::READ).await
+    }
+
+    /// Acquires a read lock without waiting, or returns `None` if a writer holds or waits for the key.
+    ///
+    /// # Errors
+    /// The same as [`acquire_read`](Self::acquire_read), except for [`LockError::Contended`].
+    ///
+    /// # Cancel safety
+    /// The same as [`acquire`](Self::acquire).
+    pub async fn try_acquire_read(
+        &self,
+        key: impl Into<LockKey>,
+        options: &LockOptions,
+    ) -> Result<Option<SharedGuard>, LockError> {
+        unless_contended(self.acquire_read(key, &options.timeout(Duration::ZERO)).await)
+    }
+
+    /// Acquires one of `permits` permits, as from a semaphore that all processes share.
+    ///
+    /// Range: 1 to 1,000. If callers disagree on the number, the greatest one is the bound.
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// use cache_lock::{LockManager, LockOptions};
+    ///
+    /// let (locks, options) = (LockManager::in_memory(), LockOptions::new());
+    /// let _first = locks.acquire_permit("gateway", 2, &options).await?;
+    /// let _second = locks.acquire_permit("gateway", 2, &options).await?;
+    /// assert!(locks.try_acquire_permit("gateway", 2, &options).await?.is_none());
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    ///
+    /// # Errors
+    /// The same as [`acquire_read`](Self::acquire_read), and [`LockError::InvalidPermits`].
+    ///
+    /// # Cancel safety
+    /// The same as [`acquire`](Self::acquire).
+    pub async fn acquire_permit(
+        &self,
+        key: impl Into<LockKey>,
+        permits: usize,
+        options: &LockOptions,
+    ) -> Result<SharedGuard, LockError> {
+        let access = Access::permit(self.core(), permits)?;
+        SharedGuard::acquire(self.core(), key.into(), options, access).await
+    }
+
+    /// Acquires a permit without waiting, or returns `None` if none is free.
+    ///
+    /// # Errors
+    /// The same as [`acquire_permit`](Self::acquire_permit), except for [`LockError::Contended`].
+    ///
+    /// # Cancel safety
+    /// The same as [`acquire`](Self::acquire).
+    pub async fn try_acquire_permit(
+        &self,
+        key: impl Into<LockKey>,
+        permits: usize,
+        options: &LockOptions,
+    ) -> Result<Option<SharedGuard>, LockError> {
+        unless_contended(self.acquire_permit(key, permits, &options.timeout(Duration::ZERO)).await)
+    }
+}
+
+/// A held read lock or permit. Dropping the guard releases it.
+///
+/// It is renewed, lost and released like an [`UnfencedGuard`]. It has no fencing token, and does
+/// not convert to an exclusive guard.
+#[must_use = "the lock is released when the guard is dropped"]
+pub struct SharedGuard {
+    pub(crate) guard: UnfencedGuard,
+    _counted: Counted,
+}
+
+// Like the guard inside. The gauge's recorder is only called with its panics caught.
+impl std::panic::UnwindSafe for SharedGuard {}
+impl std::panic::RefUnwindSafe for SharedGuard {}
+
+impl SharedGuard {
+    pub(crate) async fn acquire(
+        manager: &Arc<Core>,
+        key: LockKey,
+        options: &LockOptions,
+        access: Access,
+    ) -> Result<Self, LockError> {
+        let guard = acquire::acquire(manager, key, options, access).await?;
+        Ok(Self { _counted: manager.counts.share(guard.key(), access.kind()), guard })
+    }
+
+    /// Returns the key of the lock.
+    #[must_use]
+    pub fn key(&self) -> &LockKey {
+        self.guard.key()
+    }
+
+    /// Returns how long the caller waited for the lock.
+    #[must_use]
+    pub fn waited(&self) -> Duration {
+        self.guard.waited()
+    }
+
+    /// Returns the time until the lease expires unless it is extended, or zero if the lock is lost.
+    #[must_use]
+    pub fn remaining(&self) -> Duration {
+        self.guard.remaining()
+    }
+
+    /// Returns `true` if the lock is lost, or may be lost.
+    #[must_use]
+    pub fn is_lost(&self) -> bool {
+        self.guard.is_lost()
+    }
+
+    /// Waits until the lease is lost, and returns the reason, like [`UnfencedGuard::lost`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. A later call reports a loss that happened in between.
+    pub async fn lost(&self) -> LostReason {
+        self.guard.lost().await
+    }
+
+    /// Extends the lease to end `duration` from now, unless it already ends later.
+    ///
+    /// # Errors
+    /// The same as [`UnfencedGuard::extend`].
+    ///
+    /// # Cancel safety
+    /// After a cancelled call, the lease is either unchanged or extended.
+    pub async fn extend(&self, duration: Duration) -> Result<(), LockError> {
+        self.guard.extend(duration).await
+    }
+
+    /// Releases the lock, like [`UnfencedGuard::release`]. Only a manager's last reader sends a request.
+    ///
+    /// # Errors
+    /// The same as [`UnfencedGuard::release`].
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the lock is released in the background.
+    pub async fn release(self) -> Result<ReleaseOutcome, LockError> {
+        self.guard.release().await
+    }
+}
+
+impl fmt::Debug for SharedGuard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SharedGuard")
+            .field("key", self.key())
+            .field("lost", &self.guard.lease().lost_reason())
+            .finish_non_exhaustive()
+    }
+}

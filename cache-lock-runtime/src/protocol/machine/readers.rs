@@ -1,0 +1,137 @@
+//! The readers of one manager, which share one tenure.
+//!
+//! A reader joins without a request if no writer is known to wait, the share lasts long enough, and the server has replied
+//! recently. Otherwise one extension, the *check*, decides for all readers that arrive meanwhile.
+
+use std::{mem, time::Duration};
+
+use super::Machine;
+use crate::{
+    protocol::{
+        messages::{Extended, Extension},
+        phase::Phase,
+        tenure::{Check, Tenure},
+    },
+    types::{
+        error::{BackendError, BackendErrorKind},
+        lease::valid_until,
+        waiter::Refusal,
+    },
+    util::clock::Instant,
+};
+
+/// How long readers rely on a reply. If a demand is lost, its writer waits this much longer.
+const TRUSTED_FOR: Duration = Duration::from_millis(100);
+
+impl Machine<'_> {
+    /// The server has granted a share. All waiting readers enter together, even if a writer is next.
+    pub(super) fn got_share(&mut self, mut tenure: Tenure) {
+        let (expire, asked, is_barred) = (tenure.expire, tenure.cohort.asked, tenure.cohort.others);
+        self.queue.refusal = None;
+        tenure.check = Check::Due(self.env.now);
+        self.queue.phase = Phase::Holding(tenure);
+        self.admit_readers(Some(expire), asked);
+        match mem::replace(&mut self.queue.phase, Phase::Idle) {
+            Phase::Holding(tenure) if !tenure.has_leases() => return self.next(tenure),
+            holding => self.queue.phase = holding,
+        }
+        if is_barred {
+            self.barred();
+        }
+        self.check_share();
+    }
+
+    /// A reader has joined the queue of a share that is held. `is_first`: no other reader waits.
+    pub(super) fn join_readers(&mut self, is_first: bool) {
+        self.go_on_after_loss();
+        let Phase::Holding(tenure) = &self.queue.phase else { return };
+        let now = self.env.now;
+        if !tenure.cohort.others && now - tenure.cohort.asked < TRUSTED_FOR {
+            self.admit_readers(None, now);
+        }
+        if self.check_share() && is_first {
+            // The last refusal may be old.
+            self.queue.refusal = None;
+        }
+    }
+
+    /// A writer waits. The reply to a check that is in flight may be older, so it no longer counts.
+    pub(super) fn barred(&mut self) {
+        if let Phase::Holding(tenure) = &mut self.queue.phase {
+            tenure.cohort.others = true;
+            tenure.check = Check::Due(self.env.now + TRUSTED_FOR);
+            self.refuse_late(Some(Refusal::BUSY));
+        }
+    }
+
+    /// Sends a check if readers wait and it is due. Returns whether it did.
+    pub(super) fn check_share(&mut self) -> bool {
+        let now = self.env.now;
+        let (Phase::Holding(tenure), Some(front)) =
+            (&mut self.queue.phase, self.queue.waiters.front())
+        else {
+            return false;
+        };
+        if tenure.check.due().is_none_or(|due| now < due) {
+            return false;
+        }
+        tenure.check = Check::Sent(now);
+        let (key, token, expire) =
+            (self.env.key.clone(), tenure.token.clone(), front.settings.expire);
+        self.queue.lasts = self.queue.lasts.max(now + self.env.attempt + expire);
+        self.effects.check = Some(Box::new(Extension { key, token, expire }));
+        true
+    }
+
+    /// The check that was submitted at `submitted` has a result. If the record is gone, [`gone`](Self::gone) came first.
+    pub(crate) fn checked(
+        &mut self,
+        check: &Extension,
+        submitted: Instant,
+        result: Result<(Instant, Extended), BackendError>,
+    ) {
+        let now = self.env.now;
+        let Phase::Holding(tenure) = &mut self.queue.phase else { return };
+        if tenure.token != check.token || tenure.check != Check::Sent(submitted) {
+            return;
+        }
+        let error = match result {
+            Ok((sent_at, Extended::Kept)) => {
+                tenure.valid_until = tenure.valid_until.max(valid_until(sent_at, check.expire));
+                (tenure.cohort.asked, tenure.cohort.others) = (sent_at, false);
+                tenure.check = Check::Due(now);
+                self.queue.backoff.reset();
+                self.queue.refusal = None;
+                self.admit_readers(Some(check.expire), now);
+                self.check_share();
+                return;
+            }
+            Ok((_, Extended::Barred | Extended::Gone)) => return self.barred(),
+            Ok((_, Extended::Unconfirmed)) => {
+                BackendError::new(BackendErrorKind::Unavailable, "too few replicas have the lock")
+            }
+            Err(error) => error,
+        };
+        tenure.check = Check::Due(self.queue.backoff.slowly(now));
+        if !error.is_transient() {
+            self.refuse_all(&Refusal::Backend(error.clone()));
+        }
+        self.refuse_late(Some(Refusal::Backend(error)));
+    }
+
+    /// Lends leases to the first waiters for which the share lasts long enough. `requested`: the length that the server has
+    /// just granted, which no further request would improve.
+    fn admit_readers(&mut self, requested: Option<Duration>, acquired: Instant) {
+        let now = self.env.now;
+        let Phase::Holding(tenure) = &mut self.queue.phase else { return };
+        while let Some(settings) = self.queue.waiters.front().map(|front| front.settings)
+            && !tenure.is_gone
+            && now < tenure.valid_until
+            && (requested == Some(settings.expire) || tenure.lasts_for(&settings, now))
+            && let Some(waiter) = self.queue.waiters.pop_front()
+        {
+            let lease = tenure.lend(&waiter, acquired, self.env);
+            self.effects.wake.extend(waiter.resolve(Ok(lease)));
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! Reads the record of readers or permits, which `shares.lua` writes.
+
+use std::time::Duration;
+
+use super::kind::LockKind;
+
+/// The shares of a key that have not ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Shares<'a> {
+    /// Whether readers or permits hold the key.
+    pub kind: LockKind,
+    /// The owner token and the remaining time of each share, in the order of their ends.
+    pub holders: Vec<(&'a str, Duration)>,
+}
+
+impl<'a> Shares<'a> {
+    /// Reads a record whose `PTTL` is `remaining`. Returns `None` if the record is of another form.
+    #[must_use]
+    pub fn read(record: &'a str, remaining: Duration) -> Option<Self> {
+        let mut parts = record.strip_prefix("cl3:")?.split(' ');
+        let header = parts.next()?;
+        let kind = if header.starts_with('r') { LockKind::Read } else { LockKind::Permit };
+        let time = |text: &str| text.parse().ok().map(Duration::from_millis);
+        let entry = |entry: &'a str| {
+            entry.split_once('=').and_then(|(token, end)| Some((token, time(end)?)))
+        };
+        let entries: Vec<_> = parts.map(entry).collect::<Option<_>>()?;
+        let bar = time(header.split(',').nth(1)?)?;
+        let now = entries.last().map_or(bar, |(_, end)| bar.max(*end)).saturating_sub(remaining);
+        let live = entries.into_iter().filter(|(_, end)| now < *end);
+        Some(Self { kind, holders: live.map(|(token, end)| (token, end - now)).collect() })
+    }
+}

@@ -1,0 +1,158 @@
+//! The kinds of lock under the attribute, and calls from a body that holds the key.
+
+use std::{
+    sync::atomic::{AtomicUsize, Ordering::SeqCst},
+    time::Duration,
+};
+
+use cache_lock::{FencingToken, LockError, LockKind, LockManager, LostReason, cache_lock};
+
+use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, loss, on_each_store};
+
+on_each_store!(
+    inner_call_shares_the_lease_and_its_token,
+    inner_calls_take_turns_at_each_depth,
+    reader_cannot_become_a_writer,
+    inner_reader_ignores_a_waiting_writer,
+    inner_call_uses_the_outer_permit,
+    inner_call_names_a_missing_token,
+    loss_cancels_a_reentrant_body,
+    plain_functions_have_all_kinds,
+);
+
+type Outcome<T = ()> = Result<T, LockError>;
+
+#[cache_lock(prefix = "cart", reentrant, bind = lock, with = locks)]
+async fn token(locks: &LockManager) -> Outcome<FencingToken> {
+    Ok(lock.token())
+}
+
+#[cache_lock(prefix = "cart", key = "", reentrant, with = locks, timeout = "60s")]
+async fn write<T>(locks: &LockManager, body: impl Future<Output = Outcome<T>>) -> Outcome<T> {
+    body.await
+}
+
+#[cache_lock(prefix = "cart", key = "", with = locks)]
+async fn write_unfenced<T>(
+    locks: &LockManager,
+    body: impl Future<Output = Outcome<T>>,
+) -> Outcome<T> {
+    body.await
+}
+
+#[cache_lock(prefix = "cart", key = "", read, reentrant, with = locks)]
+async fn read<T>(locks: &LockManager, body: impl Future<Output = Outcome<T>>) -> Outcome<T> {
+    body.await
+}
+
+#[cache_lock(prefix = "cart", permits = permits, reentrant, with = locks)]
+async fn limited<T>(
+    locks: &LockManager,
+    permits: usize,
+    body: impl Future<Output = Outcome<T>>,
+) -> Outcome<T> {
+    body.await
+}
+
+async fn kind(locks: &LockManager) -> Outcome<Option<(LockKind, usize)>> {
+    Ok(locks.holder("cart").await?.map(|holder| (holder.kind, holder.count)))
+}
+
+async fn inner_call_shares_the_lease_and_its_token(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let body = async |outer: &cache_lock::LockGuard| {
+        assert_eq!(token(&locks).await?, outer.token());
+        assert_eq!(read(&locks, kind(&locks)).await?, Some((LockKind::Exclusive, 1)));
+        assert!(kind(&locks).await?.is_some(), "the inner call releases nothing");
+        // A guard could outlive the outer body.
+        let guard = locks.acquire("cart", &PATIENT.reentrant(true)).await;
+        assert!(matches!(guard, Err(LockError::Nested { .. })));
+        Outcome::Ok(())
+    };
+    locks.run("cart", &PATIENT, body).await.expect("it is free").expect("it is held");
+    assert_eq!((fleet.records(), locks.stats().acquired), (0, 1));
+}
+
+async fn inner_calls_take_turns_at_each_depth(fleet: Fleet) {
+    let (locks, running) = (fleet.manager().await, AtomicUsize::new(0));
+    let leaf = || {
+        write(&locks, async {
+            assert_eq!(running.fetch_add(1, SeqCst), 0);
+            tokio::task::yield_now().await;
+            Ok(running.fetch_sub(1, SeqCst))
+        })
+    };
+    let branch = || Box::pin(write(&locks, async { tokio::try_join!(leaf(), leaf()) }));
+    write(&locks, async { tokio::try_join!(branch(), leaf(), branch()) })
+        .await
+        .expect("all get a turn");
+}
+
+async fn reader_cannot_become_a_writer(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let error =
+        read(&locks, write(&locks, async { Ok(()) })).await.expect_err("there is no upgrade");
+    assert!(matches!(error, LockError::Nested { .. }), "{error}");
+    let error = limited(&locks, 2, token(&locks)).await.expect_err("nor from a permit");
+    assert!(matches!(error, LockError::Nested { .. }), "{error}");
+}
+
+async fn inner_reader_ignores_a_waiting_writer(fleet: Fleet) {
+    let (locks, other) = (fleet.manager().await, fleet.manager().await);
+    let body = async {
+        let writer = other.clone();
+        let writer = tokio::spawn(async move { write(&writer, async { Ok(()) }).await });
+        while other.try_acquire_read("cart", &PATIENT).await?.is_some() {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+        tokio::time::sleep(Duration::from_millis(110)).await;
+        read(&locks, async { Ok(writer) }).await
+    };
+    let writer = read(&locks, body).await.expect("the inner reader does not wait");
+    writer.await.expect("it does not panic").expect("the reader has left");
+}
+
+async fn inner_call_uses_the_outer_permit(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let held = limited(&locks, 1, limited(&locks, 1, kind(&locks))).await;
+    assert_eq!(held.expect("one permit suffices"), Some((LockKind::Permit, 1)));
+}
+
+async fn inner_call_names_a_missing_token(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let error =
+        write_unfenced(&locks, token(&locks)).await.expect_err("the outer call has no token");
+    assert!(matches!(error, LockError::NestedWithoutToken { .. }), "{error}");
+    write(&locks, token(&locks)).await.expect("a reentrant lock always has one");
+}
+
+async fn loss_cancels_a_reentrant_body(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let options =
+        SHORT_LEASE.expire(Duration::from_millis(500)).on_lost(cache_lock::OnLost::Finish);
+    let inner = async |_: &_| write(&locks, std::future::pending::<Outcome>()).await;
+    let inner = locks.run("cart", &options, inner).await.expect("the outer body finishes");
+    assert_eq!(loss(&inner.expect_err("the lease ends")), Some(LostReason::Expired));
+}
+
+async fn plain_functions_have_all_kinds(fleet: Fleet) {
+    #[cache_lock(prefix = "cart", key = "", read, reentrant, bind = lock, with = locks, on_lost = "finish")]
+    fn depth(locks: &LockManager, rest: u8) -> Outcome<bool> {
+        if rest == 0 { Ok(lock.is_lost()) } else { depth(locks, rest - 1) }
+    }
+
+    #[cache_lock(prefix = "gate", permits = 1, with = locks, on_lost = "finish")]
+    fn is_full(locks: &LockManager, other: &LockManager) -> Outcome<bool> {
+        Ok(other.blocking().try_acquire_permit("gate", 1, &PATIENT)?.is_none())
+    }
+
+    let (locks, other) = (fleet.manager().await, fleet.manager().await);
+    let calls = move || {
+        let reading = other.blocking().acquire_read("cart", &PATIENT)?;
+        assert!(!depth(&locks, 3)? && is_full(&locks, &other)?);
+        reading.extend(Duration::from_secs(90))?;
+        reading.release()
+    };
+    tokio::task::spawn_blocking(calls).await.expect("it does not panic").expect("all are free");
+    assert_eq!(fleet.records(), 0);
+}

@@ -1,0 +1,283 @@
+//! Readers exclude writers, and permits stay within their bound.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use cache_lock::{LockError, LockKind, LockManager, LockOptions, LostReason, SharedGuard};
+use tokio::{
+    task::{JoinHandle, JoinSet},
+    time::sleep,
+};
+
+use crate::common::{
+    fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store, release},
+    waiters::wait_until_idle,
+};
+
+on_each_store!(
+    readers_overlap_and_exclude_a_writer,
+    permits_stay_within_their_bound,
+    dead_share_ends_while_another_is_renewed,
+    short_lease_does_not_shorten_a_long_one,
+    writer_gets_in_under_steady_readers,
+    waiting_readers_enter_together_after_a_writer,
+    cancelled_writer_lifts_its_bar,
+    freed_permits_go_to_as_many_waiters,
+    callers_without_a_permit_time_out_as_contended,
+    forced_release_ends_all_shares,
+    shutdown_ends_shares_and_waits,
+    invalid_options_are_refused,
+);
+
+const KEY: &str = "doc:1";
+const BRIEF: LockOptions = PATIENT.timeout(Duration::from_millis(150));
+const TICK: Duration = Duration::from_millis(2);
+
+async fn read(locks: &LockManager, options: &LockOptions) -> SharedGuard {
+    locks.acquire_read(KEY, options).await.expect("no writer stays")
+}
+
+async fn permit(locks: &LockManager, permits: usize, options: &LockOptions) -> SharedGuard {
+    locks.acquire_permit(KEY, permits, options).await.expect("a permit becomes free")
+}
+
+async fn can_read(locks: &LockManager) -> bool {
+    locks.try_acquire_read(KEY, &PATIENT).await.expect("the store responds").is_some()
+}
+
+async fn can_write(locks: &LockManager) -> bool {
+    locks.try_acquire(KEY, &PATIENT).await.expect("the store responds").is_some()
+}
+
+async fn holders(locks: &LockManager) -> Option<(LockKind, usize)> {
+    locks.holder(KEY).await.expect("the store responds").map(|holder| (holder.kind, holder.count))
+}
+
+/// Returns once the writer waits.
+async fn waiting_writer(fleet: &Fleet, observer: &LockManager) -> JoinHandle<()> {
+    let locks = fleet.manager().await;
+    let writer = tokio::spawn(async move {
+        release(locks.acquire(KEY, &PATIENT).await.expect("the readers leave")).await;
+    });
+    while can_read(observer).await {
+        sleep(TICK).await;
+    }
+    writer
+}
+
+async fn wait_until_empty(fleet: &Fleet) {
+    while fleet.records() > 0 {
+        sleep(TICK).await;
+    }
+}
+
+async fn readers_overlap_and_exclude_a_writer(fleet: Fleet) {
+    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let readers =
+        [read(&here, &PATIENT).await, read(&here, &PATIENT).await, read(&there, &PATIENT).await];
+    assert_eq!(holders(&here).await, Some((LockKind::Read, 2)), "one entry for each manager");
+    assert!(here.holder(KEY).await.expect("it responds").is_some_and(|holder| holder.is_here));
+    assert!(here.try_acquire_permit(KEY, 8, &PATIENT).await.expect("it responds").is_none());
+    for reader in readers {
+        assert!(!can_write(&here).await && !can_write(&there).await);
+        reader.release().await.expect("the store responds");
+    }
+    let writer = here.acquire(KEY, &PATIENT).await.expect("it is free");
+    assert_eq!(holders(&there).await, Some((LockKind::Exclusive, 1)));
+    assert!(!can_read(&here).await && !can_read(&there).await);
+    release(writer).await;
+    wait_until_empty(&fleet).await;
+    wait_until_idle(&here);
+}
+
+async fn permits_stay_within_their_bound(fleet: Fleet) {
+    let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let managers = [fleet.manager().await, fleet.manager().await, fleet.manager().await];
+    let mut callers = JoinSet::new();
+    for locks in managers.iter().cycle().take(90).cloned() {
+        let (running, most) = (Arc::clone(&running), Arc::clone(&most));
+        callers.spawn(async move {
+            let _permit = permit(&locks, 4, &PATIENT).await;
+            most.fetch_max(running.fetch_add(1, SeqCst) + 1, SeqCst);
+            // The first holders stay until all permits are in use.
+            while {
+                sleep(TICK).await;
+                most.load(SeqCst) < 4
+            } {}
+            running.fetch_sub(1, SeqCst);
+        });
+    }
+    callers.join_all().await;
+    assert_eq!(most.load(SeqCst), 4);
+    wait_until_empty(&fleet).await;
+    managers.iter().for_each(wait_until_idle);
+}
+
+/// A guard that is neither renewed nor dropped stands for a process that has crashed.
+async fn dead_share_ends_while_another_is_renewed(fleet: Fleet) {
+    let (dead, living) = (fleet.manager().await, fleet.manager().await);
+    let renewed = permit(&living, 2, &PATIENT.expire(Duration::from_secs(2))).await;
+    let _dead = permit(&dead, 2, &SHORT_LEASE.expire(Duration::from_secs(1))).await;
+    let _next = permit(&living, 2, &PATIENT).await;
+    assert!(!renewed.is_lost());
+    assert_eq!(holders(&living).await, Some((LockKind::Permit, 2)));
+}
+
+async fn short_lease_does_not_shorten_a_long_one(fleet: Fleet) {
+    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let long = read(&here, &PATIENT.renew(false)).await;
+    for locks in [&here, &there] {
+        let short = read(locks, &SHORT_LEASE).await;
+        assert!(short.remaining() <= Duration::from_millis(100));
+        assert_eq!(short.lost().await, LostReason::Expired);
+    }
+    sleep(Duration::from_millis(20)).await;
+    assert!(!can_write(&there).await && !long.is_lost());
+    // The other way round, the share is extended for the reader that joins.
+    drop(long);
+    let short = read(&there, &SHORT_LEASE.expire(Duration::from_millis(300))).await;
+    let long = read(&there, &PATIENT.renew(false)).await;
+    short.lost().await;
+    sleep(Duration::from_millis(20)).await;
+    assert!(!can_write(&here).await && !long.is_lost());
+}
+
+async fn writer_gets_in_under_steady_readers(fleet: Fleet) {
+    let (running, is_over) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
+    let managers = [fleet.manager().await, fleet.manager().await];
+    let mut readers = JoinSet::new();
+    for (number, locks) in (0..8).zip(managers.iter().cycle().cloned()) {
+        let (running, is_over) = (Arc::clone(&running), Arc::clone(&is_over));
+        readers.spawn(async move {
+            while !is_over.load(SeqCst) {
+                let _reading = read(&locks, &PATIENT).await;
+                running.fetch_add(1, SeqCst);
+                sleep(TICK * (5 + number)).await;
+                running.fetch_sub(1, SeqCst);
+            }
+        });
+    }
+    for writer in [&managers[0], &fleet.manager().await].repeat(3) {
+        while running.load(SeqCst) < 8 {
+            sleep(TICK).await;
+        }
+        let writing = writer.acquire(KEY, &PATIENT).await.expect("the readers make way");
+        sleep(TICK).await;
+        assert_eq!(running.load(SeqCst), 0);
+        release(writing).await;
+    }
+    is_over.store(true, SeqCst);
+    readers.join_all().await;
+}
+
+async fn waiting_readers_enter_together_after_a_writer(fleet: Fleet) {
+    let managers = [fleet.manager().await, fleet.manager().await, fleet.manager().await];
+    let writing = managers[0].acquire(KEY, &PATIENT).await.expect("it is free");
+    let mut readers = JoinSet::new();
+    for locks in managers.iter().cycle().take(12).cloned() {
+        readers.spawn(async move { read(&locks, &PATIENT).await });
+    }
+    sleep(Duration::from_millis(100)).await;
+    assert!(readers.try_join_next().is_none());
+    release(writing).await;
+    // No reader leaves before the last has entered.
+    assert_eq!(readers.join_all().await.len(), 12);
+}
+
+async fn cancelled_writer_lifts_its_bar(fleet: Fleet) {
+    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let _reading = read(&here, &PATIENT).await;
+    let writer = fleet.manager().await;
+    let error = writer.acquire(KEY, &BRIEF).await.expect_err("a reader stays");
+    assert!(error.is_contended(), "{error}");
+    wait_until_idle(&writer);
+    assert!(can_read(&there).await);
+
+    let writer = waiting_writer(&fleet, &there).await;
+    let error = here.acquire_read(KEY, &BRIEF).await.map(drop);
+    assert!(error.is_err_and(|error| error.is_contended()), "local readers wait as well");
+    writer.abort();
+    let _joined = read(&here, &PATIENT).await;
+}
+
+async fn freed_permits_go_to_as_many_waiters(fleet: Fleet) {
+    let (here, mut held) = (fleet.manager().await, Vec::new());
+    for _ in 0..4 {
+        held.push(permit(&here, 4, &PATIENT).await);
+    }
+    let mut waiters = JoinSet::new();
+    for locks in [here.clone(), fleet.manager().await, fleet.manager().await] {
+        waiters.spawn(async move { permit(&locks, 4, &PATIENT).await });
+    }
+    sleep(Duration::from_millis(100)).await;
+    assert!(waiters.try_join_next().is_none());
+    held.truncate(1);
+    let _all = waiters.join_all().await;
+    assert_eq!(holders(&here).await, Some((LockKind::Permit, 4)));
+}
+
+async fn callers_without_a_permit_time_out_as_contended(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let held = permit(&locks, 1, &PATIENT).await;
+    let mut callers = JoinSet::new();
+    for locks in vec![locks.clone(); 20] {
+        callers.spawn(async move { locks.acquire_permit(KEY, 1, &BRIEF).await.map(drop) });
+    }
+    for refused in callers.join_all().await {
+        assert!(refused.as_ref().is_err_and(LockError::is_contended), "{refused:?}");
+    }
+    drop(held);
+    wait_until_empty(&fleet).await;
+    wait_until_idle(&locks);
+}
+
+async fn forced_release_ends_all_shares(fleet: Fleet) {
+    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let readers = [read(&here, &PATIENT).await, read(&here, &PATIENT).await];
+    let late = read(&there, &PATIENT).await;
+    assert!(there.force_release(KEY).await.expect("the store responds").is_some());
+    let _other = read(&fleet.manager().await, &PATIENT).await;
+    // A late renewal does not take the share again, and its result reaches all readers of the manager.
+    let error = readers[0].extend(Duration::from_secs(60)).await.expect_err("the share is gone");
+    assert!(error.is_lost() && readers[1].is_lost(), "{error}");
+    assert_eq!(holders(&here).await, Some((LockKind::Read, 1)));
+    // A new reader does not rely on an old reply.
+    sleep(Duration::from_millis(110)).await;
+    let new = read(&there, &PATIENT).await;
+    assert!(late.is_lost() && !new.is_lost());
+}
+
+async fn shutdown_ends_shares_and_waits(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let held = permit(&locks, 1, &PATIENT).await;
+    let mut waiters = JoinSet::new();
+    for locks in vec![locks.clone(); 3] {
+        waiters.spawn(async move { locks.acquire_permit(KEY, 1, &PATIENT).await.map(drop) });
+    }
+    sleep(Duration::from_millis(50)).await;
+    let holder = async { assert_eq!({ held }.lost().await, LostReason::ShutDown) };
+    tokio::join!(locks.shutdown(), holder);
+    assert!(
+        waiters.join_all().await.iter().all(|waiter| matches!(waiter, Err(LockError::ShutDown)))
+    );
+    wait_until_empty(&fleet).await;
+}
+
+async fn invalid_options_are_refused(fleet: Fleet) {
+    let kept = LockOptions::new().hold_at_least(Duration::from_secs(60));
+    let locks = fleet.build(LockManager::builder().options_for("doc", kept)).await;
+    for permits in [0, 1001, usize::MAX] {
+        let error =
+            locks.acquire_permit(KEY, permits, &PATIENT).await.expect_err("it is out of range");
+        assert!(matches!(error, LockError::InvalidPermits { .. }), "{error}");
+    }
+    let error = locks.acquire_read(KEY, &kept).await.expect_err("only a writer keeps a lock");
+    assert!(error.to_string().contains("only to exclusive locks"), "{error}");
+    read(&locks, &PATIENT).await.release().await.expect("the store responds");
+    assert!(can_write(&locks).await, "the prefix's option applies to its writers only");
+}

@@ -1,0 +1,9 @@
+use cache_lock::{LockError, cache_lock};
+
+#[cache_lock(prefix = "doc", permits = 0)]
+async fn show(id: u32) -> Result<(), LockError> {
+    let _ = id;
+    Ok(())
+}
+
+fn main() {}
