@@ -201,9 +201,11 @@ impl<'a> Acquisition<'a> {
         let Core { permits, driver, counts, .. } = &**self.manager;
         let last_try =
             self.patience().min(self.end() - self.manager.attempt(self.settings.expire) / 4);
-        let (place, waiter) = (permits.join(&self.key, limit), counts.waiter(&self.key));
-        let _turn = driver.within(last_try, place.turn()).await;
-        drop(waiter);
+        let place = permits.join(&self.key, limit);
+        let _turn = {
+            let _waiter = counts.waiter(&self.key);
+            driver.within(last_try, place.turn()).await
+        };
         tokio::task::coop::consume_budget().await;
         let acquire = self.begin(Instant::now(), self.end());
         self.wait(acquire).await

@@ -22,9 +22,15 @@ use crate::{
 
 #[derive(Debug, Default)]
 pub(crate) struct PermitQueues {
-    /// By key and number of permits, each with its number of callers.
-    queues: Mutex<HashMap<(LockKey, u16), (Arc<Semaphore>, usize)>>,
+    /// By key and number of permits.
+    queues: Mutex<HashMap<(LockKey, u16), Queue>>,
     callers: AtomicU32,
+}
+
+#[derive(Debug)]
+struct Queue {
+    turns: Arc<Semaphore>,
+    callers: usize,
 }
 
 /// One caller's place in a queue.
@@ -44,8 +50,8 @@ impl PermitQueues {
 
     pub(crate) fn join(&self, key: &LockKey, limit: u16) -> Place<'_> {
         let (name, mut queues) = ((key.clone(), limit), self.queues.lock());
-        let empty = || (Arc::new(Semaphore::new(limit.into())), 0);
-        let (turns, callers) = queues.entry(name.clone()).or_insert_with(empty);
+        let empty = || Queue { turns: Arc::new(Semaphore::new(limit.into())), callers: 0 };
+        let Queue { turns, callers } = queues.entry(name.clone()).or_insert_with(empty);
         *callers += 1;
         Place { queues: self, name, turns: Arc::clone(turns) }
     }
@@ -61,7 +67,7 @@ impl Place<'_> {
 impl Drop for Place<'_> {
     fn drop(&mut self) {
         let mut queues = self.queues.queues.lock();
-        let Some((_, callers)) = queues.get_mut(&self.name) else { return };
+        let Some(Queue { callers, .. }) = queues.get_mut(&self.name) else { return };
         *callers -= 1;
         if *callers == 0 {
             queues.remove(&self.name);

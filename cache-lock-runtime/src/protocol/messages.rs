@@ -172,7 +172,6 @@ pub(crate) struct ReleaseRequest {
     /// The lock is no holder's, and is taken until then.
     pub(crate) keeps: Option<Instant>,
     /// The record is not just the token: another manager is known to wait, or the lock is shared.
-    #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has marks"))]
     pub(crate) likely_marked: bool,
 }
 

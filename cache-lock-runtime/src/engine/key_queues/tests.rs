@@ -27,7 +27,7 @@ fn waiter() -> Waiter {
         retain: Duration::ZERO,
         hold_at_least: Duration::ZERO,
         fenced: true,
-        lane: crate::types::kind::Lane::Exclusive,
+        lane: Lane::Exclusive,
         reentrant: false,
     };
     let end = Instant::now() + settings.timeout;
@@ -44,20 +44,20 @@ fn queues() -> Arc<KeyQueues> {
 #[test]
 fn entry_that_is_gone_is_not_handed_out() {
     let keys = KeyMap::default();
-    let gone = keys.get_or_insert(&key());
-    assert!(Arc::ptr_eq(&gone, &keys.get_or_insert(&key())));
+    let gone = keys.get_or_insert(&key(), Lane::Exclusive);
+    assert!(Arc::ptr_eq(&gone, &keys.get_or_insert(&key(), Lane::Exclusive)));
     assert!(gone.remove());
-    assert!(!Arc::ptr_eq(&gone, &keys.get_or_insert(&key())));
+    assert!(!Arc::ptr_eq(&gone, &keys.get_or_insert(&key(), Lane::Exclusive)));
 }
 
 #[test]
 fn removal_leaves_the_entry_of_a_later_caller() {
     let keys = KeyMap::default();
-    let gone = keys.get_or_insert(&key());
+    let gone = keys.get_or_insert(&key(), Lane::Exclusive);
     assert!(gone.remove());
-    let later = keys.get_or_insert(&key());
+    let later = keys.get_or_insert(&key(), Lane::Exclusive);
     keys.remove(&gone);
-    assert!(keys.get(&key()).is_some_and(|entry| Arc::ptr_eq(&entry, &later)));
+    assert!(keys.get(&key(), Lane::Exclusive).is_some_and(|entry| Arc::ptr_eq(&entry, &later)));
     assert!(later.remove());
     keys.remove(&later);
     assert_eq!(keys.len(), 0);
@@ -67,7 +67,7 @@ fn removal_leaves_the_entry_of_a_later_caller() {
 #[test]
 fn caller_whose_entry_goes_gets_another() {
     let queues = queues();
-    let gone = queues.keys.get_or_insert(&key());
+    let gone = queues.keys.get_or_insert(&key(), Lane::Exclusive);
     let locked = gone.lock();
     let caller = thread::spawn({
         let queues = Arc::clone(&queues);
@@ -92,7 +92,7 @@ fn caller_whose_entry_goes_gets_another() {
 fn late_event_does_not_turn_time_of_key_back() {
     let queues = queues();
     let _held = queues.acquire(&key(), waiter(), Instant::now()).at_once().expect("it is free");
-    let time = |now| queues.at_key(&key(), now, |_, machine| machine.env.now);
+    let time = |now| queues.at_key(&key(), Lane::Exclusive, now, |_, machine| machine.env.now);
     let now = Instant::now();
     assert_eq!([time(now), time(now - Duration::from_secs(1))], [now, now]);
 }

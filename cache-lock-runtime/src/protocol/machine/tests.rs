@@ -35,7 +35,7 @@ fn waiter_with(expire: Duration, patience: Duration, fenced: bool) -> Arc<Waiter
         retain: Duration::ZERO,
         hold_at_least: Duration::ZERO,
         fenced,
-        lane: crate::types::kind::Lane::Exclusive,
+        lane: Lane::Exclusive,
         reentrant: false,
     };
     Arc::new(Waiter::new(settings, None, START + patience, START + EXPIRE))
@@ -61,7 +61,7 @@ impl Key {
         let Self { name, tokens, queue, effects, sent } = self;
         let env = Env {
             key: name,
-            lane: crate::types::kind::Lane::Exclusive,
+            lane: Lane::Exclusive,
             manager: 1,
             tokens,
             attempt: EXPIRE / 10,

@@ -8,8 +8,8 @@ const NO_EXPIRY: &str =
     "; its key has no expiry, so it is either other data or a lock that was never released";
 
 const NESTED: &str = "is already held by an enclosing body of this task, so waiting would \
-                      deadlock; make the inner call `reentrant`, or if the outer body is a reader \
-                      and the inner one writes, make the outer body the writer";
+                      deadlock; the inner call must be `reentrant`, and the outer body must hold the \
+                      lock either exclusively or as the same kind";
 
 const WITHOUT_TOKEN: &str = "is held by an enclosing body without a fencing token, but the inner \
                              call needs one; add `bind` or `reentrant` to the outer attribute";
