@@ -62,21 +62,22 @@ fn asked_released_forgotten(server: &RedisServer) -> [u64; 3] {
 async fn free_keys_of_burst_cost_one_request_each() {
     const KEYS: usize = 20_000;
     let server = RedisServer::start();
-    let locks = LockManager::connect(&server.url()).await.expect("it runs");
+    // A caller that is not polled within an attempt, or a tenth of its lease, requests its lock again. A busy machine
+    // needs seconds for this burst.
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
+    let locks = builder.connect(&server.url()).await.expect("it runs");
     // The server knows the scripts, and a connection is open.
     guarded(locks.run("first", &PATIENT, async |_| ())).await.expect("it is free");
     let [asked, released, _] = asked_released_forgotten(&server);
-    let guards = outcomes(burst(&locks, KEYS, PATIENT)).await;
+    let guards = outcomes(burst(&locks, KEYS, PATIENT.expire(Duration::from_secs(600)))).await;
     assert!(guards.iter().all(Result::is_ok), "{:?}", guards.iter().find(|guard| guard.is_err()));
     drop(guards);
     wait_until_idle(&locks);
     wait_until_clean(&server);
-    // On a busy machine, a caller that is not polled in time loses its lock and requests it again.
-    let (twice, few) = (2 * KEYS as u64, KEYS as u64 / 10);
     let [asked_now, released_now, forgotten] = asked_released_forgotten(&server);
     let (asked, released) = (asked_now - asked, released_now - released);
     assert!(
-        asked < twice && released < twice && forgotten < few,
+        asked <= KEYS as u64 && released <= KEYS as u64 && forgotten == 0,
         "{asked} asked, {released} released, {forgotten} forgotten"
     );
 }

@@ -41,7 +41,7 @@ async fn urls_are_read_as_files_and_people_write_them() {
             format!("{address},password=hunter2=,ssl=True,abortConnect=False"),
             "`rediss://:PASSWORD@host:6380`",
         ),
-        (format!("\"redis://:hunter2@{address}"), "a quote at only one end"),
+        (format!("\"redis://:hunter2@{address}"), "a quote that does not enclose all of it"),
         (format!("redis://:hunter%ff@{address}"), "`%25`"),
         (format!("redis://:hunter%41@{address}"), "`%25`"),
         (format!("redis://{address}/0#main"), "no part after a `#`"),

@@ -97,6 +97,9 @@ fn each_row_fills_its_own_field_and_is_documented() {
             ("prefix", args.prefix.is_some()),
             ("key", args.key.is_some()),
             ("keys", args.keys.is_some()),
+            ("read", args.read.is_some()),
+            ("permits", args.permits.is_some()),
+            ("reentrant", args.reentrant.is_some()),
             ("timeout", args.timeout.is_some()),
             ("expire", args.expire.is_some()),
             ("renew", args.renew.is_some()),
@@ -152,7 +155,7 @@ fn names_from_other_libraries_suggest_the_argument() {
             count += 1;
         }
     }
-    assert_eq!(count, 38);
+    assert_eq!(count, 48);
 }
 
 #[test]

@@ -99,7 +99,7 @@ async fn permits_stay_within_their_bound(fleet: Fleet) {
     let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let managers = [fleet.manager().await, fleet.manager().await, fleet.manager().await];
     let mut callers = JoinSet::new();
-    for locks in managers.iter().cycle().take(90).cloned() {
+    for locks in managers.clone().into_iter().cycle().take(90) {
         let (running, most) = (Arc::clone(&running), Arc::clone(&most));
         callers.spawn(async move {
             let _permit = permit(&locks, 4, &PATIENT).await;
@@ -179,7 +179,7 @@ async fn waiting_readers_enter_together_after_a_writer(fleet: Fleet) {
     let managers = [fleet.manager().await, fleet.manager().await, fleet.manager().await];
     let writing = managers[0].acquire(KEY, &PATIENT).await.expect("it is free");
     let mut readers = JoinSet::new();
-    for locks in managers.iter().cycle().take(12).cloned() {
+    for locks in managers.clone().into_iter().cycle().take(12) {
         readers.spawn(async move { read(&locks, &PATIENT).await });
     }
     sleep(Duration::from_millis(100)).await;
