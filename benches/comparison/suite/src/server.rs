@@ -59,6 +59,7 @@ impl Counters {
     /// `sends_set`: whether the clients send `SET` and the scripts do not call it.
     pub(crate) fn since(&self, earlier: &Self, sends_set: bool) -> Spent {
         let mut spent = Spent { sent: 0, ran: 0, cpu: self.cpu.saturating_sub(earlier.cpu) };
+        let mut has_scripts = false;
         for (command, &calls) in &self.calls {
             // The command itself.
             if command == "info" {
@@ -69,6 +70,10 @@ impl Counters {
             if NEVER_IN_SCRIPTS.contains(&&**command) || (sends_set && command == "set") {
                 spent.sent += calls;
             }
+            has_scripts |= calls > 0 && command.starts_with("eval");
+        }
+        if !has_scripts {
+            spent.sent = spent.ran;
         }
         spent
     }
