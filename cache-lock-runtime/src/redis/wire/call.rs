@@ -89,6 +89,10 @@ impl Call {
         str::from_utf8(self.args().nth(self.first_key?)?).ok()
     }
 
+    pub(crate) fn names_lists(&self) -> bool {
+        self.lists > 0
+    }
+
     /// Names each lock in place of its waiting list. While a slot migrates, a node refuses a script unless it has all of the
     /// keys, and a list seldom exists. The waiters then go on by their timers.
     pub(crate) fn without_lists(self) -> Self {

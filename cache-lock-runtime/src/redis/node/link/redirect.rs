@@ -80,6 +80,11 @@ impl Link {
                 self.explain_migration(&mut finished);
                 None
             }
+            // Redis 6.2 replies so even if only the waiting list is missing, so the lock may still be here.
+            Redirect::Ask { .. } if !before.is_migrating && names_lists(&finished.request) => {
+                detour.is_migrating = true;
+                Some(Arc::clone(self))
+            }
             Redirect::Ask { to } => {
                 (detour.is_asking, detour.is_migrating) = (true, true);
                 router.redirect(here, to, None)
@@ -125,5 +130,12 @@ impl Link {
             finished.exchange.reply =
                 Err(Failure::Refused(BackendError::new(BackendErrorKind::Unavailable, message)));
         }
+    }
+}
+
+fn names_lists(request: &Request) -> bool {
+    match request {
+        Request::Call(pending) => pending.call.names_lists(),
+        request => matches!(request, Request::Release(_) | Request::ReleaseSet(..)),
     }
 }
