@@ -234,3 +234,16 @@ async fn candidate_warns_once_for_each_outage_and_learns_of_a_shutdown() {
     assert!(matches!(candidate.await.expect("no panic"), Err(LockError::ShutDown)));
     assert!(matches!(leader.await.expect("no panic"), Err(LockError::Lost { .. })));
 }
+
+#[tokio::test]
+async fn ticket_of_a_key_that_ends_in_whitespace_is_adopted() {
+    let server = RedisServer::start();
+    let locks = LockManager::connect(&server.url()).await.expect("the server runs");
+    for key in ["job ", "job\n", "job\r\n"] {
+        let guard = locks.lock(key).await.expect("it is free");
+        let text = guard.into_ticket().await.expect("it is held").to_string();
+        let ticket = text.parse().expect("it is a ticket");
+        let adopted = locks.adopt(&ticket, &LockOptions::new()).await.expect("it is valid");
+        assert_eq!(adopted.key().as_str(), key);
+    }
+}

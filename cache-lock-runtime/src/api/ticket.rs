@@ -90,8 +90,7 @@ impl FromStr for LockTicket {
         };
         let (record, written) =
             text.split_once(' ').filter(is_record).ok_or(LockError::InvalidTicket)?;
-        // A key may end in a space, but a line ending is more likely to come from a file.
-        let written = written.trim_end_matches(['\r', '\n']);
+        // The whitespace may also belong to the key.
         let mut keys = [written.trim_end(), written]
             .map(LockKey::new)
             .into_iter()

@@ -23,7 +23,7 @@ mod tests;
 const TOLD: &str = "cl2";
 /// The same for a manager that cannot.
 const MUTE: &str = "cl0";
-/// Last character of the token of a lease that may be retained; `ask.lua` looks for it. No hexadecimal digit.
+/// Last character of the token of a lease that may be retained; `busy.lua` looks for it. No hexadecimal digit.
 const RETAINABLE: &str = "r";
 /// Stands before the [limit](Lane::limit) that ends the token of a share; `shares.lua` looks for it.
 const SHARE: char = 's';
@@ -289,7 +289,7 @@ impl TokenSource {
                     return None;
                 }
                 let (source, text) = (Arc::clone(self), token.to_owned());
-                // A token that is over is only released, which any lane can do.
+                // The token is no longer in use, so it is only released. Any lane can do that.
                 let lane = Lane::Exclusive;
                 let written = Arc::new(Written { source, serial, random, lane, text });
                 issued.alive.insert(serial, Arc::downgrade(&written));

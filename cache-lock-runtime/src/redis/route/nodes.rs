@@ -60,7 +60,7 @@ pub(crate) struct Nodes {
 #[derive(Default)]
 struct Loading {
     has_task: bool,
-    /// The node that has failed last. The map is loaded again and again until that time, to notice its failover.
+    /// The node that has failed last. The slot map is polled until that time, to notice a failover.
     suspect: Option<(Address, Instant)>,
     result: Option<Result<Topology, BackendError>>,
 }
