@@ -355,14 +355,13 @@ impl Expansion<'_> {
         let guard = self.guard();
         let site = Span::mixed_site();
         let private = self.crate_path.private(site);
-        let (ending, unlocked) = if !self.function.is_async {
-            ("_to_end", quote_spanned!(site=> body()))
+        let (hold, unlocked) = if !self.function.is_async {
+            ("hold_to_end", quote_spanned!(site=> body()))
         } else if self.runs_to_its_end() {
-            ("_to_end", quote_spanned!(site=> body.await))
+            ("hold_to_end", quote_spanned!(site=> body.await))
         } else {
-            ("", quote_spanned!(site=> #private::Ok(body.await)))
+            ("hold", quote_spanned!(site=> #private::Ok(body.await)))
         };
-        let hold = &format!("hold{}{ending}", self.suffix());
         if self.args.when.is_none() {
             return self.wait_for(hold, quote_spanned!(site=> &#guard, body));
         }
@@ -375,15 +374,6 @@ impl Expansion<'_> {
         }
     }
 
-    /// What follows `hold` and `release` in the names of the functions for this kind of guard.
-    fn suffix(&self) -> &'static str {
-        match &self.args.keys {
-            Some(_) => "_all",
-            None if self.args.is_shared() => "_shared",
-            None => "",
-        }
-    }
-
     /// Whether the body runs to its end after the lock is lost.
     fn runs_to_its_end(&self) -> bool {
         self.args.on_lost == Some(OnLostArg::Finish)
@@ -391,7 +381,7 @@ impl Expansion<'_> {
 
     fn release(&self) -> TokenStream {
         let guard = self.guard();
-        let release = self.wait_for(&format!("release{}", self.suffix()), guard.to_token_stream());
+        let release = self.wait_for("release", guard.to_token_stream());
         let release = quote_spanned!(Span::mixed_site()=> #release;);
         if self.args.when.is_none() {
             return release;

@@ -2,6 +2,7 @@
 
 pub(crate) mod acquire;
 pub(crate) mod blocking;
+pub(crate) mod body;
 pub(crate) mod deprecated;
 pub(crate) mod guard;
 pub(crate) mod lock_set;

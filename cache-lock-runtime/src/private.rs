@@ -1,7 +1,5 @@
 //! The functions that the attribute's expansion calls. Not a public API: it changes without notice.
 
-use std::pin::Pin;
-
 use crate::{
     api::{
         acquire::{self, Access},
@@ -26,9 +24,12 @@ pub mod records;
 mod report;
 
 pub use self::{check::*, names::*, report::*};
-pub use crate::types::key::KeyBuilder;
 #[cfg(feature = "serde")]
 pub use crate::types::options::configured::parse_duration;
+pub use crate::{
+    api::body::{hold, hold_to_end, release},
+    types::key::KeyBuilder,
+};
 
 /// The manager of the scope, else the installed one.
 ///
@@ -103,36 +104,6 @@ pub async fn acquire_permit(
     SharedGuard::acquire(manager.core(), key, options, access).await
 }
 
-/// Polls a body for as long as its share lasts.
-///
-/// # Errors
-/// [`LockError::Lost`].
-///
-/// # Cancel safety
-/// The same as the body.
-pub async fn hold_shared<F: Future>(
-    share: &SharedGuard,
-    body: Pin<&mut F>,
-) -> Result<F::Output, LockError> {
-    share.guard.hold(body).await
-}
-
-/// Polls a body to completion, even if its share is lost.
-///
-/// # Cancel safety
-/// The same as the body.
-pub async fn hold_shared_to_end<F: Future>(share: &SharedGuard, body: Pin<&mut F>) -> F::Output {
-    share.guard.hold_to_end(body).await
-}
-
-/// Releases a share after its body has ended.
-///
-/// # Cancel safety
-/// The share is released in the background.
-pub async fn release_shared(share: SharedGuard) {
-    release(share.guard).await;
-}
-
 /// The locks that `keys` names.
 pub fn keys<P: LockKeyPart>(prefix: &str, values: impl IntoIterator<Item = P>) -> Vec<LockKey> {
     values.into_iter().map(|value| LockKey::new(prefix).part(value)).collect()
@@ -153,70 +124,9 @@ pub async fn acquire_all(
     manager?.acquire_all(keys, options).await
 }
 
-/// Polls a body for as long as all leases last.
-///
-/// # Errors
-/// [`LockError::Lost`].
-///
-/// # Cancel safety
-/// The same as the body.
-pub async fn hold_all<F: Future>(set: &LockSet, body: Pin<&mut F>) -> Result<F::Output, LockError> {
-    set.hold(body).await
-}
-
-/// Polls a body to completion, even if its leases are lost.
-///
-/// # Cancel safety
-/// The same as the body.
-pub async fn hold_all_to_end<F: Future>(set: &LockSet, body: Pin<&mut F>) -> F::Output {
-    set.hold_to_end(body).await
-}
-
-/// Releases several locks after their body has ended.
-///
-/// # Cancel safety
-/// The locks are released in the background.
-pub async fn release_all(set: LockSet) {
-    // Boxed, so that the user's future stays small.
-    Box::pin(set.finish()).await;
-}
-
 /// Returns `options`, overridden by the attribute's other arguments. The parameter's type lets a reference or a `Box` coerce.
 pub fn refined(options: &LockOptions, arguments: &LockOptions) -> LockOptions {
     arguments.or(options)
-}
-
-/// Polls a body for as long as its lease lasts.
-///
-/// # Errors
-/// [`LockError::Lost`].
-///
-/// # Cancel safety
-/// The same as the body.
-pub async fn hold<F: Future>(
-    guard: &UnfencedGuard,
-    body: Pin<&mut F>,
-) -> Result<F::Output, LockError> {
-    guard.hold(body).await
-}
-
-/// Polls a body to completion, even if its lease is lost.
-///
-/// # Cancel safety
-/// The same as the body.
-pub async fn hold_to_end<F: Future>(guard: &UnfencedGuard, body: Pin<&mut F>) -> F::Output {
-    guard.hold_to_end(body).await
-}
-
-/// Releases a lock after its body has ended.
-///
-/// # Cancel safety
-/// The lock is released in the background.
-pub async fn release(guard: impl Into<UnfencedGuard>) {
-    if let Some(guard) = guard.into().finish_at_once() {
-        // Boxed, so that the user's future stays small.
-        let _ = Box::pin(guard.release()).await;
-    }
 }
 
 /// Declares that no work has run under a guard, so that its release ignores `hold_at_least`. For the `cache-lock` command.

@@ -8,6 +8,7 @@ use std::{borrow::Borrow, fmt, ops::Deref, pin::pin, sync::Arc, time::Duration};
 
 use super::{
     acquire::{self, Access},
+    body::{Guards, hold_to_end, release},
     guard::{LockGuard, UnfencedGuard},
     manager::LockManager,
     ticket::LockTicket,
@@ -239,19 +240,28 @@ impl<G: Borrow<UnfencedGuard> + Into<UnfencedGuard>> BlockingGuard<G> {
         let core = Arc::clone(guard.manager());
         wait(&core, guard.release())
     }
+}
 
+impl<G> BlockingGuard<G> {
     /// Runs a body under the lease, to completion even if the lease is lost.
-    pub(crate) fn hold_to_end<T>(&self, body: impl FnOnce() -> T) -> T {
-        park::block_on(self.guard.borrow().hold_to_end(pin!(async { body() })))
+    pub(crate) fn hold_to_end<T>(&self, body: impl FnOnce() -> T) -> T
+    where
+        G: Guards,
+    {
+        park::block_on(hold_to_end(&self.guard, pin!(async { body() })))
     }
 
     /// Releases the lock after a body has ended, as the options or the manager's settings specify.
-    pub(crate) fn finish(self) {
-        let guard = self.guard.into();
-        let core = Arc::clone(guard.manager());
+    pub(crate) fn finish(self)
+    where
+        G: Guards,
+    {
+        let Some(core) = self.guard.lock_at(0).map(|lock| Arc::clone(lock.manager())) else {
+            return;
+        };
         // The caller gets the body's outcome. A failed release is logged and retried.
         let _ = wait(&core, async {
-            guard.finish().await;
+            release(self.guard).await;
             Ok(())
         });
     }

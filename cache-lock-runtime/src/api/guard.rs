@@ -5,7 +5,7 @@ use std::{
     fmt, mem,
     ops::Deref,
     panic::{RefUnwindSafe, UnwindSafe},
-    pin::{Pin, pin},
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
@@ -19,7 +19,6 @@ use crate::{
         key_queues::{Acquired, Ending, ReleaseSlot},
         manager_core::Core,
         reentry::Reentry,
-        scope::{self, Body},
     },
     protocol::messages::{Extension, ReleaseOutcome, ReleaseRequest},
     store::{Deadline, Release},
@@ -29,7 +28,7 @@ use crate::{
         fence::FencingToken,
         key::LockKey,
         lease::Lease,
-        options::{OnLost, check_lease},
+        options::check_lease,
     },
     util::{
         clock::Instant,
@@ -469,50 +468,11 @@ impl UnfencedGuard {
         is_deferred
     }
 
-    /// Polls a body for as long as the lease lasts.
-    ///
-    /// With [`OnLost::Cancel`], the clock is checked before each poll, and a body whose lease has ended is not polled again. A
-    /// body that finishes in a poll that began in time succeeds.
-    pub(crate) async fn hold<F: Future>(
-        &self,
-        mut body: Pin<&mut F>,
-    ) -> Result<F::Output, LockError> {
-        let lease = &self.acquired.lease;
-        match self.reentry() {
-            Some(reentry) if !reentry.runs_to_end() => return reentry.hold(body).await,
-            None if lease.settings.on_lost == OnLost::Cancel => {}
-            _ => return Ok(self.hold_to_end(body).await),
-        }
-        let mut loss = None;
-        std::future::poll_fn(|context| {
-            let _busy = lease.busy();
-            let now = Instant::now();
-            lease.check(now)?;
-            let polled = scope::poll_in([Body::outermost(lease, false)], body.as_mut(), context);
-            if polled.is_pending() {
-                lease.watch(&mut loss, now, context)?;
-            }
-            polled.map(Ok)
-        })
-        .await
-    }
-
     pub(crate) fn lease(&self) -> &Arc<Lease> {
         &self.acquired.lease
     }
 
-    /// Polls a body to completion, even if the lease is lost.
-    pub(crate) async fn hold_to_end<F: Future>(&self, mut body: Pin<&mut F>) -> F::Output {
-        let lease = &self.acquired.lease;
-        let _busy = self.reentry().is_none().then(|| lease.busy());
-        std::future::poll_fn(|context| match self.reentry() {
-            Some(reentry) => reentry.poll(body.as_mut(), context),
-            None => scope::poll_in([Body::outermost(lease, true)], body.as_mut(), context),
-        })
-        .await
-    }
-
-    fn reentry(&self) -> Option<&Reentry> {
+    pub(super) fn reentry(&self) -> Option<&Reentry> {
         match &self.state {
             GuardState::Reentered(reentry) => Some(reentry),
             _ => None,
@@ -520,8 +480,8 @@ impl UnfencedGuard {
     }
 
     /// Releases the lock after a body has ended, if the settings and the state allow that without waiting. Otherwise returns the
-    /// guard, which has to be [released](Self::finish).
-    pub(crate) fn finish_at_once(mut self) -> Option<Self> {
+    /// guard, which has to be released.
+    pub(super) fn finish_at_once(mut self) -> Option<Self> {
         if self.reentry().is_some() {
             return None;
         }
@@ -547,14 +507,6 @@ impl UnfencedGuard {
             return None;
         }
         Some(self)
-    }
-
-    /// Releases the lock after a body has ended. A failed release never replaces the body's outcome: it is logged, and retried in
-    /// the background.
-    pub(crate) async fn finish(self) {
-        if let Some(guard) = self.finish_at_once() {
-            let _ = guard.release().await;
-        }
     }
 }
 

@@ -1,19 +1,15 @@
 //! Several locks at once: all of them or none.
 
-use std::{
-    fmt,
-    ops::Deref,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-};
+use std::{fmt, ops::Deref, sync::Arc};
 
 pub(crate) use self::acquire_all::acquire_all;
-use super::guard::{LockGuard, ReleaseStep, UnfencedGuard};
+use super::{
+    body::{Guards, PendingRelease},
+    guard::{LockGuard, ReleaseStep, UnfencedGuard},
+};
 use crate::{
-    engine::scope::{self, Body},
     protocol::messages::ReleaseOutcome,
-    types::{error::LockError, key::LockKey, lease::Busy, options::OnLost},
+    types::{error::LockError, key::LockKey},
     util::clock::Instant,
 };
 
@@ -59,58 +55,17 @@ impl LockSet {
     pub async fn release(self) -> Result<ReleaseOutcome, LockError> {
         release_all(self.guards.into_iter().map(UnfencedGuard::from).collect()).await
     }
+}
 
-    /// Polls a body for as long as all leases last, as a guard does.
-    pub(crate) async fn hold<F: Future>(
-        &self,
-        mut body: Pin<&mut F>,
-    ) -> Result<F::Output, LockError> {
-        // The locks of a set have the same settings.
-        if self.guards.first().is_some_and(|first| first.lease().settings.on_lost == OnLost::Finish)
-        {
-            return Ok(self.hold_to_end(body).await);
-        }
-        let mut losses = Vec::new();
-        std::future::poll_fn(|context| {
-            let _busy = self.busy();
-            let now = Instant::now();
-            check(&self.guards, now)?;
-            let polled = self.poll_body(body.as_mut(), false, context);
-            if polled.is_pending() {
-                losses.resize_with(self.guards.len(), || None);
-                for (guard, loss) in self.guards.iter().zip(&mut losses) {
-                    guard.lease().watch(loss, now, context)?;
-                }
-            }
-            polled.map(Ok)
-        })
-        .await
+impl Guards for LockSet {
+    fn lock_at(&self, position: usize) -> Option<&UnfencedGuard> {
+        self.guards.get(position).map(Deref::deref)
     }
 
-    /// Polls a body to completion, even if a lease is lost.
-    pub(crate) async fn hold_to_end<F: Future>(&self, mut body: Pin<&mut F>) -> F::Output {
-        let _busy = self.busy();
-        std::future::poll_fn(|context| self.poll_body(body.as_mut(), true, context)).await
-    }
-
-    fn busy(&self) -> Vec<Busy<'_>> {
-        self.guards.iter().map(|guard| guard.lease().busy()).collect()
-    }
-
-    fn poll_body<F: Future>(
-        &self,
-        body: Pin<&mut F>,
-        runs_to_end: bool,
-        context: &mut Context<'_>,
-    ) -> Poll<F::Output> {
-        let bodies = self.guards.iter().map(|guard| Body::outermost(guard.lease(), runs_to_end));
-        scope::poll_in(bodies, body, context)
-    }
-
-    /// Releases the locks after a body has ended. Failures are logged, and retried in the background.
-    pub(crate) async fn finish(self) {
+    fn begin_finish(self) -> Option<PendingRelease> {
         let guards = self.guards.into_iter().map(UnfencedGuard::from);
-        let _ = release_all(guards.filter_map(UnfencedGuard::finish_at_once).collect()).await;
+        let guards = guards.filter_map(UnfencedGuard::finish_at_once).collect();
+        Some(Box::pin(async { drop(release_all(guards).await) }))
     }
 }
 
@@ -126,11 +81,6 @@ impl fmt::Debug for LockSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(&self.guards).finish()
     }
-}
-
-/// Fails if one of the locks is lost by `now`.
-fn check(guards: &[LockGuard], now: Instant) -> Result<(), LockError> {
-    guards.iter().try_for_each(|guard| guard.lease().check(now))
 }
 
 /// Releases locks. One request serves all that are neither kept nor yielded.

@@ -10,6 +10,7 @@ use std::{
 
 use super::{
     acquire::{self, Access},
+    body::{hold, release},
     guard::{LockGuard, UnfencedGuard},
     lock_set::{self, LockSet},
 };
@@ -322,8 +323,8 @@ impl LockManager {
         let access = Access::FENCED.for_body();
         let guard =
             LockGuard::new(acquire::acquire(&self.core, key.into(), options, access).await?)?;
-        let outcome = guard.hold(pin!(body(&guard))).await;
-        UnfencedGuard::from(guard).finish().await;
+        let outcome = hold(&guard, pin!(body(&guard))).await;
+        release(guard).await;
         outcome
     }
 

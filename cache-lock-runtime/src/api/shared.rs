@@ -4,6 +4,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use super::{
     acquire::{self, Access},
+    body::{Guards, PendingRelease},
     guard::UnfencedGuard,
     manager::{LockManager, unless_contended},
 };
@@ -190,6 +191,16 @@ impl SharedGuard {
     /// If the call is cancelled, the lock is released in the background.
     pub async fn release(self) -> Result<ReleaseOutcome, LockError> {
         self.guard.release().await
+    }
+}
+
+impl Guards for SharedGuard {
+    fn lock_at(&self, position: usize) -> Option<&UnfencedGuard> {
+        self.guard.lock_at(position)
+    }
+
+    fn begin_finish(self) -> Option<PendingRelease> {
+        self.guard.begin_finish()
     }
 }
 

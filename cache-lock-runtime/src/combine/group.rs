@@ -20,6 +20,7 @@ use super::{
     cancel::cancellable,
 };
 use crate::{
+    api::body::{hold, release},
     engine::{manager_core::Core, scope},
     types::{error::LockError, key::LockKey, options::OnLost},
     util::{catch_panic::catch_panic, clock::Instant, log::Span},
@@ -86,7 +87,7 @@ impl<I: Items, G: Guard, B: Body<I, G>> Group<I, G, B, B::Output> {
             .await
         };
         if let Some(guard) = Arc::into_inner(guard) {
-            guard.into().finish().await;
+            release(guard.into()).await;
         }
         callers.deliver(outcome);
     }
@@ -110,7 +111,7 @@ async fn section<I: Items, G: Guard, B: Body<I, G>>(
     let _busy = (lock.lease().settings.on_lost == OnLost::Finish).then(|| lock.lease().busy());
     lock.lease().check(Instant::now())?;
     let body = pin!(scope::with_core(scope, body.run(items, Arc::clone(guard))));
-    span.around(pin!(lock.hold(body))).await
+    span.around(pin!(hold(lock, body))).await
 }
 
 /// The callers of a group in the order of their items, each with its number of items.

@@ -1,11 +1,9 @@
 //! The functions that the expansion of a plain `fn` calls. Each has the same name as its async counterpart.
 
-use std::borrow::Borrow;
-
 use crate::{
     api::{
-        acquire::Access, blocking::BlockingGuard, guard::UnfencedGuard, manager::LockManager,
-        shared::SharedGuard,
+        acquire::Access, blocking::BlockingGuard, body::Guards, guard::UnfencedGuard,
+        manager::LockManager, shared::SharedGuard,
     },
     types::{error::LockError, key::LockKey, options::LockOptions},
 };
@@ -56,30 +54,17 @@ pub fn acquire_permit(
     )
 }
 
-/// Runs a body to completion, even if its share is lost.
-pub fn hold_shared_to_end<T>(guard: &BlockingGuard<SharedGuard>, body: impl FnOnce() -> T) -> T {
-    guard.hold_to_end(body)
-}
-
-/// Releases a share after its body has ended.
-pub fn release_shared(guard: BlockingGuard<SharedGuard>) {
-    guard.finish();
-}
-
 /// Makes rustc infer `FnOnce` for a body. Otherwise it infers `FnMut` for a body that returns `&mut self`, and rejects it.
 pub fn once<T, F: FnOnce() -> T>(body: F) -> F {
     body
 }
 
 /// Runs a body to completion, even if its lease is lost.
-pub fn hold_to_end<G, T>(guard: &BlockingGuard<G>, body: impl FnOnce() -> T) -> T
-where
-    G: Borrow<UnfencedGuard> + Into<UnfencedGuard>,
-{
+pub fn hold_to_end<G: Guards, T>(guard: &BlockingGuard<G>, body: impl FnOnce() -> T) -> T {
     guard.hold_to_end(body)
 }
 
 /// Releases a lock after its body has ended.
-pub fn release<G: Borrow<UnfencedGuard> + Into<UnfencedGuard>>(guard: BlockingGuard<G>) {
+pub fn release<G: Guards>(guard: BlockingGuard<G>) {
     guard.finish();
 }

@@ -15,7 +15,11 @@ use super::{
     within,
 };
 use crate::{
-    api::{acquire, guard::UnfencedGuard},
+    api::{
+        acquire,
+        body::{hold, release},
+        guard::UnfencedGuard,
+    },
     engine::{
         flights::{FlightId, FlightOutcome, Leader},
         manager_core::Core,
@@ -90,7 +94,7 @@ where
         }
         let guard = self.acquire(&leader).await?;
         let outcome = self.lead_under(&guard, leader, compute).await;
-        guard.finish().await;
+        release(guard).await;
         outcome
     }
 
@@ -146,7 +150,7 @@ where
         if let Some(record) = &self.plan.record {
             return self.record_under(record, guard, leader, compute).await;
         }
-        let computed = guard.hold(pin!(compute(guard.fencing_token()))).await?;
+        let computed = hold(guard, pin!(compute(guard.fencing_token()))).await?;
         self.settle(leader, computed)
     }
 

@@ -1,8 +1,8 @@
 //! Readers and permits for threads that run no async code.
 
-use std::{pin::pin, time::Duration};
+use std::time::Duration;
 
-use super::{BlockingGuard, BlockingLockManager, park, wait};
+use super::{BlockingGuard, BlockingLockManager, wait};
 use crate::{
     api::{acquire::Access, manager::unless_contended, shared::SharedGuard},
     protocol::messages::ReleaseOutcome,
@@ -89,15 +89,5 @@ impl BlockingGuard<SharedGuard> {
     /// is released in the background.
     pub fn release(self) -> Result<ReleaseOutcome, LockError> {
         BlockingGuard { guard: self.guard.guard }.release()
-    }
-
-    /// Runs a body under the lease, to completion even if the lease is lost.
-    pub(crate) fn hold_to_end<T>(&self, body: impl FnOnce() -> T) -> T {
-        park::block_on(self.guard.guard.hold_to_end(pin!(async { body() })))
-    }
-
-    /// Releases the lock after a body has ended, as the options or the manager's settings specify.
-    pub(crate) fn finish(self) {
-        BlockingGuard { guard: self.guard.guard }.finish();
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{pin::Pin, sync::Arc, task::Poll};
 
-use super::{LockSet, check};
+use super::LockSet;
 use crate::{
     api::{
         acquire,
@@ -69,7 +69,7 @@ pub(crate) async fn acquire_all(
         }
         let now = Instant::now();
         let aligned = aligned.map_err(|error| LockError::backend(first, now - started, error));
-        match aligned.and_then(|()| check(&guards, now)) {
+        match aligned.and_then(|()| guards.iter().try_for_each(|guard| guard.lease().check(now))) {
             Ok(()) => break,
             Err(error) if now >= end => return Err(error),
             // A lock was lost while the caller waited for another, or could not be extended.

@@ -4,7 +4,11 @@ use std::{pin::pin, time::Duration};
 
 use super::FlightCall;
 use crate::{
-    api::{acquire, guard::UnfencedGuard},
+    api::{
+        acquire,
+        body::{hold, release},
+        guard::UnfencedGuard,
+    },
     engine::flights::{Leader, Position},
     single_flight::{
         error::SingleFlightError,
@@ -64,7 +68,7 @@ where
             Err(error) if error.is_retryable() => None,
             Err(error) => return Err(error.into()),
         };
-        let computed = guard.hold(pin!(compute(guard.fencing_token()))).await?;
+        let computed = hold(guard, pin!(compute(guard.fencing_token()))).await?;
         let value = match computed {
             Ok(value) => value,
             Err(error) => return self.settle(leader, Err(error)),
@@ -104,7 +108,7 @@ where
             return stale;
         };
         let fresh = self.refresh_under(record, &guard, compute).await;
-        guard.finish().await;
+        release(guard).await;
         fresh.unwrap_or(stale)
     }
 
@@ -126,7 +130,7 @@ where
             Lookup::Stale(_) | Lookup::Missing => None,
         };
         // The loss of the lock has already been logged.
-        let computed = guard.hold(pin!(compute(guard.fencing_token()))).await.ok()?;
+        let computed = hold(guard, pin!(compute(guard.fencing_token()))).await.ok()?;
         let Ok(value) = computed else {
             log::warn!(key = %name.key, "recorded value not refreshed: the computation failed");
             return None;
