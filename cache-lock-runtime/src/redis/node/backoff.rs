@@ -1,4 +1,4 @@
-//! The pauses between connection attempts.
+//! The pauses between attempts.
 
 use std::time::Duration;
 
@@ -12,7 +12,26 @@ use crate::{
     util::clock::Instant,
 };
 
-/// The upper bound of the first pause. It doubles with each failure.
+/// Pauses that double up to a bound.
+#[derive(Clone, Copy)]
+pub(super) struct Doubling {
+    next: Duration,
+    longest: Duration,
+}
+
+impl Doubling {
+    pub(super) const fn new(first: Duration, longest: Duration) -> Self {
+        Self { next: first, longest }
+    }
+
+    pub(super) fn next(&mut self) -> Duration {
+        let pause = self.next;
+        self.next = pause.saturating_mul(2).min(self.longest);
+        pause
+    }
+}
+
+/// The upper bound of the first pause between connection attempts.
 const SHORTEST: Duration = Duration::from_millis(20);
 /// The upper bound of any pause: a server that comes back is found within this time.
 const LONGEST: Duration = Duration::from_millis(500);
@@ -25,7 +44,7 @@ const MEMORY: Duration = Duration::from_secs(2);
 
 /// Exponential backoff with full jitter (M. Brooker, *Exponential Backoff And Jitter*, 2015).
 pub(super) struct ReconnectBackoff {
-    failures: u32,
+    bounds: Doubling,
     failed_at: Instant,
     not_before: Instant,
     random: Rng,
@@ -35,7 +54,12 @@ impl ReconnectBackoff {
     pub(super) fn new() -> Self {
         let start = Instant::from_nanos(0);
         let random = Rng::with_seed(TokenSource::number());
-        Self { failures: 0, failed_at: start, not_before: start, random }
+        Self {
+            bounds: Doubling::new(SHORTEST, LONGEST),
+            failed_at: start,
+            not_before: start,
+            random,
+        }
     }
 
     /// How long the next attempt has to wait.
@@ -55,11 +79,10 @@ impl ReconnectBackoff {
 
     fn note(&mut self, now: Instant, longest: Duration) {
         if self.failed_at + MEMORY <= now {
-            self.failures = 0;
+            self.bounds = Doubling::new(SHORTEST, LONGEST);
         }
-        let bound = SHORTEST.saturating_mul(1 << self.failures.min(16)).min(longest);
+        let bound = self.bounds.next().min(longest);
         (self.failed_at, self.not_before) = (now, now + bound.mul_f64(self.random.f64()));
-        self.failures = self.failures.saturating_add(1);
     }
 }
 

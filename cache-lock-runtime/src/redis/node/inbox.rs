@@ -16,6 +16,7 @@ use tokio::{
 };
 
 use super::{
+    backoff::Doubling,
     connection::Connection,
     failure::is_denied,
     handshake::Dialect,
@@ -35,7 +36,8 @@ use crate::{
 };
 
 /// The first and the longest pause before the inbox tries to subscribe again.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+const PAUSES: Doubling = Doubling::new(FIRST_PAUSE, Duration::from_secs(5));
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// The inbox logs a warning after this many failures in a row.
 const FAILURES_BEFORE_WARNING: u32 = 5;
 
@@ -121,16 +123,15 @@ impl Inbox {
         while !self.is_wanted.load(Ordering::Relaxed) {
             self.wanted.notified().await;
         }
-        let (mut pause, mut failures) = (PAUSE.0, 0);
+        let (mut pauses, mut failures) = (PAUSES, 0);
         loop {
             match subscribe(server, dialect).await {
                 Ok((session, listening)) => {
                     let subscribed = tokio::time::Instant::now();
                     self.listen(server, session, listening, accepts).await;
-                    failures = 0;
+                    (pauses, failures) = (PAUSES, 0);
                     // Reconnect at once, unless the server closes each subscription right away.
-                    pause = PAUSE.0;
-                    if subscribed.elapsed() > pause {
+                    if subscribed.elapsed() > FIRST_PAUSE {
                         continue;
                     }
                 }
@@ -152,8 +153,7 @@ impl Inbox {
                     }
                 }
             }
-            sleep(pause).await;
-            pause = pause.saturating_mul(2).min(PAUSE.1);
+            sleep(pauses.next()).await;
         }
     }
 

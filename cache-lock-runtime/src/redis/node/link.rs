@@ -251,11 +251,8 @@ impl Link {
                 exchange.reply.map_err(|failure| failure.map(|error| self.locate(error)));
             // A panic in one completion must not affect the other requests.
             catch_panic(|| match request {
-                Request::Acquire(acquisition) => self.acquired(acquisition, exchange),
-                Request::AcquireSet(acquisitions) => self.acquired_set(acquisitions, exchange),
-                Request::AcquireBatch(acquisitions) => self.acquired_batch(acquisitions, exchange),
-                Request::Release(release) => self.released(release, exchange),
-                Request::ReleaseSet(releases, form) => self.released_set(releases, form, exchange),
+                Request::Acquire(all, form) => self.on_acquire_reply(all, form, exchange),
+                Request::Release(all, form) => self.on_release_reply(all, form, exchange),
                 Request::Call(call) => call.exchange.put(exchange),
             });
         }

@@ -3,12 +3,13 @@
 use std::{iter, sync::Arc};
 
 use redis::{RedisError, Value};
+use smallvec::{SmallVec, smallvec};
 
 use super::{
     Link,
     calls::Retries,
     release::Ended,
-    request::{Exchange, Request},
+    request::{AcquireForm, Acquisitions, Exchange, Request},
     take_back::{Order, Proof},
 };
 use crate::{
@@ -17,10 +18,7 @@ use crate::{
         RequestKind,
     },
     redis::{
-        node::{
-            failure::{Failure, unexpected},
-            server::Server,
-        },
+        node::failure::{Failure, unexpected},
         wire::{
             call::Call,
             reply::{read_acquired, reports_denial},
@@ -36,14 +34,16 @@ use crate::{
 };
 
 type Response = Result<AcquireResponse, Failure>;
+type Responses = SmallVec<[(Arc<dyn Acquisition>, Response); 1]>;
 
 impl Link {
     pub(crate) fn acquire(self: &Arc<Self>, acquisitions: &[Arc<dyn Acquisition>]) {
-        match acquisitions {
-            [] => {}
-            [one] => self.submit(Request::Acquire(Arc::clone(one))),
-            set => self.submit(Request::AcquireSet(set.to_vec())),
-        }
+        let form = match acquisitions {
+            [] => return,
+            [_] => AcquireForm::Single,
+            _ => AcquireForm::Set,
+        };
+        self.submit(Request::Acquire(acquisitions.iter().cloned().collect(), form));
     }
 
     /// Whether one script may name all of these locks. A user who may not read the records acquires them one by one.
@@ -52,109 +52,67 @@ impl Link {
         capabilities.rights().reads && capabilities.sharding.allows(keys)
     }
 
-    pub(super) fn encode_acquire(&self, acquisition: &dyn Acquisition) -> Call {
-        let request = acquisition.request();
-        let Server { capabilities, settings, .. } = &*self.server;
-        Call::acquire(
-            request,
-            self.joins_list(request),
-            capabilities.rights(),
-            settings.fence_lifetime,
-        )
-    }
-
-    pub(super) fn encode_acquire_batch(&self, acquisitions: &[Arc<dyn Acquisition>]) -> Call {
-        let requests: Vec<_> = acquisitions.iter().map(|one| one.request()).collect();
-        Call::acquire_batch(
-            &requests,
-            self.joins_list(requests[0]),
-            self.server.settings.fence_lifetime,
-        )
-    }
-
-    /// A token joins the waiting list only if its grant would arrive.
-    fn joins_list(&self, request: &AcquireRequest) -> bool {
-        request.may_join() && self.pushes() == Pushes::Live
-    }
-
-    /// `None` if the first connection has shown a cluster or a proxy. The locks then count as taken, and the caller
+    /// `None` for a set if the first connection has shown a cluster or a proxy. Its locks then count as taken, and the caller
     /// requests them one by one.
-    pub(super) fn encode_acquire_set(&self, acquisitions: &[Arc<dyn Acquisition>]) -> Option<Call> {
-        let requests: Vec<_> =
-            acquisitions.iter().map(|acquisition| acquisition.request()).collect();
-        self.supports_set(requests.iter().map(|request| &request.key))
-            .then(|| Call::acquire_all(&requests, self.server.settings.fence_lifetime))
+    pub(super) fn encode_acquire(&self, all: &Acquisitions, form: AcquireForm) -> Option<Call> {
+        let requests = all.iter().map(|one| one.request());
+        let (first, lifetime) = (all[0].request(), self.server.settings.fence_lifetime);
+        // A token joins the waiting list only if its grant would arrive.
+        let joins = first.may_join() && self.pushes() == Pushes::Live;
+        match form {
+            AcquireForm::Single => {
+                Some(Call::acquire(first, joins, self.server.capabilities.rights(), lifetime))
+            }
+            AcquireForm::Batch => {
+                Some(Call::acquire_batch(&Vec::from_iter(requests), joins, lifetime))
+            }
+            AcquireForm::Set => self
+                .supports_set(requests.clone().map(|request| &request.key))
+                .then(|| Call::acquire_all(&Vec::from_iter(requests), lifetime)),
+        }
     }
 
-    pub(super) fn acquired(
+    pub(super) fn on_acquire_reply(
         self: &Arc<Self>,
-        acquisition: Arc<dyn Acquisition>,
+        all: Acquisitions,
+        form: AcquireForm,
         exchange: Exchange,
     ) {
         let Exchange { reply, sent_at, connection } = exchange;
-        match reply.and_then(|value| self.read_acquisition(value, sent_at, connection)) {
-            Ok(response) if self.replicas.is_none() => acquisition.complete(Ok(response)),
-            response => self.settle(vec![(acquisition, response)], sent_at, connection),
-        }
-    }
-
-    pub(super) fn acquired_set(
-        self: &Arc<Self>,
-        acquisitions: Vec<Arc<dyn Acquisition>>,
-        exchange: Exchange,
-    ) {
-        let Exchange { sent_at, connection, .. } = exchange;
-        self.settle(self.read_each(acquisitions, exchange), sent_at, connection);
-    }
-
-    fn read_each(
-        self: &Arc<Self>,
-        acquisitions: Vec<Arc<dyn Acquisition>>,
-        exchange: Exchange,
-    ) -> Vec<(Arc<dyn Acquisition>, Response)> {
-        let Exchange { reply, sent_at, connection } = exchange;
-        match reply {
-            Ok(Value::Array(each)) => {
-                let each =
-                    each.into_iter().map(|value| self.read_acquisition(value, sent_at, connection));
-                // A set's script stops at the first lock that is taken.
-                iter::zip(acquisitions, each.chain(iter::repeat(Ok(AcquireResponse::Taken))))
-                    .collect()
+        let read = |value| self.read_acquisition(value, sent_at, connection);
+        let keys = all.iter().map(|one| &one.request().key);
+        let responses: Responses = match (form, reply) {
+            (AcquireForm::Batch, Err(failure)) if self.refuses_together(&failure, keys) => {
+                return all.into_iter().for_each(|one| {
+                    one.progress().requeue();
+                    self.submit(Request::Acquire(smallvec![one], form));
+                });
             }
-            for_all => {
-                let for_all =
-                    for_all.and_then(|value| self.read_acquisition(value, sent_at, connection));
-                iter::zip(acquisitions, iter::repeat(for_all)).collect()
+            // The script has stopped at the first lock that is taken.
+            (AcquireForm::Set, Ok(Value::Array(each))) => {
+                let rest = iter::repeat(Ok(AcquireResponse::Taken));
+                iter::zip(all, each.into_iter().map(read).chain(rest)).collect()
             }
-        }
-    }
-
-    pub(super) fn acquired_batch(
-        self: &Arc<Self>,
-        acquisitions: Vec<Arc<dyn Acquisition>>,
-        mut exchange: Exchange,
-    ) {
-        let keys = acquisitions.iter().map(|one| &one.request().key);
-        match &exchange.reply {
-            Err(failure) if self.refuses_together(failure, keys) => {
-                for acquisition in acquisitions {
-                    let alone = Request::AcquireBatch(vec![acquisition]);
-                    alone.requeue();
-                    self.submit(alone);
-                }
-                return;
+            (AcquireForm::Batch, Ok(Value::Array(each))) if each.len() == all.len() => {
+                iter::zip(all, each.into_iter().map(read)).collect()
             }
-            Ok(Value::Array(each)) if each.len() == acquisitions.len() => {}
-            Ok(Value::BulkString(_)) | Err(_) => {}
-            Ok(value) => exchange.reply = Err(self.out_of_step(value, exchange.connection)),
+            (_, reply) => {
+                let for_all = reply.and_then(|value| match (form, &value) {
+                    (AcquireForm::Single | AcquireForm::Set, _) | (_, Value::BulkString(_)) => {
+                        read(value)
+                    }
+                    (AcquireForm::Batch, _) => Err(self.out_of_step(&value, connection)),
+                });
+                iter::zip(all, iter::repeat(for_all)).collect()
+            }
+        };
+        if form != AcquireForm::Batch || self.replicas.is_none() {
+            return self.settle(responses, sent_at, connection);
         }
-        let Exchange { sent_at, connection, .. } = exchange;
-        // The replicas confirm each lock on its own, and a caller without a lock does not wait for them.
-        let (unconfirmed, rest): (Vec<_>, _) = self
-            .read_each(acquisitions, exchange)
-            .into_iter()
-            .partition(|(_, response)| self.replicas.is_some() && is_grant(response));
-        unconfirmed.into_iter().for_each(|one| self.settle(vec![one], sent_at, connection));
+        // The replicas confirm each lock of a batch on its own, and a caller without a lock does not wait for them.
+        let (granted, rest): (Responses, _) =
+            responses.into_iter().partition(|(_, response)| is_grant(response));
+        granted.into_iter().for_each(|one| self.settle(smallvec![one], sent_at, connection));
         self.complete_acquisitions(rest, sent_at, connection);
     }
 
@@ -186,12 +144,7 @@ impl Link {
     }
 
     /// Completes the acquisitions of one request, once enough replicas have the locks that it granted.
-    fn settle(
-        self: &Arc<Self>,
-        mut responses: Vec<(Arc<dyn Acquisition>, Response)>,
-        sent_at: Instant,
-        connection: u64,
-    ) {
+    fn settle(self: &Arc<Self>, mut responses: Responses, sent_at: Instant, connection: u64) {
         if self.replicas.is_none() || !responses.iter().any(|(_, response)| is_grant(response)) {
             return self.complete_acquisitions(responses, sent_at, connection);
         }
@@ -239,7 +192,7 @@ impl Link {
 
     fn complete_acquisitions(
         self: &Arc<Self>,
-        responses: Vec<(Arc<dyn Acquisition>, Response)>,
+        responses: Responses,
         sent_at: Instant,
         connection: u64,
     ) {

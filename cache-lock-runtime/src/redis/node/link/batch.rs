@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{
     Link,
-    request::{ReleaseForm, Request},
+    request::{AcquireForm, ReleaseForm, Request},
 };
 use crate::{
     protocol::messages::RequestKind,
@@ -32,8 +32,8 @@ impl Shape {
     /// `None` if the request is always sent alone.
     pub(super) fn of(request: &Request) -> Option<Self> {
         match request {
-            Request::Acquire(acquisition) => {
-                let request = acquisition.request();
+            Request::Acquire(one, AcquireForm::Single) => {
+                let request = one[0].request();
                 let (expire, block, waits) = (request.expire, request.block, request.wait);
                 let is_first = matches!(request.kind, RequestKind::New);
                 (is_first && !request.token.lane().is_shared()).then(|| Self::Acquisition {
@@ -43,8 +43,8 @@ impl Shape {
                     may_join: request.may_join(),
                 })
             }
-            Request::Release(release) => {
-                let request = release.request();
+            Request::Release(one, ReleaseForm::Single) => {
+                let request = one[0].request();
                 (request.is_plain() && !request.likely_marked).then_some(Self::Release)
             }
             _ => None,
@@ -53,23 +53,17 @@ impl Shape {
 }
 
 /// Adds a request to a batch, or to a single request, of the same shape.
-pub(super) fn join(batch: Request, next: Request) -> Request {
+pub(super) fn join(batch: &mut Request, next: Request) {
     match (batch, next) {
-        (Request::Acquire(first), Request::Acquire(next)) => {
-            Request::AcquireBatch(vec![first, next])
+        (Request::Acquire(batch, form), Request::Acquire(next, _)) => {
+            batch.extend(next);
+            *form = AcquireForm::Batch;
         }
-        (Request::AcquireBatch(mut batch), Request::Acquire(next)) => {
-            batch.push(next);
-            Request::AcquireBatch(batch)
+        (Request::Release(batch, form), Request::Release(next, _)) => {
+            batch.extend(next);
+            *form = ReleaseForm::Short;
         }
-        (Request::Release(first), Request::Release(next)) => {
-            Request::ReleaseSet(vec![first, next], ReleaseForm::Short)
-        }
-        (Request::ReleaseSet(mut batch, form), Request::Release(next)) => {
-            batch.push(next);
-            Request::ReleaseSet(batch, form)
-        }
-        _ => unreachable!("only single acquisitions and releases have a shape"),
+        _ => unreachable!("only acquisitions and releases have a shape"),
     }
 }
 

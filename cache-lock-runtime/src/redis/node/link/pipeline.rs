@@ -177,17 +177,14 @@ impl Pipeline {
         let (server, sent_at) = (&*link.server, Instant::now());
         let Some(request) = queued.request.begin(sent_at) else { return Instant::FAR };
         let call = match &request {
-            Request::Acquire(acquisition) => link.encode_acquire(&**acquisition),
-            Request::AcquireSet(acquisitions) => match link.encode_acquire_set(acquisitions) {
+            Request::Acquire(all, form) => match link.encode_acquire(all, *form) {
                 Some(call) => call,
                 None => {
                     finished.push(Finished::unsent(request, Ok(Value::Array(Vec::new()))));
                     return Instant::FAR;
                 }
             },
-            Request::AcquireBatch(acquisitions) => link.encode_acquire_batch(acquisitions),
-            Request::Release(release) => link.encode_release(&**release),
-            Request::ReleaseSet(releases, form) => link.encode_release_set(releases, *form),
+            Request::Release(all, form) => link.encode_release(all, *form),
             Request::Call(pending) => pending.call.clone(),
         };
         let detour = queued.detour;

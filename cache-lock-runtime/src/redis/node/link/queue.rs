@@ -79,7 +79,7 @@ impl Queue {
                 if queue[skipped].shape != Some(shape) {
                     skipped += 1;
                 } else if let Some(same) = queue.remove(skipped) {
-                    next.request = batch::join(next.request, same.request);
+                    batch::join(&mut next.request, same.request);
                     next.joined += 1;
                 }
             }

@@ -10,7 +10,7 @@ use super::{
     Link,
     pipeline::Finished,
     queue::Queued,
-    request::{Detour, Request},
+    request::{Detour, ReleaseForm, Request},
 };
 use crate::{
     redis::{
@@ -137,8 +137,10 @@ impl Link {
         };
         match finished.request {
             // The locks of a set may be on both nodes.
-            Request::ReleaseSet(releases, _) if detour.is_migrating => {
-                self.release_singly(releases)
+            Request::Release(releases, ReleaseForm::Short | ReleaseForm::Full)
+                if detour.is_migrating =>
+            {
+                self.release_singly(releases, ReleaseForm::Single)
             }
             request => {
                 if let Request::Call(call) = &request {
@@ -199,6 +201,6 @@ impl Link {
 fn names_lists(request: &Request) -> bool {
     match request {
         Request::Call(pending) => pending.call.names_lists(),
-        request => matches!(request, Request::Release(_) | Request::ReleaseSet(..)),
+        request => matches!(request, Request::Release(..)),
     }
 }

@@ -6,17 +6,20 @@ use std::{iter, slice, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use redis::Value;
+use smallvec::{SmallVec, smallvec};
 
 use super::{
     Link,
     calls::Retries,
-    request::Priority,
-    request::{Exchange, ReleaseForm, Request},
+    request::{Exchange, Priority, ReleaseForm, Releases, Request},
 };
 use crate::{
     protocol::messages::{ReleaseOutcome, ReleaseRequest},
     redis::{
-        node::failure::{Failure, unexpected},
+        node::{
+            backoff::Doubling,
+            failure::{Failure, unexpected},
+        },
         wire::{
             call::Call,
             reply::{read_released, read_unhandled, reports_denial},
@@ -27,69 +30,47 @@ use crate::{
     util::{clock::Instant, log},
 };
 
-/// The first pause between two attempts.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
-/// The pause doubles up to this: a lease may last for a day, and the server may be gone for as long.
-const LONGEST_PAUSE: Duration = Duration::from_secs(4);
+/// The pauses between attempts. They grow long, since a lease may last for a day, and the server may be gone for as long.
+pub(super) const PAUSES: Doubling = Doubling::new(FIRST_PAUSE, Duration::from_secs(4));
 
 /// A lease or a wait that has ended.
 pub(super) type Ended = (LockKey, ReleaseRequest);
 
-type Outcomes = Result<Vec<ReleaseOutcome>, BackendError>;
+type Outcomes = SmallVec<[ReleaseOutcome; 8]>;
 
 impl Link {
     /// One script must be able to name all of these locks.
     pub(crate) fn release(self: &Arc<Self>, releases: &[Arc<dyn Release>]) {
-        if releases.len() == 1 {
-            return self.release_singly(releases.iter().cloned());
-        }
-        let (plain, others): (Vec<_>, Vec<_>) =
-            releases.iter().cloned().partition(|release| release.request().is_plain());
+        let (plain, others): (Releases, Releases) = releases
+            .iter()
+            .cloned()
+            .partition(|one| releases.len() > 1 && one.request().is_plain());
         if !plain.is_empty() {
             let is_marked = plain.iter().any(|release| release.request().likely_marked);
             let form = if is_marked { ReleaseForm::Full } else { ReleaseForm::Short };
-            self.submit(Request::ReleaseSet(plain, form));
+            self.submit(Request::Release(plain, form));
         }
-        self.release_singly(others);
+        self.release_singly(others, ReleaseForm::Single);
     }
 
-    pub(super) fn release_singly(
-        self: &Arc<Self>,
-        releases: impl IntoIterator<Item = Arc<dyn Release>>,
-    ) {
-        releases.into_iter().for_each(|release| self.submit(Request::Release(release)));
+    pub(super) fn release_singly(self: &Arc<Self>, releases: Releases, form: ReleaseForm) {
+        releases.into_iter().for_each(|one| self.submit(Request::Release(smallvec![one], form)));
     }
 
-    pub(super) fn encode_release(&self, release: &dyn Release) -> Call {
-        Call::release(release.key(), release.request(), self.server.capabilities.rights())
-    }
-
-    pub(super) fn encode_release_set(
-        &self,
-        releases: &[Arc<dyn Release>],
-        form: ReleaseForm,
-    ) -> Call {
-        let ended: Vec<_> =
-            releases.iter().map(|release| (release.key(), release.request())).collect();
+    pub(super) fn encode_release(&self, all: &Releases, form: ReleaseForm) -> Call {
+        let ended = || Vec::from_iter(all.iter().map(|one| (one.key(), one.request())));
+        let rights = self.server.capabilities.rights();
         match form {
-            ReleaseForm::Short => Call::release_unmarked(&ended),
-            ReleaseForm::Full => Call::release_all(&ended, self.server.capabilities.rights()),
+            ReleaseForm::Single => Call::release(all[0].key(), all[0].request(), rights),
+            ReleaseForm::Short => Call::release_unmarked(&ended()),
+            ReleaseForm::Full => Call::release_all(&ended(), rights),
         }
     }
 
-    pub(super) fn released(self: &Arc<Self>, release: Arc<dyn Release>, exchange: Exchange) {
-        match exchange
-            .reply
-            .and_then(|value| self.read_release(&value, false).map_err(Failure::Aborted))
-        {
-            Ok(outcome) => release.complete(Some(outcome)),
-            Err(failure) => self.retry(vec![release], failure, exchange.sent_at),
-        }
-    }
-
-    pub(super) fn released_set(
+    pub(super) fn on_release_reply(
         self: &Arc<Self>,
-        releases: Vec<Arc<dyn Release>>,
+        releases: Releases,
         form: ReleaseForm,
         exchange: Exchange,
     ) {
@@ -98,12 +79,11 @@ impl Link {
             Err(failure)
                 if self.refuses_together(&failure, releases.iter().map(|one| one.key())) =>
             {
-                let singly = |release| Request::ReleaseSet(vec![release], ReleaseForm::Full);
-                return releases.into_iter().for_each(|release| self.submit(singly(release)));
+                return self.release_singly(releases, ReleaseForm::Full);
             }
             Err(failure) => return self.retry(releases, failure, exchange.sent_at),
         };
-        if form == ReleaseForm::Full {
+        if form != ReleaseForm::Short {
             return match self.read_releases(&value, releases.len(), false) {
                 Ok(outcomes) => iter::zip(releases, outcomes)
                     .for_each(|(one, outcome)| one.complete(Some(outcome))),
@@ -119,17 +99,12 @@ impl Link {
             // From now on a demand announces a waiter before the release, which saves this second request.
             self.watch();
             let rest = rest.into_iter().map(|(release, _)| release).collect();
-            self.submit(Request::ReleaseSet(rest, ReleaseForm::Full));
+            self.submit(Request::Release(rest, ReleaseForm::Full));
         }
         done.into_iter().for_each(|(release, _)| release.complete(Some(ReleaseOutcome::Released)));
     }
 
-    fn retry(
-        self: &Arc<Self>,
-        releases: Vec<Arc<dyn Release>>,
-        failure: Failure,
-        sent_at: Instant,
-    ) {
+    fn retry(self: &Arc<Self>, releases: Releases, failure: Failure, sent_at: Instant) {
         let link = Arc::clone(self);
         self.driver.spawn(async move {
             let ended: Vec<_> =
@@ -151,10 +126,10 @@ impl Link {
         ended: &[Ended],
         mut retries: Retries,
         on_failure: impl Fn(&BackendError),
-    ) -> Option<Vec<ReleaseOutcome>> {
+    ) -> Option<Outcomes> {
         let key = &ended.first()?.0;
         let expires_by = ended.iter().map(|(_, release)| release.expires_by).max()?;
-        let (mut pause, mut has_warned) = (Pause::default(), false);
+        let (mut pauses, mut has_warned) = (PAUSES, false);
         loop {
             let error = match self.release_once(ended, std::mem::take(&mut retries)).await {
                 Ok(outcomes) => return Some(outcomes),
@@ -168,7 +143,7 @@ impl Link {
             if !std::mem::replace(&mut has_warned, true) {
                 log::warn!(%key, %error, "lock not released yet; trying again");
             }
-            pause.wait(&self.route(key.as_str()), expires_by).await;
+            self.route(key.as_str()).pause(&mut pauses, expires_by).await;
         }
     }
 
@@ -176,7 +151,7 @@ impl Link {
         self: &Arc<Self>,
         ended: &[Ended],
         retries: Retries,
-    ) -> Outcomes {
+    ) -> Result<Outcomes, BackendError> {
         let send = async |ended: &[Ended]| {
             let call = Call::release_any(ended, self.server.capabilities.rights());
             let give_up = Instant::now() + self.server.settings.attempt;
@@ -192,11 +167,16 @@ impl Link {
         }
         // The keys may be in several slots or on both sides of a migration, or an ACL may forbid one of them.
         let each = join_all(ended.iter().map(|one| send(slice::from_ref(one)))).await;
-        Ok(each.into_iter().collect::<Result<Vec<_>, _>>()?.concat())
+        Ok(each.into_iter().collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect())
     }
 
     /// Reads the reply to [`Call::release_any`].
-    pub(super) fn read_releases(&self, value: &Value, locks: usize, is_repeated: bool) -> Outcomes {
+    pub(super) fn read_releases(
+        &self,
+        value: &Value,
+        locks: usize,
+        is_repeated: bool,
+    ) -> Result<Outcomes, BackendError> {
         let each = match value {
             Value::Array(each) => &each[..],
             one => slice::from_ref(one),
@@ -204,44 +184,25 @@ impl Link {
         if each.len() != locks {
             return Err(unexpected(value));
         }
-        each.iter().map(|one| self.read_release(one, is_repeated)).collect()
-    }
-
-    fn read_release(
-        &self,
-        value: &Value,
-        is_repeated: bool,
-    ) -> Result<ReleaseOutcome, BackendError> {
-        if reports_denial(value) {
+        if each.iter().any(reports_denial) {
             self.inbox.note_denial(&self.server);
         }
-        match read_released(value) {
+        let outcome = |one| match read_released(one) {
             Some(true) => Ok(ReleaseOutcome::Released),
             // The first attempt may have released the lock.
             Some(false) if is_repeated => Ok(ReleaseOutcome::Unknown),
             Some(false) => Ok(ReleaseOutcome::AlreadyExpired),
-            None => Err(unexpected(value)),
-        }
+            None => Err(unexpected(one)),
+        };
+        each.iter().map(outcome).collect()
     }
-}
 
-/// The growing pause between two attempts of a release.
-pub(super) struct Pause(Duration);
-
-impl Default for Pause {
-    fn default() -> Self {
-        Self(FIRST_PAUSE)
-    }
-}
-
-impl Pause {
-    /// A new connection ends the pause early.
-    pub(super) async fn wait(&mut self, link: &Link, until: Instant) {
+    /// Pauses between two attempts of a release. A new connection ends the pause early.
+    pub(super) async fn pause(&self, pauses: &mut Doubling, until: Instant) {
         let now = Instant::now();
-        let end = (now + self.0).min(until);
-        self.0 = (self.0 * 2).min(LONGEST_PAUSE);
+        let end = (now + pauses.next()).min(until);
         // A server that accepts connections but executes nothing must not be retried without a pause.
-        link.driver.sleep_until((now + FIRST_PAUSE).min(end)).await;
-        link.driver.within(end, link.connected.notified()).await;
+        self.driver.sleep_until((now + FIRST_PAUSE).min(end)).await;
+        self.driver.within(end, self.connected.notified()).await;
     }
 }

@@ -1,25 +1,27 @@
 //! The kinds of request that a link carries.
 
-use std::{slice, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use redis::Value;
+use smallvec::SmallVec;
 
 use super::Link;
 use crate::{
+    protocol::messages::RequestKind,
     redis::{node::failure::Failure, wire::call::Call},
     store::{Acquisition, Progress, Release},
     types::lease::attempt,
     util::{clock::Instant, mutex::Mutex, slot::Slot},
 };
 
+/// Most requests name one lock, which needs no allocation.
+pub(super) type Acquisitions = SmallVec<[Arc<dyn Acquisition>; 1]>;
+pub(super) type Releases = SmallVec<[Arc<dyn Release>; 1]>;
+
+/// One command or script. It has at least one acquisition or release.
 pub(super) enum Request {
-    Acquire(Arc<dyn Acquisition>),
-    /// One script that stops at the first lock that is taken.
-    AcquireSet(Vec<Arc<dyn Acquisition>>),
-    /// One script for the requests of several callers. Each gets its own result.
-    AcquireBatch(Vec<Arc<dyn Acquisition>>),
-    Release(Arc<dyn Release>),
-    ReleaseSet(Vec<Arc<dyn Release>>, ReleaseForm),
+    Acquire(Acquisitions, AcquireForm),
+    Release(Releases, ReleaseForm),
     /// Any other command. A future awaits its reply.
     Call(Arc<PendingCall>),
 }
@@ -37,7 +39,18 @@ pub(crate) enum Priority {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AcquireForm {
+    Single,
+    /// The locks of one caller. The script stops at the first that is taken.
+    Set,
+    /// The requests of several callers. Each gets its own result.
+    Batch,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReleaseForm {
+    /// One lock, which may also be yielded or kept.
+    Single,
     /// Deletes the records that are the owner's and unmarked, and leaves the others alone.
     Short,
     /// Also grants a lock to its next waiter.
@@ -84,13 +97,13 @@ pub(super) struct Exchange {
 impl Request {
     pub(super) fn priority(&self) -> Priority {
         match self {
-            Self::Acquire(one)
-                if one.request().kind.old().is_some() || one.request().kind.may_be_listed() =>
-            {
-                Priority::Release
-            }
-            Self::Acquire(_) | Self::AcquireSet(_) | Self::AcquireBatch(_) => Priority::Acquisition,
-            Self::Release(_) | Self::ReleaseSet(..) => Priority::Release,
+            Self::Acquire(all, _) => match all[0].request().kind {
+                RequestKind::Pass(_) | RequestKind::Again | RequestKind::Claim => Priority::Release,
+                RequestKind::Plain | RequestKind::New | RequestKind::Demanded => {
+                    Priority::Acquisition
+                }
+            },
+            Self::Release(..) => Priority::Release,
             Self::Call(call) => call.priority,
         }
     }
@@ -102,53 +115,41 @@ impl Request {
     }
 
     pub(super) fn is_acquisition(&self) -> bool {
-        !self.acquisitions().is_empty()
-    }
-
-    pub(super) fn acquisitions(&self) -> &[Arc<dyn Acquisition>] {
-        match self {
-            Self::Acquire(one) => slice::from_ref(one),
-            Self::AcquireSet(several) | Self::AcquireBatch(several) => several,
-            Self::Release(_) | Self::ReleaseSet(..) | Self::Call(_) => &[],
-        }
+        matches!(self, Self::Acquire(..))
     }
 
     /// The key that decides which node of a cluster gets it.
     pub(super) fn routing_key(&self) -> Option<&str> {
         match self {
-            Self::Release(release) => Some(release.key().as_str()),
-            Self::ReleaseSet(releases, _) => Some(releases.first()?.key().as_str()),
+            Self::Acquire(all, _) => Some(all[0].request().key.as_str()),
+            Self::Release(all, _) => Some(all[0].key().as_str()),
             Self::Call(pending) => pending.call.routing_key(),
-            _ => Some(self.acquisitions().first()?.request().key.as_str()),
         }
     }
 
     /// Undoes [`begin`](Self::begin) for a request that the server has refused.
     pub(super) fn requeue(&self) {
-        self.acquisitions().iter().for_each(|one| one.progress().requeue());
-        if let Self::Call(call) = self {
-            call.progress.requeue();
+        match self {
+            Self::Acquire(all, _) => all.iter().for_each(|one| one.progress().requeue()),
+            Self::Release(..) => {}
+            Self::Call(call) => call.progress.requeue(),
         }
     }
 
     /// The number of locks, as a measure of the server's work.
     pub(super) fn weight(&self) -> usize {
         match self {
-            Self::Acquire(_) | Self::Release(_) => 1,
+            Self::Acquire(all, _) => all.len(),
+            Self::Release(all, _) => all.len(),
             Self::Call(pending) => pending.call.weight,
-            Self::AcquireSet(acquisitions) | Self::AcquireBatch(acquisitions) => acquisitions.len(),
-            Self::ReleaseSet(releases, _) => releases.len(),
         }
     }
 
     /// How long the request waits for its reply. `longest` is the manager's attempt timeout.
     pub(super) fn timeout(&self, longest: Duration) -> Duration {
         match self {
-            Self::Acquire(acquisition) => attempt(longest, acquisition.request().expire),
-            Self::AcquireSet(acquisitions) | Self::AcquireBatch(acquisitions) => {
-                attempt(longest, acquisitions[0].request().expire)
-            }
-            Self::Release(_) | Self::ReleaseSet(..) => longest,
+            Self::Acquire(all, _) => attempt(longest, all[0].request().expire),
+            Self::Release(..) => longest,
             Self::Call(call) => call.timeout,
         }
     }
@@ -156,12 +157,11 @@ impl Request {
     /// Marks the request as sent, and returns the part of it that was not withdrawn.
     pub(super) fn begin(mut self, now: Instant) -> Option<Self> {
         let is_wanted = match &mut self {
-            Self::Acquire(acquisition) => acquisition.progress().begin(now),
-            Self::AcquireSet(acquisitions) | Self::AcquireBatch(acquisitions) => {
-                acquisitions.retain(|acquisition| acquisition.progress().begin(now));
-                !acquisitions.is_empty()
+            Self::Acquire(all, _) => {
+                all.retain(|one| one.progress().begin(now));
+                !all.is_empty()
             }
-            Self::Release(_) | Self::ReleaseSet(..) => true,
+            Self::Release(..) => true,
             Self::Call(call) => call.progress.begin(now),
         };
         is_wanted.then_some(self)

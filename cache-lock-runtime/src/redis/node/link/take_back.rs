@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::{
     Link,
     calls::{Retries, Submitted},
-    release::{Ended, Pause},
+    release::{Ended, PAUSES},
     request::Exchange,
     request::Priority,
 };
@@ -96,7 +96,7 @@ impl Link {
         }
         let expires_by =
             tokens.iter().map(|(_, release)| release.expires_by).fold(arrived, Instant::max);
-        let mut pause = Pause::default();
+        let mut pauses = PAUSES;
         loop {
             let has_arrived = outcomes.as_ref().is_ok_and(|outcomes| match proof {
                 Proof::AnyRecord => outcomes.contains(&ReleaseOutcome::Released),
@@ -107,7 +107,7 @@ impl Link {
                 return;
             }
             let until = if outcomes.is_ok() { arrived } else { expires_by };
-            pause.wait(&self.route(tokens[0].0.as_str()), until).await;
+            self.route(tokens[0].0.as_str()).pause(&mut pauses, until).await;
             if Instant::now() >= until {
                 return;
             }
