@@ -139,31 +139,15 @@ pub(crate) struct RecordName<'a> {
 }
 
 #[cfg(any(feature = "redis", test))]
-impl RecordName<'_> {
-    /// Appends the name to `text`.
-    pub(crate) fn push_to(self, text: &mut String) {
-        let Self { lock, suffix } = self;
-        // A search by bytes is faster on a short key than setting up a search for a `char`.
-        if lock.as_bytes().contains(&b'{') && hash_tag(lock).is_some() {
-            text.push_str(lock);
-            text.push(':');
-        } else {
-            let start = lock.bytes().rposition(|byte| byte == b':').unwrap_or(lock.len());
-            text.push_str(&lock[..start]);
-            text.push_str(":{");
-            text.push_str(lock);
-            text.push('}');
-        }
-        text.push_str(suffix);
-    }
-}
-
-#[cfg(any(feature = "redis", test))]
 impl fmt::Display for RecordName<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut text = String::new();
-        self.push_to(&mut text);
-        f.write_str(&text)
+        let Self { lock, suffix } = *self;
+        // A search by bytes is faster on a short key than setting up a search for a `char`.
+        if lock.as_bytes().contains(&b'{') && hash_tag(lock).is_some() {
+            return write!(f, "{lock}:{suffix}");
+        }
+        let start = lock.bytes().rposition(|byte| byte == b':').unwrap_or(lock.len());
+        [&lock[..start], ":{", lock, "}", suffix].into_iter().try_for_each(|part| f.write_str(part))
     }
 }
 

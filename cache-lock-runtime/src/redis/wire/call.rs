@@ -28,14 +28,8 @@ pub(crate) struct Rights {
 /// How long an unclaimed grant lasts, in case its manager is paused. The scripts have the same constant.
 const CLAIM: Duration = Duration::from_millis(500);
 
-/// The bytes that a call needs besides its keys and tokens: the command name, the hash and numbers.
-const OVERHEAD: usize = 80;
-/// The bytes that a companion record's name needs beyond twice its key.
-const SUFFIX: usize = 12;
-/// Enough bytes for most names of companion records.
-const NAME: usize = 128;
-/// Enough bytes for most owner tokens: the form, the random part, the host and the process.
-const TOKEN: usize = 64;
+/// Most commands have no more arguments and bytes than this, and need no second allocation.
+const CAPACITY: (usize, usize) = (16, 320);
 
 /// The largest value that a read returns before its size is known. Such a read counts as a quarter of this in flight.
 #[cfg(feature = "serde")]
@@ -60,10 +54,9 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// Starts a call with `keys` keys. `text` is the approximate length of its keys and tokens. The arguments are then written in
-    /// place.
-    fn new(script: &'static LuaScript, keys: usize, arguments: usize, text: usize) -> Self {
-        let mut command = Cmd::with_capacity(3 + keys + arguments, OVERHEAD + text);
+    /// Starts a call with `keys` keys. The arguments are then written in place.
+    fn new(script: &'static LuaScript, keys: usize) -> Self {
+        let mut command = Cmd::with_capacity(CAPACITY.0, CAPACITY.1);
         command.arg("EVALSHA").arg(&script.hash).arg(keys);
         Self { script: Some(script), first_key: Some(3), ..Self::plain(command) }
     }
@@ -120,12 +113,7 @@ impl Call {
 
     /// Appends the names of the locks' companion records.
     fn record_names<'k>(&mut self, names: impl IntoIterator<Item = RecordName<'k>>) -> &mut Self {
-        let mut text = String::with_capacity(NAME);
-        for name in names {
-            text.clear();
-            name.push_to(&mut text);
-            self.command.write_arg(text.as_bytes());
-        }
+        names.into_iter().for_each(|name| self.command.write_arg_fmt(name));
         self
     }
 
@@ -140,7 +128,7 @@ impl Call {
     ) -> Self {
         let AcquireRequest { key, token, kind, expire, block, .. } = request;
         if token.lane().is_shared() {
-            let mut call = Self::new(&SCRIPTS.share, 2, 4, room(key, 1) + TOKEN);
+            let mut call = Self::new(&SCRIPTS.share, 2);
             call.arg(key.as_str()).record_names([key.waiting_key()]).arg(token.as_str());
             call.arg(milliseconds(*expire)).arg(joins).arg(!rights.counts);
             return call;
@@ -153,8 +141,7 @@ impl Call {
             _ => None,
         };
         let script = if old.is_some() { &SCRIPTS.pass } else { &SCRIPTS.acquire };
-        let tokens = 1 + usize::from(old.is_some());
-        let mut call = Self::new(script, 3, 8, room(key, 2) + TOKEN * tokens);
+        let mut call = Self::new(script, 3);
         call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]);
         call.arg(token.as_str()).arg(milliseconds(*expire));
         let listed = matches!(kind, RequestKind::Again | RequestKind::Claim) || !rights.reads;
@@ -168,7 +155,7 @@ impl Call {
                 call.arg(old.token.as_str()).arg(claim(old)).uncounted(rights);
             }
             None if listed => {
-                call.arg(if matches!(kind, RequestKind::Claim) { 2 } else { 1 });
+                call.arg(1);
             }
             None => {}
         }
@@ -182,9 +169,7 @@ impl Call {
         fence_lifetime: Duration,
     ) -> Self {
         let keys = requests.iter().map(|request| &request.key);
-        let text = keys.clone().map(|key| room(key, 2) + TOKEN).sum();
-        let mut call =
-            Self::new(&SCRIPTS.acquire_batch, 3 * requests.len(), requests.len() + 4, text);
+        let mut call = Self::new(&SCRIPTS.acquire_batch, 3 * requests.len());
         call.may_fail_in_part = true;
         call.locks(keys.clone()).record_names(keys.clone().map(LockKey::fence_key));
         call.record_names(keys.map(LockKey::waiting_key));
@@ -206,8 +191,7 @@ impl Call {
     /// Requests for several locks, which differ in their keys alone.
     pub(crate) fn acquire_all(requests: &[&AcquireRequest], fence_lifetime: Duration) -> Self {
         let keys = requests.iter().map(|request| &request.key);
-        let text = keys.clone().map(|key| room(key, 1)).sum::<usize>() + TOKEN;
-        let mut call = Self::new(&SCRIPTS.acquire_all, 2 * requests.len(), 4, text);
+        let mut call = Self::new(&SCRIPTS.acquire_all, 2 * requests.len());
         call.may_fail_in_part = true;
         call.locks(keys.clone()).record_names(keys.map(LockKey::fence_key));
         if let Some(first) = requests.first() {
@@ -229,16 +213,14 @@ impl Call {
 
     /// Takes the lock if it is free.
     fn set(key: &LockKey, token: &OwnerToken, expire: Duration) -> Self {
-        let command = Cmd::with_capacity(6, OVERHEAD + key.as_str().len() + TOKEN);
-        let mut call = Self::plain(command);
+        let mut call = Self::plain(Cmd::with_capacity(CAPACITY.0, CAPACITY.1));
         call.arg("SET").arg(key.as_str()).arg(token.as_str());
         call.arg("NX").arg("PX").arg(milliseconds(expire));
         call
     }
 
     pub(crate) fn extend(leases: &[Extension]) -> Self {
-        let text = leases.iter().map(|lease| room(&lease.key, 0) + TOKEN + 16).sum();
-        let mut call = Self::new(&SCRIPTS.extend, leases.len(), 2 * leases.len(), text);
+        let mut call = Self::new(&SCRIPTS.extend, leases.len());
         for lease in leases {
             call.arg(lease.key.as_str());
         }
@@ -256,7 +238,7 @@ impl Call {
             (None, Some(_)) => &SCRIPTS.unkeep,
             (None, None) => &SCRIPTS.release,
         };
-        let mut call = Self::new(script, 2, 3, room(key, 1) + TOKEN);
+        let mut call = Self::new(script, 2);
         call.lists = 1;
         call.arg(key.as_str()).record_names([key.waiting_key()]);
         call.arg(request.token.as_str());
@@ -276,9 +258,7 @@ impl Call {
     /// Releases the locks whose records are unmarked. That needs no waiting list, whose names would double the keys.
     pub(crate) fn release_unmarked(requests: &[(&LockKey, &ReleaseRequest)]) -> Self {
         let tokens = distinct_tokens(requests);
-        let text =
-            requests.iter().map(|(key, _)| room(key, 0)).sum::<usize>() + TOKEN * tokens.len();
-        let mut call = Self::new(&SCRIPTS.release_unmarked, requests.len(), tokens.len(), text);
+        let mut call = Self::new(&SCRIPTS.release_unmarked, requests.len());
         call.locks(requests.iter().map(|(key, _)| *key));
         for (_, request) in tokens {
             call.arg(request.token.as_str());
@@ -307,8 +287,7 @@ impl Call {
     pub(crate) fn release_all(requests: &[(&LockKey, &ReleaseRequest)], rights: Rights) -> Self {
         let tokens = distinct_tokens(requests).len();
         let keys = requests.iter().map(|(key, _)| *key);
-        let text = keys.clone().map(|key| room(key, 1)).sum::<usize>() + TOKEN * tokens;
-        let mut call = Self::new(&SCRIPTS.release_all, 2 * requests.len(), 2 + tokens, text);
+        let mut call = Self::new(&SCRIPTS.release_all, 2 * requests.len());
         (call.weight, call.lists) = (requests.len(), requests.len());
         call.locks(keys.clone()).record_names(keys.map(LockKey::waiting_key));
         call.arg(requests.iter().map(|(_, request)| claim(request)).min().unwrap_or_default());
@@ -321,20 +300,20 @@ impl Call {
 
     pub(crate) fn adopt(adoption: &Adoption, fence_lifetime: Duration) -> Self {
         let Adoption { key, ticket, token, expire } = adoption;
-        let mut call = Self::new(&SCRIPTS.adopt, 3, 4, room(key, 2) + 2 * TOKEN);
+        let mut call = Self::new(&SCRIPTS.adopt, 3);
         call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]);
         call.arg(token.as_str()).arg(milliseconds(*expire)).arg(&**ticket);
         call.with_fence_lifetime(fence_lifetime)
     }
 
     pub(crate) fn find(key: &LockKey) -> Self {
-        let mut call = Self::new(&SCRIPTS.find, 1, 0, room(key, 0));
+        let mut call = Self::new(&SCRIPTS.find, 1);
         call.arg(key.as_str());
         call
     }
 
     pub(crate) fn force(key: &LockKey, token: &[u8], fence_lifetime: Duration) -> Self {
-        let mut call = Self::new(&SCRIPTS.force, 3, 2, room(key, 2) + token.len());
+        let mut call = Self::new(&SCRIPTS.force, 3);
         call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]).arg(token);
         call.with_fence_lifetime(fence_lifetime)
     }
@@ -346,7 +325,7 @@ impl Call {
         text: &str,
         expires_by: Duration,
     ) -> Self {
-        let mut call = Self::new(&SCRIPTS.record, 2, 3, room(&name.key, 1) + TOKEN + text.len());
+        let mut call = Self::new(&SCRIPTS.record, 2);
         call.arg(name.key.as_str()).arg(name.in_redis());
         call.arg(token.as_str()).arg(milliseconds(expires_by)).arg(text);
         call.of_value(text.len())
@@ -355,7 +334,7 @@ impl Call {
     /// Reads a single flight's value. Unless its `size` is known, a large value is not returned, and the reply is its size.
     #[cfg(feature = "serde")]
     pub(crate) fn recorded(name: &ValueName, size: Option<usize>) -> Self {
-        let mut call = Self::new(&SCRIPTS.recorded, 1, 1, room(&name.key, 1));
+        let mut call = Self::new(&SCRIPTS.recorded, 1);
         call.arg(name.in_redis()).arg(size.is_none().then_some(SMALL_VALUE));
         call.of_value(size.unwrap_or(SMALL_VALUE / 4))
     }
@@ -392,11 +371,6 @@ fn distinct_tokens<'a, K>(
 /// What the scripts do if the lock is taken: 0 nothing, 1 list the token, 2 only bar new shares.
 fn wait_mode(request: &AcquireRequest, joins: bool) -> u8 {
     if joins { 1 } else { 2 * u8::from(request.wait) }
-}
-
-/// Estimates the bytes for a key and the names of `beside` companion records.
-fn room(key: &LockKey, beside: usize) -> usize {
-    (1 + 2 * beside) * key.as_str().len() + beside * SUFFIX
 }
 
 /// Rounds up: a lease is never shorter on the server than its holder believes.

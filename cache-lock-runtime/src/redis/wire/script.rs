@@ -43,8 +43,8 @@ impl Scripts {
     fn new() -> Self {
         Self {
             acquire: script!(
-                "fence", "free", "claim", "drop", "notify", "waiting", "mark", "shares", "bar",
-                "busy", "request", "acquire"
+                "fence", "drop", "notify", "waiting", "mark", "shares", "bar", "busy", "request",
+                "acquire"
             ),
             acquire_all: script!("drop", "fence", "acquire_all"),
             acquire_batch: script!(
@@ -66,7 +66,7 @@ impl Scripts {
             ),
             extend: script!("shares", "extend"),
             release: script!(
-                "unmarked", "drop", "notify", "grant", "shares", "bar", "admit", "leave", "release"
+                "drop", "notify", "grant", "shares", "bar", "admit", "leave", "release"
             ),
             release_all: script!(
                 "drop",

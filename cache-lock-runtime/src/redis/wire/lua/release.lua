@@ -10,7 +10,11 @@
 --
 -- Returns RELEASED, GRANT_DENIED or NOT_HELD. The first command is one that a server out of memory does not refuse.
 
--- `record` was read by unmarked.lua, which precedes this part.
+local record = redis.pcall('GET', KEYS[1])
+-- An unmarked record has no known waiters.
+if record == ARGV[1] and redis.pcall('DEL', KEYS[1]) == 1 then
+  return RELEASED
+end
 if type(record) == 'table' and not record.err:find('WRONGTYPE', 1, true) then
   return record
 end
