@@ -109,13 +109,13 @@ impl RedisStore {
         (handles.collect(), error)
     }
 
-    /// Returns each sentinel's address, and its reply to `SENTINEL <question> <service>`.
-    pub(crate) async fn ask_sentinels(
+    /// Returns each sentinel's address, and its reply to `SENTINEL <command> <service>`.
+    pub(crate) async fn query_sentinels(
         &self,
-        question: &str,
+        command: &str,
     ) -> Vec<(String, Result<Value, BackendError>)> {
         match &self.sentinels {
-            Some(sentinels) => sentinels.ask_each(question, &self.driver).await,
+            Some(sentinels) => sentinels.query_each(command, &self.driver).await,
             None => Vec::new(),
         }
     }

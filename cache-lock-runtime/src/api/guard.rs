@@ -440,8 +440,8 @@ impl UnfencedGuard {
                 return (None, in_time);
             }
             Ending::Released(released) => released,
-            Ending::Over if in_time => ReleaseOutcome::Released,
-            Ending::Over => ReleaseOutcome::AlreadyExpired,
+            Ending::Done if in_time => ReleaseOutcome::Released,
+            Ending::Done => ReleaseOutcome::AlreadyExpired,
         };
         self.state = GuardState::Done;
         let held = now - self.acquired.lease.acquired();

@@ -1,7 +1,7 @@
 //! The flights of a manager: the caller that computes, the callers that wait, and the outcome.
 //!
 //! The lead is never handed to a particular waiter. When it becomes free, one waiter is woken, and the first caller that is
-//! polled takes it. If it is still free after [`PATIENCE`], all waiters are woken, since the first may never be polled.
+//! polled takes it. If it is still free after [`LEAD_TIMEOUT`], all waiters are woken, since the first may never be polled.
 
 use std::{
     any::{Any, TypeId},
@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// How long the lead may stay free before all waiters are woken.
-const PATIENCE: Duration = Duration::from_millis(100);
+const LEAD_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Identifies a flight. Callers with another value type, or without a lock, have separate flights.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -341,11 +341,11 @@ impl Leadership {
     }
 
     /// Wakes all waiters if no caller takes the lead. Returns after that, or once the lead has stayed taken for
-    /// [`PATIENCE`]: a waiter only sleeps while the lead is taken, and a lead that becomes free gets a new guard.
+    /// [`LEAD_TIMEOUT`]: a waiter only sleeps while the lead is taken, and a lead that becomes free gets a new guard.
     async fn guard(&self, timers: &Driver) {
         loop {
             let freed = self.freed.load(Ordering::SeqCst);
-            timers.sleep_until(Instant::now() + PATIENCE).await;
+            timers.sleep_until(Instant::now() + LEAD_TIMEOUT).await;
             if self.freed.load(Ordering::SeqCst) != freed {
                 continue;
             }

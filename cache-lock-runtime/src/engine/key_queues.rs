@@ -88,7 +88,7 @@ pub(crate) struct Acquired {
 #[derive(Debug)]
 pub(crate) enum Ending {
     /// Nothing: the lock was handed over, passed for the next caller, or already lost.
-    Over,
+    Done,
     /// The lock has to be released on the server.
     Release(ReleaseRequest),
     /// The in-memory store has already released the lock.
@@ -170,7 +170,7 @@ impl KeyQueues {
                 let is_releasing = machine.queue.is_releasing();
                 if is_releasing { machine.effects.release.take() } else { None }
             });
-            let Some(request) = request else { return Ending::Over };
+            let Some(request) = request else { return Ending::Done };
             match self.store.local().map(|store| store.release_now(&lease.key, &request)) {
                 Some(outcome) => {
                     machine.on_released(&request.token);

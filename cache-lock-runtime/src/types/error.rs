@@ -316,7 +316,7 @@ mod tests {
         let backend = |kind| LockError::Backend {
             key: key.clone(),
             waited,
-            source: Arc::new(BackendError::new(kind, "no answer")),
+            source: Arc::new(BackendError::new(kind, "no response")),
         };
         assert!(backend(BackendErrorKind::Timeout).is_retryable());
         assert!(!backend(BackendErrorKind::Denied).is_retryable());

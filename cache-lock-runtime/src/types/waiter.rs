@@ -151,6 +151,6 @@ impl Waiter {
 
 impl fmt::Debug for Waiter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Waiter").field("patience", &self.wait_deadline).finish_non_exhaustive()
+        f.debug_struct("Waiter").field("wait_deadline", &self.wait_deadline).finish_non_exhaustive()
     }
 }

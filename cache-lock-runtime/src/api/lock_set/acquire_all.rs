@@ -122,10 +122,10 @@ async fn acquire_free(
 ) -> Result<(), LockError> {
     let _running = manager.driver.running();
     // These waiters time out at once: each gets its lock or a refusal with the response.
-    let asked = Instant::now();
-    let reply_by = end.max(asked + manager.attempt(settings.expire));
-    let waiter = || Waiter::new(settings, asked, reply_by);
-    let mut waits = manager.queues.acquire_all(keys, asked, waiter);
+    let requested_at = Instant::now();
+    let reply_by = end.max(requested_at + manager.attempt(settings.expire));
+    let waiter = || Waiter::new(settings, requested_at, reply_by);
+    let mut waits = manager.queues.acquire_all(keys, requested_at, waiter);
     let mut now = Instant::now();
     for (wait, key) in waits.iter_mut().zip(keys) {
         let mut outcome = wait.at_once().map(Ok);

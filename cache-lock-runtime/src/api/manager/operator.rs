@@ -104,7 +104,7 @@ impl LockManager {
         key: &LockKey,
         token: &[u8],
     ) -> Result<Option<FencingToken>, LockError> {
-        let forced = self.core.store.force_release(key, token, self.answer_by()).await;
+        let forced = self.core.store.force_release(key, token, self.reply_deadline()).await;
         forced.map_err(|error| self.unanswered(key, error))
     }
 
@@ -117,7 +117,7 @@ impl LockManager {
         if let Err(error) = self.core.start() {
             return Some(Err(error));
         }
-        Some(store.command(command, self.answer_by()).await)
+        Some(store.command(command, self.reply_deadline()).await)
     }
 
     /// The only server, or all nodes of a cluster, for the `cache-lock` command. If the nodes are not known, returns the URL's
@@ -126,7 +126,7 @@ impl LockManager {
     #[doc(hidden)]
     pub async fn servers(&self) -> (Vec<crate::redis::ServerHandle>, Option<BackendError>) {
         match (&self.core.redis, self.core.start()) {
-            (Some(store), Ok(())) => store.servers(self.answer_by()).await,
+            (Some(store), Ok(())) => store.servers(self.reply_deadline()).await,
             (_, started) => (Vec::new(), started.err()),
         }
     }
@@ -139,7 +139,7 @@ impl LockManager {
         question: &str,
     ) -> Vec<(String, Result<redis::Value, BackendError>)> {
         let Some(store) = &self.core.redis else { return Vec::new() };
-        store.ask_sentinels(question).await
+        store.query_sentinels(question).await
     }
 
     /// Whether the server's pushes reach this manager. Without them, its waiters poll.
@@ -151,7 +151,7 @@ impl LockManager {
     pub async fn receives_pushes(&self) -> Result<bool, BackendError> {
         let Some(store) = &self.core.redis else { return Ok(false) };
         self.core.start()?;
-        store.receives_pushes(self.answer_by()).await
+        store.receives_pushes(self.reply_deadline()).await
     }
 
     /// The address of the server or the sentinels, without a password.
@@ -170,12 +170,12 @@ impl LockManager {
             return Err(LockError::InvalidKey { key: key.clone(), problem });
         }
         self.core.start().map_err(|error| self.unanswered(key, error))?;
-        let found = self.core.store.find(key, self.answer_by()).await;
+        let found = self.core.store.find(key, self.reply_deadline()).await;
         // A record without holders only reserves the lock for a writer.
         Ok(found.map_err(|error| self.unanswered(key, error))?.filter(|found| found.count > 0))
     }
 
-    fn answer_by(&self) -> Instant {
+    fn reply_deadline(&self) -> Instant {
         Instant::now() + self.core.attempt_timeout
     }
 

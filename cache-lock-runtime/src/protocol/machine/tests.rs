@@ -171,8 +171,8 @@ fn a_waiter_that_comes_later_is_not_told_an_old_refusal() {
 
     let second = waiter(Duration::ZERO);
     key.at(due, |machine| machine.join(&second));
-    let told = key.at(due, |machine| machine.give_up(&second));
-    assert!(told.is_none(), "it waits for the answer: {told:?}");
+    let refusal = key.at(due, |machine| machine.give_up(&second));
+    assert!(refusal.is_none(), "it waits for the response: {refusal:?}");
 }
 
 /// Callers on no list need a moment in which the lock is free.
@@ -249,7 +249,7 @@ fn waiters_that_leave_keep_the_order_of_the_others() {
     let staying = waiters.iter().enumerate().filter(|(at, _)| !gone(*at));
     let expected: Vec<_> = staying.map(|(_, waiter)| waiter.wait_deadline).collect();
     assert_eq!(left, expected);
-    assert!(!queue.can_wait(Instant::from_nanos(0)), "none is left by patience either");
+    assert!(!queue.can_wait(Instant::from_nanos(0)), "no deadline is left either");
 }
 
 /// Has a section of a caller begin and end that wants its lease retained.
@@ -421,8 +421,8 @@ fn caller_that_does_not_wait_is_told_that_the_lock_is_taken() {
     let due = key.due();
     key.at(due, |machine| machine.on_timer());
     assert!(key.at(due, |machine| machine.give_up(&once)).is_none());
-    let told = key.at(once.response_deadline, |machine| machine.give_up(&once));
-    assert!(matches!(told, Some(Refusal::Busy { .. })), "{told:?}");
+    let refusal = key.at(once.response_deadline, |machine| machine.give_up(&once));
+    assert!(matches!(refusal, Some(Refusal::Busy { .. })), "{refusal:?}");
 }
 
 /// The next waiter needs another lease, and cancels while its request is still queued.

@@ -74,11 +74,11 @@ impl fmt::Debug for Credentials {
 }
 
 type Given = Result<Credentials, Box<dyn Error + Send + Sync>>;
-type Giving = Pin<Box<dyn Future<Output = Given> + Send>>;
+type CredentialsFuture = Pin<Box<dyn Future<Output = Given> + Send>>;
 
 #[derive(Clone)]
 pub(crate) struct CredentialsProvider {
-    give: Arc<dyn Fn() -> Giving + Send + Sync>,
+    provide: Arc<dyn Fn() -> CredentialsFuture + Send + Sync>,
 }
 
 impl CredentialsProvider {
@@ -87,21 +87,21 @@ impl CredentialsProvider {
         F: Future<Output = Result<Credentials, E>> + Send + 'static,
         E: Into<Box<dyn Error + Send + Sync>>,
     {
-        let give = move || -> Giving {
+        let provide = move || -> CredentialsFuture {
             let giving = provider();
             Box::pin(async move { giving.await.map_err(Into::into) })
         };
-        Self { give: Arc::new(give) }
+        Self { provide: Arc::new(provide) }
     }
 
     /// Calls the provider in a task on the current runtime.
     ///
     /// # Cancel safety
     /// The provider is cancelled.
-    pub(super) async fn ask(&self) -> Result<Credentials, BackendError> {
-        let (mut asked, give) = (JoinSet::new(), Arc::clone(&self.give));
-        asked.spawn(async move { give().await });
-        match asked.join_next().await {
+    pub(super) async fn fetch(&self) -> Result<Credentials, BackendError> {
+        let (mut task, provide) = (JoinSet::new(), Arc::clone(&self.provide));
+        task.spawn(async move { provide().await });
+        match task.join_next().await {
             Some(Ok(given)) => given.map_err(|error| failed(&error.to_string())),
             _ => Err(failed("it panicked")),
         }

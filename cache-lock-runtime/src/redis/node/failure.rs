@@ -99,7 +99,7 @@ impl From<RedisError> for Failure {
         if is_over(&error) {
             return Self::Closed(describe(error));
         }
-        let (code, detail) = said(&error);
+        let (code, detail) = code_and_detail(&error);
         if !comes_first(&code, &detail) {
             let message =
                 format!("the response does not show whether the request was executed: {error}");
@@ -161,7 +161,7 @@ pub(crate) const NO_ADDRESS: &str = "the cluster announces no address for the sl
 
 /// The server has refused a script whose keys are in several slots.
 pub(super) fn is_cross_slot(error: &RedisError) -> bool {
-    said(error).0 == "CROSSSLOT"
+    code_and_detail(error).0 == "CROSSSLOT"
 }
 
 /// The server has no command of this name.
@@ -169,7 +169,7 @@ pub(crate) fn is_unknown_command(error: &RedisError) -> bool {
     error.code() == Some("ERR")
         && error
             .detail()
-            .is_some_and(|said| said.to_ascii_lowercase().starts_with("unknown command"))
+            .is_some_and(|text| text.to_ascii_lowercase().starts_with("unknown command"))
 }
 
 /// Whether an unhandled error of a command aborted the script, which then has undone nothing.
@@ -183,7 +183,7 @@ const RAISED_BEFORE_7: &str = "Error running script (call to ";
 /// Returns the code and message of an error. Before version 7, the server prepends the script location to an error that is raised
 /// before a script's command runs: `@user_script: 50: -READONLY ..`, or
 /// `ERR Error running script (call to f_..): @user_script:50: ..` if the error aborts the script.
-fn said(error: &RedisError) -> (String, String) {
+fn code_and_detail(error: &RedisError) -> (String, String) {
     let code = error.code().unwrap_or_default();
     let detail = error.detail().unwrap_or_default();
     if is_down_in_script(detail) {
@@ -228,7 +228,7 @@ fn is_code(word: &str) -> bool {
 
 /// Explains an error of redis-rs. That error becomes the source if its message adds anything.
 pub(crate) fn describe(error: RedisError) -> BackendError {
-    let (_, detail) = said(&error);
+    let (_, detail) = code_and_detail(&error);
     let described = explain(&error);
     let is_quoted = !detail.is_empty() && described.to_string().contains(&detail);
     if is_quoted || detail.contains(ARGUMENTS) {
@@ -246,9 +246,9 @@ fn explain(error: &RedisError) -> BackendError {
         let message = format!("the TLS connection to the server failed: {refusal}");
         return BackendError::new(Configuration, message);
     }
-    let (code, detail) = said(error);
+    let (code, detail) = code_and_detail(error);
     let detail = detail.split(ARGUMENTS).next().unwrap_or_default();
-    let said = |what: &str| {
+    let explain = |what: &str| {
         if detail.is_empty() { what.to_owned() } else { format!("{what} ({detail})") }
     };
     let (kind, message) = match (error.kind(), &*code) {
@@ -257,7 +257,7 @@ fn explain(error: &RedisError) -> BackendError {
             (ReadOnly, "the server is a replica and does not accept writes".to_owned())
         }
         (_, "NOREPLICAS" | "BUSY" | "MASTERDOWN" | "TRYAGAIN" | "CLUSTERDOWN" | "MISCONF") => {
-            (Unavailable, said("the server temporarily does not accept writes"))
+            (Unavailable, explain("the server temporarily does not accept writes"))
         }
         _ if detail.starts_with("max number of clients reached") => {
             (Unavailable, "the server has reached its connection limit".to_owned())
@@ -265,22 +265,22 @@ fn explain(error: &RedisError) -> BackendError {
         (_, "MOVED" | "ASK") if detail.contains(" ?:") => (Unavailable, NO_ADDRESS.to_owned()),
         (_, "MOVED" | "ASK") => (
             Unavailable,
-            said(
+            explain(
                 "the cluster redirects the request to no usable node; while slots migrate, the user needs the ACL rule `+asking`",
             ),
         ),
         // The next request names one lock.
         (_, "CROSSSLOT") => {
-            (Unavailable, said("the server rejected a script whose keys are in several slots"))
+            (Unavailable, explain("the server rejected a script whose keys are in several slots"))
         }
-        (_, "OOM") => (OutOfMemory, said("the server is out of memory")),
+        (_, "OOM") => (OutOfMemory, explain("the server is out of memory")),
         (_, "WRONGTYPE") => (
             ForeignRecord,
             "the value of this key, or of its fence key, is not a lock; something else uses the \
              same name"
                 .to_owned(),
         ),
-        (_, "WRONGPASS" | "NOPERM") => (Denied, said("the server does not allow it")),
+        (_, "WRONGPASS" | "NOPERM") => (Denied, explain("the server does not allow it")),
         (_, "NOAUTH") => (Denied, NO_PASSWORD.to_owned()),
         // Our scripts prepend this code to the server's error for TIME.
         (_, "NOTIME") => {
@@ -291,13 +291,13 @@ fn explain(error: &RedisError) -> BackendError {
             .iter()
             .any(|words| detail.starts_with(words)) =>
         {
-            (Denied, said("the server does not let scripts run a command that locks need"))
+            (Denied, explain("the server does not let scripts run a command that locks need"))
         }
         // An ACL denial in a script has no code of its own, and its wording changed in version 7.2.
         _ if detail.starts_with("The user executing the script can't")
             || detail.starts_with("ACL failure in script") =>
         {
-            (Denied, said("the server does not allow it"))
+            (Denied, explain("the server does not allow it"))
         }
         (ErrorKind::Io, _) => (Unreachable, format!("the server is unreachable: {error}")),
         (ErrorKind::Parse, _) => (Configuration, "this endpoint is not a Redis server".to_owned()),
@@ -307,7 +307,7 @@ fn explain(error: &RedisError) -> BackendError {
             } else {
                 ""
             };
-            (Server, said("the server does not support a command that locks need") + hint)
+            (Server, explain("the server does not support a command that locks need") + hint)
         }
         _ => (Server, error.to_string()),
     };
@@ -326,17 +326,17 @@ mod tests {
     use super::*;
     use crate::types::error::{LockError, says_nothing_twice};
 
-    fn failure(said: &str) -> Failure {
-        let answer = redis::parse_redis_value(format!("-{said}\r\n").as_bytes());
-        let error = answer.and_then(Value::extract_error).expect_err("it is an error");
+    fn failure(text: &str) -> Failure {
+        let reply = redis::parse_redis_value(format!("-{text}\r\n").as_bytes());
+        let error = reply.and_then(Value::extract_error).expect_err("it is an error");
         Failure::from(error)
     }
 
     /// Returns the kind of an error that must count as a refusal before execution.
-    fn refused(said: &str) -> BackendErrorKind {
-        match failure(said) {
+    fn refused(text: &str) -> BackendErrorKind {
+        match failure(text) {
             Failure::Refused(error) => error.kind(),
-            other => panic!("{said}: {other:?}"),
+            other => panic!("{text}: {other:?}"),
         }
     }
 
@@ -345,7 +345,7 @@ mod tests {
         use BackendErrorKind::{
             Denied, ForeignRecord, Loading, OutOfMemory, ReadOnly, Server, Unavailable,
         };
-        for (said, kind) in [
+        for (text, kind) in [
             ("NOAUTH Authentication required.", Denied),
             ("WRONGPASS invalid username-password pair or user is disabled.", Denied),
             ("NOPERM this user has no permissions to run the 'evalsha' command", Denied),
@@ -368,18 +368,18 @@ mod tests {
             ("NOTIME ERR This Redis command is not allowed from script", Denied),
             ("NOTIME TIME is switched off here", Denied),
         ] {
-            assert_eq!(refused(said), kind, "{said}");
+            assert_eq!(refused(text), kind, "{text}");
         }
-        for said in [
+        for text in [
             "ERR Connection timed out",
             "ERR upstream failure",
             "upstream failure",
             "no upstream host",
             "ERR",
         ] {
-            let failure = failure(said);
-            assert!(matches!(failure, Failure::Unknown(_)), "{said}: {failure:?}");
-            assert!(failure.into_error().is_transient(), "{said}");
+            let failure = failure(text);
+            assert!(matches!(failure, Failure::Unknown(_)), "{text}: {failure:?}");
+            assert!(failure.into_error().is_transient(), "{text}");
         }
     }
 
@@ -396,30 +396,30 @@ mod tests {
     fn the_place_in_a_script_is_left_out() {
         use BackendErrorKind::{Denied, OutOfMemory, ReadOnly};
         let denied = "The user executing the script can't run this command or subcommand";
-        for (said, kind) in [
+        for (text, kind) in [
             ("-READONLY You can't write against a read only replica.", ReadOnly),
             ("-OOM command not allowed when used memory > 'maxmemory'.", OutOfMemory),
             (denied, Denied),
         ] {
             for place in ["@user_script: 50: ", "@user_script:50: ", "@user_script: "] {
-                assert_eq!(refused(&format!("{place}{said}")), kind, "{place}{said}");
+                assert_eq!(refused(&format!("{place}{text}")), kind, "{place}{text}");
             }
             let raised = "ERR Error running script (call to f_0123): ";
             for place in ["@user_script:50: @user_script: 50: ", "@user_script:50: "] {
-                let failure = failure(&format!("{raised}{place}{said}"));
-                assert!(matches!(failure, Failure::Aborted(_)), "{said}: {failure:?}");
-                assert_eq!(failure.into_error().kind(), kind, "{said}");
+                let failure = failure(&format!("{raised}{place}{text}"));
+                assert!(matches!(failure, Failure::Aborted(_)), "{text}: {failure:?}");
+                assert_eq!(failure.into_error().kind(), kind, "{text}");
             }
         }
     }
 
     #[test]
     fn scripts_without_time_say_what_to_do() {
-        for said in [
+        for text in [
             "ERR This Redis command is not allowed from script",
             "@user_script: 50: This Redis command is not allowed from script",
         ] {
-            let error = failure(&format!("NOTIME {said}")).into_error().to_string();
+            let error = failure(&format!("NOTIME {text}")).into_error().to_string();
             assert!(error.ends_with("(This Redis command is not allowed from script)"), "{error}");
             assert!(error.contains(NO_TIME), "{error}");
         }
@@ -427,9 +427,9 @@ mod tests {
 
     #[test]
     fn a_script_that_is_aborted_has_undone_nothing() {
-        let said = "NOPERM User app has no permissions to run the 'zrem' command \
+        let text = "NOPERM User app has no permissions to run the 'zrem' command \
                     script: 0123, on @user_script:30.";
-        let failure = failure(said);
+        let failure = failure(text);
         assert!(matches!(failure, Failure::Aborted(_)), "{failure:?}");
         assert_eq!(failure.into_error().kind(), BackendErrorKind::Denied);
     }
@@ -443,11 +443,11 @@ mod tests {
     /// The server echoes the arguments, and our scripts are long.
     #[test]
     fn no_script_is_shown() {
-        for said in [
+        for text in [
             "ERR unknown command 'EVAL', with args beginning with: 'local function drop()' '3'",
             "ERR unknown command `EVALSHA`, with args beginning with: `local function drop()`, `3`, ",
         ] {
-            let error = failure(said).into_error();
+            let error = failure(text).into_error();
             let shown = format!("{error} {error:?} {:?}", error.source());
             assert!(shown.contains("unknown command") && !shown.contains("local"), "{shown}");
         }
@@ -456,7 +456,7 @@ mod tests {
     #[test]
     fn no_text_of_a_chain_is_said_twice() {
         let io = |kind, words: &str| RedisError::from(std::io::Error::new(kind, words));
-        let answers = [
+        let replies = [
             "NOAUTH Authentication required.",
             "WRONGPASS invalid username-password pair or user is disabled.",
             "NOPERM this user has no permissions to run the 'evalsha' command",
@@ -471,7 +471,7 @@ mod tests {
             "ERR upstream failure",
             "LOADING",
         ];
-        let mut errors: Vec<_> = answers.map(|said| failure(said).into_error()).into();
+        let mut errors: Vec<_> = replies.map(|text| failure(text).into_error()).into();
         errors.push(describe(io(std::io::ErrorKind::ConnectionRefused, "Connection refused")));
         errors.push(describe(io(std::io::ErrorKind::BrokenPipe, "Broken pipe")));
         errors.push(describe((ErrorKind::AuthenticationFailed, "Password failed").into()));

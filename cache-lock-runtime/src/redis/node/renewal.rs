@@ -31,7 +31,7 @@ impl Renewal {
         while let Some((pause, provider)) = self.pause.zip(settings.credentials.as_ref()) {
             sleep(pause.max(SHORTEST_PAUSE)).await;
             self.last_pause = pause;
-            match timeout(settings.connect_timeout, provider.ask()).await {
+            match timeout(settings.connect_timeout, provider.fetch()).await {
                 Ok(Ok(credentials)) => {
                     self.pause = credentials.renewal();
                     return credentials;

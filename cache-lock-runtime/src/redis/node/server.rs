@@ -328,7 +328,7 @@ impl Server {
     async fn credentials(&self) -> Result<Option<Credentials>, BackendError> {
         let Some(provider) = &self.settings.credentials else { return Ok(None) };
         self.is_logging_in.store(true, Relaxed);
-        let credentials = provider.ask().await;
+        let credentials = provider.fetch().await;
         self.is_logging_in.store(false, Relaxed);
         credentials.map(Some)
     }

@@ -84,11 +84,11 @@ pub(super) fn check(
                 "a parameter requests TLS, but only the scheme enables it; write `{tls_scheme}://` and remove the parameter"
             ));
         }
-        let asked = value.trim().parse::<i64>().ok();
-        let is_other = !value.is_empty() && asked != Some(info.redis_settings().db());
+        let requested = value.trim().parse::<i64>().ok();
+        let is_other = !value.is_empty() && requested != Some(info.redis_settings().db());
         if DATABASE.contains(&&*name) && is_other && !builder_selects_database {
             // Anything but a number may be a part of a password.
-            let number = asked.map_or_else(|| "N".to_owned(), |number| number.to_string());
+            let number = requested.map_or_else(|| "N".to_owned(), |number| number.to_string());
             let form = match info.addr() {
                 ConnectionAddr::Unix(_) => format!("`db={number}`"),
                 _ => format!("`/{number}` after the port"),

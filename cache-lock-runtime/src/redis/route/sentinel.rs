@@ -59,7 +59,7 @@ pub(crate) struct Sentinels {
     pub(super) template: Address,
     settings: RedisSettings,
     /// The state of each sentinel, in the order of `sentinels`.
-    heard: watch::Sender<Vec<Heard>>,
+    reports: watch::Sender<Vec<Report>>,
     begun: AtomicBool,
     /// Until when connection attempts wait for a majority. It counts from the first response that names a primary.
     majority_deadline: OnceLock<Instant>,
@@ -68,14 +68,14 @@ pub(crate) struct Sentinels {
 
 /// What is known about one sentinel.
 #[derive(Clone, Default)]
-struct Heard {
+struct Report {
     /// The primary that it reported last, and when.
     named: Option<(NamedPrimary, Instant)>,
     /// Why it is not responding now.
     failure: Option<BackendError>,
 }
 
-impl Heard {
+impl Report {
     /// The primary that the sentinel reported, if that report still counts.
     fn primary(&self) -> Option<&NamedPrimary> {
         let (named, at) = self.named.as_ref()?;
@@ -99,7 +99,7 @@ impl Sentinels {
     ) -> Self {
         Self {
             service,
-            heard: watch::Sender::new(vec![Heard::default(); sentinels.len()]),
+            reports: watch::Sender::new(vec![Report::default(); sentinels.len()]),
             sentinels,
             template,
             settings: RedisSettings { client_name: None, ..settings.clone() },
@@ -123,21 +123,21 @@ impl Sentinels {
             (0..self.sentinels.len())
                 .for_each(|number| drop(tokio::spawn(Arc::clone(self).follow(number))));
         }
-        let mut all = self.heard.subscribe();
+        let mut all = self.reports.subscribe();
         // The sender is a part of `self`, so the wait does not fail.
-        drop(all.wait_for(|heard| outcome(heard).is_some()).await);
-        let current = || outcome(&self.heard.borrow()).unwrap_or_else(|| Err(silent()));
+        drop(all.wait_for(|report| outcome(report).is_some()).await);
+        let current = || outcome(&self.reports.borrow()).unwrap_or_else(|| Err(silent()));
         current()?;
         let deadline = *self
             .majority_deadline
             .get_or_init(|| Instant::now() + self.settings.connect_timeout / 5);
-        let is_settled = |all: &Vec<Heard>| {
+        let is_settled = |all: &Vec<Report>| {
             has_majority(all)
-                || all.iter().all(|heard| heard.named.is_some() || heard.failure.is_some())
+                || all.iter().all(|report| report.named.is_some() || report.failure.is_some())
         };
         let _ = timeout(deadline - Instant::now(), async { drop(all.wait_for(is_settled).await) })
             .await;
-        if !has_majority(&self.heard.borrow())
+        if !has_majority(&self.reports.borrow())
             && !self.warned_of_minority.swap(true, Ordering::Relaxed)
         {
             log::warn!(
@@ -149,7 +149,7 @@ impl Sentinels {
     }
 
     /// Returns each sentinel's address, and its reply to a question about the service.
-    pub(crate) async fn ask_each(
+    pub(crate) async fn query_each(
         self: &Arc<Self>,
         question: &str,
         driver: &Driver,
@@ -190,7 +190,7 @@ impl Sentinels {
         let connected = connecting.await.map_err(|_| silent())?;
         let mut connection = connected.map_err(|error| of_sentinel(error, &self.service))?;
         loop {
-            let named = timeout(self.settings.attempt, self.ask(&mut connection)).await;
+            let named = timeout(self.settings.attempt, self.query(&mut connection)).await;
             self.note(number, Ok(named.map_err(|_| silent())??));
             if !mem::take(&mut connection.has_skipped_push)
                 && let Ok(Err(error)) = timeout(POLL, connection.next()).await
@@ -220,7 +220,7 @@ impl Sentinels {
     }
 
     /// The primary that a sentinel names.
-    async fn ask(&self, connection: &mut Connection) -> Result<NamedPrimary, BackendError> {
+    async fn query(&self, connection: &mut Connection) -> Result<NamedPrimary, BackendError> {
         let failed = |rule: &'static str| {
             move |error: RedisError| match error.code() {
                 Some("NOPERM") => {
@@ -240,23 +240,23 @@ impl Sentinels {
         let address = <(String, u16)>::from_redis_value(
             connection.reply().await.map_err(failed("get-master-addr-by-name"))?,
         );
-        let (host, port) = address.map_err(|_| unreadable_answer())?;
+        let (host, port) = address.map_err(|_| unreadable_reply())?;
         let epoch = fields.ok().and_then(|fields| fields.get("config-epoch")?.parse().ok());
         Ok(NamedPrimary { epoch: epoch.unwrap_or(0), address: self.template.at(host, port) })
     }
 
     fn note(&self, number: usize, said: Result<NamedPrimary, BackendError>) {
-        let primary = || outcome(&self.heard.borrow())?.ok();
+        let primary = || outcome(&self.reports.borrow())?.ok();
         let before = primary();
-        self.heard.send_modify(|all| {
+        self.reports.send_modify(|all| {
             // After an outage the other sentinels may be back as well, so they are waited for.
-            let is_first = said.is_ok() && all.iter().all(|heard| heard.named.is_none());
+            let is_first = said.is_ok() && all.iter().all(|report| report.named.is_none());
             if is_first && all[number].failure.is_some() {
-                all.fill(Heard::default());
+                all.fill(Report::default());
             }
             match said {
                 Ok(named) => {
-                    all[number] = Heard { named: Some((named, Instant::now())), failure: None }
+                    all[number] = Report { named: Some((named, Instant::now())), failure: None }
                 }
                 Err(failure) => all[number].failure = Some(failure),
             }
@@ -280,13 +280,13 @@ impl Failover for Arc<Sentinels> {
 
     fn moved<'a>(&'a self, from: &'a Address) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let mut all = self.heard.subscribe();
-            let _ = all.wait_for(|heard| names_another(heard, from)).await;
+            let mut all = self.reports.subscribe();
+            let _ = all.wait_for(|report| names_another(report, from)).await;
         })
     }
 
     fn has_moved(&self, from: &Address) -> bool {
-        names_another(&self.heard.borrow(), from)
+        names_another(&self.reports.borrow(), from)
     }
 
     /// In the middle of a failover, the server that the sentinels name may still be a replica.
@@ -307,22 +307,22 @@ impl Failover for Arc<Sentinels> {
     }
 
     fn note_unusable(&self) {
-        self.heard.send_if_modified(|all| forget_outvoted(all));
+        self.reports.send_if_modified(|all| forget_outvoted(all));
     }
 
     fn why_unknown(&self) -> Option<BackendError> {
-        outcome(&self.heard.borrow()).is_none().then(silent)
+        outcome(&self.reports.borrow()).is_none().then(silent)
     }
 }
 
 /// Chooses the primary from all reports. Returns an error if all sentinels have failed, and `None` if one may still report.
-fn outcome(all: &[Heard]) -> Option<Result<Address, BackendError>> {
+fn outcome(all: &[Report]) -> Option<Result<Address, BackendError>> {
     // If no sentinel is reachable, use the last report, however old: the primary may still be up.
-    let last = || latest(all.iter().filter_map(|heard| Some(&heard.named.as_ref()?.0)));
-    if let Some(named) = latest(all.iter().filter_map(Heard::primary)).or_else(last) {
+    let last = || latest(all.iter().filter_map(|report| Some(&report.named.as_ref()?.0)));
+    if let Some(named) = latest(all.iter().filter_map(Report::primary)).or_else(last) {
         return Some(Ok(named.address.clone()));
     }
-    let failures: Option<Vec<_>> = all.iter().map(|heard| heard.failure.as_ref()).collect();
+    let failures: Option<Vec<_>> = all.iter().map(|report| report.failure.as_ref()).collect();
     let failures = failures?;
     // A permanent failure is the most useful one to report.
     let telling = failures.iter().find(|error| !error.is_transient()).or(failures.first());
@@ -331,20 +331,22 @@ fn outcome(all: &[Heard]) -> Option<Result<Address, BackendError>> {
 
 /// Forgets the reports of unreachable sentinels, if most sentinels are live and agree on another primary. The live ones have a
 /// lower epoch after `SENTINEL REMOVE` and `MONITOR`. Returns whether anything was forgotten.
-fn forget_outvoted(all: &mut [Heard]) -> bool {
-    let live = || all.iter().filter(|heard| heard.failure.is_none()).filter_map(Heard::primary);
+fn forget_outvoted(all: &mut [Report]) -> bool {
+    let live = || all.iter().filter(|report| report.failure.is_none()).filter_map(Report::primary);
     let Some(of_live) = latest(live()).map(|named| named.address.clone()) else { return false };
     let votes = live().filter(|named| named.address.is_same(&of_live)).count();
     let is_outvoted = 2 * votes > all.len() && names_another(all, &of_live);
     if is_outvoted {
-        all.iter_mut().filter(|heard| heard.failure.is_some()).for_each(|heard| heard.named = None);
+        all.iter_mut()
+            .filter(|report| report.failure.is_some())
+            .for_each(|report| report.named = None);
     }
     is_outvoted
 }
 
 /// Whether most sentinels have named a primary, at any time.
-fn has_majority(all: &[Heard]) -> bool {
-    2 * all.iter().filter(|heard| heard.named.is_some()).count() > all.len()
+fn has_majority(all: &[Report]) -> bool {
+    2 * all.iter().filter(|report| report.named.is_some()).count() > all.len()
 }
 
 /// Returns the report with the highest epoch. The first one wins a tie, so that clients do not switch back and forth.
@@ -352,7 +354,7 @@ fn latest<'a>(named: impl Iterator<Item = &'a NamedPrimary>) -> Option<&'a Named
     named.reduce(|latest, next| if next.epoch > latest.epoch { next } else { latest })
 }
 
-fn names_another(all: &[Heard], from: &Address) -> bool {
+fn names_another(all: &[Report], from: &Address) -> bool {
     matches!(outcome(all), Some(Ok(primary)) if !primary.is_same(from))
 }
 
@@ -365,7 +367,7 @@ fn of_sentinel(error: RedisError, service: &str) -> BackendError {
         return BackendError::new(BackendErrorKind::Configuration, message);
     }
     if is_unknown_command(&error) {
-        return unreadable_answer();
+        return unreadable_reply();
     }
     if matches!(error.code(), Some("NOAUTH" | "WRONGPASS")) {
         let message = "authentication with the sentinels failed; add `&sentinelPassword=..` to the \
@@ -384,7 +386,7 @@ fn silent() -> BackendError {
     )
 }
 
-fn unreadable_answer() -> BackendError {
+fn unreadable_reply() -> BackendError {
     let message = "this endpoint is not a sentinel; use the sentinels' ports in the URL";
     BackendError::new(BackendErrorKind::Configuration, message)
 }
@@ -396,19 +398,19 @@ mod tests {
     use super::*;
 
     /// A sentinel that names the server at a port.
-    fn names(epoch: u64, port: u16) -> Heard {
+    fn names(epoch: u64, port: u16) -> Report {
         let info = ("127.0.0.1", port).into_connection_info().expect("an address");
         let address = Address::new(info, &RedisSettings::default()).expect("valid settings");
         let named = NamedPrimary { epoch, address };
-        Heard { named: Some((named, Instant::now())), failure: None }
+        Report { named: Some((named, Instant::now())), failure: None }
     }
 
-    fn gone(heard: Heard) -> Heard {
+    fn gone(report: Report) -> Report {
         let failure = BackendError::new(BackendErrorKind::Unreachable, "it is gone");
-        Heard { failure: Some(failure), ..heard }
+        Report { failure: Some(failure), ..report }
     }
 
-    fn port(all: &[Heard]) -> Option<u16> {
+    fn port(all: &[Report]) -> Option<u16> {
         let primary = outcome(all)?.expect("a sentinel names one");
         primary.name().rsplit_once(':')?.1.parse().ok()
     }
@@ -416,10 +418,10 @@ mod tests {
     #[test]
     fn latest_configuration_counts() {
         assert_eq!(port(&[names(3, 1), names(4, 2), names(3, 1)]), Some(2));
-        assert_eq!(port(&[Heard::default(), names(0, 1), gone(Heard::default())]), Some(1));
+        assert_eq!(port(&[Report::default(), names(0, 1), gone(Report::default())]), Some(1));
         // Sentinels that disagree within one epoch do not make clients switch back and forth.
         assert_eq!(port(&[names(1, 1), names(1, 2)]), Some(1));
-        let others = [Heard::default(), gone(Heard::default())];
+        let others = [Report::default(), gone(Report::default())];
         assert!(outcome(&others).is_none(), "one may still name it");
     }
 
@@ -436,10 +438,10 @@ mod tests {
     }
 
     #[test]
-    fn failure_that_does_not_pass_is_told() {
+    fn permanent_failure_is_reported() {
         let wrong = BackendError::new(BackendErrorKind::Configuration, "it has no such service");
-        let wrong = Heard { named: None, failure: Some(wrong) };
-        let outcome = outcome(&[gone(Heard::default()), wrong]);
+        let wrong = Report { named: None, failure: Some(wrong) };
+        let outcome = outcome(&[gone(Report::default()), wrong]);
         let error = outcome.expect("all have failed").err().expect("none names a primary");
         assert_eq!(error.kind(), BackendErrorKind::Configuration);
     }

@@ -231,7 +231,7 @@ pub(crate) mod tests {
             assert_eq!(
                 texts.len(),
                 if is_of_server { 2 } else { 1 },
-                "the root is told: {texts:?}"
+                "the root cause is shown: {texts:?}"
             );
         }
     }

@@ -67,7 +67,7 @@ fn the_name_is_drawn_anew_while_no_token_is_in_use() {
     let name = tokens.channel();
     let token = tokens.next();
     tokens.start_listening();
-    assert_eq!(tokens.channel(), name, "its holder is told by that name");
+    assert_eq!(tokens.channel(), name, "its holder is notified under that name");
     assert!(tokens.end_listening(|| true));
     drop(tokens.next());
     assert_eq!(tokens.channel(), name, "another token is in use");

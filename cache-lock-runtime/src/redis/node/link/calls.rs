@@ -92,7 +92,7 @@ impl Link {
             timeout,
             progress,
             exchange,
-            asked: Mutex::default(),
+            ask_target: Mutex::default(),
         });
         link.submit(Request::Call(Arc::clone(&pending)));
         Submitted(pending)
@@ -165,11 +165,11 @@ impl Link {
     ) -> Result<(Instant, Vec<Extended>), BackendError> {
         let Deadline { overdue, on_overdue, give_up } = deadline;
         let (call, mut retries) = (Call::extend(leases), Retries::default());
-        let (sent_at, value, asked) = loop {
+        let (sent_at, value, ask_target) = loop {
             let submitted = self.submit_until(&call, Priority::Urgent, overdue);
             let Exchange { reply, sent_at, .. } = self.wait_for(&submitted, overdue).await;
             match reply {
-                Ok(value) => break (sent_at, value, submitted.0.asked.lock().take()),
+                Ok(value) => break (sent_at, value, submitted.0.ask_target.lock().take()),
                 // A lease counts from the time that its request was sent, so a late reply is still valid.
                 Err(Failure::Overdue(error)) => {
                     on_overdue(&error);
@@ -178,7 +178,7 @@ impl Link {
                     break (
                         sent_at,
                         late.reply.map_err(Failure::into_error)?,
-                        submitted.0.asked.lock().take(),
+                        submitted.0.ask_target.lock().take(),
                     );
                 }
                 Err(failure) => {
@@ -191,16 +191,16 @@ impl Link {
         };
         let extended = read_extended(&value, leases.len()).ok_or_else(|| unexpected(&value))?;
         let give_up = give_up.min(Instant::now() + self.server.settings.attempt);
-        Ok((sent_at, self.confirm(leases, extended, asked, sent_at, give_up).await?))
+        Ok((sent_at, self.confirm(leases, extended, ask_target, sent_at, give_up).await?))
     }
 
-    /// Waits until enough replicas have the leases that the server has extended. `asked` is the node that did so after an
+    /// Waits until enough replicas have the leases that the server has extended. `ask_target` is the node that did so after an
     /// `ASK`.
     pub(super) async fn confirm(
         self: &Arc<Self>,
         leases: &[Extension],
         mut extended: Vec<Extended>,
-        asked: Option<Arc<Self>>,
+        ask_target: Option<Arc<Self>>,
         sent_at: Instant,
         give_up: Instant,
     ) -> Result<Vec<Extended>, BackendError> {
@@ -208,8 +208,8 @@ impl Link {
         if self.replicas.is_none() || !extended.iter().any(is_kept) {
             return Ok(extended);
         }
-        let is_asking = asked.is_some();
-        let link = asked.map_or_else(|| self.route(leases[0].key.as_str()), Cow::Owned);
+        let is_asking = ask_target.is_some();
+        let link = ask_target.map_or_else(|| self.route(leases[0].key.as_str()), Cow::Owned);
         let Some(replicas) = &link.replicas else { return Ok(extended) };
         let kept = leases.iter().zip(&extended).filter(|(_, extended)| is_kept(extended));
         let kept = kept.map(|(lease, _)| lease.clone()).collect();

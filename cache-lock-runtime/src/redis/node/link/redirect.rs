@@ -144,7 +144,7 @@ impl Link {
             }
             request => {
                 if let Request::Call(call) = &request {
-                    *call.asked.lock() = detour.is_asking.then(|| Arc::clone(&target));
+                    *call.ask_target.lock() = detour.is_asking.then(|| Arc::clone(&target));
                 }
                 request.requeue();
                 target.submit_queued(Queued::redirected(request, detour, &target.server));

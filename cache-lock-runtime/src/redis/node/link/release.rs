@@ -115,13 +115,13 @@ impl Link {
                 report(&error);
             }
             let mut outcomes =
-                link.release_until_answered(&ended, retries, report).await.into_iter().flatten();
+                link.release_with_retries(&ended, retries, report).await.into_iter().flatten();
             releases.iter().for_each(|release| release.complete(outcomes.next()));
         });
     }
 
     /// Returns `None` if the records have expired before the server replied.
-    pub(super) async fn release_until_answered(
+    pub(super) async fn release_with_retries(
         self: &Arc<Self>,
         ended: &[Ended],
         mut retries: Retries,

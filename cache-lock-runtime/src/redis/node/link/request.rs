@@ -82,7 +82,7 @@ pub(super) struct PendingCall {
     /// Receives [`Failure::Overdue`] first if the reply is late, and then the reply.
     pub(super) exchange: Slot<Exchange>,
     /// The node that the call went to after an `ASK`.
-    pub(super) asked: Mutex<Option<Arc<Link>>>,
+    pub(super) ask_target: Mutex<Option<Arc<Link>>>,
 }
 
 /// The outcome of a request.

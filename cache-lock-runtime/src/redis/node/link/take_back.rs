@@ -85,7 +85,7 @@ impl Link {
         let mut exchange = first.exchange().await;
         if matches!(exchange.reply, Err(Failure::Overdue(_))) {
             // The next connection may work, which helps if the request was executed already.
-            self.release_until_answered(&tokens, Retries::default(), |_| ()).await;
+            self.release_with_retries(&tokens, Retries::default(), |_| ()).await;
             exchange = self.driver.within(arrived, first.exchange()).await.unwrap_or(exchange);
         }
         let is_in_order = order == Order::Executed || order == Order::Behind(exchange.connection);
