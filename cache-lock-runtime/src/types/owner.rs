@@ -2,7 +2,7 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    fmt,
+    fmt::{self, Write as _},
     hash::{BuildHasher, RandomState},
     process,
     sync::{
@@ -215,14 +215,9 @@ impl TokenSource {
         // The serial number makes the token unique in this manager, and the random part among all managers.
         let random = identity.fresh(&entropy, serial);
         let mut text = String::with_capacity(prefix.len() + identity.manager.len() + 36);
-        for part in [prefix, ":", &identity.manager, ":"] {
-            text.push_str(part);
-        }
-        push_hexadecimal(&mut text, random, 16);
-        push_hexadecimal(&mut text, serial, 1);
+        let _ = write!(text, "{prefix}:{}:{random:016x}{serial:x}", identity.manager);
         if let Some(limit) = lane.limit() {
-            text.push(SHARE);
-            text.push_str(&limit.to_string());
+            let _ = write!(text, "{SHARE}{limit}");
         } else if retention == Retention::Allowed {
             text.push_str(RETAINABLE);
         }
@@ -313,15 +308,6 @@ impl Drop for Listening {
     fn drop(&mut self) {
         self.0.issued.lock().listeners -= 1;
     }
-}
-
-/// Appends `number` in hexadecimal, with at least `min_digits` digits. `write!` would cost each token several times
-/// as much.
-fn push_hexadecimal(text: &mut String, number: u64, min_digits: usize) {
-    let digit = |place| b"0123456789abcdef"[(number >> (60 - 4 * place)) as usize % 16];
-    let digits: [u8; 16] = std::array::from_fn(digit);
-    let zeros = (number.leading_zeros() as usize / 4).min(digits.len() - min_digits);
-    text.push_str(str::from_utf8(&digits[zeros..]).unwrap_or_default());
 }
 
 /// The value of a lock's record, which each extension and release must present. The locks of one request share a token.

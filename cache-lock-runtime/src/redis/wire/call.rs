@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use redis::{Cmd, RedisWrite, ToRedisArgs};
 
-use super::script::{LuaScript, SCRIPTS};
+use super::script::{self, LuaScript};
 #[cfg(feature = "serde")]
 use crate::store::values::ValueName;
 use crate::{
@@ -128,7 +128,7 @@ impl Call {
     ) -> Self {
         let AcquireRequest { key, token, kind, expire, block, .. } = request;
         if token.lane().is_shared() {
-            let mut call = Self::new(&SCRIPTS.share, 2);
+            let mut call = Self::new(&script::SHARE, 2);
             call.arg(key.as_str()).record_names([key.waiting_key()]).arg(token.as_str());
             call.arg(milliseconds(*expire)).arg(joins).arg(!rights.counts);
             return call;
@@ -140,7 +140,7 @@ impl Call {
             RequestKind::Pass(old) => Some(old),
             _ => None,
         };
-        let script = if old.is_some() { &SCRIPTS.pass } else { &SCRIPTS.acquire };
+        let script = if old.is_some() { &script::PASS } else { &script::ACQUIRE };
         let mut call = Self::new(script, 3);
         call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]);
         call.arg(token.as_str()).arg(milliseconds(*expire));
@@ -169,7 +169,7 @@ impl Call {
         fence_lifetime: Duration,
     ) -> Self {
         let keys = requests.iter().map(|request| &request.key);
-        let mut call = Self::new(&SCRIPTS.acquire_batch, 3 * requests.len());
+        let mut call = Self::new(&script::ACQUIRE_BATCH, 3 * requests.len());
         call.may_fail_in_part = true;
         call.locks(keys.clone()).record_names(keys.clone().map(LockKey::fence_key));
         call.record_names(keys.map(LockKey::waiting_key));
@@ -191,7 +191,7 @@ impl Call {
     /// Requests for several locks, which differ in their keys alone.
     pub(crate) fn acquire_all(requests: &[&AcquireRequest], fence_lifetime: Duration) -> Self {
         let keys = requests.iter().map(|request| &request.key);
-        let mut call = Self::new(&SCRIPTS.acquire_all, 2 * requests.len());
+        let mut call = Self::new(&script::ACQUIRE_ALL, 2 * requests.len());
         call.may_fail_in_part = true;
         call.locks(keys.clone()).record_names(keys.map(LockKey::fence_key));
         if let Some(first) = requests.first() {
@@ -220,7 +220,7 @@ impl Call {
     }
 
     pub(crate) fn extend(leases: &[Extension]) -> Self {
-        let mut call = Self::new(&SCRIPTS.extend, leases.len());
+        let mut call = Self::new(&script::EXTEND, leases.len());
         for lease in leases {
             call.arg(lease.key.as_str());
         }
@@ -234,9 +234,9 @@ impl Call {
         // A late attempt keeps the lock only for the remaining time.
         let kept = request.keeps.map(|until| until - Instant::now()).filter(|rest| !rest.is_zero());
         let script = match (kept, request.unkeeps) {
-            (Some(_), _) => &SCRIPTS.keep,
-            (None, Some(_)) => &SCRIPTS.unkeep,
-            (None, None) => &SCRIPTS.release,
+            (Some(_), _) => &script::KEEP,
+            (None, Some(_)) => &script::UNKEEP,
+            (None, None) => &script::RELEASE,
         };
         let mut call = Self::new(script, 2);
         call.lists = 1;
@@ -258,7 +258,7 @@ impl Call {
     /// Releases the locks whose records are unmarked. That needs no waiting list, whose names would double the keys.
     pub(crate) fn release_unmarked(requests: &[(&LockKey, &ReleaseRequest)]) -> Self {
         let tokens = distinct_tokens(requests);
-        let mut call = Self::new(&SCRIPTS.release_unmarked, requests.len());
+        let mut call = Self::new(&script::RELEASE_UNMARKED, requests.len());
         call.locks(requests.iter().map(|(key, _)| *key));
         for (_, request) in tokens {
             call.arg(request.token.as_str());
@@ -287,7 +287,7 @@ impl Call {
     pub(crate) fn release_all(requests: &[(&LockKey, &ReleaseRequest)], rights: Rights) -> Self {
         let tokens = distinct_tokens(requests).len();
         let keys = requests.iter().map(|(key, _)| *key);
-        let mut call = Self::new(&SCRIPTS.release_all, 2 * requests.len());
+        let mut call = Self::new(&script::RELEASE_ALL, 2 * requests.len());
         (call.weight, call.lists) = (requests.len(), requests.len());
         call.locks(keys.clone()).record_names(keys.map(LockKey::waiting_key));
         call.arg(requests.iter().map(|(_, request)| claim(request)).min().unwrap_or_default());
@@ -300,20 +300,20 @@ impl Call {
 
     pub(crate) fn adopt(adoption: &Adoption, fence_lifetime: Duration) -> Self {
         let Adoption { key, ticket, token, expire } = adoption;
-        let mut call = Self::new(&SCRIPTS.adopt, 3);
+        let mut call = Self::new(&script::ADOPT, 3);
         call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]);
         call.arg(token.as_str()).arg(milliseconds(*expire)).arg(&**ticket);
         call.with_fence_lifetime(fence_lifetime)
     }
 
     pub(crate) fn find(key: &LockKey) -> Self {
-        let mut call = Self::new(&SCRIPTS.find, 1);
+        let mut call = Self::new(&script::FIND, 1);
         call.arg(key.as_str());
         call
     }
 
     pub(crate) fn force(key: &LockKey, token: &[u8], fence_lifetime: Duration) -> Self {
-        let mut call = Self::new(&SCRIPTS.force, 3);
+        let mut call = Self::new(&script::FORCE, 3);
         call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]).arg(token);
         call.with_fence_lifetime(fence_lifetime)
     }
@@ -325,7 +325,7 @@ impl Call {
         text: &str,
         expires_by: Duration,
     ) -> Self {
-        let mut call = Self::new(&SCRIPTS.record, 2);
+        let mut call = Self::new(&script::RECORD, 2);
         call.arg(name.key.as_str()).arg(name.in_redis());
         call.arg(token.as_str()).arg(milliseconds(expires_by)).arg(text);
         call.of_value(text.len())
@@ -334,7 +334,7 @@ impl Call {
     /// Reads a single flight's value. Unless its `size` is known, a large value is not returned, and the reply is its size.
     #[cfg(feature = "serde")]
     pub(crate) fn recorded(name: &ValueName, size: Option<usize>) -> Self {
-        let mut call = Self::new(&SCRIPTS.recorded, 1);
+        let mut call = Self::new(&script::RECORDED, 1);
         call.arg(name.in_redis()).arg(size.is_none().then_some(SMALL_VALUE));
         call.of_value(size.unwrap_or(SMALL_VALUE / 4))
     }
