@@ -26,7 +26,7 @@ use crate::protocol::{
     view::Seen,
 };
 use crate::{
-    replay::server::{Asked, ReplayServer, TICK, TIMES, Tokens},
+    replay::server::{ReplayServer, StoreRequest, TICK, TIMES, Tokens},
     types::owner::{OwnerToken, TokenSource},
 };
 
@@ -56,8 +56,8 @@ impl Replay<'_> {
         }
         for (manager, view) in self.managers.iter().zip(&step.after.managers) {
             if view.health != Health::Crashed {
-                let told = |error| format!("{error}; the queue is {:?}", manager.queue);
-                check_phase(&mut self.tokens, manager, view).map_err(told)?;
+                let with_queue = |error| format!("{error}; the queue is {:?}", manager.queue);
+                check_phase(&mut self.tokens, manager, view).map_err(with_queue)?;
             }
         }
         self.server.check_records(&step.after, &self.tokens)
@@ -100,8 +100,8 @@ impl Replay<'_> {
             };
             manager.flights.iter_mut().find(open).ok_or("another request is on its way")?
         };
-        let (value, pushes) = self.server.serve(&flight.asked)?;
-        self.server.check_answer(&flight.asked, &value, served)?;
+        let (value, pushes) = self.server.serve(&flight.store_request)?;
+        self.server.check_response(&flight.store_request, &value, served)?;
         self.server.check_pushes(&pushes, served, &step.after, &self.tokens)?;
         flight.value = Some(value);
         for ((manager, pushes), view) in self.managers.iter_mut().zip(pushes).zip(&before.managers)
@@ -143,10 +143,10 @@ impl Replay<'_> {
             Action::Timer(_) => manager.on_timer(),
             Action::TryEarly(_) => manager.try_early(),
             Action::Reply(_) => {
-                let read = |flight: &OpenRequest| Some(flight.request) == step.answered;
+                let read = |flight: &OpenRequest| Some(flight.request) == step.completed;
                 let flight = manager.flights.iter().position(read).ok_or("no such request")?;
                 let flight = manager.flights.remove(flight);
-                manager.answered(&flight)?;
+                manager.on_response(&flight)?;
             }
             Action::Push(..) | Action::LosePush(..) => {
                 let push = step.push.ok_or("no push")?;
@@ -167,15 +167,17 @@ impl Replay<'_> {
             }
             Action::Crash(_, timed_out) => manager.cut(timed_out),
             Action::Reconnect(_) => {
-                let expected = step.sent.iter().copied().find(asks);
+                let expected = step.sent.iter().copied().find(is_acquisition);
                 manager.reconnected(|request| expected.is_some_and(|it| is_like(request, it)));
             }
             _ => {}
         }
         if let Some(began) = step.began {
-            let number = self.managers[id].begin()?;
-            if began.number.and_then(|number| self.server.number(number)) != number {
-                return Err(format!("a section begins with {number:?}, which is another's"));
+            let fencing_token = self.managers[id].begin()?;
+            if began.fencing_token.and_then(|token| self.server.fencing_token(token))
+                != fencing_token
+            {
+                return Err(format!("a section begins with {fencing_token:?}, which is another's"));
             }
         }
         Ok(())
@@ -207,22 +209,22 @@ impl Replay<'_> {
             _ => 0,
         };
         let queues = &all[not_the_places..];
-        let over = queues.iter().find_map(|request| request.takes_back());
-        match (over, &effects.release) {
-            (Some(over), Some(ended)) if self.tokens.get(&over) == Some(&ended.token) => {}
-            (over, ended) => {
-                let spared = over.iter().all(|&over| self.is_spared(id, then, over, step));
+        let retired = queues.iter().find_map(|request| request.takes_back());
+        match (retired, &effects.release) {
+            (Some(retired), Some(ended)) if self.tokens.get(&retired) == Some(&ended.token) => {}
+            (retired, ended) => {
+                let spared = retired.iter().all(|&retired| self.is_spared(id, then, retired, step));
                 let is_again = |ended: &ReleaseRequest| {
                     [then, now]
                         .iter()
                         .any(|view| is_being_released(&self.tokens, view, &ended.token))
                 };
                 if !spared || !ended.iter().all(is_again) {
-                    return Err(format!("releases {ended:?} instead of {over:?}"));
+                    return Err(format!("releases {ended:?} instead of {retired:?}"));
                 }
             }
         }
-        let expected = queues.iter().copied().find(asks);
+        let expected = queues.iter().copied().find(is_acquisition);
         match (expected, &effects.acquire) {
             (None, None) => {}
             (None, Some(_)) if !now.connected => self.managers[id].unsent = effects.acquire.clone(),
@@ -248,7 +250,7 @@ impl Replay<'_> {
         }
         let may_come = |flight: &OpenRequest| {
             flight.value.is_none()
-                && matches!(&flight.asked, Asked::Acquire { request, .. } if request.token == *real)
+                && matches!(&flight.store_request, StoreRequest::Acquire { request, .. } if request.token == *real)
         };
         !matches!(step.action, Action::Push(..))
             && !self.server.knows(real)
@@ -285,10 +287,10 @@ impl Replay<'_> {
         let (mut acquire, release) = (effects.acquire, effects.release);
         for &request in sent {
             let real = |token| self.tokens.get(&token).cloned().ok_or(format!("no {token:?} yet"));
-            let asked = match request {
+            let store_request = match request {
                 Request::Set { .. } | Request::Acquire { .. } | Request::Pass { .. } => {
                     let request = acquire.take().ok_or("two requests")?;
-                    Asked::Acquire { request, heard: self.config.push }
+                    StoreRequest::Acquire { request, has_inbox: self.config.push }
                 }
                 Request::Release { token, .. }
                 | Request::Keep { token }
@@ -307,16 +309,16 @@ impl Replay<'_> {
                     // In the model, the time for which the lock is kept starts now.
                     let keeps = keeps
                         .then(|| crate::util::clock::Instant::now() + TICK * u32::from(TIMES.keep));
-                    Asked::Release(ReleaseRequest { keeps, ..released })
+                    StoreRequest::Release(ReleaseRequest { keeps, ..released })
                 }
                 Request::Extend { token, expire } => {
                     let (key, expire) = (self.server.key.clone(), TICK * u32::from(expire));
-                    Asked::Extension(Extension { key, token: real(token)?, expire })
+                    StoreRequest::Extension(Extension { key, token: real(token)?, expire })
                 }
             };
             let manager = &mut self.managers[id];
             let sent_at = manager.now;
-            manager.flights.push(OpenRequest { request, asked, sent_at, value: None });
+            manager.flights.push(OpenRequest { request, store_request, sent_at, value: None });
         }
         Ok(())
     }
@@ -341,16 +343,16 @@ fn check_phase(
         (PhaseView::Yielded { .. }, Seen::Yielded(_)) => true,
         (
             PhaseView::Requesting { token, granted },
-            Seen::Requesting { token: real, old, granted: told },
+            Seen::Requesting { token: real, old, granted: real_granted },
         ) => {
-            granted == *told
+            granted == *real_granted
                 && is(token, real)
                 && old.iter().all(|old| manager.has_released(tokens, view, old))
         }
         (
             PhaseView::Passing { old, new, granted },
-            Seen::Requesting { token, old: Some(real_old), granted: told },
-        ) => granted == *told && is(new, token) && is(old, real_old),
+            Seen::Requesting { token, old: Some(real_old), granted: real_granted },
+        ) => granted == *real_granted && is(new, token) && is(old, real_old),
         (PhaseView::Requesting { token, .. }, Seen::Registered { token: real, old, .. }) => {
             !view.connected && is(token, real) && old.is_none()
         }
@@ -404,8 +406,9 @@ fn pair(tokens: &mut Tokens, expected: Token, real: &OwnerToken) -> bool {
 }
 
 fn is_being_released(tokens: &Tokens, view: &ManagerView, real: &OwnerToken) -> bool {
-    let is_it =
-        |request: &Request| request.takes_back().and_then(|over| tokens.get(&over)) == Some(real);
+    let is_it = |request: &Request| {
+        request.takes_back().and_then(|retired| tokens.get(&retired)) == Some(real)
+    };
     view.unsent.iter().any(is_it) || view.flights.iter().any(|(request, _)| is_it(request))
 }
 
@@ -428,7 +431,7 @@ fn yields(request: &AcquireRequest) -> bool {
     matches!(&request.kind, RequestKind::Pass(old) if old.yields)
 }
 
-fn asks(request: &Request) -> bool {
+fn is_acquisition(request: &Request) -> bool {
     matches!(request, Request::Set { .. } | Request::Acquire { .. } | Request::Pass { .. })
 }
 
@@ -525,7 +528,7 @@ fn leases_of_two_lengths() {
 
 /// No cancellations, for the same reason as in `leases_of_two_lengths`.
 #[test]
-fn callers_without_numbers() {
+fn unfenced_callers() {
     walk("unfenced", Config { unfenced: true, cancels: 0, ..large() }, 240);
     walk("unfenced, no pushes", Config { unfenced: true, push: false, cancels: 0, ..large() }, 80);
 }

@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use lock_model::{Answer, Config, LockView, Push as ModelPush, ServedView, Times, Token, View};
+use lock_model::{Config, LockView, Push as ModelPush, Response, ServedView, Times, Token, View};
 use redis::{Connection, PushInfo, Value};
 use test_support::{PatternSubscriber, RedisServer};
 
@@ -56,11 +56,11 @@ const FENCE_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// A manager's request to the server.
 #[derive(Clone, Debug)]
-pub(crate) enum Asked {
+pub(crate) enum StoreRequest {
     Acquire {
         request: AcquireRequest,
         /// The manager can receive a push when its turn comes.
-        heard: bool,
+        has_inbox: bool,
     },
     /// One lock of a set.
     OfSet(AcquireRequest),
@@ -70,7 +70,7 @@ pub(crate) enum Asked {
 
 /// The server's response, as the store parses it.
 #[derive(Clone, Debug)]
-pub(crate) enum Answered {
+pub(crate) enum StoreResponse {
     Acquired(AcquireResponse),
     Extended(Extended),
     Released(bool),
@@ -87,7 +87,7 @@ pub(crate) struct ReplayServer {
     records: Records,
     /// Maps the model's fencing tokens to real ones.
     fencing_tokens: HashMap<u16, i64>,
-    last_number: i64,
+    last_fencing_token: i64,
     /// How many real fencing tokens are reserved for each one in the model, if the model reserves several.
     pub(crate) scale: u16,
     /// A pattern subscriber, present in every other walk. PUBLISH counts it, which must not make a dead manager look alive.
@@ -136,7 +136,7 @@ impl ReplayServer {
             key: LockKey::from("replayed"),
             records: Records::default(),
             fencing_tokens: HashMap::new(),
-            last_number: 0,
+            last_fencing_token: 0,
             scale: 1,
             watcher: None,
             redis,
@@ -208,9 +208,12 @@ impl ReplayServer {
     }
 
     /// Executes a request. Returns the response, and the pushes that each manager received.
-    pub(crate) fn serve(&mut self, asked: &Asked) -> Result<(Value, Vec<Vec<Push>>), String> {
+    pub(crate) fn serve(
+        &mut self,
+        store_request: &StoreRequest,
+    ) -> Result<(Value, Vec<Vec<Push>>), String> {
         let (lock, waiting) = (self.key.as_str().to_owned(), self.key.waiting_key().to_string());
-        let call = self.call(asked);
+        let call = self.call(store_request);
         let call = call.in_full().unwrap_or_else(|| call.command.clone());
         let mut transaction = redis::pipe();
         transaction.atomic();
@@ -222,9 +225,9 @@ impl ReplayServer {
         }
         if let Some(last) = self.records.fence.filter(|_| self.scale > 1) {
             // Simulates a second without a reservation, so that many fencing tokens are available.
-            self.last_number = last - 1_000_000;
+            self.last_fencing_token = last - 1_000_000;
             let fence = self.key.fence_key().to_string();
-            transaction.cmd("SET").arg(fence).arg(self.last_number).arg("KEEPTTL").ignore();
+            transaction.cmd("SET").arg(fence).arg(self.last_fencing_token).arg("KEEPTTL").ignore();
         }
         transaction.add_command(call);
         transaction.cmd("TIME");
@@ -239,17 +242,17 @@ impl ReplayServer {
         type Found = (Value, (i64, i64), Option<String>, i64, Vec<String>, i64, Option<i64>, i64);
         let found: Found = transaction
             .query(&mut self.connection)
-            .map_err(|error| format!("{asked:?} failed: {error}"))?;
-        let (answer, time, lock, lock_left, waiting, waiting_left, fence, fence_left) = found;
+            .map_err(|error| format!("{store_request:?} failed: {error}"))?;
+        let (response, time, lock, lock_left, waiting, waiting_left, fence, fence_left) = found;
         let has_end = |exists: bool, left: i64| exists == (left > 0);
         if !has_end(lock.is_some(), lock_left)
             || !has_end(!waiting.is_empty(), waiting_left)
             || !has_end(fence.is_some(), fence_left)
         {
-            return Err(format!("{asked:?} leaves a record without an end"));
+            return Err(format!("{store_request:?} leaves a record without an end"));
         }
         if fence > Some(time.0 * 1_000_000 + time.1) {
-            return Err(format!("{asked:?} reserves numbers that lie ahead of the time"));
+            return Err(format!("{store_request:?} reserves numbers that lie ahead of the time"));
         }
         // Rounds away the microseconds that have passed since the transaction began.
         let whole =
@@ -262,17 +265,17 @@ impl ReplayServer {
             waiting,
             waiting_left: whole(waiting_left.max(0)),
         };
-        Ok((answer, self.pushes()))
+        Ok((response, self.pushes()))
     }
 
-    fn call(&self, asked: &Asked) -> Call {
-        match asked {
-            Asked::Acquire { request, heard } => {
-                Call::acquire(request, request.wait && *heard, ALL, FENCE_LIFETIME)
+    fn call(&self, store_request: &StoreRequest) -> Call {
+        match store_request {
+            StoreRequest::Acquire { request, has_inbox } => {
+                Call::acquire(request, request.wait && *has_inbox, ALL, FENCE_LIFETIME)
             }
-            Asked::OfSet(request) => Call::acquire_all(&[request], FENCE_LIFETIME),
-            Asked::Extension(extension) => Call::extend(std::slice::from_ref(extension)),
-            Asked::Release(request) => Call::release(&self.key, request, ALL),
+            StoreRequest::OfSet(request) => Call::acquire_all(&[request], FENCE_LIFETIME),
+            StoreRequest::Extension(extension) => Call::extend(std::slice::from_ref(extension)),
+            StoreRequest::Release(request) => Call::release(&self.key, request, ALL),
         }
     }
 
@@ -284,10 +287,10 @@ impl ReplayServer {
             inbox.connection.send_packed_command(&ping).expect("the connection stands");
         }
         let read = |inbox: &mut Subscriber| {
-            let mut answered = !inbox.is_open;
-            while !answered {
+            let mut is_drained = !inbox.is_open;
+            while !is_drained {
                 let read = inbox.connection.recv_response().expect("the connection stands");
-                answered = !matches!(read, Value::Push { .. });
+                is_drained = !matches!(read, Value::Push { .. });
             }
             inbox.received.try_iter().filter_map(|info| read_push(info.data.get(1)?)).collect()
         };
@@ -299,36 +302,37 @@ impl ReplayServer {
     }
 
     /// Checks that the response to a request matches the model.
-    pub(crate) fn check_answer(
+    pub(crate) fn check_response(
         &mut self,
-        asked: &Asked,
+        store_request: &StoreRequest,
         value: &Value,
         served: &ServedView,
     ) -> Result<(), String> {
-        let told = || format!("{asked:?} was answered {value:?} instead of {:?}", served.answer);
-        let answered = asked.read(value, Instant::from_nanos(0)).ok_or_else(told)?;
-        let agrees = match (served.answer, &answered) {
-            (Answer::Acquired { block, others }, Answered::Acquired(AcquireResponse::Acquired { fencing_tokens, others: told, .. })) => {
+        let mismatch =
+            || format!("{store_request:?} was answered {value:?} instead of {:?}", served.response);
+        let parsed = store_request.read(value, Instant::from_nanos(0)).ok_or_else(mismatch)?;
+        let agrees = match (served.response, &parsed) {
+            (Response::Acquired { block, others }, StoreResponse::Acquired(AcquireResponse::Acquired { fencing_tokens, others: real_others, .. })) => {
                 // A plain command and a set do not look at the list.
-                let looks = !matches!(value, Value::Okay) && !matches!(asked, Asked::OfSet(_));
-                self.reserved(block, *fencing_tokens)? && (others == *told || !looks && !told)
+                let looks = !matches!(value, Value::Okay) && !matches!(store_request, StoreRequest::OfSet(_));
+                self.reserved(block, *fencing_tokens)? && (others == *real_others || !looks && !real_others)
             }
-            (Answer::Busy { ttl, foreign }, Answered::Acquired(AcquireResponse::Busy { remaining, holder, listed, kept, .. })) => {
-                let waits = matches!(asked, Asked::Acquire { heard: true, .. });
+            (Response::Busy { ttl, foreign }, StoreResponse::Acquired(AcquireResponse::Busy { remaining, holder, listed, kept, .. })) => {
+                let waits = matches!(store_request, StoreRequest::Acquire { has_inbox: true, .. });
                 remaining.is_some_and(|left| in_ticks(left) == u128::from(ttl))
                     && foreign == (holder.is_none() || *kept)
                     && *listed == (waits && !foreign)
             }
-            (Answer::Taken, Answered::Acquired(AcquireResponse::Taken))
-            | (Answer::Free, Answered::Acquired(AcquireResponse::Free { .. }))
+            (Response::Taken, StoreResponse::Acquired(AcquireResponse::Taken))
+            | (Response::Free, StoreResponse::Acquired(AcquireResponse::Free { .. }))
             // The response to an extension does not say whether others wait.
-            | (Answer::Kept { .. }, Answered::Extended(Extended::Kept))
-            | (Answer::Lost, Answered::Extended(Extended::Gone))
-            | (Answer::Released, Answered::Released(true))
-            | (Answer::NotHeld, Answered::Released(false)) => true,
+            | (Response::Kept { .. }, StoreResponse::Extended(Extended::Kept))
+            | (Response::Lost, StoreResponse::Extended(Extended::Gone))
+            | (Response::Released, StoreResponse::Released(true))
+            | (Response::NotHeld, StoreResponse::Released(false)) => true,
             _ => false,
         };
-        if agrees { Ok(()) } else { Err(told()) }
+        if agrees { Ok(()) } else { Err(mismatch()) }
     }
 
     /// Records reserved fencing tokens. Each block must be above all earlier ones, and as long as the model's.
@@ -338,13 +342,14 @@ impl ReplayServer {
         mut fencing_tokens: TokenRange,
     ) -> Result<bool, String> {
         let Some(block) = block else { return Ok(fencing_tokens.is_empty()) };
-        let real: Vec<_> =
-            std::iter::from_fn(|| fencing_tokens.take()).map(|number| number.as_i64()).collect();
-        if real.first().is_none_or(|&first| first <= self.last_number) {
-            return Err(format!("{real:?} were reserved after {}", self.last_number));
+        let real: Vec<_> = std::iter::from_fn(|| fencing_tokens.take())
+            .map(|fencing_token| fencing_token.as_i64())
+            .collect();
+        if real.first().is_none_or(|&first| first <= self.last_fencing_token) {
+            return Err(format!("{real:?} were reserved after {}", self.last_fencing_token));
         }
-        self.last_number = *real.last().unwrap_or(&self.last_number);
-        if self.records.fence != Some(self.last_number) {
+        self.last_fencing_token = *real.last().unwrap_or(&self.last_fencing_token);
+        if self.records.fence != Some(self.last_fencing_token) {
             return Err(format!("{real:?} were reserved; the fence is {:?}", self.records.fence));
         }
         let scale = if block.left() > 1 { self.scale } else { 1 };
@@ -354,8 +359,8 @@ impl ReplayServer {
     }
 
     /// Returns the real fencing token for one of the model's.
-    pub(crate) fn number(&self, number: u16) -> Option<i64> {
-        self.fencing_tokens.get(&number).copied()
+    pub(crate) fn fencing_token(&self, fencing_token: u16) -> Option<i64> {
+        self.fencing_tokens.get(&fencing_token).copied()
     }
 
     /// Checks that the received pushes are those that the model's server published. Skips managers that have stopped listening,
@@ -429,20 +434,22 @@ impl ReplayServer {
     }
 }
 
-impl Asked {
+impl StoreRequest {
     /// Parses the response to this request.
-    pub(crate) fn read(&self, value: &Value, sent_at: Instant) -> Option<Answered> {
+    pub(crate) fn read(&self, value: &Value, sent_at: Instant) -> Option<StoreResponse> {
         match self {
-            Self::Acquire { .. } => read_acquired(value, sent_at).map(Answered::Acquired),
+            Self::Acquire { .. } => read_acquired(value, sent_at).map(StoreResponse::Acquired),
             Self::OfSet(_) => {
-                let answer = match value {
-                    Value::Array(answers) => answers.first()?,
+                let response = match value {
+                    Value::Array(responses) => responses.first()?,
                     of_each => of_each,
                 };
-                read_acquired(answer, sent_at).map(Answered::Acquired)
+                read_acquired(response, sent_at).map(StoreResponse::Acquired)
             }
-            Self::Extension(_) => read_extended(value, 1)?.first().copied().map(Answered::Extended),
-            Self::Release(_) => read_released(value).map(Answered::Released),
+            Self::Extension(_) => {
+                read_extended(value, 1)?.first().copied().map(StoreResponse::Extended)
+            }
+            Self::Release(_) => read_released(value).map(StoreResponse::Released),
         }
     }
 }

@@ -14,7 +14,7 @@ pub(crate) fn start(child: &str, server: &RedisServer, task: &impl Serialize) ->
 }
 
 /// The child's next message, or `None` when it has exited.
-pub(crate) async fn heard(child: &mut Child<String>) -> Option<String> {
+pub(crate) async fn next_message(child: &mut Child<String>) -> Option<String> {
     guarded(child.next()).await.expect("the child has not failed")
 }
 
@@ -25,6 +25,6 @@ pub(crate) async fn task<Task: DeserializeOwned>() -> (LockManager, Task) {
     (LockManager::connect(&url).await.expect("the server runs"), task)
 }
 
-pub(crate) fn say(text: &str) {
+pub(crate) fn report(text: &str) {
     child_process::report(&text).expect("the parent reads");
 }

@@ -12,7 +12,7 @@ use cache_lock::{LockGuard, LockManager, LockOptions};
 use serde::{Deserialize, Serialize};
 use test_support::{RedisServer, TempDir, signal};
 
-use crate::common::child::{heard, say, start, task};
+use crate::common::child::{next_message, report, start, task};
 use crate::common::fleet::PATIENT;
 
 /// Long enough for a busy machine to renew it, and short enough to wait for its end.
@@ -43,7 +43,7 @@ async fn child() {
 async fn hold(locks: &LockManager) {
     let (polls, late_polls) = (AtomicUsize::new(0), AtomicUsize::new(0));
     let body = async |lock: &LockGuard| {
-        say(&lock.token().to_string());
+        report(&lock.token().to_string());
         while late_polls.load(Ordering::SeqCst) < 100 {
             polls.fetch_add(1, Ordering::SeqCst);
             late_polls.fetch_add(usize::from(lock.is_lost()), Ordering::SeqCst);
@@ -57,7 +57,7 @@ async fn hold(locks: &LockManager) {
     };
     // One poll may have been under way when the process was frozen.
     let in_time = polls.into_inner() > 0 && late_polls.into_inner() <= 1;
-    say(&format!("{outcome}, {}", if in_time { "not polled again" } else { "polled again" }));
+    report(&format!("{outcome}, {}", if in_time { "not polled again" } else { "polled again" }));
 }
 
 /// Increments a counter in a file under the lock. Overlapping sections would lose increments.
@@ -93,7 +93,7 @@ async fn crashed_holder_frees_lock() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("the server runs");
     let mut holder = start(CHILD, &server, &Task::Hold);
-    let token = heard(&mut holder).await.expect("the child holds the lock");
+    let token = next_message(&mut holder).await.expect("the child holds the lock");
     // Wait for longer than the child's lease, to show that it is renewed.
     let impatient = BRIEF.timeout(Duration::from_secs(4));
     let error = locks.acquire("room", &impatient).await.expect_err("the child holds it");
@@ -102,7 +102,7 @@ async fn crashed_holder_frees_lock() {
     holder.process.kill().expect("it runs");
     let guard = locks.acquire("room", &BRIEF).await.expect("the child's lease has ended");
     assert!(guard.token().as_i64() > token.parse().expect("a number"));
-    assert_eq!(heard(&mut holder).await, None);
+    assert_eq!(next_message(&mut holder).await, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -110,12 +110,12 @@ async fn frozen_holder_knows_that_it_is_late() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("the server runs");
     let mut holder = start(CHILD, &server, &Task::Hold);
-    heard(&mut holder).await.expect("the child holds the lock");
+    next_message(&mut holder).await.expect("the child holds the lock");
 
     signal(holder.process.id(), "STOP");
     let guard = locks.acquire("room", &BRIEF).await.expect("the child's lease has ended");
     signal(holder.process.id(), "CONT");
-    assert_eq!(heard(&mut holder).await.as_deref(), Some("lost, not polled again"));
+    assert_eq!(next_message(&mut holder).await.as_deref(), Some("lost, not polled again"));
     guard.release().await.expect("the child left it alone");
 }
 
@@ -125,7 +125,7 @@ async fn many_processes_take_turns() {
     let task = Task::Hammer(dir.path().to_owned());
     let children: Vec<_> = (0..PROCESSES).map(|_| start(CHILD, &server, &task)).collect();
     for mut child in children {
-        assert_eq!(heard(&mut child).await, None);
+        assert_eq!(next_message(&mut child).await, None);
     }
 
     let read = |file| fs::read_to_string(dir.join(file)).expect("it was written");

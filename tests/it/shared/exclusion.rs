@@ -148,13 +148,13 @@ async fn short_lease_does_not_shorten_a_long_one(fleet: Fleet) {
 }
 
 async fn writer_gets_in_under_steady_readers(fleet: Fleet) {
-    let (running, is_over) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
+    let (running, is_stopped) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
     let managers = [fleet.manager().await, fleet.manager().await];
     let mut readers = JoinSet::new();
     for (number, locks) in (0..8).zip(managers.iter().cycle().cloned()) {
-        let (running, is_over) = (Arc::clone(&running), Arc::clone(&is_over));
+        let (running, is_stopped) = (Arc::clone(&running), Arc::clone(&is_stopped));
         readers.spawn(async move {
-            while !is_over.load(SeqCst) {
+            while !is_stopped.load(SeqCst) {
                 let _reading = read(&locks, &PATIENT).await;
                 running.fetch_add(1, SeqCst);
                 sleep(TICK * (5 + number)).await;
@@ -171,7 +171,7 @@ async fn writer_gets_in_under_steady_readers(fleet: Fleet) {
         assert_eq!(running.load(SeqCst), 0);
         release(writing).await;
     }
-    is_over.store(true, SeqCst);
+    is_stopped.store(true, SeqCst);
     readers.join_all().await;
 }
 

@@ -41,7 +41,7 @@ async fn victim() {
         ],
         _ => return drop(locks.acquire("room", &PATIENT).await),
     };
-    child::say("holding");
+    child::report("holding");
     std::future::pending().await
 }
 
@@ -54,7 +54,7 @@ async fn killed_reader_ends_while_another_renews() {
         .await
         .expect("it is free");
     let mut victim = child::start("shared::on_redis::victim", &server, &"reader");
-    child::heard(&mut victim).await;
+    child::next_message(&mut victim).await;
     assert_eq!(entries(&server), 2);
     drop(victim);
     wait_until("a renewal drops the dead share", || entries(&server) == 1);
@@ -68,7 +68,7 @@ async fn permits_of_a_killed_process_come_back() {
     let permit = || locks.acquire_permit("room", 3, &PATIENT);
     let _living = permit().await.expect("it is free");
     let mut victim = child::start("shared::on_redis::victim", &server, &"permits");
-    child::heard(&mut victim).await;
+    child::next_message(&mut victim).await;
     assert_eq!(entries(&server), 3);
     drop(victim);
     let _both = guarded(async { tokio::try_join!(permit(), permit()) }).await.expect("they expire");

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use super::{HOUR, Work, call, never};
 use crate::common::{
-    child::{heard, say, start, task},
+    child::{next_message, report, start, task},
     fleet::{PATIENT, guarded},
 };
 
@@ -64,7 +64,7 @@ async fn compute(locks: &LockManager, attempts: &Path) {
                 if number > 2 { Ok(std::process::id()) } else { Err(()) }
             };
             let value = locks.single_flight("room", &RELEASED, compute).await;
-            say(&value.map_or("error".to_owned(), |process| process.to_string()));
+            report(&value.map_or("error".to_owned(), |process| process.to_string()));
         });
     }
     while let Some(task) = tasks.join_next().await {
@@ -76,7 +76,7 @@ async fn compute(locks: &LockManager, attempts: &Path) {
 /// Starts a computation that never ends.
 async fn hang(locks: &LockManager) {
     let compute = || async {
-        say("computing");
+        report("computing");
         never::<Result<usize, ()>>().await
     };
     let _ = locks.single_flight("room", &RECORDED, compute).await;
@@ -91,9 +91,9 @@ async fn fleet_computes_once_and_only_failed_callers_get_errors() {
     let mut values = Vec::new();
     for mut child in children {
         for _ in 0..TASKS {
-            values.push(heard(&mut child).await.expect("one for each task"));
+            values.push(next_message(&mut child).await.expect("one for each task"));
         }
-        assert_eq!(heard(&mut child).await, None);
+        assert_eq!(next_message(&mut child).await, None);
     }
     assert_eq!(attempt(&attempts), 3 + 1, "two have failed, one has succeeded");
     let (errors, values): (Vec<_>, Vec<_>) = values.iter().partition(|value| *value == "error");
@@ -106,7 +106,7 @@ async fn next_process_computes_when_one_is_killed() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("the server runs");
     let mut child = start(CHILD, &server, &Task::Hang);
-    assert_eq!(heard(&mut child).await.as_deref(), Some("computing"));
+    assert_eq!(next_message(&mut child).await.as_deref(), Some("computing"));
     let work = Work::that_is_done();
     let waiting = tokio::spawn(call(locks.clone(), RECORDED, work.clone()));
     child.process.kill().expect("it runs");

@@ -183,8 +183,8 @@ fn by_itself(config: &Config, world: &World, id: u8, manager: &Manager, actions:
             actions.push(Action::End(id));
             if manager.queue > 0
                 && !lease.keeps
-                && (lease.has_number()
-                    || !manager.leader_needs_number(config)
+                && (lease.has_fencing_token()
+                    || !manager.leader_needs_fencing_token(config)
                     || config.breaks(Broken::HandOverWithoutNumber))
             {
                 actions.push(Action::HandOver(id));

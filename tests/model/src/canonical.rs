@@ -76,21 +76,21 @@ fn rearranged(world: &World, places: &[u8]) -> World {
 }
 
 fn close_gaps(world: &mut World, gap: u16) {
-    let mut numbers = Vec::with_capacity(16);
-    each_number(world, &mut |number| numbers.push(*number));
-    numbers.sort_unstable();
-    numbers.dedup();
-    let mut closed = Vec::with_capacity(numbers.len());
+    let mut fencing_tokens = Vec::with_capacity(16);
+    each_fencing_token(world, &mut |fencing_token| fencing_tokens.push(*fencing_token));
+    fencing_tokens.sort_unstable();
+    fencing_tokens.dedup();
+    let mut closed = Vec::with_capacity(fencing_tokens.len());
     let mut next = 0;
     let mut last = 0;
-    for &number in &numbers {
-        next += (number - last).min(gap);
-        last = number;
+    for &fencing_token in &fencing_tokens {
+        next += (fencing_token - last).min(gap);
+        last = fencing_token;
         closed.push(next);
     }
-    each_number(world, &mut |number| {
-        if let Ok(place) = numbers.binary_search(number) {
-            *number = closed[place];
+    each_fencing_token(world, &mut |fencing_token| {
+        if let Ok(place) = fencing_tokens.binary_search(fencing_token) {
+            *fencing_token = closed[place];
         }
     });
 }
@@ -153,7 +153,7 @@ fn each_token(world: &mut World, visit: &mut impl FnMut(&mut Token)) {
     }
 }
 
-fn each_number(world: &mut World, visit: &mut impl FnMut(&mut u16)) {
+fn each_fencing_token(world: &mut World, visit: &mut impl FnMut(&mut u16)) {
     let World { server, managers, ghost, budget: _ } = world;
     let Server { lock: _, fence, waiting: _, waiting_ttl: _, time, epoch: _ } = server;
     let Ghost { top, used, .. } = ghost;

@@ -25,4 +25,4 @@ pub use message::{Block, Push, Request, Token};
 pub use model::LockModel;
 pub use state::{Health, Inbox};
 pub use trace::{SectionView, Step, Trace, trace};
-pub use view::{Answer, LockView, ManagerView, PhaseView, ServedView, View};
+pub use view::{LockView, ManagerView, PhaseView, Response, ServedView, View};

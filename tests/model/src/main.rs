@@ -148,22 +148,22 @@ fn main() -> io::Result<ExitCode> {
     let started = Instant::now();
     let mut checker = checker.spawn_bfs();
     let workers = checker.handles();
-    let mut told = Instant::now();
+    let mut printed_at = Instant::now();
     while workers.iter().any(|worker| !worker.is_finished()) {
         std::thread::sleep(Duration::from_millis(50));
-        if told.elapsed() > Duration::from_secs(5) {
-            told = Instant::now();
-            tell(&mut out, &checker, started)?;
+        if printed_at.elapsed() > Duration::from_secs(5) {
+            printed_at = Instant::now();
+            print_progress(&mut out, &checker, started)?;
         }
     }
     for worker in workers {
         worker.join().map_err(|_| io::Error::other("a thread of the checker panicked"))?;
     }
-    tell(&mut out, &checker, started)?;
+    print_progress(&mut out, &checker, started)?;
     report(&mut out, &checker)
 }
 
-fn tell(
+fn print_progress(
     out: &mut impl Write,
     checker: &impl Checker<LockModel>,
     started: Instant,

@@ -11,8 +11,8 @@ use crate::{
 /// A critical section that began, and its fencing token.
 #[derive(Clone, Copy)]
 pub(crate) struct Section {
-    pub(crate) number: Option<u16>,
-    pub(crate) needs_number: bool,
+    pub(crate) fencing_token: Option<u16>,
+    pub(crate) needs_fencing_token: bool,
     pub(crate) epoch: u8,
 }
 
@@ -28,7 +28,7 @@ impl ManagerState<'_> {
         self.manager.to_come -= 1;
         self.manager.queue += 1;
         match self.manager.phase {
-            Phase::Idle => self.ask_first(),
+            Phase::Idle => self.acquire_first(),
             // It was left to others for a moment.
             Phase::Releasing { yields: true, .. } | Phase::Yielded { timer: 1.. } => {
                 let token = self.new_token();
@@ -39,7 +39,7 @@ impl ManagerState<'_> {
             }
             // The release may be executed before the pass or after it: either will do.
             Phase::Releasing { token, .. } => self.pass(token, false),
-            Phase::Yielded { .. } => self.ask_first(),
+            Phase::Yielded { .. } => self.acquire_first(),
             Phase::Retaining { lease, .. } => return self.reuse(lease),
             _ => {}
         }
@@ -51,8 +51,8 @@ impl ManagerState<'_> {
         if self.config.breaks(Broken::RetainedAnew) {
             lease.validity = self.config.validity(self.expire());
         }
-        let needs_number = self.manager.leader_needs_number(self.config);
-        if lease.validity == 0 || needs_number && !lease.has_number() {
+        let needs_fencing_token = self.manager.leader_needs_fencing_token(self.config);
+        if lease.validity == 0 || needs_fencing_token && !lease.has_fencing_token() {
             self.pass(lease.token, false);
             return None;
         }
@@ -92,14 +92,14 @@ impl ManagerState<'_> {
             self.manager.phase = Phase::Keeping { token };
             self.send(Request::Keep { token });
         } else {
-            self.give_on(token, false);
+            self.hand_off(token, false);
         }
     }
 
     /// The section ends, and others than those in the list get a chance before the next one.
     pub(crate) fn yield_lock(&mut self) {
         let Phase::Holding(Lease { token, .. }) = self.manager.phase else { return };
-        self.give_on(token, true);
+        self.hand_off(token, true);
     }
 
     /// The section ends, and the next waiter may have the lease without a request.
@@ -109,7 +109,7 @@ impl ManagerState<'_> {
         self.manager.phase = Phase::Retaining { lease, timer };
     }
 
-    fn give_on(&mut self, token: Token, yields: bool) {
+    fn hand_off(&mut self, token: Token, yields: bool) {
         if self.manager.queue == 0 {
             self.release(token, yields);
         } else {
@@ -136,7 +136,7 @@ impl ManagerState<'_> {
 
     pub(crate) fn timer(&mut self) {
         match self.manager.phase {
-            Phase::Registered { token, .. } => self.ask(token),
+            Phase::Registered { token, .. } => self.acquire(token),
             Phase::Yielded { .. } => self.manager.phase = Phase::Idle,
             Phase::Retaining { lease, .. } => self.release(lease.token, false),
             _ => {}
@@ -180,7 +180,7 @@ impl ManagerState<'_> {
                 self.begin(Lease::new(token, validity, None, 0))
             }
             Phase::Registered { .. } => {
-                self.ask(token);
+                self.acquire(token);
                 None
             }
             // The pending reply may be older than the grant.
@@ -247,7 +247,7 @@ impl ManagerState<'_> {
             | Phase::Passing { new: ours, granted, .. }
                 if ours == token =>
             {
-                self.on_reply_while_asking(token, granted, reply, validity)
+                self.on_reply_while_requesting(token, granted, reply, validity)
             }
             Phase::Retaining { lease, .. } if lease.token == token && reply == Reply::Lost => {
                 self.manager.phase = Phase::Idle;
@@ -274,7 +274,7 @@ impl ManagerState<'_> {
         self.manager.phase = Phase::Holding(lease);
     }
 
-    fn on_reply_while_asking(
+    fn on_reply_while_requesting(
         &mut self,
         token: Token,
         granted: bool,
@@ -282,14 +282,16 @@ impl ManagerState<'_> {
         validity: u8,
     ) -> Option<Section> {
         match reply {
-            Reply::Acquired { .. } if self.manager.queue == 0 => self.release_for_nobody(token),
-            Reply::Acquired { .. } if validity == 0 => self.ask(token),
+            Reply::Acquired { .. } if self.manager.queue == 0 => {
+                self.release_without_waiters(token)
+            }
+            Reply::Acquired { .. } if validity == 0 => self.acquire(token),
             Reply::Acquired { block, epoch, others } => {
                 self.manager.others |= others;
                 let lease = Lease::new(token, validity, block, epoch);
                 // The first waiter has changed since the request.
-                if self.manager.leader_needs_number(self.config)
-                    && !lease.has_number()
+                if self.manager.leader_needs_fencing_token(self.config)
+                    && !lease.has_fencing_token()
                     && !self.config.breaks(Broken::HandOverWithoutNumber)
                 {
                     self.pass(token, false);
@@ -299,9 +301,9 @@ impl ManagerState<'_> {
             }
             // The token is on no list.
             Reply::Taken if self.manager.queue == 0 => self.manager.phase = Phase::Idle,
-            Reply::Taken => self.ask(token),
+            Reply::Taken => self.acquire(token),
             Reply::Busy { .. } | Reply::Free if self.manager.queue == 0 => self.forget(token),
-            Reply::Busy { .. } | Reply::Free if granted => self.ask(token),
+            Reply::Busy { .. } | Reply::Free if granted => self.acquire(token),
             Reply::Busy { ttl } => self.register(token, ttl),
             Reply::Free => self.register(token, 0),
             Reply::Kept | Reply::Lost | Reply::Done => {}
@@ -360,7 +362,9 @@ impl ManagerState<'_> {
             | Phase::Yielded { .. }
             | Phase::Retaining { .. } => {}
             Phase::Requesting { token, plain: true, .. } => self.set(token),
-            Phase::Requesting { token, .. } | Phase::Registered { token, .. } => self.ask(token),
+            Phase::Requesting { token, .. } | Phase::Registered { token, .. } => {
+                self.acquire(token)
+            }
             Phase::Holding(_) => self.renew(),
             Phase::Passing { old, new, .. } => self.request_pass(old, new, false),
         }
@@ -401,7 +405,7 @@ impl ManagerState<'_> {
         self.manager.phase = Phase::Idle;
         if self.manager.queue > 0 {
             let token = self.new_token();
-            self.ask(token);
+            self.acquire(token);
         }
     }
 
@@ -422,7 +426,7 @@ impl ManagerState<'_> {
         }
     }
 
-    fn release_for_nobody(&mut self, token: Token) {
+    fn release_without_waiters(&mut self, token: Token) {
         if self.config.breaks(Broken::NoReleaseWithoutWaiters) {
             self.manager.phase = Phase::Idle;
         } else {
@@ -438,16 +442,16 @@ impl ManagerState<'_> {
     }
 
     fn begin(&mut self, mut lease: Lease) -> Option<Section> {
-        let needs_number = self.manager.leader_needs_number(self.config);
+        let needs_fencing_token = self.manager.leader_needs_fencing_token(self.config);
         lease.keeps = self.manager.leader_keeps(self.config);
         self.manager.queue = self.manager.queue.checked_sub(1)?;
-        let number = lease.block.filter(|block| needs_number && block.left() > 0);
-        let number = number.map(|Block { low, .. }| low);
-        if let (Some(block), Some(_)) = (&mut lease.block, number) {
+        let fencing_token = lease.block.filter(|block| needs_fencing_token && block.left() > 0);
+        let fencing_token = fencing_token.map(|Block { low, .. }| low);
+        if let (Some(block), Some(_)) = (&mut lease.block, fencing_token) {
             block.low += 1;
         }
         self.manager.phase = Phase::Holding(lease);
-        Some(Section { number, needs_number, epoch: lease.epoch })
+        Some(Section { fencing_token, needs_fencing_token, epoch: lease.epoch })
     }
 
     fn register(&mut self, token: Token, ttl: u8) {
@@ -459,10 +463,10 @@ impl ManagerState<'_> {
 
     /// The first request for a waiter that finds the manager idle. A lock without a fencing token is requested by
     /// a plain command, as it is likely free. A lock of a set is requested in the same way, with fencing tokens.
-    fn ask_first(&mut self) {
+    fn acquire_first(&mut self) {
         let token = self.new_token();
-        if self.manager.leader_needs_number(self.config) && !self.config.sets {
-            self.ask(token);
+        if self.manager.leader_needs_fencing_token(self.config) && !self.config.sets {
+            self.acquire(token);
         } else {
             self.set(token);
         }
@@ -475,7 +479,7 @@ impl ManagerState<'_> {
         self.send(Request::Set { token, expire: self.expire(), block });
     }
 
-    fn ask(&mut self, token: Token) {
+    fn acquire(&mut self, token: Token) {
         self.manager.phase = Phase::Requesting { token, granted: false, plain: false };
         self.manager.others = false;
         self.request(token);
@@ -506,7 +510,7 @@ impl ManagerState<'_> {
     /// A fencing token for each waiter that needs one. After the last one has gone, as for one that may come. With
     /// those for callers that may come while the lease is retained.
     fn block(&self) -> u16 {
-        let wanted = self.manager.numbers_wanted(self.config).min(self.config.block);
+        let wanted = self.manager.fencing_tokens_wanted(self.config).min(self.config.block);
         let wanted = if self.config.unfenced { wanted } else { wanted.max(1) };
         if self.config.is_retaining() && wanted > 0 { self.config.block } else { wanted }
     }

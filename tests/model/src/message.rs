@@ -93,7 +93,7 @@ impl Request {
     }
 
     /// The token that this request may bring into the record or the list.
-    pub(crate) fn asks_under(self) -> Option<Token> {
+    pub(crate) fn acquires_under(self) -> Option<Token> {
         match self {
             Self::Set { token, .. }
             | Self::Acquire { token, .. }

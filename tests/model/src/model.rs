@@ -30,7 +30,7 @@ impl LockModel {
         let foreign = Record {
             token: Token::FOREIGN,
             ttl: config.times.cap,
-            claim: Claim::Asked,
+            claim: Claim::Requested,
             marked: false,
         };
         let server = Server {

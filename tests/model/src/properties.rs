@@ -15,9 +15,9 @@ pub const EXCLUSION: &str = "exclusion";
 /// No section goes on under a lease that had run out while another manager held the lock.
 pub const NO_REVIVAL: &str = "no revival";
 /// Sections get rising fencing tokens, and none is reserved twice.
-pub const NUMBERS: &str = "numbers rise";
+pub const TOKENS_RISE: &str = "numbers rise";
 /// Each section that needs a fencing token has one.
-pub const NUMBERED: &str = "sections are numbered";
+pub const FENCED: &str = "sections are numbered";
 /// No fencing token lies ahead of the server's time.
 pub const NOT_AHEAD: &str = "numbers are not ahead of time";
 /// A lock that is free does not stay so for longer than the cap while a manager waits.
@@ -36,8 +36,18 @@ pub const CLEAN: &str = "nothing is left behind";
 pub const CLAIMS: &str = "claims are used";
 /// Each of these is always true, in a protocol with all of its rules.
 pub const ALWAYS: [&str; 12] = [
-    EXCLUSION, NO_REVIVAL, NUMBERS, NUMBERED, NOT_AHEAD, PROGRESS, YIELDS, DEMANDS, KEPT_LONG,
-    MOVER, CLEAN, CLAIMS,
+    EXCLUSION,
+    NO_REVIVAL,
+    TOKENS_RISE,
+    FENCED,
+    NOT_AHEAD,
+    PROGRESS,
+    YIELDS,
+    DEMANDS,
+    KEPT_LONG,
+    MOVER,
+    CLEAN,
+    CLAIMS,
 ];
 
 /// A grant by push is possible.
@@ -53,10 +63,10 @@ pub(crate) fn all() -> Vec<Property<LockModel>> {
         Property::always(NO_REVIVAL, |_, state: &State| {
             state.world.managers.iter().filter_map(Manager::holds).all(|lease| !lease.overtaken)
         }),
-        Property::always(NUMBERS, |_, state: &State| {
+        Property::always(TOKENS_RISE, |_, state: &State| {
             !state.world.ghost.reserved_again && !state.world.ghost.disordered
         }),
-        Property::always(NUMBERED, |_, state: &State| !state.world.ghost.missing),
+        Property::always(FENCED, |_, state: &State| !state.world.ghost.missing),
         Property::always(NOT_AHEAD, |_, state: &State| !state.world.ghost.ahead),
         Property::always(PROGRESS, |model: &LockModel, state: &State| {
             state.world.ghost.idle <= model.config.times.cap
@@ -101,13 +111,14 @@ fn will_be_moved(manager: &Manager) -> bool {
     if !manager.waits() {
         return true;
     }
-    let asks =
-        |wanted| manager.flights.iter().any(|flight| flight.request.asks_under() == Some(wanted));
+    let is_requested = |wanted| {
+        manager.flights.iter().any(|flight| flight.request.acquires_under() == Some(wanted))
+    };
     match manager.phase {
         Phase::Idle | Phase::Releasing { .. } | Phase::Yielded { .. } | Phase::Retaining { .. } => {
             false
         }
-        Phase::Requesting { token, .. } | Phase::Passing { new: token, .. } => asks(token),
+        Phase::Requesting { token, .. } | Phase::Passing { new: token, .. } => is_requested(token),
         Phase::Keeping { token } => {
             let keeps = |flight: &Flight| flight.request == Request::Keep { token };
             manager.flights.iter().any(keeps)

@@ -58,8 +58,8 @@ impl Execution<'_> {
             None => self.take(token, expire, block),
             // No section runs under the token, so the lease may get shorter.
             Some(record) if record.token == token => {
-                self.server.lock = Some(Record { ttl: expire, claim: Claim::Asked, ..record });
-                self.got(token, block)
+                self.server.lock = Some(Record { ttl: expire, claim: Claim::Requested, ..record });
+                self.acquired(token, block)
             }
             // A foreign holder hands nothing over.
             Some(record) if !wait || record.token == Token::FOREIGN => {
@@ -76,7 +76,7 @@ impl Execution<'_> {
     fn release(&mut self, token: Token, yields: bool) -> Reply {
         if self.is_held_by(token) {
             if self.is_marked() {
-                self.give_on(yields);
+                self.hand_off(yields);
             } else {
                 self.server.lock = None;
             }
@@ -88,7 +88,7 @@ impl Execution<'_> {
         self.leave(token);
         // The token may have been notified of a yield, so the next one must get that turn.
         if self.server.lock.is_none() && !self.config.breaks(Broken::ForgetLeavesFree) {
-            self.give_on(yields);
+            self.hand_off(yields);
         }
         Reply::Lost
     }
@@ -105,7 +105,7 @@ impl Execution<'_> {
         Reply::Done
     }
 
-    fn give_on(&mut self, yields: bool) {
+    fn hand_off(&mut self, yields: bool) {
         if yields {
             self.leave_it_free();
         } else {
@@ -160,12 +160,12 @@ impl Execution<'_> {
     }
 
     fn set(&mut self, token: Token, ttl: u8) {
-        self.server.lock = Some(Record { token, ttl, claim: Claim::Asked, marked: false });
+        self.server.lock = Some(Record { token, ttl, claim: Claim::Requested, marked: false });
     }
 
     fn take(&mut self, token: Token, ttl: u8, block: u16) -> Reply {
         self.set(token, ttl);
-        self.got(token, block)
+        self.acquired(token, block)
     }
 
     /// Never lowers: the sender may count on a longer lease that it requested before.
@@ -173,11 +173,11 @@ impl Execution<'_> {
         let lowers = self.config.breaks(Broken::LoweredLease);
         if let Some(record) = &mut self.server.lock {
             record.ttl = if lowers { expire } else { record.ttl.max(expire) };
-            record.claim = Claim::Asked;
+            record.claim = Claim::Requested;
         }
     }
 
-    fn got(&mut self, token: Token, block: u16) -> Reply {
+    fn acquired(&mut self, token: Token, block: u16) -> Reply {
         if !self.config.breaks(Broken::GrantStaysInList) {
             self.leave(token);
         }

@@ -9,7 +9,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Claim {
     /// It was requested.
-    Asked,
+    Requested,
     /// It was granted, and the one it was granted to is able to know.
     Granted,
     /// It was granted, and a fault came between.
@@ -161,7 +161,7 @@ impl Lease {
         Self { token, validity, block, epoch, overtaken: false, keeps: false }
     }
 
-    pub(crate) fn has_number(&self) -> bool {
+    pub(crate) fn has_fencing_token(&self) -> bool {
         self.block.is_some_and(|block| block.left() > 0)
     }
 }
@@ -173,8 +173,8 @@ impl Manager {
         config.waiters.saturating_sub(self.to_come + self.queue)
     }
 
-    pub(crate) fn leader_needs_number(&self, config: &Config) -> bool {
-        needs_number(self.leader(config), config)
+    pub(crate) fn leader_needs_fencing_token(&self, config: &Config) -> bool {
+        needs_fencing_token(self.leader(config), config)
     }
 
     pub(crate) fn leader_keeps(&self, config: &Config) -> bool {
@@ -182,9 +182,10 @@ impl Manager {
     }
 
     /// How many of those that wait need a fencing token.
-    pub(crate) fn numbers_wanted(&self, config: &Config) -> u16 {
+    pub(crate) fn fencing_tokens_wanted(&self, config: &Config) -> u16 {
         let leader = self.leader(config);
-        let wanted = (leader..leader + self.queue).filter(|&waiter| needs_number(waiter, config));
+        let wanted =
+            (leader..leader + self.queue).filter(|&waiter| needs_fencing_token(waiter, config));
         wanted.count() as u16
     }
 
@@ -203,7 +204,7 @@ impl Manager {
     }
 }
 
-fn needs_number(waiter: u8, config: &Config) -> bool {
+fn needs_fencing_token(waiter: u8, config: &Config) -> bool {
     !config.unfenced || waiter % 2 == 1
 }
 

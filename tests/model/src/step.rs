@@ -222,14 +222,14 @@ fn began(world: &mut World, id: u8, section: Option<Section>) {
             lease.overtaken = true;
         }
     }
-    world.ghost.missing |= section.needs_number && section.number.is_none();
+    world.ghost.missing |= section.needs_fencing_token && section.fencing_token.is_none();
     world.ghost.kept_too_short |= world.ghost.kept > 0 && section.epoch == world.server.epoch;
     // A lease from before the server lost its data may have any fencing token: fenced writes refuse it.
-    if let Some(number) = section.number
+    if let Some(fencing_token) = section.fencing_token
         && section.epoch == world.server.epoch
     {
-        world.ghost.disordered |= number <= world.ghost.used;
-        world.ghost.used = number;
+        world.ghost.disordered |= fencing_token <= world.ghost.used;
+        world.ghost.used = fencing_token;
     }
 }
 
@@ -244,7 +244,7 @@ fn cut(config: &Config, world: &mut World, id: u8, late: usize) {
         // The manager does not know which requests are lost, and forgets again for each. Here it
         // does so where that makes a difference.
         if !config.breaks(Broken::AskAgainAfterCut) && !config.breaks(Broken::NoForgetOfStrays) {
-            manager.strays.extend(request.asks_under());
+            manager.strays.extend(request.acquires_under());
         }
     }
     manager.pushes.clear();

@@ -29,7 +29,7 @@ pub struct Step {
     /// Releases and forgets that wait for its next connection.
     pub kept: Vec<Request>,
     /// The request whose reply was read.
-    pub answered: Option<Request>,
+    pub completed: Option<Request>,
     /// The request that the server has executed. Its reply is read later, in the order of the
     /// connection, or never.
     pub served: Option<ServedView>,
@@ -45,7 +45,7 @@ pub struct SectionView {
     /// Its manager.
     pub manager: u8,
     /// Its fencing token, on the model's scale, if it needs one.
-    pub number: Option<u16>,
+    pub fencing_token: Option<u16>,
 }
 
 /// A walk: an iterator over its steps. It ends after as many as were asked for, or when nothing can
@@ -120,27 +120,28 @@ impl Iterator for Trace {
             push: None,
             sent: Vec::new(),
             kept: Vec::new(),
-            answered: None,
+            completed: None,
             served: effects.served.map(|served| ServedView::new(served, &self.world)),
             began: None,
             after: View::from(&self.world),
         };
         if let Some(manager) = action.manager() {
             let of = |world: &World| world.managers[usize::from(manager)].clone();
-            tell_manager(&mut step, &of(&before), &of(&self.world));
-            step.began =
-                effects.section.map(|section| SectionView { manager, number: section.number });
+            record_manager(&mut step, &of(&before), &of(&self.world));
+            step.began = effects
+                .section
+                .map(|section| SectionView { manager, fencing_token: section.fencing_token });
         }
         Some(step)
     }
 }
 
 /// What the manager has read and sent in the step.
-fn tell_manager(step: &mut Step, before: &Manager, after: &Manager) {
+fn record_manager(step: &mut Step, before: &Manager, after: &Manager) {
     let mut known = before.flights.len();
     match step.action {
         Action::Reply(_) => {
-            step.answered = before.flights.first().map(|flight| flight.request);
+            step.completed = before.flights.first().map(|flight| flight.request);
             known -= 1;
         }
         Action::Push(_, push) | Action::LosePush(_, push) => {

@@ -132,7 +132,7 @@ pub enum PhaseView {
 
 /// The server's reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum Response {
     /// The lock is granted to the requester.
     Acquired {
         /// The fencing tokens. Only their order and their count are compared. `None`: none
@@ -171,7 +171,7 @@ pub struct ServedView {
     /// The request.
     pub request: Request,
     /// Its reply.
-    pub answer: Answer,
+    pub response: Response,
     /// What was published to inboxes that are read.
     pub published: Vec<Push>,
 }
@@ -181,17 +181,17 @@ impl ServedView {
     pub(crate) fn new(served: Served, world: &World) -> Self {
         let others = !world.server.waiting.is_empty();
         let foreign = world.server.lock.is_some_and(|record| record.token == Token::FOREIGN);
-        let answer = match served.reply {
-            Reply::Acquired { block, .. } => Answer::Acquired { block, others },
-            Reply::Busy { ttl } => Answer::Busy { ttl, foreign },
-            Reply::Taken => Answer::Taken,
-            Reply::Free => Answer::Free,
-            Reply::Kept => Answer::Kept { others },
-            Reply::Done => Answer::Released,
-            Reply::Lost if served.request.takes_back().is_some() => Answer::NotHeld,
-            Reply::Lost => Answer::Lost,
+        let response = match served.reply {
+            Reply::Acquired { block, .. } => Response::Acquired { block, others },
+            Reply::Busy { ttl } => Response::Busy { ttl, foreign },
+            Reply::Taken => Response::Taken,
+            Reply::Free => Response::Free,
+            Reply::Kept => Response::Kept { others },
+            Reply::Done => Response::Released,
+            Reply::Lost if served.request.takes_back().is_some() => Response::NotHeld,
+            Reply::Lost => Response::Lost,
         };
-        Self { request: served.request, answer, published: served.published }
+        Self { request: served.request, response, published: served.published }
     }
 }
 

@@ -96,7 +96,7 @@ fn leases_of_different_lengths() {
 }
 
 #[test]
-fn locks_without_numbers() {
+fn unfenced_locks() {
     assert_holds(Config { unfenced: true, renewals: 1, yields: 1, ..cancels(1) });
     assert_holds(Config { unfenced: true, waiters: 1, cancels: 1, ..Config::default() });
     let checker = LockModel::new(Config { unfenced: true, ..faults(2, Kinds::ALL) })
@@ -179,7 +179,7 @@ fn a_lease_ends_early_by_the_drift() {
 }
 
 #[test]
-fn a_lease_that_ran_out_is_over() {
+fn an_expired_lease_stays_invalid() {
     let kinds = Kinds { flush: true, slow: true, ..Kinds::NONE };
     let config = Config { waiters: 1, renewals: 1, ..faults(3, kinds) };
     assert_needed(Broken::Revival, properties::NO_REVIVAL, config);
@@ -192,19 +192,19 @@ fn a_pass_goes_on_under_a_new_token() {
 }
 
 #[test]
-fn a_token_whose_question_was_cut_off_is_over() {
+fn the_token_of_an_interrupted_request_is_retired() {
     let kinds = Kinds { cut: true, ..Kinds::NONE };
     assert_needed(Broken::AskAgainAfterCut, properties::CLEAN, faults(1, kinds));
 }
 
 #[test]
-fn a_token_whose_question_was_cut_off_is_forgotten_again() {
+fn the_token_of_an_interrupted_request_is_forgotten_again() {
     let kinds = Kinds { cut: true, ..Kinds::NONE };
     assert_needed(Broken::NoForgetOfStrays, properties::CLEAN, faults(1, kinds));
 }
 
 #[test]
-fn a_registered_manager_asks_soon() {
+fn a_registered_manager_retries_soon() {
     let kinds = Kinds { lost_push: true, ..Kinds::NONE };
     assert_needed(Broken::NoTimerCap, properties::PROGRESS, faults(1, kinds));
 }
@@ -217,16 +217,16 @@ fn a_registered_manager_has_a_timer() {
 }
 
 #[test]
-fn numbers_are_reserved_backwards() {
+fn fencing_tokens_are_reserved_backwards() {
     let kinds = Kinds { flush: true, ..Kinds::NONE };
     assert_needed(Broken::ForwardBlocks, properties::NOT_AHEAD, faults(0, Kinds::NONE));
-    assert_needed(Broken::ForwardBlocks, properties::NUMBERS, faults(1, kinds));
+    assert_needed(Broken::ForwardBlocks, properties::TOKENS_RISE, faults(1, kinds));
 }
 
 #[test]
-fn a_block_has_one_number_if_the_last_one_is_not_known() {
+fn a_block_has_one_fencing_token_without_a_fence() {
     let kinds = Kinds { flush: true, ..Kinds::NONE };
-    assert_needed(Broken::BackwardBlockWithoutFence, properties::NUMBERS, faults(1, kinds));
+    assert_needed(Broken::BackwardBlockWithoutFence, properties::TOKENS_RISE, faults(1, kinds));
 }
 
 #[test]
@@ -236,12 +236,12 @@ fn a_release_compares() {
 }
 
 #[test]
-fn who_gives_up_is_forgotten() {
+fn a_cancelled_wait_is_forgotten() {
     assert_needed(Broken::NoForgetOfWait, properties::CLEAN, cancels(1));
 }
 
 #[test]
-fn what_is_got_for_nobody_is_released() {
+fn a_lock_acquired_without_waiters_is_released() {
     assert_needed(Broken::NoReleaseWithoutWaiters, properties::CLEAN, cancels(1));
 }
 
@@ -253,7 +253,7 @@ fn both_tokens_of_a_pass_are_forgotten() {
 }
 
 #[test]
-fn a_grant_that_nobody_wants_goes_back() {
+fn an_unwanted_grant_is_released() {
     let kinds = Kinds { cut: true, ..Kinds::NONE };
     assert_needed(Broken::NoForgetOfGrant, properties::CLAIMS, faults(1, kinds));
 }
@@ -270,19 +270,19 @@ fn a_grant_that_overtakes_a_reply_is_remembered() {
 }
 
 #[test]
-fn who_is_next_is_told_of_a_gap() {
+fn a_yield_notifies_the_next_manager() {
     let config = Config { yields: 1, ..faults(0, Kinds::NONE) };
     assert_needed(Broken::NoneToldOfYield, properties::YIELDS, config);
 }
 
 #[test]
-fn who_forgets_its_place_in_a_gap_gives_it_on() {
+fn a_manager_that_leaves_during_a_yield_hands_the_lock_off() {
     let config = Config { managers: 3, waiters: 1, yields: 1, ..cancels(1) };
     assert_needed(Broken::ForgetLeavesFree, properties::YIELDS, config);
 }
 
 #[test]
-fn a_new_connection_asks_again() {
+fn waiters_retry_on_a_new_connection() {
     let kinds = Kinds { cut: true, ..Kinds::NONE };
     assert_needed(Broken::NoAskOnReconnect, properties::MOVER, faults(1, kinds));
 }
@@ -294,9 +294,9 @@ fn a_new_connection_forgets_again() {
 }
 
 #[test]
-fn a_caller_that_needs_a_number_gets_one() {
+fn a_fenced_caller_gets_a_fencing_token() {
     let config = Config { unfenced: true, ..faults(0, Kinds::NONE) };
-    assert_needed(Broken::HandOverWithoutNumber, properties::NUMBERED, config);
+    assert_needed(Broken::HandOverWithoutNumber, properties::FENCED, config);
 }
 
 #[test]
@@ -338,7 +338,7 @@ fn a_lease_that_another_manager_waits_for_is_not_retained() {
 }
 
 #[test]
-fn a_retained_lease_lasts_no_longer_for_that() {
+fn reuse_does_not_restart_a_retained_lease() {
     assert_needed(Broken::RetainedAnew, properties::EXCLUSION, retains());
 }
 

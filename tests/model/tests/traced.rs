@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use lock_model::{Action, Answer, Broken, Config, ManagerView, PhaseView, Step, Token, trace};
+use lock_model::{Action, Broken, Config, ManagerView, PhaseView, Response, Step, Token, trace};
 
 fn large() -> Config {
     Config {
@@ -48,7 +48,7 @@ fn walks_violate_nothing() {
 }
 
 #[test]
-fn a_walk_tells_what_is_violated() {
+fn a_walk_reports_what_is_violated() {
     let broken = Config { broken: Some(Broken::DeleteWithoutCompare), ..large() };
     let violates = |seed| {
         let mut walk = trace(broken.clone(), seed, 500);
@@ -60,7 +60,7 @@ fn a_walk_tells_what_is_violated() {
 #[test]
 fn walks_see_all_there_is() {
     let mut actions = BTreeSet::new();
-    let mut answers = BTreeSet::new();
+    let mut responses = BTreeSet::new();
     let mut phases = BTreeSet::new();
     let mut foreign = Vec::new();
     let configs = [
@@ -76,8 +76,8 @@ fn walks_see_all_there_is() {
                 actions.insert(name(step.action));
                 phases.extend(step.after.managers.iter().map(|manager| name(manager.phase)));
                 let Some(served) = step.served else { continue };
-                answers.insert(name(served.answer));
-                if let Answer::Busy { foreign: true, .. } = served.answer {
+                responses.insert(name(served.response));
+                if let Response::Busy { foreign: true, .. } = served.response {
                     foreign.push(step.after.lock.map(|lock| lock.token));
                 }
             }
@@ -85,7 +85,7 @@ fn walks_see_all_there_is() {
     }
     assert_eq!(actions, Action::NAMES.map(String::from).into());
     let all = ["Acquired", "Busy", "Free", "Kept", "Lost", "NotHeld", "Released", "Taken"];
-    assert_eq!(answers, all.map(String::from).into());
+    assert_eq!(responses, all.map(String::from).into());
     let all = [
         "Yielded",
         "Requesting",
@@ -107,7 +107,7 @@ fn a_step_shows_what_was_done_in_it() {
         let walk = trace(Config { unfenced: seed % 2 == 0, ..large() }, seed, 500);
         let mut before = walk.view();
         for step in walk {
-            let told = format!("with seed {seed}: {step:?}");
+            let context = format!("with seed {seed}: {step:?}");
             if let Some(id) = step.action.manager() {
                 let id = usize::from(id);
                 let (then, now) = (&before.managers[id], &step.after.managers[id]);
@@ -120,41 +120,47 @@ fn a_step_shows_what_was_done_in_it() {
                     _ => requests(then),
                 };
                 if !matches!(step.action, Action::Overtake(_)) {
-                    assert_eq!(requests(now), [stay, step.sent.clone()].concat(), "{told}");
+                    assert_eq!(requests(now), [stay, step.sent.clone()].concat(), "{context}");
                 }
                 match step.action {
                     Action::Reply(_) => {
                         let first = then.flights.first().copied();
-                        assert_eq!(step.answered.map(|request| (request, true)), first, "{told}");
+                        assert_eq!(
+                            step.completed.map(|request| (request, true)),
+                            first,
+                            "{context}"
+                        );
                     }
                     Action::Push(_, push) => {
                         assert_eq!(step.push, Some(then.pushes[push]))
                     }
-                    Action::Reconnect(_) => assert!(step.sent.starts_with(&then.unsent), "{told}"),
+                    Action::Reconnect(_) => {
+                        assert!(step.sent.starts_with(&then.unsent), "{context}")
+                    }
                     _ => {}
                 }
             } else {
-                assert!(step.sent.is_empty() && step.served.is_none(), "{told}");
+                assert!(step.sent.is_empty() && step.served.is_none(), "{context}");
             }
             if let Some(served) = &step.served {
-                match served.answer {
-                    Answer::Acquired { block, others } => {
+                match served.response {
+                    Response::Acquired { block, others } => {
                         if let Some(block) = block {
-                            assert!(block.left() > 0, "{told}");
-                            assert_eq!(step.after.fence, Some(block.high), "{told}");
+                            assert!(block.left() > 0, "{context}");
+                            assert_eq!(step.after.fence, Some(block.high), "{context}");
                         }
-                        assert_eq!(others, !step.after.waiting.is_empty(), "{told}");
+                        assert_eq!(others, !step.after.waiting.is_empty(), "{context}");
                     }
-                    Answer::Busy { ttl, .. } => {
-                        assert_eq!(step.after.lock.map(|lock| lock.ttl), Some(ttl), "{told}");
+                    Response::Busy { ttl, .. } => {
+                        assert_eq!(step.after.lock.map(|lock| lock.ttl), Some(ttl), "{context}");
                     }
-                    Answer::Free => assert_eq!(step.after.lock, None, "{told}"),
+                    Response::Free => assert_eq!(step.after.lock, None, "{context}"),
                     _ => {}
                 }
             }
             if let Some(began) = step.began {
                 let phase = step.after.managers[usize::from(began.manager)].phase;
-                assert!(matches!(phase, PhaseView::Holding { .. }), "{told}");
+                assert!(matches!(phase, PhaseView::Holding { .. }), "{context}");
             }
             before = step.after;
         }

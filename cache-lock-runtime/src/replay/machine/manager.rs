@@ -20,7 +20,7 @@ use crate::{
         messages::{AcquireError, AcquireRequest, AcquireResponse, Extended, Fate, Push},
         view::Seen,
     },
-    replay::server::{Answered, Asked, TICK, Tokens},
+    replay::server::{StoreRequest, StoreResponse, TICK, Tokens},
     types::{
         error::{BackendError, BackendErrorKind, LostReason},
         fence::FencingToken,
@@ -39,7 +39,7 @@ const ATTEMPT: Duration = Duration::from_secs(1);
 /// A request in flight, with its response once the server has executed it.
 pub(super) struct OpenRequest {
     pub(super) request: Request,
-    pub(super) asked: Asked,
+    pub(super) store_request: StoreRequest,
     pub(super) sent_at: Instant,
     pub(super) value: Option<Value>,
 }
@@ -64,7 +64,7 @@ pub(super) struct ReplayedManager {
     pub(super) timed_out: VecDeque<OpenRequest>,
     pub(super) pushes: Vec<Push>,
     /// Tokens whose release or forget request has had its response.
-    pub(super) over: Vec<OwnerToken>,
+    pub(super) retired: Vec<OwnerToken>,
     /// The send time and length of an extension whose response arrived after the lease had expired.
     extended_late: Option<(Instant, Duration)>,
     /// The effects that the machine has recorded.
@@ -87,7 +87,7 @@ impl ReplayedManager {
             flights: Vec::new(),
             timed_out: VecDeque::new(),
             pushes: Vec::new(),
-            over: Vec::new(),
+            retired: Vec::new(),
             extended_late: None,
             effects: Effects::default(),
         }
@@ -155,7 +155,7 @@ impl ReplayedManager {
     pub(super) fn leave_release_to_store(&mut self) {
         if let Seen::Releasing(token) = self.queue.seen() {
             self.at(self.now, |machine| machine.on_released(&token));
-            self.over.push(token);
+            self.retired.push(token);
         }
         if let Seen::Yielded(due) = self.queue.seen() {
             self.at(due, |machine| machine.on_timer());
@@ -264,41 +264,41 @@ impl ReplayedManager {
     }
 
     /// Reads the response to a request, and applies it.
-    pub(super) fn answered(&mut self, flight: &OpenRequest) -> Result<(), String> {
-        let OpenRequest { asked, value, .. } = flight;
+    pub(super) fn on_response(&mut self, flight: &OpenRequest) -> Result<(), String> {
+        let OpenRequest { store_request, value, .. } = flight;
         let value = value.as_ref().ok_or("not carried out yet")?;
         // The model subtracts a whole tick from a lease for drift. An earlier send time has the same effect here.
-        let sent_at = match asked {
-            Asked::Acquire { request: AcquireRequest { expire, .. }, .. }
-            | Asked::OfSet(AcquireRequest { expire, .. }) => {
+        let sent_at = match store_request {
+            StoreRequest::Acquire { request: AcquireRequest { expire, .. }, .. }
+            | StoreRequest::OfSet(AcquireRequest { expire, .. }) => {
                 flight.sent_at - (TICK - drift(*expire))
             }
-            Asked::Extension(extension) => flight.sent_at - (TICK - drift(extension.expire)),
-            Asked::Release(_) => flight.sent_at,
+            StoreRequest::Extension(extension) => flight.sent_at - (TICK - drift(extension.expire)),
+            StoreRequest::Release(_) => flight.sent_at,
         };
-        match (asked, asked.read(value, sent_at).ok_or("not an answer")?) {
-            (Asked::Acquire { request, .. }, Answered::Acquired(reply)) => {
+        match (store_request, store_request.read(value, sent_at).ok_or("not an answer")?) {
+            (StoreRequest::Acquire { request, .. }, StoreResponse::Acquired(reply)) => {
                 self.replied(&request.token, reply)
             }
-            (Asked::Extension(extension), Answered::Extended(Extended::Kept)) => {
+            (StoreRequest::Extension(extension), StoreResponse::Extended(Extended::Kept)) => {
                 self.extended(&extension.token, sent_at, extension.expire);
                 Ok(())
             }
-            (Asked::Extension(extension), Answered::Extended(Extended::Gone)) => {
+            (StoreRequest::Extension(extension), StoreResponse::Extended(Extended::Gone)) => {
                 self.gone(&extension.token);
                 Ok(())
             }
-            (Asked::Release(ended), Answered::Released(_)) => {
+            (StoreRequest::Release(ended), StoreResponse::Released(_)) => {
                 self.at(self.now, |machine| machine.on_released(&ended.token));
-                self.over.push(ended.token.clone());
+                self.retired.push(ended.token.clone());
                 Ok(())
             }
-            (_, answer) => Err(format!("{asked:?} was answered by {answer:?}")),
+            (_, response) => Err(format!("{store_request:?} was answered by {response:?}")),
         }
     }
 
     fn replied(&mut self, token: &OwnerToken, reply: AcquireResponse) -> Result<(), String> {
-        let told = match &reply {
+        let reported = match &reply {
             AcquireResponse::Busy { remaining, holder: Some(_), listed: true, .. } => *remaining,
             _ => None,
         };
@@ -306,7 +306,7 @@ impl ReplayedManager {
             machine.on_response(token, Ok(reply));
         });
         // A manager on the waiting list retries when the holder's lease expires, and not much sooner or later.
-        if let (Some(remaining), Seen::Registered { due, .. }) = (told, self.queue.seen()) {
+        if let (Some(remaining), Seen::Registered { due, .. }) = (reported, self.queue.seen()) {
             let pause = remaining.min(TICK * 2);
             let wait = due - self.now;
             if wait < pause || wait > pause + TICK / 8 {
@@ -389,7 +389,7 @@ impl ReplayedManager {
         view: &ManagerView,
         token: &OwnerToken,
     ) -> bool {
-        self.over.contains(token) || is_being_released(tokens, view, token)
+        self.retired.contains(token) || is_being_released(tokens, view, token)
     }
 
     /// Begins the first waiter's section. Returns its fencing token, if it is fenced.
@@ -401,8 +401,8 @@ impl ReplayedManager {
             return Err("no section begins".to_owned());
         };
         lease.begin();
-        let number = lease.fence.map(FencingToken::as_i64);
+        let fencing_token = lease.fence.map(FencingToken::as_i64);
         self.section = Some(lease);
-        Ok(number)
+        Ok(fencing_token)
     }
 }

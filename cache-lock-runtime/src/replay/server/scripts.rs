@@ -79,7 +79,7 @@ fn replay(
                 })
                 .clone()
         };
-        let asked = match served.request {
+        let store_request = match served.request {
             Request::Set { token, expire, block } => {
                 let request = AcquireRequest {
                     key: server.key.clone(),
@@ -90,9 +90,9 @@ fn replay(
                     wait: true,
                 };
                 if block == 0 {
-                    Asked::Acquire { request, heard: true }
+                    StoreRequest::Acquire { request, has_inbox: true }
                 } else {
-                    Asked::OfSet(request)
+                    StoreRequest::OfSet(request)
                 }
             }
             Request::Acquire { token, expire, block, wait } => {
@@ -105,7 +105,7 @@ fn replay(
                     block: many(block),
                     wait: true,
                 };
-                Asked::Acquire { request, heard: wait }
+                StoreRequest::Acquire { request, has_inbox: wait }
             }
             Request::Pass { token, new, expire, block, wait, yields } => {
                 let (old, new, expire) = (real(token), real(new), TICK * u32::from(expire));
@@ -119,9 +119,9 @@ fn replay(
                     block: many(block),
                     wait: true,
                 };
-                Asked::Acquire { request, heard: wait }
+                StoreRequest::Acquire { request, has_inbox: wait }
             }
-            Request::Extend { token, expire } => Asked::Extension(Extension {
+            Request::Extend { token, expire } => StoreRequest::Extension(Extension {
                 key: server.key.clone(),
                 token: real(token),
                 expire: TICK * u32::from(expire),
@@ -134,11 +134,11 @@ fn replay(
                     .then(|| Instant::now() + TICK * u32::from(TIMES.keep));
                 let expire = TICK * u32::from(TIMES.expire);
                 let release = ReleaseRequest::new(real(token), expire, Instant::FAR);
-                Asked::Release(ReleaseRequest { yields, keeps, ..release })
+                StoreRequest::Release(ReleaseRequest { yields, keeps, ..release })
             }
         };
-        let (value, pushes) = server.serve(&asked)?;
-        server.check_answer(&asked, &value, served)?;
+        let (value, pushes) = server.serve(&store_request)?;
+        server.check_response(&store_request, &value, served)?;
         server.check_pushes(&pushes, served, &step.after, tokens)?;
     }
     server.check_records(&step.after, tokens)
