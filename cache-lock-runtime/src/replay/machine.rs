@@ -230,7 +230,7 @@ impl Replay<'_> {
             (None, Some(_)) if !now.connected => self.managers[id].unsent = effects.acquire.clone(),
             (Some(expected), Some(request)) => self.check_acquire(now, expected, request)?,
             (expected, request) => {
-                return Err(format!("asks {request:?} instead of {expected:?}"));
+                return Err(format!("requests {request:?} instead of {expected:?}"));
             }
         }
         self.send(id, &step.sent, effects)
@@ -277,7 +277,7 @@ impl Replay<'_> {
         if same_tokens && is_like(request, expected) {
             Ok(())
         } else {
-            Err(format!("asks {request:?} instead of {expected:?}"))
+            Err(format!("requests {request:?} instead of {expected:?}"))
         }
     }
 

@@ -252,7 +252,9 @@ impl ReplayServer {
             return Err(format!("{store_request:?} leaves a record without an end"));
         }
         if fence > Some(time.0 * 1_000_000 + time.1) {
-            return Err(format!("{store_request:?} reserves numbers that lie ahead of the time"));
+            return Err(format!(
+                "{store_request:?} reserves fencing tokens that lie ahead of the time"
+            ));
         }
         // Rounds away the microseconds that have passed since the transaction began.
         let whole =
@@ -308,8 +310,9 @@ impl ReplayServer {
         value: &Value,
         served: &ServedView,
     ) -> Result<(), String> {
-        let mismatch =
-            || format!("{store_request:?} was answered {value:?} instead of {:?}", served.response);
+        let mismatch = || {
+            format!("{store_request:?} got the response {value:?} instead of {:?}", served.response)
+        };
         let parsed = store_request.read(value, Instant::from_nanos(0)).ok_or_else(mismatch)?;
         let agrees = match (served.response, &parsed) {
             (Response::Acquired { block, others }, StoreResponse::Acquired(AcquireResponse::Acquired { fencing_tokens, others: real_others, .. })) => {

@@ -1,6 +1,6 @@
 //! Treats states that differ only in names as equal.
 //!
-//! Serials of tokens and fencing tokens grow for ever, but only their order and, between numbers,
+//! Serials of tokens and fencing tokens grow for ever, but only their order and, between fencing tokens,
 //! gaps of up to a block matter; managers that are alike may change places. So a state is hashed by
 //! a representative, and kept as it is, that traces can be read.
 

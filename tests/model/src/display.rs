@@ -82,7 +82,7 @@ impl Display for Phase {
         match self {
             Self::Idle => write!(f, "idle"),
             Self::Requesting { token, granted, .. } => {
-                write!(f, "asking {token}{}", if *granted { " (granted)" } else { "" })
+                write!(f, "requesting {token}{}", if *granted { " (granted)" } else { "" })
             }
             Self::Registered { token, timer: Some(timer) } => {
                 write!(f, "registered {token} for {timer}")
@@ -116,8 +116,8 @@ impl Display for Flight {
         write!(f, "{}", self.request)?;
         match self.reply {
             None => {}
-            Some(Reply::Acquired { block: Some(block), .. }) => write!(f, " = got {block}")?,
-            Some(Reply::Acquired { block: None, .. }) => write!(f, " = got it")?,
+            Some(Reply::Acquired { block: Some(block), .. }) => write!(f, " = acquired {block}")?,
+            Some(Reply::Acquired { block: None, .. }) => write!(f, " = acquired")?,
             Some(Reply::Busy { ttl }) => write!(f, " = busy for {ttl}")?,
             Some(reply) => write!(f, " = {reply:?}")?,
         }

@@ -15,11 +15,11 @@ pub const EXCLUSION: &str = "exclusion";
 /// No section goes on under a lease that had run out while another manager held the lock.
 pub const NO_REVIVAL: &str = "no revival";
 /// Sections get rising fencing tokens, and none is reserved twice.
-pub const TOKENS_RISE: &str = "numbers rise";
+pub const TOKENS_RISE: &str = "fencing tokens rise";
 /// Each section that needs a fencing token has one.
-pub const FENCED: &str = "sections are numbered";
+pub const FENCED: &str = "sections are fenced";
 /// No fencing token lies ahead of the server's time.
-pub const NOT_AHEAD: &str = "numbers are not ahead of time";
+pub const NOT_AHEAD: &str = "fencing tokens are not ahead of time";
 /// A lock that is free does not stay so for longer than the cap while a manager waits.
 pub const PROGRESS: &str = "a free lock is taken";
 /// Without a fault, a yielded lock is taken right after the moment.

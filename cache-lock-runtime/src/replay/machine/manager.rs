@@ -222,7 +222,7 @@ impl ReplayedManager {
         self.at(self.now, |machine| machine.replace_lost_tenure());
         // The body is cancelled. The waiters do not wait for the cancellation.
         if lease.release(self.now) {
-            return Err("the lease is not over".to_owned());
+            return Err("the lease has not ended".to_owned());
         }
         self.at(self.now, |machine| machine.end_section(&lease, false));
         Ok(())
@@ -276,7 +276,7 @@ impl ReplayedManager {
             StoreRequest::Extension(extension) => flight.sent_at - (TICK - drift(extension.expire)),
             StoreRequest::Release(_) => flight.sent_at,
         };
-        match (store_request, store_request.read(value, sent_at).ok_or("not an answer")?) {
+        match (store_request, store_request.read(value, sent_at).ok_or("not a response")?) {
             (StoreRequest::Acquire { request, .. }, StoreResponse::Acquired(reply)) => {
                 self.replied(&request.token, reply)
             }
@@ -293,7 +293,7 @@ impl ReplayedManager {
                 self.retired.push(ended.token.clone());
                 Ok(())
             }
-            (_, response) => Err(format!("{store_request:?} was answered by {response:?}")),
+            (_, response) => Err(format!("{store_request:?} got the response {response:?}")),
         }
     }
 
