@@ -2,7 +2,7 @@ use std::{any::Any, collections::BTreeSet, thread};
 
 use serde_json::Value;
 use test_support::{
-    Cluster, Front, RedisBuilder, RedisServer, ReplicatedRedis, Running, Verdict, wait_until,
+    Cluster, Proxy, RedisBuilder, RedisServer, ReplicatedRedis, Running, Verdict, wait_until,
 };
 
 use crate::{cache_lock, json, unreachable::announce_dead_end};
@@ -51,7 +51,7 @@ fn without(rules: &str) -> Stage {
 /// A sound server that answers a command otherwise, by a script.
 fn answering(command: &'static str, script: &'static str) -> Stage {
     let server = sound().start();
-    let front = Front::start(server.port(), move |words, _| match words.first() {
+    let front = Proxy::with_rule(server.port(), move |words, _| match words.first() {
         Some(name) if name == command => {
             Verdict::Instead(["EVAL", script, "0"].map(str::to_owned).into())
         }
@@ -141,7 +141,7 @@ const CASES: [Case; 30] = [
     (&["polling"], || without("+zadd +publish")),
     (&["polling"], || {
         let server = sound().start();
-        let front = Front::start(server.port(), |words, _| match words.first() {
+        let front = Proxy::with_rule(server.port(), |words, _| match words.first() {
             Some(name) if name == "HELLO" => Verdict::Refuse("ERR unknown command"),
             _ => Verdict::Pass,
         });

@@ -1,7 +1,7 @@
 //! Input as people type it, and output that a terminal or a program can read.
 
 use serde_json::Value;
-use test_support::{Front, RedisServer, Running, Verdict};
+use test_support::{Proxy, RedisServer, Running, Verdict};
 
 use crate::{cache_lock, hold, json, manager};
 
@@ -69,7 +69,7 @@ fn slow_commands_are_found_whatever_follows_their_arguments() {
     for rest in ["", ", 'address', 'name', 7"] {
         let script =
             format!("return {{{{1, tonumber(redis.call('TIME')[1]), 500000, {{'keys'}}{rest}}}}}");
-        let front = Front::start(server.port(), move |words, _| match words.first() {
+        let front = Proxy::with_rule(server.port(), move |words, _| match words.first() {
             Some(name) if name == "SLOWLOG" => {
                 Verdict::Instead(vec!["EVAL".to_owned(), script.clone(), "0".to_owned()])
             }

@@ -1,12 +1,12 @@
 //! Dragonfly, ElastiCache Serverless and proxies, each imitated by a front before Redis.
 
-use test_support::{Front, RedisServer, Running, Verdict};
+use test_support::{Proxy, RedisServer, Running, Verdict};
 
 use crate::{cache_lock, hold, json, manager};
 
 /// Sends a script with the records of several locks to a shard that has none of them.
-fn sharding_proxy(server: &RedisServer) -> Front {
-    Front::start(server.port(), |command, _| match command {
+fn sharding_proxy(server: &RedisServer) -> Proxy {
+    Proxy::with_rule(server.port(), |command, _| match command {
         [name, script, keys, ..]
             if name == "EVAL" && keys.parse().is_ok_and(|keys: u32| keys > 3) =>
         {
@@ -28,9 +28,9 @@ async fn locks_are_listed_and_counted_on_each_server() {
     }
     let mut counts = Vec::new();
     for (name, front, query) in [
-        ("Dragonfly", Front::dragonfly(&server), ""),
-        ("ElastiCache Serverless", Front::elasticache_serverless(&node), ""),
-        ("ERR CROSSSLOT", Front::checking_slots(&server), ""),
+        ("Dragonfly", Proxy::dragonfly(&server), ""),
+        ("ElastiCache Serverless", Proxy::elasticache_serverless(&node), ""),
+        ("ERR CROSSSLOT", Proxy::checking_slots(&server), ""),
         ("a sharding proxy", sharding_proxy(&server), "?sharded=true"),
     ] {
         let url = format!("redis://127.0.0.1:{}{query}", front.port());
@@ -46,7 +46,7 @@ async fn locks_are_listed_and_counted_on_each_server() {
 #[test]
 fn exec_suggests_no_token_where_scripts_lack_time() {
     let node = RedisServer::cluster_of_one();
-    let serverless = Front::elasticache_serverless(&node);
+    let serverless = Proxy::elasticache_serverless(&node);
     let url = node.url_through(serverless.port());
     let refused = cache_lock(&url, &["exec", "job", "--", "echo", "ran"]);
     assert_eq!((refused.code, &*refused.stdout), (Some(69), ""), "{refused:?}");

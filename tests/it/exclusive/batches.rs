@@ -9,7 +9,7 @@ use std::{
 use cache_lock::{
     BackendErrorKind, LockError, LockGuard, LockKey, LockManager, LockOptions, ReleaseOutcome,
 };
-use test_support::{Direction, Fault, Front, Proxy, RedisServer, Verdict, wait_until};
+use test_support::{Direction, Fault, Proxy, RedisServer, Verdict, wait_until};
 
 use crate::common::{
     fleet::{PATIENT, guarded, records},
@@ -143,7 +143,7 @@ async fn missing_replica_fails_only_the_callers_that_got_a_lock() {
 
 /// A server behind a proxy that holds back all replies from the first batch on.
 struct HeldReplies {
-    front: Front,
+    front: Proxy,
     proxy: Arc<Proxy>,
     /// The number of keys of each script, from that batch on.
     scripts: Arc<Mutex<Vec<usize>>>,
@@ -158,7 +158,7 @@ impl HeldReplies {
         let (proxy, scripts) =
             (Arc::new(Proxy::start(server.port())), Arc::<Mutex<Vec<_>>>::default());
         let (holder, seen) = (Arc::clone(&proxy), Arc::clone(&scripts));
-        let front = Front::start(proxy.port(), move |command, _| {
+        let front = Proxy::with_rule(proxy.port(), move |command, _| {
             let keys = command.get(2).filter(|_| command[0].starts_with("EVAL"));
             if let Some(keys) = keys.and_then(|keys| keys.parse().ok()).filter(|keys| *keys > 0) {
                 let mut seen = seen.lock().expect("no panic");

@@ -13,9 +13,7 @@ use std::{
 use cache_lock::{
     BackendErrorKind, LockError, LockManager, LockOptions, LostReason, ReleaseOutcome,
 };
-use test_support::{
-    Data, Direction, Fault, Front, LONG_LEASE, Proxy, RedisServer, Verdict, wait_until,
-};
+use test_support::{Data, Direction, Fault, LONG_LEASE, Proxy, RedisServer, Verdict, wait_until};
 
 use crate::common::{fleet::guarded, log::Log, waiters::wait_until_listed};
 
@@ -89,7 +87,7 @@ async fn restart_without_data_leaves_two_holders_for_one_trip() {
     let server = RedisServer::start();
     let (is_shut, answers) =
         (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(usize::MAX)));
-    let front = Front::start(server.port(), {
+    let front = Proxy::with_rule(server.port(), {
         let (is_shut, answers) = (Arc::clone(&is_shut), Arc::clone(&answers));
         move |parts, _| match parts.first().map(String::as_str) {
             None if is_shut.load(Ordering::SeqCst) => Verdict::Close(""),
@@ -202,7 +200,7 @@ async fn server_that_is_busy_is_listened_to_later() {
     ] {
         let server = RedisServer::start();
         let (busy, refused) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicUsize::new(0)));
-        let front = Front::start(server.port(), {
+        let front = Proxy::with_rule(server.port(), {
             let (busy, refused) = (Arc::clone(&busy), Arc::clone(&refused));
             move |parts, _| {
                 let judged = parts.first().is_some_and(|name| name == command);
@@ -233,7 +231,7 @@ async fn server_that_is_busy_is_listened_to_later() {
 async fn manager_is_idle_while_full_server_refuses_to_subscribe() {
     let server = RedisServer::start();
     let is_full = Arc::new(AtomicBool::new(true));
-    let front = Front::start(server.port(), {
+    let front = Proxy::with_rule(server.port(), {
         let is_full = Arc::clone(&is_full);
         move |parts, _| match parts.first() {
             Some(name) if name == "SUBSCRIBE" && is_full.load(Ordering::SeqCst) => {
@@ -259,7 +257,7 @@ async fn manager_is_idle_while_full_server_refuses_to_subscribe() {
 async fn pushes_have_a_connection_of_their_own() {
     let log = Log::record();
     let server = RedisServer::start();
-    let front = Front::start(server.port(), |parts, subscribed| match parts.first() {
+    let front = Proxy::with_rule(server.port(), |parts, subscribed| match parts.first() {
         Some(name) if subscribed && name != "SUBSCRIBE" => Verdict::Refuse(
             "ERR Can't execute 'publish': only (P)SUBSCRIBE / (P)UNSUBSCRIBE / PING / QUIT are \
              allowed in this context",
@@ -288,7 +286,7 @@ async fn connection_that_breaks_while_it_is_set_up_is_opened_again() {
     let log = Log::record();
     let server = RedisServer::start();
     let broken = Arc::new(AtomicUsize::new(0));
-    let front = Front::start(server.port(), {
+    let front = Proxy::with_rule(server.port(), {
         let broken = Arc::clone(&broken);
         move |parts, _| match parts.first() {
             Some(name) if name == "SUBSCRIBE" && broken.fetch_add(1, Ordering::SeqCst) < 2 => {
@@ -332,7 +330,7 @@ async fn what_server_says_before_it_closes_is_in_error() {
             false,
         ),
     ] {
-        let front = Front::start(server.port(), move |parts, _| match parts.is_empty() {
+        let front = Proxy::with_rule(server.port(), move |parts, _| match parts.is_empty() {
             true => Verdict::Close(says),
             false => Verdict::Pass,
         });
@@ -353,7 +351,7 @@ async fn server_that_closes_at_hello_is_asked_why() {
     // On a busy machine the reply may come after the manager has stopped waiting, so the test repeats.
     for _ in 0..20 {
         let accepted = AtomicUsize::new(0);
-        let front = Front::start(server.port(), move |parts, _| {
+        let front = Proxy::with_rule(server.port(), move |parts, _| {
             let is_third = parts.is_empty() && accepted.fetch_add(1, Ordering::SeqCst) == 2;
             match (is_third, parts.is_empty()) {
                 (true, _) => Verdict::Close("-ERR max number of clients reached\r\n"),
@@ -381,7 +379,7 @@ async fn without_hello_older_protocol_is_spoken() {
         Verdict::Close(""),
     ] {
         let server = RedisServer::start();
-        let front = Front::start(server.port(), {
+        let front = Proxy::with_rule(server.port(), {
             let verdict = verdict.clone();
             move |parts, _| match parts.first() {
                 Some(name) if name == "HELLO" => verdict.clone(),
@@ -410,7 +408,7 @@ fn closes_at_unknown(parts: &[String], scripts: bool) -> Verdict {
 async fn proxy_that_runs_only_scripts_is_enough() {
     let log = Log::record();
     let server = RedisServer::start();
-    let front = Front::start(server.port(), |parts, _| closes_at_unknown(parts, true));
+    let front = Proxy::with_rule(server.port(), |parts, _| closes_at_unknown(parts, true));
     let locks = connect(front.port()).await;
     let waiter = locks.clone();
     let guard = guarded(locks.acquire("room", &LONG)).await.expect("it is free");
@@ -423,10 +421,11 @@ async fn proxy_that_runs_only_scripts_is_enough() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn proxy_that_closes_at_scripts_without_keys_is_enough() {
     let server = RedisServer::start();
-    let front = Front::start(server.port(), |parts, _| match parts.first().map(String::as_str) {
-        Some("EVAL") if parts[2] == "0" => Verdict::Close(""),
-        _ => Verdict::Pass,
-    });
+    let front =
+        Proxy::with_rule(server.port(), |parts, _| match parts.first().map(String::as_str) {
+            Some("EVAL") if parts[2] == "0" => Verdict::Close(""),
+            _ => Verdict::Pass,
+        });
     let locks = lazy(front.port());
     let waiter = locks.clone();
     let guard = guarded(locks.acquire("room", &LONG)).await.expect("it is free");
@@ -439,12 +438,13 @@ async fn proxy_that_closes_at_scripts_without_keys_is_enough() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn proxy_without_scripts_over_several_keys_is_refused() {
     let server = RedisServer::start();
-    let closes = Front::start(server.port(), |parts, _| closes_at_unknown(parts, false));
-    let refuses = Front::start(server.port(), |parts, _| match parts.first().map(String::as_str) {
-        Some("HELLO") => Verdict::Refuse("ERR unsupported command `hello`"),
-        Some("EVAL" | "EVALSHA") => Verdict::Refuse("ERR scripts take one key at most"),
-        _ => Verdict::Pass,
-    });
+    let closes = Proxy::with_rule(server.port(), |parts, _| closes_at_unknown(parts, false));
+    let refuses =
+        Proxy::with_rule(server.port(), |parts, _| match parts.first().map(String::as_str) {
+            Some("HELLO") => Verdict::Refuse("ERR unsupported command `hello`"),
+            Some("EVAL" | "EVALSHA") => Verdict::Refuse("ERR scripts take one key at most"),
+            _ => Verdict::Pass,
+        });
     for front in [closes, refuses] {
         let (message, kind, retryable) = refusal(front.port()).await;
         assert!(message.contains("does not run scripts with several keys"), "{message}");
@@ -482,7 +482,7 @@ async fn full_server_says_so_and_is_waited_for() {
 async fn transient_refusal_of_hello_does_not_end_pushes() {
     let server = RedisServer::start();
     let is_first = AtomicBool::new(true);
-    let front = Front::start(server.port(), move |parts, _| match parts.first() {
+    let front = Proxy::with_rule(server.port(), move |parts, _| match parts.first() {
         Some(name) if name == "HELLO" && is_first.swap(false, Ordering::SeqCst) => {
             Verdict::Refuse("ERR IAM Authentication service is not available")
         }
@@ -501,7 +501,7 @@ async fn transient_refusal_of_hello_does_not_end_pushes() {
 async fn busy_server_is_not_reported_as_a_missing_database() {
     let server = RedisServer::start();
     let is_busy = Arc::new(AtomicBool::new(true));
-    let front = Front::start(server.port(), {
+    let front = Proxy::with_rule(server.port(), {
         let is_busy = Arc::clone(&is_busy);
         move |parts, _| match parts.first() {
             Some(name) if name == "SELECT" && is_busy.load(Ordering::SeqCst) => Verdict::Refuse(

@@ -147,8 +147,7 @@ async fn values_delay_no_renewal(values: usize, size: usize) {
     const RECORDED: cache_lock::SingleFlight<cache_lock::single_flight::Recorded> =
         cache_lock::SingleFlight::new().record(Duration::from_secs(600));
     let server = RedisServer::start();
-    let link = test_support::Link::start(server.port(), Duration::ZERO);
-    link.limit_bytes_per_second(5_000_000);
+    let link = Proxy::with_bandwidth(server.port(), 5_000_000);
     let computed = Arc::new(AtomicUsize::new(0));
     // The first manager writes the values, and the second one reads them.
     for _ in 0..2 {

@@ -12,9 +12,7 @@ use std::{
 use cache_lock::{
     BackendErrorKind, LockError, LockManager, LockOptions, LostReason, ReleaseOutcome,
 };
-use test_support::{
-    Data, Direction, Fault, Front, LONG_LEASE, Proxy, RedisServer, Verdict, wait_until,
-};
+use test_support::{Data, Direction, Fault, LONG_LEASE, Proxy, RedisServer, Verdict, wait_until};
 
 use crate::common::fleet::{ONCE, PATIENT};
 use crate::common::{cases::at_once, fleet::guarded};
@@ -359,7 +357,7 @@ fn waiters_outlive_refusal_that_passes() {
     at_once(refusals, async |refusal| {
         let server = RedisServer::start();
         let (refuses, refused) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicUsize::new(0)));
-        let front = Front::start(server.port(), {
+        let front = Proxy::with_rule(server.port(), {
             let (refuses, refused) = (Arc::clone(&refuses), Arc::clone(&refused));
             move |parts, _| match parts.first().map(String::as_str) {
                 Some("EVAL" | "EVALSHA") if parts[2] != "0" && refuses.load(Ordering::SeqCst) => {

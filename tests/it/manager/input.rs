@@ -5,7 +5,7 @@ use std::{ops::ControlFlow, time::Duration};
 use cache_lock::{
     FencingToken, LockError, LockKey, LockManager, LockOptions, LockTicket, LostReason, MemoryStore,
 };
-use test_support::{Data, Front, RedisServer, Verdict, wait_until};
+use test_support::{Data, Proxy, RedisServer, Verdict, wait_until};
 
 use crate::common::{
     fleet::{Fleet, PATIENT, guarded, on_each_store, release},
@@ -91,7 +91,7 @@ async fn tokens_rise_where_time_is_a_pair_of_coarse_integers() {
         "(function(time) return {time[1] + 0, time[2] - time[2] % 1000} end)(redis.call('TIME'))";
     let server = RedisServer::start();
     let front =
-        Front::start(server.port(), |command, _| match command.first().map(String::as_str) {
+        Proxy::with_rule(server.port(), |command, _| match command.first().map(String::as_str) {
             Some("EVALSHA") => Verdict::Refuse("ERR unknown command"),
             Some("EVAL") => Verdict::Instead(
                 command.iter().map(|word| word.replace("redis.pcall('TIME')", COARSE)).collect(),

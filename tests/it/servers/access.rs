@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager, LockOptions, ReleaseOutcome};
-use test_support::{Data, Front, LONG_LEASE, RedisServer, Verdict, wait_until};
+use test_support::{Data, LONG_LEASE, Proxy, RedisServer, Verdict, wait_until};
 
 use crate::common::fleet::ONCE;
 use crate::common::{chain::says_nothing_twice, log::Log};
@@ -360,8 +360,8 @@ async fn lock_without_time_on_hosted_server_is_denied() {
     ] {
         let server = RedisServer::start();
         let refused = format!("{{err = '{words}'}}");
-        let front =
-            Front::start(server.port(), move |parts, _| match parts.first().map(String::as_str) {
+        let front = Proxy::with_rule(server.port(), move |parts, _| {
+            match parts.first().map(String::as_str) {
                 Some("EVAL") => {
                     let mut parts = parts.to_vec();
                     parts[1] = parts[1].replace("redis.pcall('TIME')", &refused);
@@ -369,7 +369,8 @@ async fn lock_without_time_on_hosted_server_is_denied() {
                 }
                 Some("EVALSHA") => Verdict::Refuse("NOSCRIPT No matching script."),
                 _ => Verdict::Pass,
-            });
+            }
+        });
         without_time(&server, &server.url_through(front.port())).await;
     }
 }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use cache_lock::{BackendErrorKind, Credentials, LockError, LockManager, LockOptions};
-use test_support::{Front, RedisServer, Verdict, wait_until};
+use test_support::{Proxy, RedisServer, Verdict, wait_until};
 
 use crate::common::fleet::{PATIENT, guarded, release};
 
@@ -89,7 +89,7 @@ async fn open_connections_get_new_credentials() {
 async fn subscribed_connection_that_refuses_new_credentials_is_replaced() {
     let server = RedisServer::builder().user("app", "word", EVERYTHING).start();
     let refusals = Arc::new(AtomicUsize::new(0));
-    let front = Front::start(server.port(), {
+    let front = Proxy::with_rule(server.port(), {
         let refusals = Arc::clone(&refusals);
         move |parts, is_subscribed| match parts.first() {
             Some(name) if name == "AUTH" && is_subscribed => {

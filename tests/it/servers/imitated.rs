@@ -1,7 +1,7 @@
 //! Dragonfly, ElastiCache Serverless and proxies, each imitated by a front before Redis.
 
 use cache_lock::{BackendErrorKind, LockError, LockManager, LostReason, ReleaseOutcome};
-use test_support::{Front, RedisServer, Verdict, wait_until};
+use test_support::{Proxy, RedisServer, Verdict, wait_until};
 
 use crate::common::{
     fleet::{PATIENT, guarded, release},
@@ -20,7 +20,7 @@ async fn listening(url: &str) -> LockManager {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pushes_arrive_from_dragonfly() {
     let server = RedisServer::start();
-    let dragonfly = Front::dragonfly(&server);
+    let dragonfly = Proxy::dragonfly(&server);
     let url = server.url_through(dragonfly.port());
     let (holder, operator) = (listening(&url).await, listening(&url).await);
     let guard = holder.acquire("room", &PATIENT).await.expect("it is free");
@@ -32,7 +32,7 @@ async fn pushes_arrive_from_dragonfly() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn last_reader_grants_the_lock_to_a_writer_on_dragonfly() {
     let server = RedisServer::start();
-    let dragonfly = Front::dragonfly(&server);
+    let dragonfly = Proxy::dragonfly(&server);
     let url = server.url_through(dragonfly.port());
     let (reader, writer) = (listening(&url).await, listening(&url).await);
     let reading = reader.acquire_read("room", &PATIENT).await.expect("it is free");
@@ -47,7 +47,7 @@ async fn last_reader_grants_the_lock_to_a_writer_on_dragonfly() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiters_keep_their_order_on_dragonfly() {
     let server = RedisServer::start();
-    let dragonfly = Front::dragonfly(&server);
+    let dragonfly = Proxy::dragonfly(&server);
     let url = server.url_through(dragonfly.port());
     let holder = listening(&url).await;
     let set = holder.acquire_all(["hall", "room"], &PATIENT).await.expect("they are free");
@@ -75,8 +75,8 @@ async fn waiters_keep_their_order_on_dragonfly() {
 async fn ping_works_where_scripts_need_a_key() {
     let rules = "resetchannels ~room:* +eval +evalsha +set +get +del +pttl +pexpire +time";
     let server = RedisServer::builder().user("app", "word", rules).start();
-    let serverless = Front::elasticache_serverless(&server);
-    let closing = Front::start(server.port(), |command, _| match command {
+    let serverless = Proxy::elasticache_serverless(&server);
+    let closing = Proxy::with_rule(server.port(), |command, _| match command {
         [name, _, keys, ..] if name.starts_with("EVAL") && keys == "0" => Verdict::Close(""),
         _ => Verdict::Pass,
     });
@@ -104,7 +104,7 @@ async fn ping_works_where_scripts_need_a_key() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn elasticache_serverless_warns_of_time_and_refuses_fencing_tokens() {
     let (log, node) = (Log::record(), RedisServer::cluster_of_one());
-    let serverless = Front::elasticache_serverless(&node);
+    let serverless = Proxy::elasticache_serverless(&node);
     let locks = LockManager::connect(&node.url_through(serverless.port())).await.expect("it runs");
     assert_eq!(log.count(serverless.port(), "scripts may not call TIME"), 1);
     locks.ping().await.expect("it runs");
@@ -125,7 +125,7 @@ async fn elasticache_serverless_warns_of_time_and_refuses_fencing_tokens() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiters_poll_elasticache_serverless() {
     let (log, node) = (Log::record(), RedisServer::cluster_of_one());
-    let serverless = Front::elasticache_serverless(&node);
+    let serverless = Proxy::elasticache_serverless(&node);
     let url = node.url_through(serverless.port());
     let (here, there) = (listening(&url).await, listening(&url).await);
     let guard = here.acquire_unfenced("room", &PATIENT).await.expect("it is free");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cache_lock::{
     BackendErrorKind, LockError, LockManager, LockManagerBuilder, LockOptions, ReleaseOutcome,
 };
-use test_support::{Fault, Link, Proxy, RedisServer, ReplicatedRedis, wait_until};
+use test_support::{Fault, Proxy, RedisServer, ReplicatedRedis, wait_until};
 
 use crate::common::{
     fleet::{guarded, release},
@@ -201,7 +201,7 @@ impl SplitService {
 async fn new_process_does_not_trust_the_fastest_sentinel() {
     let service = SplitService::start();
     let [near, far @ ..] = &service.sentinels;
-    let far = far.each_ref().map(|far| Link::start(far.port(), Duration::from_millis(20)));
+    let far = far.each_ref().map(|far| Proxy::with_latency(far.port(), Duration::from_millis(20)));
     let url = SplitService::url([near.port(), far[0].port(), far[1].port()]);
     for process in 0..5 {
         let locks = match process % 2 {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cache_lock::{LockKey, LockManager, ReleaseOutcome};
-use test_support::{Front, RedisServer, Verdict, wait_until};
+use test_support::{Proxy, RedisServer, Verdict, wait_until};
 
 use crate::common::{
     fleet::{PATIENT, guarded, records},
@@ -15,8 +15,8 @@ fn rooms() -> impl Iterator<Item = LockKey> {
 }
 
 /// Routes each script by the last digit of its first key. The shards are the databases of one server.
-fn sharding_proxy(server: &RedisServer, accepts_hello: bool) -> Front {
-    Front::start(server.port(), move |command, _| match command {
+fn sharding_proxy(server: &RedisServer, accepts_hello: bool) -> Proxy {
+    Proxy::with_rule(server.port(), move |command, _| match command {
         [name, ..] if name == "HELLO" && !accepts_hello => Verdict::Refuse("ERR unknown command"),
         [name, ..] if name == "EVALSHA" => Verdict::Refuse("NOSCRIPT No matching script"),
         [name, script, keys, first, ..] if name == "EVAL" && keys != "0" => {
@@ -81,7 +81,7 @@ async fn locks_work_on_cluster_of_one_shard() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_work_on_server_that_only_says_crossslot() {
     let server = RedisServer::cluster_of_one();
-    let front = Front::start(server.port(), |command, _| match command {
+    let front = Proxy::with_rule(server.port(), |command, _| match command {
         [name] if name == "HELLO" => Verdict::Instead(vec!["PING".to_owned()]),
         _ => Verdict::Pass,
     });
@@ -91,7 +91,7 @@ async fn locks_work_on_server_that_only_says_crossslot() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_work_behind_proxy_that_says_err_crossslot() {
     let server = RedisServer::start();
-    let proxy = Front::checking_slots(&server);
+    let proxy = Proxy::checking_slots(&server);
     let url = server.url_through(proxy.port());
     // Unfenced locks share no script before their renewal, so that is the first request to be refused.
     let locks = LockManager::connect(&url).await.expect("the server runs");
@@ -121,7 +121,7 @@ async fn locks_work_behind_sharding_proxy_that_refuses_hello() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_takes_one_request_on_one_server_that_speaks_resp2() {
     let server = RedisServer::start();
-    let front = Front::start(server.port(), |command, _| match command.first() {
+    let front = Proxy::with_rule(server.port(), |command, _| match command.first() {
         Some(name) if name == "HELLO" => Verdict::Refuse("ERR unknown command"),
         _ => Verdict::Pass,
     });

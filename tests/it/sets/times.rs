@@ -6,7 +6,7 @@ use std::{
 };
 
 use cache_lock::{LockKey, LockManager, LockOptions, LockSet, LostReason, ReleaseOutcome};
-use test_support::{Link, RedisServer, wait_until};
+use test_support::{Proxy, RedisServer, wait_until};
 
 use crate::common::{
     fleet::{Fleet, PATIENT, guarded, on_each_store, release},
@@ -109,7 +109,7 @@ async fn replicas_confirm_a_set_as_a_whole() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_that_is_acquired_lock_by_lock_ends_with_its_timeout() {
     let server = RedisServer::start();
-    let link = Link::start(server.port(), Duration::from_millis(20));
+    let link = Proxy::with_latency(server.port(), Duration::from_millis(20));
     let url = server.url_through(link.port()) + "?sharded=true";
     let locks = LockManager::connect(&url).await.expect("the server runs");
     let soon = PATIENT.timeout(Duration::from_millis(500));

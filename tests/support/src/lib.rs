@@ -6,9 +6,7 @@
 mod command;
 #[cfg(feature = "clap")]
 mod command_line;
-mod front;
 mod left_out;
-mod link;
 mod mongo;
 mod namespace;
 mod port;
@@ -23,14 +21,12 @@ mod wait;
 pub use crate::command::{Output, Running};
 #[cfg(feature = "clap")]
 pub use crate::command_line::unbounded_numbers;
-pub use crate::front::{Front, Verdict};
 pub use crate::left_out::leave_out;
-pub use crate::link::Link;
 pub use crate::mongo::MongoServer;
 pub use crate::namespace::unshare;
 pub use crate::process::{Process, signal};
 pub use crate::prometheus::Prometheus;
-pub use crate::proxy::{Direction, Fault, Proxy};
+pub use crate::proxy::{Direction, Fault, Proxy, Verdict};
 pub use crate::redis::{
     Cluster, Data, Migration, PatternSubscriber, RedisBuilder, RedisServer, ReplicatedRedis,
 };

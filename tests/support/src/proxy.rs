@@ -1,5 +1,13 @@
+//! A TCP proxy that injects faults.
+//!
+//! One thread accepts connections, and one thread forwards each direction of each connection. Bytes pass through the proxy's
+//! [`Layer`], if it has one, and then through the current [`Fault`].
+
 mod commands;
 mod connection;
+mod imitations;
+mod path;
+mod rule;
 
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
@@ -8,6 +16,9 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use self::connection::Connection;
+use self::path::Path;
+use self::rule::Rule;
+pub use self::rule::Verdict;
 
 /// A direction of traffic through a [`Proxy`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +48,8 @@ pub enum Fault {
 
 /// A TCP proxy in front of a server on 127.0.0.1, with faults that a test switches on and off.
 ///
-/// The faults apply to both open and future connections. Bytes are counted as they are forwarded.
+/// The faults apply to both open and future connections. Bytes are counted as they are forwarded. Dropping the proxy
+/// closes its connections.
 #[derive(Debug)]
 pub struct Proxy {
     port: u16,
@@ -45,9 +57,17 @@ pub struct Proxy {
     acceptor: Option<JoinHandle<()>>,
 }
 
+/// What a proxy does to the traffic for its whole life, unlike a [`Fault`].
 #[derive(Debug)]
+enum Layer {
+    Rule(Rule),
+    Path(Path),
+}
+
+#[derive(Debug, Default)]
 struct Shared {
     target: AtomicU16,
+    layer: Option<Layer>,
     faults: Mutex<Faults>,
     changed: Condvar,
     connections: Mutex<Vec<Arc<Connection>>>,
@@ -83,20 +103,42 @@ impl Proxy {
     /// When the port is taken.
     #[must_use]
     pub fn start_on(port: u16, target: u16) -> Self {
+        Self::listen(port, target, None)
+    }
+
+    /// Starts a proxy that applies a rule to each Redis command, to imitate a server that supports only some commands.
+    ///
+    /// The rule receives each command, with its uppercase name first, and whether the connection has sent SUBSCRIBE. It is also
+    /// called with an empty command for each new connection.
+    #[must_use]
+    pub fn with_rule(
+        target: u16,
+        rule: impl Fn(&[String], bool) -> Verdict + Send + Sync + 'static,
+    ) -> Self {
+        Self::listen(0, target, Some(Layer::Rule(Rule(Box::new(rule)))))
+    }
+
+    /// Starts a proxy that adds `latency` in each direction. Any number of bytes can be in flight at once, whereas
+    /// [`Fault::Delay`] forwards one chunk at a time.
+    #[must_use]
+    pub fn with_latency(target: u16, latency: Duration) -> Self {
+        Self::listen(0, target, Some(Layer::Path(Path { latency, bytes_per_second: 0 })))
+    }
+
+    /// Starts a proxy that limits the bandwidth of each direction of each connection.
+    #[must_use]
+    pub fn with_bandwidth(target: u16, bytes_per_second: u64) -> Self {
+        Self::listen(
+            0,
+            target,
+            Some(Layer::Path(Path { latency: Duration::ZERO, bytes_per_second })),
+        )
+    }
+
+    fn listen(port: u16, target: u16, layer: Option<Layer>) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
         let port = listener.local_addr().expect("it is bound").port();
-        let shared = Arc::new(Shared {
-            target: AtomicU16::new(target),
-            faults: Mutex::default(),
-            changed: Condvar::new(),
-            connections: Mutex::default(),
-            closing: AtomicBool::new(false),
-            refusing: AtomicBool::new(false),
-            accepted: AtomicU64::new(0),
-            commands: AtomicU64::new(0),
-            request_bytes: AtomicU64::new(0),
-            reply_bytes: AtomicU64::new(0),
-        });
+        let shared = Arc::new(Shared { target: target.into(), layer, ..Shared::default() });
         let acceptor = std::thread::spawn({
             let shared = Arc::clone(&shared);
             move || shared.accept_all(&listener)
@@ -232,6 +274,10 @@ impl Shared {
             }
             let Ok(client) = client else { continue };
             self.accepted.fetch_add(1, Ordering::SeqCst);
+            if matches!(&self.layer, Some(Layer::Rule(rule)) if !rule.admits(&client)) {
+                let _ = client.shutdown(Shutdown::Both);
+                continue;
+            }
             let Ok(server) = TcpStream::connect(("127.0.0.1", self.target.load(Ordering::SeqCst)))
             else {
                 let _ = client.shutdown(Shutdown::Both);

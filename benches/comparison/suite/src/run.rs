@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
-use test_support::{Cluster, Link, RedisServer};
+use test_support::{Cluster, Proxy, RedisServer};
 
 use crate::{
     Error,
@@ -155,7 +155,7 @@ async fn run(
         stock.refill().await?;
     }
     let server = &nodes[0];
-    let link = (!case.latency.is_zero()).then(|| Link::start(server.port(), case.latency));
+    let link = (!case.latency.is_zero()).then(|| Proxy::with_latency(server.port(), case.latency));
     let url = link.as_ref().map_or_else(|| server.url(), |link| server.url_through(link.port()));
     let sentinel = (case.kind == Kind::BehindSentinel)
         .then(|| RedisServer::builder().sentinel_of(server, 1).start());

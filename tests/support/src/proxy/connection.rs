@@ -1,3 +1,5 @@
+//! Forwards the bytes of one connection.
+
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
@@ -5,7 +7,7 @@ use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::commands::CommandCounter;
-use super::{Direction, Fault, Shared};
+use super::{Direction, Fault, Layer, Shared};
 
 /// A client's connection and the corresponding connection to the server.
 #[derive(Debug)]
@@ -46,34 +48,50 @@ impl Connection {
 impl Shared {
     /// Moves the bytes of one direction of a connection until one side closes it.
     pub(super) fn pump(&self, connection: &Arc<Connection>, direction: Direction) {
-        let (mut from, mut to) = connection.ends(direction);
+        let (from, _) = connection.ends(direction);
+        match &self.layer {
+            Some(Layer::Rule(rule)) if direction == Direction::Requests => {
+                self.forward(rule.commands(from), connection, direction);
+            }
+            Some(Layer::Path(path)) => std::thread::scope(|scope| {
+                self.forward(path.delay(scope, chunks(from)), connection, direction);
+            }),
+            _ => self.forward(chunks(from), connection, direction),
+        }
+    }
+
+    /// Applies the faults to each chunk, and to the close that follows the last one.
+    fn forward(
+        &self,
+        mut chunks: impl Iterator<Item = Vec<u8>>,
+        connection: &Arc<Connection>,
+        direction: Direction,
+    ) {
+        let (_, mut to) = connection.ends(direction);
         let mut counter = CommandCounter::default();
-        let mut buffer = vec![0; 16 * 1024];
         let mut dead = false;
         loop {
-            let read = from.read(&mut buffer).unwrap_or(0);
+            let chunk = chunks.next();
             dead |= !self.may_forward(connection, direction);
-            if dead && read > 0 {
+            if dead && chunk.is_some() {
                 continue;
             }
             if dead && !connection.closed.load(Ordering::SeqCst) {
                 // The peer must not see the close, so the opposite direction stays open.
                 return;
             }
-            if read == 0 {
-                break;
-            }
+            let Some(chunk) = chunk else { break };
             // Count before forwarding, so that a test that sees the effect of the bytes also sees their count.
-            self.bytes(direction).fetch_add(read as u64, Ordering::SeqCst);
+            self.bytes(direction).fetch_add(chunk.len() as u64, Ordering::SeqCst);
             if direction == Direction::Requests {
-                self.commands.fetch_add(counter.count(&buffer[..read]), Ordering::SeqCst);
+                self.commands.fetch_add(counter.count(&chunk), Ordering::SeqCst);
             }
             let fault = *self.faults().of(direction);
-            let piece = match fault {
+            let bytes = match fault {
                 Fault::Answer(text) => text.as_bytes(),
-                _ => &buffer[..read],
+                _ => &chunk,
             };
-            if to.write_all(piece).is_err() {
+            if to.write_all(bytes).is_err() {
                 break;
             }
         }
@@ -103,4 +121,13 @@ impl Shared {
             }
         }
     }
+}
+
+/// Yields the bytes of each read, until the stream closes or fails.
+fn chunks(mut stream: &TcpStream) -> impl Iterator<Item = Vec<u8>> + Send {
+    let mut buffer = vec![0; 16 * 1024];
+    std::iter::from_fn(move || match stream.read(&mut buffer) {
+        Ok(read @ 1..) => Some(buffer[..read].to_vec()),
+        _ => None,
+    })
 }

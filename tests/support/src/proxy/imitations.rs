@@ -1,6 +1,6 @@
-//! Fronts that imitate servers which the tests cannot start. Each has only the differences that its comment lists.
+//! Proxies that imitate servers which the tests cannot start. Each has only the differences that its comment lists.
 
-use super::{Front, Verdict};
+use super::{Proxy, Verdict};
 use crate::RedisServer;
 
 const DRAGONFLY: &str = "
@@ -26,12 +26,12 @@ const SERVERLESS: &str = "
     end
     return real.pcall(name, ...)";
 
-impl Front {
+impl Proxy {
     /// Dragonfly. `HELLO` without arguments switches to RESP2. Scripts get numbers from `ZSCORE` and `TIME`, and may access
     /// only the keys that they declare.
     #[must_use]
     pub fn dragonfly(server: &RedisServer) -> Self {
-        Self::start(server.port(), |command, _| match command {
+        Self::with_rule(server.port(), |command, _| match command {
             [name] if name == "HELLO" => Verdict::Instead(vec![name.clone(), "2".to_owned()]),
             _ => intercept_calls(command, DRAGONFLY),
         })
@@ -41,7 +41,7 @@ impl Front {
     /// `PUBLISH`.
     #[must_use]
     pub fn elasticache_serverless(node: &RedisServer) -> Self {
-        Self::start(node.port(), |command, _| match script_keys(command) {
+        Self::with_rule(node.port(), |command, _| match script_keys(command) {
             Some([]) => {
                 Verdict::Refuse("ERR Lua scripts without any input keys are not supported.")
             }
@@ -52,7 +52,7 @@ impl Front {
     /// A proxy that does not report cluster mode, and replies `ERR CROSSSLOT` to a script whose keys have different hash tags.
     #[must_use]
     pub fn checking_slots(server: &RedisServer) -> Self {
-        Self::start(server.port(), |command, _| match script_keys(command) {
+        Self::with_rule(server.port(), |command, _| match script_keys(command) {
             Some([first, others @ ..]) if others.iter().any(|key| tag(key) != tag(first)) => {
                 Verdict::Refuse("ERR CROSSSLOT Keys in request don't hash to the same slot")
             }
