@@ -233,33 +233,33 @@ async fn release_that_fails_is_tried_again() {
 async fn waker_that_panics_keeps_no_other_waiter_asleep() {
     in_time(async {
         let locks = LockManager::in_memory();
-        let patient = LockOptions::new().timeout(Duration::from_secs(600));
+        let long_wait = LockOptions::new().timeout(Duration::from_secs(600));
         let waker = Waker::from(Arc::new(PanicsToo));
         let mut context = Context::from_waker(&waker);
         let mut guards = Vec::new();
         let mut first = Vec::new();
         let mut others = Vec::new();
         for key in ["a", "b", "c"] {
-            guards.push(locks.acquire(key, &patient).await.expect("it is free"));
-            let (waiting, patient) = (locks.clone(), patient);
-            let mut panics = Box::pin(async move { waiting.acquire(key, &patient).await });
+            guards.push(locks.acquire(key, &long_wait).await.expect("it is free"));
+            let (waiting, long_wait) = (locks.clone(), long_wait);
+            let mut panics = Box::pin(async move { waiting.acquire(key, &long_wait).await });
             assert!(panics.as_mut().poll(&mut context).is_pending());
             first.push(panics);
             let (locks, waiting) = (locks.clone(), locks.clone());
-            others.push(tokio::spawn(async move { waiting.acquire(key, &patient).await }));
+            others.push(tokio::spawn(async move { waiting.acquire(key, &long_wait).await }));
             let line = 2 * guards.len();
             wait_until("both wait", || locks.in_hand().timers >= line);
         }
-        let mut told_first = Box::pin(guards[0].lost());
-        assert!(told_first.as_mut().poll(&mut context).is_pending());
-        let told = guards[0].lost();
+        let mut first_loss = Box::pin(guards[0].lost());
+        assert!(first_loss.as_mut().poll(&mut context).is_pending());
+        let lost = guards[0].lost();
         let shut_down = async {
             tokio::task::yield_now().await;
             locks.shutdown().await;
         };
-        let (told, ()) = tokio::join!(told, shut_down);
-        assert_eq!(told, LostReason::ShutDown);
-        assert!(told_first.as_mut().poll(&mut context).is_ready());
+        let (lost, ()) = tokio::join!(lost, shut_down);
+        assert_eq!(lost, LostReason::ShutDown);
+        assert!(first_loss.as_mut().poll(&mut context).is_ready());
         for other in others {
             let refused = other.await.expect("it does not panic");
             assert!(matches!(refused, Err(LockError::ShutDown)), "{refused:?}");
@@ -272,8 +272,8 @@ async fn waker_that_panics_keeps_no_other_waiter_asleep() {
 async fn wakers_that_panic_keep_no_caller_of_single_flight_asleep() {
     in_time(async {
         let locks = LockManager::in_memory();
-        let patient = LockOptions::new().timeout(Duration::from_secs(600));
-        let options = SingleFlight::new().lock(patient).local();
+        let long_wait = LockOptions::new().timeout(Duration::from_secs(600));
+        let options = SingleFlight::new().lock(long_wait).local();
         let waker = Waker::from(Arc::new(PanicsToo));
         let mut context = Context::from_waker(&waker);
         for lands in [true, false] {

@@ -26,7 +26,7 @@ fn main() -> ExitCode {
 }
 
 /// For a command line that cannot be parsed.
-fn asks_for_json() -> bool {
+fn requests_json() -> bool {
     std::env::args_os().take_while(|argument| argument != "--").any(|argument| argument == "--json")
 }
 
@@ -36,7 +36,7 @@ async fn run() -> ExitCode {
         Ok(options) => options,
         Err(message) if message.use_stderr() => {
             let text = shown::usage_error(&message.to_string());
-            if asks_for_json() {
+            if requests_json() {
                 return error::Error::Usage(text.trim_start_matches("error: ").to_owned())
                     .end(true);
             }

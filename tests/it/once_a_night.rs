@@ -34,8 +34,8 @@ async fn run_that_has_ended_is_not_repeated_in_its_night() {
     for night in ["2026-12-01", "2026-12-02"] {
         let mut rows = Vec::new();
         for locks in &fleet(&server).await {
-            let asked = once(locks, night, async |_| import(&runs).await).await;
-            rows.push(asked.expect("the server answers"));
+            let outcome = once(locks, night, async |_| import(&runs).await).await;
+            rows.push(outcome.expect("the server answers"));
             locks.shutdown().await;
         }
         assert_eq!(rows[0], rows[1], "{night}");

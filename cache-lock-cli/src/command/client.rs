@@ -35,7 +35,10 @@ impl Target for ServerHandle {
 }
 
 /// The reply to a command.
-pub(super) async fn ask<T: FromRedisValue>(target: &impl Target, command: Cmd) -> Result<T, Error> {
+pub(super) async fn query<T: FromRedisValue>(
+    target: &impl Target,
+    command: Cmd,
+) -> Result<T, Error> {
     Ok(T::from_redis_value(target.send(command).await?)?)
 }
 

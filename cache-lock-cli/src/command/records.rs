@@ -12,13 +12,13 @@ use futures_util::future::try_join_all;
 use serde::Serialize;
 
 pub(super) use self::search::{Found, Search};
-use super::client::{ask, command};
+use super::client::{command, query};
 use crate::{error::Error, shown::Shown};
 
 const READ: &str = include_str!("records/read.lua");
 
 /// The owner token, the remaining milliseconds, the last number, the waiting list.
-type Answer = (Option<Vec<u8>>, i64, Option<Vec<u8>>, Option<Vec<Vec<u8>>>);
+type Reply = (Option<Vec<u8>>, i64, Option<Vec<u8>>, Option<Vec<Vec<u8>>>);
 
 /// A lock, as its records tell it.
 #[derive(Clone, Debug, Serialize)]
@@ -108,7 +108,7 @@ impl LockRecords {
         Self { key, lease: None, fence: None, waiters: None }
     }
 
-    fn new(key: String, (record, remaining, fence, waiting): Answer) -> Self {
+    fn new(key: String, (record, remaining, fence, waiting): Reply) -> Self {
         let process = |token: &Vec<u8>| Some(Owner::read(str::from_utf8(token).ok()?)?.into());
         Self {
             key,
@@ -172,7 +172,7 @@ pub(super) async fn read(locks: &LockManager, key: &LockKey) -> Result<LockRecor
     let lock = read_one(server, &names).await?;
     if lock.lease.is_none() {
         // The error if there is a record that is no string.
-        let _: Option<Vec<u8>> = ask(server, command(&["GET", key.as_str()])).await?;
+        let _: Option<Vec<u8>> = query(server, command(&["GET", key.as_str()])).await?;
     }
     Ok(lock)
 }
@@ -216,7 +216,7 @@ async fn read_together(
     for RecordNames { lock, fence, waiting } in names {
         read.arg(lock).arg(fence).arg(waiting);
     }
-    let answers: Vec<Answer> = ask(server, read).await?;
+    let replies: Vec<Reply> = query(server, read).await?;
     let keys = names.iter().map(|names| names.lock.clone());
-    Ok(keys.zip(answers).map(|(key, answer)| LockRecords::new(key, answer)).collect())
+    Ok(keys.zip(replies).map(|(key, reply)| LockRecords::new(key, reply)).collect())
 }

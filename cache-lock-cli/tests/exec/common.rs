@@ -20,7 +20,7 @@ pub(crate) fn exec(url: &str, arguments: &[&str], script: &str) -> Running {
 /// Runs a command that holds the lock `job` until it gets a signal. It holds the lock when this returns.
 pub(crate) fn hold(url: &str, options: &[&str]) -> Running {
     let holder = exec(url, &[&["job"], options].concat(), "echo 'in the section'; exec sleep 600");
-    let _ = holder.told("in the section");
+    let _ = holder.wait_for_line("in the section");
     holder
 }
 

@@ -14,7 +14,7 @@ fn start(redis: &RedisServer, namespace: &[&str], script: &str) -> Option<Runnin
     let command =
         [&["--default-signal"], &unshare[..], &exec, &["--", "sh", "-c", script]].concat();
     let command = Running::start("env", &command);
-    let _ = command.told("ready ");
+    let _ = command.wait_for_line("ready ");
     Some(command)
 }
 
@@ -24,7 +24,7 @@ fn first_process_holds_the_lock_until_the_worker_has_exited() {
     let script = family.command("(setsid $WORKER &); exec sleep 600");
     let Some(command) = start(&redis, &["--mount-proc"], &script) else { return };
     signal(only_child(command.process.id()), "TERM");
-    let _ = command.told("worker got TERM");
+    let _ = command.wait_for_line("worker got TERM");
     assert_eq!(try_lock(&redis.url()), Some(75));
     family.let_worker_exit();
     assert_eq!(command.finish().code, Some(143));

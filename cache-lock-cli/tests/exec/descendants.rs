@@ -12,7 +12,7 @@ const ENDLESS_GRACE: [&str; 4] = ["--expire", "3s", "--grace", "24h"];
 
 /// The parent of the command.
 fn watchdog(command: &Running) -> u32 {
-    command.told("ready ").parse().expect("a number")
+    command.wait_for_line("ready ").parse().expect("a number")
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn descendant_outside_the_group_gets_term_before_kill() {
         family.let_worker_exit();
         let command = family.start(&redis.url(), &["--expire", "3s"], script);
         redis.cli(&["DEL", "job"]);
-        let _ = command.told("worker got TERM");
+        let _ = command.wait_for_line("worker got TERM");
         assert_lost(command);
     }
 }
@@ -67,7 +67,7 @@ fn descendants_get_term_and_are_dead_before_the_next_holder_when_the_server_is_s
     let next = family.next_holder(&redis.url());
     proxy.swallow();
     assert_eq!(next.finish().code, Some(0));
-    let _ = command.told("worker got TERM");
+    let _ = command.wait_for_line("worker got TERM");
     assert_lost(command);
 }
 

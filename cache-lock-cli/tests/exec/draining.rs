@@ -13,7 +13,7 @@ const SHELL_AND_WORKER: &str = "echo \"shell $$\"; setsid $WORKER & exec sleep 6
 /// Checks that the lock outlasts the shell, and is released after the worker. Returns the exit code.
 #[track_caller]
 fn drain(redis: &RedisServer, family: &Family, command: Running) -> Option<i32> {
-    wait_until_ended(&command.told("shell "));
+    wait_until_ended(&command.wait_for_line("shell "));
     assert_eq!(try_lock(&redis.url()), Some(75));
     let next = family.next_holder(&redis.url());
     family.let_worker_exit();
@@ -28,7 +28,7 @@ fn lock_is_held_until_the_worker_has_exited() {
             let (redis, family) = (RedisServer::start(), Family::new());
             let command = family.start(&redis.url(), &["--on-lost", on_lost], SHELL_AND_WORKER);
             command.process.signal(name);
-            assert_eq!(command.told("worker got "), name);
+            assert_eq!(command.wait_for_line("worker got "), name);
             assert_eq!(drain(&redis, &family, command), Some(code), "{name}, {on_lost}");
         }
     }
@@ -47,7 +47,7 @@ fn lock_is_held_if_the_shell_handles_the_signal() {
 fn lock_is_held_if_the_signal_reaches_the_shell_directly() {
     let (redis, family) = (RedisServer::start(), Family::new());
     let command = family.start(&redis.url(), &["--grace", "0s"], SHELL_AND_WORKER);
-    signal(command.told("shell ").parse().expect("a number"), "TERM");
+    signal(command.wait_for_line("shell ").parse().expect("a number"), "TERM");
     assert_eq!(drain(&redis, &family, command), Some(143));
 }
 
@@ -57,7 +57,7 @@ fn slow_worker_gets_one_term_and_no_kill_while_the_lock_is_held() {
     let command =
         family.start(&redis.url(), &["--expire", "2s", "--grace", "0s"], SHELL_AND_WORKER);
     command.process.signal("TERM");
-    wait_until_ended(&command.told("shell "));
+    wait_until_ended(&command.wait_for_line("shell "));
     wait_for_renewals(&redis, 4);
     assert!(!family.is_dead());
     family.let_worker_exit();
@@ -70,7 +70,7 @@ fn slow_worker_gets_one_term_and_no_kill_while_the_lock_is_held() {
 fn stopped_worker_is_continued_to_see_the_signal() {
     let (redis, family) = (RedisServer::start(), Family::new());
     let command = family.start(&redis.url(), &[], SHELL_AND_WORKER);
-    signal(command.told("ready ").parse().expect("a number"), "STOP");
+    signal(command.wait_for_line("ready ").parse().expect("a number"), "STOP");
     command.process.signal("TERM");
     assert_eq!(drain(&redis, &family, command), Some(143));
 }
@@ -90,7 +90,7 @@ fn worker_is_killed_if_the_lock_is_lost_while_it_drains() {
     let (redis, family) = (RedisServer::start(), Family::new());
     let command = family.start(&redis.url(), &["--expire", "2s"], SHELL_AND_WORKER);
     command.process.signal("TERM");
-    wait_until_ended(&command.told("shell "));
+    wait_until_ended(&command.wait_for_line("shell "));
     redis.cli(&["DEL", "job"]);
     assert_lost(command);
     assert!(family.is_dead());
@@ -107,8 +107,8 @@ fn full_standard_error_does_not_hide_renewals_from_the_watchdog() {
     let exec = "\"$0\" exec --redis \"$1\" job --expire 2s --grace 0s";
     let script = format!("exec 3>&1; {exec} -- {job} 2>&1 >&3 | {read_late}");
     let command = Running::start("sh", &["-c", &script, PROGRAM, &redis.url()]);
-    let _ = command.told("ready ");
-    signal(command.told("shell ").parse().expect("a number"), "TERM");
+    let _ = command.wait_for_line("ready ");
+    signal(command.wait_for_line("shell ").parse().expect("a number"), "TERM");
     wait_for_renewals(&redis, 4);
     assert!(!family.is_dead());
     family.let_worker_exit();

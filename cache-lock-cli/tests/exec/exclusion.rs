@@ -54,7 +54,7 @@ fn lock_of_a_short_command_can_stay_taken() {
 }
 
 #[test]
-fn command_finds_its_key_and_a_number_that_rises() {
+fn command_finds_its_key_and_a_rising_fencing_token() {
     let redis = RedisServer::start();
     let token = || {
         let output =

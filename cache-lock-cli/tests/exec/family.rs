@@ -59,7 +59,7 @@ impl Family {
     pub(crate) fn start(&self, url: &str, options: &[&str], script: &str) -> Running {
         let script = format!("exec {}", self.command(script));
         let command = exec(url, &[&["job"], options].concat(), &script);
-        let _ = command.told("ready ");
+        let _ = command.wait_for_line("ready ");
         command
     }
 

@@ -11,7 +11,7 @@ const FAMILY: &str = "sleep 600 & echo \"processes $$ $!\"; wait";
 fn command_ends_with_all_its_processes_when_exec_is_killed() {
     let redis = RedisServer::start();
     let command = exec(&redis.url(), &["job"], FAMILY);
-    let processes = command.told("processes ");
+    let processes = command.wait_for_line("processes ");
     command.process.signal("KILL");
     processes.split(' ').for_each(wait_until_ended);
     // Until the lease ends, the lock guards the end of the command.
@@ -22,7 +22,7 @@ fn command_ends_with_all_its_processes_when_exec_is_killed() {
 fn command_ends_with_its_lease_when_exec_is_frozen() {
     let redis = RedisServer::start();
     let command = exec(&redis.url(), &["job", "--expire", "1s"], FAMILY);
-    let processes = command.told("processes ");
+    let processes = command.wait_for_line("processes ");
     command.process.signal("STOP");
     processes.split(' ').for_each(wait_until_ended);
     command.process.signal("CONT");
@@ -34,7 +34,7 @@ fn command_ends_with_its_lease_when_exec_is_frozen() {
 fn lock_is_free_at_once_when_the_command_is_killed() {
     let redis = RedisServer::start();
     let command = exec(&redis.url(), &["job"], "echo \"process $$\"; exec sleep 600");
-    test_support::signal(command.told("process ").parse().expect("a number"), "KILL");
+    test_support::signal(command.wait_for_line("process ").parse().expect("a number"), "KILL");
     assert_eq!(command.finish().code, Some(137));
     assert_eq!(try_lock(&redis.url()), Some(0));
 }
@@ -52,6 +52,6 @@ fn processes_in_the_background_outlive_the_command() {
     let redis = RedisServer::start();
     let script = "(sleep 0.3; echo 'done it') & exit 0";
     let command = exec(&redis.url(), &["job"], script);
-    let _ = command.told("done");
+    let _ = command.wait_for_line("done");
     assert_eq!(command.finish().code, Some(0));
 }

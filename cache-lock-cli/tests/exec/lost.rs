@@ -37,7 +37,7 @@ fn command_that_ignores_term_is_killed() {
     let script = "trap '' TERM; echo \"process $$\"; while :; do sleep 0.05; done";
     let options = ["job", "--expire", "1s", "--grace", "100ms"];
     let command = exec(&redis.url(), &options, script);
-    let process = command.told("process ");
+    let process = command.wait_for_line("process ");
     redis.cli(&["DEL", "job"]);
     assert_lost(command);
     wait_until_ended(&process);
@@ -49,9 +49,9 @@ fn command_has_time_to_end_well() {
     let script = "trap 'sleep 0.3; echo \"clean up\"; exit 0' TERM; echo 'ready to go'; \
                   while :; do sleep 0.05; done";
     let command = exec(&redis.url(), &["job", "--expire", "6s", "--grace", "1m"], script);
-    let _ = command.told("ready");
+    let _ = command.wait_for_line("ready");
     redis.cli(&["DEL", "job"]);
-    let _ = command.told("clean");
+    let _ = command.wait_for_line("clean");
     assert_lost(command);
 }
 
@@ -61,7 +61,7 @@ fn no_process_of_the_command_is_left_when_exec_ends() {
     // The shell ends at once, and the process that it has started needs a moment.
     let script = "sh -c 'trap \"sleep 0.5; exit\" TERM; echo \"process $$\"; while :; do sleep 0.05; done' & wait";
     let command = exec(&redis.url(), &["job", "--expire", "1s"], script);
-    let process = command.told("process ");
+    let process = command.wait_for_line("process ");
     redis.cli(&["DEL", "job"]);
     assert_lost(command);
     assert!(has_ended(&process));
@@ -75,9 +75,9 @@ fn warning_leaves_the_command_alone() {
     let both_outputs = ["-c", "exec \"$0\" \"$@\" 2>&1", PROGRAM];
     let command = [&both_outputs[..], &options, &["--", "sh", "-c", script]].concat();
     let command = Running::start("sh", &command);
-    let _ = command.told("ready");
+    let _ = command.wait_for_line("ready");
     redis.cli(&["DEL", "job"]);
-    let _ = command.told("; the command keeps running without it");
+    let _ = command.wait_for_line("; the command keeps running without it");
     command.process.signal("USR1");
     assert_eq!(command.finish().code, Some(5));
 }
@@ -114,7 +114,7 @@ fn renewal_after_term_does_not_hide_that_the_command_was_ended() {
     let (redis, family) = (RedisServer::start(), Family::new());
     let command = family.start(&redis.url(), &["--expire", "3s"], "exec $WORKER");
     redis.stop();
-    let _ = command.told("worker got TERM");
+    let _ = command.wait_for_line("worker got TERM");
     redis.cont();
     family.let_worker_exit();
     assert_lost(command);

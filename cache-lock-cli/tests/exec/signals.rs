@@ -27,9 +27,9 @@ fn assert_forwarded(prefix: &[&str], signals: &[&str]) {
         let exec = ["--default-signal", PROGRAM, "exec", "--redis", &redis.url(), "job", "--"];
         let command =
             Running::start("env", &[&exec, prefix, &["sh", "-c", &trap(signal)]].concat());
-        let _ = command.told("ready");
+        let _ = command.wait_for_line("ready");
         command.process.signal(signal);
-        assert_eq!(command.told("got "), *signal);
+        assert_eq!(command.wait_for_line("got "), *signal);
         assert_eq!(command.finish().code, Some(3), "{signal}");
         assert_eq!(try_lock(&redis.url()), Some(0), "{signal}");
     }
@@ -59,9 +59,9 @@ fn terminal_signals_are_forwarded_without_a_terminal() {
         let script = trap(name).replace("sleep 0.05", ":");
         let exec = ["--wait", PROGRAM, "exec", "--redis", &redis.url(), "job", "sh", "-c", &script];
         let command = Running::start("setsid", &exec);
-        let _ = command.told("ready");
+        let _ = command.wait_for_line("ready");
         signal(only_child(command.process.id()), name);
-        assert_eq!(command.told("got "), name);
+        assert_eq!(command.wait_for_line("got "), name);
         assert_eq!(command.finish().code, Some(3), "{name}");
     }
 }
@@ -72,7 +72,7 @@ fn signal_that_kills_the_command_leaves_no_lock() {
     for (signal, code) in [("ALRM", 142), ("FPE", 136), ("SEGV", 139), ("35", 163)] {
         let script = "ulimit -c 0; echo 'ready to go'; exec sleep 600";
         let command = exec(&redis.url(), &["job"], script);
-        let _ = command.told("ready");
+        let _ = command.wait_for_line("ready");
         command.process.signal(signal);
         assert_eq!(command.finish().code, Some(code), "{signal}");
         assert_eq!(try_lock(&redis.url()), Some(0), "{signal}");
@@ -119,10 +119,10 @@ fn ignored_signal_stays_ignored_as_under_nohup() {
     let script = "trap '' HUP; exec \"$0\" exec --redis \"$1\" job -- sh -c \"$2\"";
     let command = "trap 'echo got USR1' USR1; echo 'ready to go'; while :; do sleep 0.05; done";
     let running = Running::start("sh", &["-c", script, PROGRAM, &redis.url(), command]);
-    let _ = running.told("ready");
+    let _ = running.wait_for_line("ready");
     running.process.signal("HUP");
     running.process.signal("USR1");
-    let _ = running.told("got");
+    let _ = running.wait_for_line("got");
     running.process.signal("TERM");
     assert_eq!(running.finish().code, Some(143));
 }

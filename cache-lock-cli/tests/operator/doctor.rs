@@ -49,7 +49,7 @@ fn without(rules: &str) -> Stage {
 }
 
 /// A sound server that answers a command otherwise, by a script.
-fn answering(command: &'static str, script: &'static str) -> Stage {
+fn replying(command: &'static str, script: &'static str) -> Stage {
     let server = sound().start();
     let front = Proxy::with_rule(server.port(), move |words, _| match words.first() {
         Some(name) if name == command => {
@@ -76,7 +76,7 @@ type Case = (&'static [&'static str], fn() -> Stage);
 /// Each problem is made on purpose.
 const CASES: [Case; 30] = [
     (&["version"], || {
-        answering(
+        replying(
             "INFO",
             "return (redis.call('INFO'):gsub('redis_version:[%d.]+', 'redis_version:6.0.16'))",
         )
@@ -133,7 +133,7 @@ const CASES: [Case; 30] = [
         Stage { url: servers.url(), _running: vec![Box::new(servers)] }
     }),
     (&["save-failed"], || {
-        answering(
+        replying(
             "INFO",
             "return (redis.call('INFO'):gsub('bgsave_status:ok', 'bgsave_status:err'))",
         )
@@ -188,7 +188,7 @@ const CASES: [Case; 30] = [
         servers.sentinels()[2].kill();
         Stage { url: servers.url(), _running: vec![Box::new(servers)] }
     }),
-    (&["clock"], || answering("TIME", "return {'1', '0'}")),
+    (&["clock"], || replying("TIME", "return {'1', '0'}")),
     (&["slow-commands"], || {
         after(|server| {
             server.cli(&["CONFIG", "SET", "slowlog-log-slower-than", "10000"]);
@@ -200,8 +200,8 @@ const CASES: [Case; 30] = [
         let server = sound().config("maxclients", "10").start();
         let mut sessions: Vec<_> = (0..8).map(|_| server.session()).collect();
         for session in &mut sessions {
-            let answer = session.command(&["PING"]).expect("there is room");
-            answer.expect("it is let in");
+            let reply = session.command(&["PING"]).expect("there is room");
+            reply.expect("it is let in");
         }
         Stage { url: server.url(), _running: vec![Box::new(sessions), Box::new(server)] }
     }),
@@ -273,9 +273,9 @@ fn nothing_is_wrong_on_a_sound_server() {
 
 /// Some servers tell less, and count their versions otherwise.
 #[test]
-fn nothing_is_wrong_with_what_is_not_told() {
+fn missing_information_is_not_a_problem() {
     let stage =
-        answering("INFO", "return 'redis_version:df-v1.2\\r\\nmaxmemory:1\\r\\nused_memory:0'");
+        replying("INFO", "return 'redis_version:df-v1.2\\r\\nmaxmemory:1\\r\\nused_memory:0'");
     let (code, found, report) = problems(&stage.url);
     assert_eq!((code, found), (Some(0), vec![]), "{report:#}");
 }
@@ -307,7 +307,7 @@ fn what_may_not_be_looked_at_is_named() {
 }
 
 #[test]
-fn warnings_fail_if_asked_and_known_problems_never() {
+fn warnings_fail_on_request_and_known_problems_never() {
     let server = sound().config("appendonly", "no").start();
     let code = |arguments: &[&str]| cache_lock(&server.url(), arguments).code;
     assert_eq!(code(&["doctor"]), Some(0));

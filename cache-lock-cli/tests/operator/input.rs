@@ -22,10 +22,10 @@ fn ordinary_string_comes_with_a_warning_and_no_advice() {
         env!("CARGO_BIN_EXE_cache-lock"),
         server.url()
     );
-    let asked =
+    let output =
         Running::start("sh", &["-c", &format!("echo n | script -qec '{command}' /dev/null")])
             .finish();
-    assert!(asked.stdout.contains(WARNING), "{asked:?}");
+    assert!(output.stdout.contains(WARNING), "{output:?}");
     assert_eq!(server.cli(&["GET", "session:1"]), "Ann");
 }
 

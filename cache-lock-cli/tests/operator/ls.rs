@@ -66,7 +66,7 @@ async fn locks_are_found_among_many_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn foreign_records_are_told_apart() {
+async fn foreign_records_are_distinguished() {
     let server = RedisServer::start();
     let locks = manager(&server.url()).await;
     hold(&locks, "room:2").await.release().await.expect("it is held");

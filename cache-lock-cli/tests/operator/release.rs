@@ -6,7 +6,7 @@ use test_support::{RedisServer, Running, TempDir, wait_until};
 use crate::{cache_lock, hold, json, manager};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn forced_release_takes_lock_and_raises_number() {
+async fn forced_release_takes_lock_and_raises_fence() {
     let server = RedisServer::start();
     let locks = manager(&server.url()).await;
     let guard = hold(&locks, "room:42").await;
@@ -40,10 +40,10 @@ async fn nothing_is_taken_without_force_and_consent() {
 
 /// `script` gives the command a terminal.
 #[tokio::test(flavor = "multi_thread")]
-async fn terminal_is_asked_first() {
+async fn terminal_is_prompted_first() {
     let server = RedisServer::start();
     let _guard = hold(&manager(&server.url()).await, "room:42").await;
-    let answered = |answer: &str| {
+    let exit_code_for = |answer: &str| {
         let program = env!("CARGO_BIN_EXE_cache-lock");
         let command = format!("{program} --redis {} release room:42 --force", server.url());
         let line = format!("echo {answer} | script -qec '{command}' /dev/null");
@@ -52,9 +52,9 @@ async fn terminal_is_asked_first() {
         assert!(output.stdout.contains(&process), "{output:?}");
         output.code
     };
-    assert_eq!(answered("n"), Some(1));
+    assert_eq!(exit_code_for("n"), Some(1));
     assert_eq!(cache_lock(&server.url(), &["show", "room:42"]).code, Some(0), "it is held");
-    assert_eq!(answered("y"), Some(0));
+    assert_eq!(exit_code_for("y"), Some(0));
     assert_eq!(cache_lock(&server.url(), &["show", "room:42"]).code, Some(1), "it is free");
 }
 

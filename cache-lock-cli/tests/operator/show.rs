@@ -44,7 +44,7 @@ async fn record_without_expiry_comes_with_advice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kept_and_retainable_locks_say_so() {
+async fn kept_and_retainable_locks_are_labelled() {
     let server = RedisServer::start();
     let locks = manager(&server.url()).await;
     let kept = LONG.hold_at_least(Duration::from_secs(60));

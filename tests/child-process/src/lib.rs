@@ -58,7 +58,7 @@ impl<Message: DeserializeOwned + Send + 'static> Child<Message> {
         });
         let stderr = Some(thread::spawn(|| end_of(stderr)));
         let mut child = Self { process, orders, messages, stderr };
-        match child.tell(job) {
+        match child.send(job) {
             Ok(()) => Ok(child),
             Err(error) => Err(child.failed(&error)),
         }
@@ -68,7 +68,7 @@ impl<Message: DeserializeOwned + Send + 'static> Child<Message> {
     ///
     /// # Errors
     /// When the child has ended.
-    pub fn tell(&self, order: &impl Serialize) -> io::Result<()> {
+    pub fn send(&self, order: &impl Serialize) -> io::Result<()> {
         write(&self.orders, order)
     }
 

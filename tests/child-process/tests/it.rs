@@ -68,9 +68,9 @@ fn has_stopped_child() {
 fn parent_and_child_understand_each_other() {
     let mut child = start("counts_letters", "one");
     assert_eq!(next(&mut child), 3);
-    child.tell(&Some("three")).expect("it reads");
+    child.send(&Some("three")).expect("it reads");
     assert_eq!(next(&mut child), 8);
-    child.tell(&None::<String>).expect("it reads");
+    child.send(&None::<String>).expect("it reads");
     assert_eq!(child.blocking_next().expect("it has ended well"), None);
 }
 

@@ -95,9 +95,9 @@ fn lock(
     let connection = match kept {
         Some(connection) => connection,
         None => {
-            let patience = Duration::from_millis(300);
-            let connection = kept.insert(client.get_connection_with_timeout(patience)?);
-            connection.set_read_timeout(Some(patience))?;
+            let timeout = Duration::from_millis(300);
+            let connection = kept.insert(client.get_connection_with_timeout(timeout)?);
+            connection.set_read_timeout(Some(timeout))?;
             connection
         }
     };
@@ -118,7 +118,7 @@ fn lock(
         }
         return Ok(());
     }
-    let (mut running, answer) = link.begin(Begun {
+    let (mut running, response) = link.begin(Begun {
         kind: Kind::Foreign,
         key,
         token: None,
@@ -129,7 +129,7 @@ fn lock(
         kept_until: 0,
         expire: millis(LEASE),
     });
-    if let Some(read) = Running::read(answer.blocking_recv()) {
+    if let Some(read) = Running::read(response.blocking_recv()) {
         sleep(Duration::from_millis(random.random_range(0..5)));
         let _ = running.write(read, 0).blocking_recv();
     }

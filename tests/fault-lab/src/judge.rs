@@ -88,23 +88,24 @@ impl Judge {
     }
 
     /// Sends an order to one process, or to all. Dead processes are skipped.
-    pub(crate) fn tell(&self, process: Option<u16>, order: &Order) {
+    pub(crate) fn send_order(&self, process: Option<u16>, order: &Order) {
         let mut state = self.shared.state();
         state.exiting |= *order == Order::Exit;
-        let told = state.links.iter().filter(|(other, _)| process.is_none_or(|one| one == **other));
-        for (_, link) in told {
+        let recipients =
+            state.links.iter().filter(|(other, _)| process.is_none_or(|one| one == **other));
+        for (_, link) in recipients {
             let _ = wire::send(&link.writer, order);
         }
     }
 
     /// Waits until that many processes are connected.
-    pub(crate) fn wait_for_links(&self, links: usize, patience: Duration) -> bool {
-        self.wait(patience, |state| state.links.len() >= links)
+    pub(crate) fn wait_for_links(&self, links: usize, timeout: Duration) -> bool {
+        self.wait(timeout, |state| state.links.len() >= links)
     }
 
     /// Waits until a process of this incarnation is connected.
-    pub(crate) fn wait_for(&self, process: u16, incarnation: u32, patience: Duration) -> bool {
-        self.wait(patience, |state| {
+    pub(crate) fn wait_for(&self, process: u16, incarnation: u32, timeout: Duration) -> bool {
+        self.wait(timeout, |state| {
             state.links.get(&process).is_some_and(|link| link.incarnation == incarnation)
         })
     }
@@ -125,16 +126,16 @@ impl Judge {
     }
 
     /// Waits until the processes have finished all work. Returns the names of those that have not.
-    pub(crate) fn wait_until_idle(&self, patience: Duration) -> Vec<String> {
-        self.wait(patience, |state| state.links.values().all(|link| link.idle));
+    pub(crate) fn wait_until_idle(&self, timeout: Duration) -> Vec<String> {
+        self.wait(timeout, |state| state.links.values().all(|link| link.idle));
         let state = self.shared.state();
         let busy = state.links.iter().filter(|(_, link)| !link.idle);
         busy.map(|(process, _)| format!("process {process} does not come to an end")).collect()
     }
 
     /// Waits until the processes have exited. Returns the names of those that have not.
-    pub(crate) fn wait_until_gone(&self, patience: Duration) -> Vec<String> {
-        self.wait(patience, |state| state.links.is_empty());
+    pub(crate) fn wait_until_gone(&self, timeout: Duration) -> Vec<String> {
+        self.wait(timeout, |state| state.links.is_empty());
         let state = self.shared.state();
         state.links.keys().map(|process| format!("process {process} does not exit")).collect()
     }
@@ -144,8 +145,8 @@ impl Judge {
         self.shared.state().dead.clone()
     }
 
-    fn wait(&self, patience: Duration, done: impl Fn(&State) -> bool) -> bool {
-        let until = Instant::now() + patience;
+    fn wait(&self, timeout: Duration, done: impl Fn(&State) -> bool) -> bool {
+        let until = Instant::now() + timeout;
         let mut state = self.shared.state();
         while !done(&state) {
             let left = until.saturating_duration_since(Instant::now());
@@ -180,16 +181,16 @@ impl Shared {
         let Ok(Report::Hello { process, incarnation, pid }) = wire::receive(&mut stream) else {
             return;
         };
-        let Ok(answers) = writer.try_clone() else { return };
+        let Ok(responses) = writer.try_clone() else { return };
         let link = Link { incarnation, idle: false, step: None, writer };
         self.state().links.insert(process, link);
         self.changed.notify_all();
         let mut reader = Reader { process, incarnation, open: HashMap::new() };
         while let Ok(report) = wire::receive(&mut stream) {
-            let answer = reader.take(report, &mut self.state());
+            let response = reader.take(report, &mut self.state());
             self.changed.notify_all();
-            if let Some(answer) = answer
-                && wire::send(&answers, &answer).is_err()
+            if let Some(response) = response
+                && wire::send(&responses, &response).is_err()
             {
                 // Reports that the process sent before it exited still count.
                 continue;

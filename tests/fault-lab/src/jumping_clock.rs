@@ -87,10 +87,13 @@ mod tests {
         for (millis, ahead) in [(0, 0), (3_600_000, 3_600_000), (-1_500, -3_601_500), (0, 1_500)] {
             assert_eq!(clock.set(millis), ahead);
             let from = wall_micros() + millis * 1_000;
-            let said = date(&clock);
+            let reported = date(&clock);
             let until = wall_micros() + millis * 1_000;
             let fast = (clock::now() - clock.began).cast_signed() / 125_000;
-            assert!(from < said && said <= until + fast, "{from} < {said} <= {until} + {fast}");
+            assert!(
+                from < reported && reported <= until + fast,
+                "{from} < {reported} <= {until} + {fast}"
+            );
         }
     }
 }

@@ -117,7 +117,7 @@ pub(crate) fn run(
         begun: HashMap::new(),
         bar: bar(schedule),
     };
-    let early = lab.carry_out();
+    let early = lab.execute();
     let history = lab.end(early);
     let mut violations = checks::check(&history);
     if !early {
@@ -139,7 +139,7 @@ fn bar(schedule: &Schedule) -> ProgressBar {
 
 impl Lab<'_> {
     /// Executes the schedule. Returns true if a violation stopped the run.
-    fn carry_out(&mut self) -> bool {
+    fn execute(&mut self) -> bool {
         let mut events: Vec<(u64, Event)> = Vec::new();
         for (index, planned) in self.schedule.faults.iter().enumerate() {
             events.push((planned.at, Event::Begin(index)));
@@ -226,12 +226,12 @@ impl Lab<'_> {
             Fault::Kill { process } => self.kill(process),
             Fault::Stop { process } => self.member(process).signal("STOP"),
             Fault::Block { process } => {
-                self.judge.tell(Some(process), &Order::Block { millis: planned.lasts });
+                self.judge.send_order(Some(process), &Order::Block { millis: planned.lasts });
             }
             Fault::Slow { process, millis: delay } => {
                 let key = Key { group: Group::Own, number: index as u32 };
                 let until = from + millis(planned.lasts);
-                self.judge.tell(Some(process), &Order::Slow { millis: delay, until, key });
+                self.judge.send_order(Some(process), &Order::Slow { millis: delay, until, key });
             }
             Fault::Spin => drop(self.spinners.insert(index, Spinners::start())),
             Fault::ProcessClock { process, millis } => {
@@ -321,7 +321,7 @@ impl Lab<'_> {
             open.into_iter().for_each(|index| self.end_fault(index));
             self.heal();
         }
-        self.judge.tell(None, &Order::Finish);
+        self.judge.send_order(None, &Order::Finish);
         let mut stuck = self.judge.wait_until_idle(END);
         let dead = self.judge.dead();
         for process in crew::unexpected(&dead, &self.killed) {
@@ -330,7 +330,7 @@ impl Lab<'_> {
             stuck.push(format!("process number {process} died: {log}"));
         }
         let left = self.backend.left(&self.killed);
-        self.judge.tell(None, &Order::Exit);
+        self.judge.send_order(None, &Order::Exit);
         stuck.extend(self.judge.wait_until_gone(END));
         let mut history = self.judge.finish();
         history.strangers = self.backend.strangers();

@@ -65,8 +65,8 @@ impl Link {
                 while let Ok(order) = wire::receive(&mut reader) {
                     match order {
                         Order::Registers { section, .. } | Order::Written { section } => {
-                            if let Some(answer) = link.waiting().remove(&section) {
-                                let _ = answer.send(order);
+                            if let Some(response) = link.waiting().remove(&section) {
+                                let _ = response.send(order);
                             }
                         }
                         other => on_order(other),
@@ -89,7 +89,7 @@ impl Link {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn ask(&self, section: u64, report: &Report) -> oneshot::Receiver<Order> {
+    fn request(&self, section: u64, report: &Report) -> oneshot::Receiver<Order> {
         let (sender, receiver) = oneshot::channel();
         self.waiting().insert(section, sender);
         self.send(report);
@@ -100,8 +100,8 @@ impl Link {
     pub(crate) fn begin(self: &Arc<Self>, begun: Begun) -> (Running, oneshot::Receiver<Order>) {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let valid_until = begun.valid_until;
-        let answer = self.ask(id, &Report::Begin { section: id, begun });
-        (Running { link: Arc::clone(self), id, valid_until, lost: false }, answer)
+        let response = self.request(id, &Report::Begin { section: id, begun });
+        (Running { link: Arc::clone(self), id, valid_until, lost: false }, response)
     }
 }
 
@@ -130,7 +130,8 @@ impl Running {
         self.valid_until = self.valid_until.max(valid_until);
         let Read { fenced, unfenced } = read;
         let valid_until = self.valid_until;
-        self.link.ask(self.id, &Report::Write { section: self.id, valid_until, fenced, unfenced })
+        self.link
+            .request(self.id, &Report::Write { section: self.id, valid_until, fenced, unfenced })
     }
 
     pub(crate) fn lost(&mut self) {

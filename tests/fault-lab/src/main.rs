@@ -71,7 +71,7 @@ fn judge(options: &Options) -> Result<ExitCode, Failure> {
         fs::write(&path, serde_json::to_vec_pretty(&schedule)?)?;
         println!("schedule: {}", path.display());
         let outcome = lab::run(&schedule, store, other);
-        say(&options.output, &schedule, &outcome)?;
+        print_outcome(&options.output, &schedule, &outcome)?;
         if options.shrink && !outcome.violations.is_empty() {
             shrink(&options.output, &schedule, store, other, &outcome)?;
         }
@@ -122,7 +122,7 @@ fn schedules(options: &Options) -> Result<Vec<(Schedule, &'static StoreEntry)>, 
     Ok(schedules.collect())
 }
 
-fn say(output: &Path, schedule: &Schedule, outcome: &Outcome) -> Result<(), Failure> {
+fn print_outcome(output: &Path, schedule: &Schedule, outcome: &Outcome) -> Result<(), Failure> {
     print!("{}{}", table::table(schedule, outcome), table::violations(outcome));
     let path = output.join(format!("{}.svg", schedule.store));
     fs::write(&path, svg::timeline(schedule, outcome))?;

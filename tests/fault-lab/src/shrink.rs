@@ -2,11 +2,11 @@
 
 use crate::schedule::{LEAD_IN, Schedule, TAIL};
 
-/// `fails` runs a schedule, and `told` receives each shorter schedule that still fails.
+/// `fails` runs a schedule, and `on_progress` receives each shorter schedule that still fails.
 pub(crate) fn shrink(
     schedule: &Schedule,
     mut fails: impl FnMut(&Schedule) -> bool,
-    mut told: impl FnMut(&Schedule),
+    mut on_progress: impl FnMut(&Schedule),
 ) -> Schedule {
     let mut shortest = schedule.clone();
     let mut parts = 2;
@@ -21,7 +21,7 @@ pub(crate) fn shrink(
         match smaller {
             Some(smaller) => {
                 shortest = smaller;
-                told(&shortest);
+                on_progress(&shortest);
                 parts = (parts - 1).max(2);
             }
             None if size == 1 => break,

@@ -16,14 +16,14 @@ fn run_in_memory_is_clean_and_leaves_its_reports() {
         .arg(&json)
         .output()
         .expect("it was built");
-    let said = String::from_utf8_lossy(&ran.stdout);
-    assert!(ran.status.success(), "{said}\n{}", String::from_utf8_lossy(&ran.stderr));
+    let stdout = String::from_utf8_lossy(&ran.stdout);
+    assert!(ran.status.success(), "{stdout}\n{}", String::from_utf8_lossy(&ran.stderr));
     let timeline = fs::read_to_string(dir.join("memory.svg")).expect("it was written");
     assert!(timeline.starts_with("<svg") && timeline.contains("<rect"));
     let text = fs::read(&json).expect("it was written");
     let report: serde_json::Value = serde_json::from_slice(&text).expect("it is JSON");
     assert_eq!(report[0]["violations"], json!([]));
-    assert!(report[0]["sections"].as_u64() > Some(0), "{said}");
+    assert!(report[0]["sections"].as_u64() > Some(0), "{stdout}");
     let rules = report[0]["rules"].as_array().expect("it is a list");
     let status =
         |name: &str| &rules.iter().find(|rule| rule["rule"] == name).expect(name)["status"];
@@ -37,14 +37,14 @@ fn run_in_memory_is_clean_and_leaves_its_reports() {
 
 #[test]
 fn run_without_faults_reports_that_recovery_was_not_checked() {
-    let (said, report) = run(&json!({
+    let (stdout, report) = run(&json!({
         "seed": 1, "store": "memory", "length": 500, "faults": [],
         "work": {
             "processes": 1, "callers": 2, "foreigners": 0,
             "hot": 1, "slow": 1, "many": 1, "long": 1, "flights": 1,
         },
     }));
-    assert!(said.contains("NOT CHECKED: throughput comes back (0 of 1 samples)"), "{said}");
+    assert!(stdout.contains("NOT CHECKED: throughput comes back (0 of 1 samples)"), "{stdout}");
     let recovery =
         json!({ "rule": "NoRecovery", "samples": 0, "needed": 1, "status": "NotChecked" });
     assert!(report["rules"].as_array().expect("it is a list").contains(&recovery), "{report}");
@@ -54,7 +54,7 @@ fn run_without_faults_reports_that_recovery_was_not_checked() {
 /// blocking callers.
 #[test]
 fn stop_excuses_the_only_process_whatever_number_was_drawn() {
-    let (said, report) = run(&json!({
+    let (stdout, report) = run(&json!({
         "seed": 1, "store": "memory", "length": 5_000,
         "work": {
             "processes": 4, "callers": 64, "foreigners": 0, "sections": ["Blocking"],
@@ -67,7 +67,7 @@ fn stop_excuses_the_only_process_whatever_number_was_drawn() {
         ],
     }));
     let violations = report["violations"].as_array().expect("it is a list");
-    assert!(violations.iter().all(|violation| violation["rule"] != "CallerLate"), "{said}");
+    assert!(violations.iter().all(|violation| violation["rule"] != "CallerLate"), "{stdout}");
     assert_eq!(report["faults"][0]["fault"], json!({ "Stop": { "process": 0 } }));
 }
 
@@ -80,8 +80,8 @@ fn run(schedule: &serde_json::Value) -> (String, serde_json::Value) {
         .current_dir(dir.path())
         .output()
         .expect("it was built");
-    let said = String::from_utf8_lossy(&ran.stdout);
+    let stdout = String::from_utf8_lossy(&ran.stdout);
     let text = fs::read(dir.join("report.json")).expect("it was written");
     let report: serde_json::Value = serde_json::from_slice(&text).expect("it is JSON");
-    (said.into_owned(), report[0].clone())
+    (stdout.into_owned(), report[0].clone())
 }

@@ -93,7 +93,7 @@ async fn missing_document_is_no_error() {
 }
 
 #[tokio::test]
-async fn insert_tells_taken_from_stale() {
+async fn insert_distinguishes_taken_from_stale() {
     in_database(async |database| {
         let items = database.collection::<Item>("items");
         let [older, newer] = holders().await;
@@ -256,7 +256,7 @@ fn assert_unfenceable(refused: Option<FenceError>, advice: &str) {
 }
 
 #[tokio::test]
-async fn mongodb_is_asked_twice_only_if_no_document_is_found() {
+async fn mongodb_is_queried_twice_only_if_no_document_is_found() {
     let uri = MongoServer::start().uri();
     let mut options = ClientOptions::parse(uri).await.expect("it is a URL");
     let commands = Arc::new(AtomicUsize::new(0));

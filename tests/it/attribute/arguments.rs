@@ -2,22 +2,22 @@
 
 use super::*;
 
-#[cache_lock(prefix = "when", when = { asked.fetch_add(1, Ordering::Relaxed); locked }, bind = lock)]
-async fn when(locked: bool, asked: &AtomicUsize) -> Result<bool, LockError> {
+#[cache_lock(prefix = "when", when = { evaluations.fetch_add(1, Ordering::Relaxed); locked }, bind = lock)]
+async fn when(locked: bool, evaluations: &AtomicUsize) -> Result<bool, LockError> {
     let lock: Option<&LockGuard> = lock;
     Ok(lock.is_some())
 }
 
 #[tokio::test]
 async fn when_decides_once_whether_there_is_lock() {
-    let (locks, asked) = (LockManager::in_memory(), AtomicUsize::new(0));
-    assert!(locks.scope(when(true, &asked)).await.expect("free"));
-    assert_eq!(asked.load(Ordering::Relaxed), 1);
+    let (locks, evaluations) = (LockManager::in_memory(), AtomicUsize::new(0));
+    assert!(locks.scope(when(true, &evaluations)).await.expect("free"));
+    assert_eq!(evaluations.load(Ordering::Relaxed), 1);
     let _held = locks.acquire("when", &LockOptions::new()).await.expect("free");
-    assert!(!locks.scope(when(false, &asked)).await.expect("there is no lock to fail"));
+    assert!(!locks.scope(when(false, &evaluations)).await.expect("there is no lock to fail"));
     // A call that takes no lock needs no manager.
-    assert!(!when(false, &asked).await.expect("there is no lock to fail"));
-    assert_eq!(asked.load(Ordering::Relaxed), 3);
+    assert!(!when(false, &evaluations).await.expect("there is no lock to fail"));
+    assert_eq!(evaluations.load(Ordering::Relaxed), 3);
 }
 
 struct Service {

@@ -19,14 +19,14 @@ async fn once(id: Counted<'_>) -> Result<String, LockError> {
 }
 
 #[tokio::test]
-async fn key_is_evaluated_once_however_often_server_is_asked() {
+async fn key_is_evaluated_once_despite_retries() {
     let locks = LockManager::in_memory();
-    let asked = AtomicUsize::new(0);
-    assert_eq!(locks.scope(once(Counted(&asked))).await.expect("free"), "once:x");
-    assert_eq!(asked.load(Ordering::Relaxed), 1);
+    let evaluations = AtomicUsize::new(0);
+    assert_eq!(locks.scope(once(Counted(&evaluations))).await.expect("free"), "once:x");
+    assert_eq!(evaluations.load(Ordering::Relaxed), 1);
     let _held = locks.acquire("once:x", &LockOptions::new()).await.expect("free");
-    assert!(locks.scope(once(Counted(&asked))).await.expect_err("held").is_contended());
-    assert_eq!(asked.load(Ordering::Relaxed), 2);
+    assert!(locks.scope(once(Counted(&evaluations))).await.expect_err("held").is_contended());
+    assert_eq!(evaluations.load(Ordering::Relaxed), 2);
 }
 
 #[cache_lock(prefix = "mutated", key = "{id}", bind = lock)]

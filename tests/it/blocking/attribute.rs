@@ -17,7 +17,7 @@ use crate::common::fleet::{Fleet, ONCE, PATIENT, on_each_store_outside_of_tokio,
 on_each_store_outside_of_tokio!(
     plain_function_runs_under_lock,
     arguments_are_dropped_under_lock,
-    lock_is_released_as_attribute_says,
+    lock_is_released_as_attribute_specifies,
     body_runs_to_its_end_without_lease,
 );
 
@@ -121,7 +121,7 @@ fn wanted(wanted: &bool, locks: &LockManager) -> Result<bool, LockError> {
     Ok(lock.is_some_and(|lock| !lock.is_lost()))
 }
 
-fn lock_is_released_as_attribute_says(fleet: Fleet) {
+fn lock_is_released_as_attribute_specifies(fleet: Fleet) {
     let locks = fleet.cold_manager(LockManager::builder().expire(LONG_LEASE));
     in_the_background(&locks).expect("it is free");
     wait_until("it is released", || fleet.records() == 0);

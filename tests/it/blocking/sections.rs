@@ -16,7 +16,7 @@ on_each_store_outside_of_tokio!(
     waiting_thread_gets_lock_or_gives_up,
     lock_of_panicking_body_is_free,
     dropped_guard_frees_lock,
-    release_tells_outcome,
+    release_returns_outcome,
     lease_is_renewed_while_body_blocks,
     body_runs_on_when_its_lease_is_lost,
     section_inside_of_its_own_is_refused,
@@ -119,7 +119,7 @@ fn dropped_guard_frees_lock(fleet: Fleet) {
 
 const LONGER: Duration = Duration::from_secs(3600);
 
-fn release_tells_outcome(fleet: Fleet) {
+fn release_returns_outcome(fleet: Fleet) {
     let (here, there) = two_managers(&fleet);
     let guard = here.blocking().acquire("job", &SHORT_LEASE).expect("it is free");
     let next = there.blocking().acquire("job", &PATIENT).expect("the lease ends");

@@ -6,7 +6,7 @@ use cache_lock::BackendError;
 
 /// Asserts that the error chain repeats no text, except the `BackendError` that a `LockError`'s message quotes.
 #[track_caller]
-pub(crate) fn says_nothing_twice(error: &(dyn Error + 'static)) {
+pub(crate) fn assert_no_repeated_message(error: &(dyn Error + 'static)) {
     let chain = successors(Some(error), |&error| error.source());
     let chain = chain.filter(|link| !link.is::<Arc<BackendError>>());
     let texts: Vec<_> = chain.map(ToString::to_string).collect();

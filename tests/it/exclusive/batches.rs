@@ -28,7 +28,7 @@ fn key(number: usize) -> LockKey {
     LockKey::new("batch").part(number)
 }
 
-fn patient_manager(url: &str) -> LockManager {
+fn manager_with_long_attempts(url: &str) -> LockManager {
     let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
     builder.connect_timeout(Duration::from_secs(60)).connect_lazy(url).expect("it is a URL")
 }
@@ -78,7 +78,7 @@ fn failed(results: &[Acquired]) -> Vec<usize> {
 async fn batch_works_with_the_minimal_rights() {
     let rules = "resetchannels ~batch:* +eval +evalsha +set +get +del +pttl +pexpire +time";
     let server = RedisServer::builder().user("app", "word", rules).start();
-    let locks = patient_manager(&server.url_of_user("app"));
+    let locks = manager_with_long_attempts(&server.url_of_user("app"));
     let guards = results(queue(&server, &locks, all_keys()).await).await;
     assert_eq!(failed(&guards), [0; 0]);
     let stats = locks.stats();
@@ -91,7 +91,7 @@ async fn batch_works_with_the_minimal_rights() {
 #[tokio::test]
 async fn each_caller_keeps_its_own_lease() {
     let server = RedisServer::start();
-    let locks = patient_manager(&server.url());
+    let locks = manager_with_long_attempts(&server.url());
     let expire = |number: usize| if number.is_multiple_of(2) { HOUR } else { 10 * HOUR };
     let requests = (0..CALLERS).map(|number| (key(number), FOR_AN_HOUR.expire(expire(number))));
     let guards = results(queue(&server, &locks, requests).await).await;
@@ -105,7 +105,7 @@ async fn each_caller_keeps_its_own_lease() {
 #[tokio::test]
 async fn forbidden_key_fails_only_its_caller() {
     let server = RedisServer::builder().user("app", "word", "~batch:* &* +@all").start();
-    let locks = patient_manager(&server.url_of_user("app"));
+    let locks = manager_with_long_attempts(&server.url_of_user("app"));
     let requests = all_keys().chain([(LockKey::from("forbidden"), FOR_AN_HOUR)]);
     let results = results(queue(&server, &locks, requests).await).await;
     assert_eq!(failed(&results), [CALLERS]);
@@ -119,7 +119,7 @@ async fn bad_record_fails_only_its_caller() {
     server.cli(&["HSET", "batch:10", "not", "a lock"]);
     server.cli(&["SET", "batch:{batch:20}:fence", "not a number"]);
     server.cli(&["SET", "batch:30", "another library"]);
-    let locks = patient_manager(&server.url());
+    let locks = manager_with_long_attempts(&server.url());
     let results = results(queue(&server, &locks, all_keys()).await).await;
     assert_eq!((failed(&results), locks.stats().batches), (vec![10, 20, 30], 1));
     assert_eq!(
@@ -152,7 +152,7 @@ struct HeldReplies {
 impl HeldReplies {
     async fn before(server: &RedisServer) -> Self {
         // Load the script.
-        let other = patient_manager(&server.url());
+        let other = manager_with_long_attempts(&server.url());
         results(queue(server, &other, all_keys()).await).await;
         wait_until_clean(server);
         let (proxy, scripts) =
@@ -177,7 +177,7 @@ impl HeldReplies {
 async fn cancelled_caller_leaves_the_others_their_locks() {
     let server = RedisServer::start();
     let held = HeldReplies::before(&server).await;
-    let locks = patient_manager(&server.url_through(held.front.port()));
+    let locks = manager_with_long_attempts(&server.url_through(held.front.port()));
     let mut calls = queue(&server, &locks, all_keys()).await;
     wait_until("the batch was executed", || records(&server) == CALLERS);
     drop(calls.remove(7));
@@ -194,7 +194,7 @@ async fn batch_whose_reply_is_lost_is_taken_back_by_one_request() {
     let held = HeldReplies::before(&server).await;
     // The first key is held by someone else, so its record cannot show that the batch has arrived.
     server.cli(&["SET", "batch:0", "another library"]);
-    let locks = patient_manager(&server.url_through(held.front.port()));
+    let locks = manager_with_long_attempts(&server.url_through(held.front.port()));
     let calls = queue(&server, &locks, all_keys()).await;
     wait_until("the batch was executed", || records(&server) == CALLERS);
     drop(calls);
@@ -208,7 +208,7 @@ async fn batch_whose_reply_is_lost_is_taken_back_by_one_request() {
 #[tokio::test]
 async fn full_server_releases_and_refuses_acquisitions() {
     let server = RedisServer::start();
-    let locks = patient_manager(&server.url());
+    let locks = manager_with_long_attempts(&server.url());
     let guards = results(queue(&server, &locks, all_keys()).await).await;
     server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
     // Releases and acquisitions are queued alternately, so a script that mixed them would write after its first DEL.
@@ -230,14 +230,14 @@ async fn full_server_releases_and_refuses_acquisitions() {
         assert_eq!(guarded(release).await.expect("it is accepted"), ReleaseOutcome::Released);
     }
     let mut refused = results(calls).await;
-    let other = patient_manager(&server.url());
+    let other = manager_with_long_attempts(&server.url());
     refused.extend(results(queue(&server, &other, all_keys()).await).await);
     assert!(refused.iter().all(|result| kind(result) == Some(BackendErrorKind::OutOfMemory)));
     assert_eq!((records(&server), other.stats().batches), (0, 1));
 }
 
 #[tokio::test]
-async fn fence_lasts_as_long_as_the_builder_says() {
+async fn fence_has_the_configured_lifetime() {
     let server = RedisServer::start();
     let builder =
         LockManager::builder().attempt_timeout(Duration::from_secs(30)).fence_lifetime(HOUR);

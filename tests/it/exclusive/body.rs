@@ -97,7 +97,7 @@ impl Distant {
     }
 
     /// The body: it makes the proxy hold back the server's replies.
-    fn hold_answers(&self) {
+    fn hold_replies(&self) {
         self.proxy.set(Direction::Replies, Fault::Hold);
         self.body_ran.store(true, Ordering::SeqCst);
     }
@@ -125,24 +125,24 @@ impl Distant {
 
 #[cache_lock(prefix = "job", expire = "1h", with = distant.locks, release = "background")]
 async fn released_in_the_background(distant: &Distant) -> Result<(), LockError> {
-    distant.hold_answers();
+    distant.hold_replies();
     Ok(())
 }
 
 #[cache_lock(prefix = "job", expire = "1h", with = distant.locks, release = "wait")]
 async fn released_before_the_return(distant: &Distant) -> Result<(), LockError> {
-    distant.hold_answers();
+    distant.hold_replies();
     Ok(())
 }
 
 #[cache_lock(prefix = "job", expire = "1h", with = distant.locks)]
-async fn released_as_the_manager_says(distant: &Distant) -> Result<(), LockError> {
-    distant.hold_answers();
+async fn released_by_manager_default(distant: &Distant) -> Result<(), LockError> {
+    distant.hold_replies();
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn release_is_waited_for_or_not_as_lock_or_its_manager_says() {
+async fn lock_or_its_manager_decides_whether_release_is_waited_for() {
     guarded(async {
         for background in [false, true] {
             let distant = || Distant::new(LockManager::builder().background_release(background));
@@ -151,7 +151,7 @@ async fn release_is_waited_for_or_not_as_lock_or_its_manager_says() {
             let d = distant().await;
             assert!(d.is_waited_for(released_before_the_return(&d)).await);
             let d = distant().await;
-            assert_eq!(d.is_waited_for(released_as_the_manager_says(&d)).await, !background);
+            assert_eq!(d.is_waited_for(released_by_manager_default(&d)).await, !background);
         }
     })
     .await;

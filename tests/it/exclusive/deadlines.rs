@@ -43,7 +43,7 @@ impl Held {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_patience_asks_once() {
+async fn zero_timeout_sends_one_request() {
     let held = Held::new(Duration::from_secs(30)).await;
     let once = OPTIONS.timeout(Duration::ZERO);
     let error = guarded(held.locks.acquire("room", &once)).await.expect_err("it is held");
@@ -56,7 +56,7 @@ async fn no_patience_asks_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn caller_without_patience_is_refused_by_first_answer() {
+async fn caller_with_zero_timeout_is_refused_by_first_reply() {
     let held = Held::new(Duration::from_secs(30)).await;
     held.proxy.set(Direction::Replies, Fault::Hold);
     let acquire = |timeout| {
@@ -80,7 +80,7 @@ async fn caller_without_patience_is_refused_by_first_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn endless_patience_ends_with_holder() {
+async fn unlimited_wait_ends_with_holder() {
     let held = Held::new(Duration::from_secs(30)).await;
     let locks = held.locks.clone();
     let cancelled =

@@ -14,10 +14,10 @@ on_each_store!(
     critical_sections_neither_overlap_nor_lose_updates,
     keys_do_not_block_each_other,
     try_acquire_does_not_wait,
-    contention_is_told_from_other_failures,
+    contention_is_distinct_from_other_failures,
     lock_that_was_let_go_is_free,
     ended_lease_is_free_though_its_holder_is_there,
-    nothing_is_in_hand_when_nothing_is_held,
+    no_state_remains_when_nothing_is_held,
     background_release_is_release,
 );
 
@@ -88,7 +88,7 @@ async fn try_acquire_does_not_wait(fleet: Fleet) {
     assert!(there.try_acquire("job", &PATIENT).await.expect("no failure").is_some());
 }
 
-async fn contention_is_told_from_other_failures(fleet: Fleet) {
+async fn contention_is_distinct_from_other_failures(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let _guard = here.acquire("job", &PATIENT).await.expect("free");
     let options = LockOptions::new().timeout(std::time::Duration::from_millis(50));
@@ -124,7 +124,7 @@ async fn ended_lease_is_free_though_its_holder_is_there(fleet: Fleet) {
     assert!(guard.token() > forgotten.token());
 }
 
-async fn nothing_is_in_hand_when_nothing_is_held(fleet: Fleet) {
+async fn no_state_remains_when_nothing_is_held(fleet: Fleet) {
     let locks = fleet.manager().await;
     let mut guards = Vec::new();
     for number in 0..50 {

@@ -21,11 +21,11 @@ on_each_store!(
     lock_is_taken_after_its_section,
     lock_is_taken_after_guard_was_dropped,
     lock_is_taken_after_shutdown_inside_its_section,
-    waiters_get_lock_when_its_time_is_over,
+    waiters_get_lock_when_its_minimum_hold_ends,
     local_waiters_follow_each_other_at_the_known_end,
     waiter_tries_once_more_before_it_reports_contention,
-    lock_whose_time_is_over_is_free_after_its_section,
-    time_that_is_over_leaves_nothing,
+    lock_whose_minimum_hold_has_passed_is_free_after_its_section,
+    expired_minimum_hold_leaves_nothing,
     lost_lease_keeps_nothing,
 );
 
@@ -79,7 +79,7 @@ async fn assert_kept(locks: &LockManager, key: &str) {
 }
 
 /// Two callers wait while the section runs: one in the same process, and one in another, which demands the lock.
-async fn waiters_get_lock_when_its_time_is_over(fleet: Fleet) {
+async fn waiters_get_lock_when_its_minimum_hold_ends(fleet: Fleet) {
     const TIME: Duration = Duration::from_millis(700);
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let started = Instant::now();
@@ -160,7 +160,7 @@ async fn call_waits_until_its_lock_is_kept_despite_background_release() {
     assert!(is_kept("job:2") && is_kept("job:3"));
 }
 
-async fn lock_whose_time_is_over_is_free_after_its_section(fleet: Fleet) {
+async fn lock_whose_minimum_hold_has_passed_is_free_after_its_section(fleet: Fleet) {
     let locks = fleet.manager().await;
     let time = Duration::from_millis(1);
     let guard = locks.acquire("job", &PATIENT.hold_at_least(time)).await.expect("free");
@@ -171,7 +171,7 @@ async fn lock_whose_time_is_over_is_free_after_its_section(fleet: Fleet) {
 
 /// Nothing frees a kept lock early, so there is no need to poll for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn waiters_rarely_ask_for_kept_lock() {
+async fn waiters_rarely_poll_kept_lock() {
     let fleet = Fleet::redis();
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let server = fleet.server().expect("it is one");
@@ -183,7 +183,7 @@ async fn waiters_rarely_ask_for_kept_lock() {
     assert!(calls < 20, "{calls} calls");
 }
 
-async fn time_that_is_over_leaves_nothing(fleet: Fleet) {
+async fn expired_minimum_hold_leaves_nothing(fleet: Fleet) {
     let locks = fleet.manager().await;
     let briefly = PATIENT.hold_at_least(Duration::from_millis(100));
     for job in 0..10 {

@@ -72,8 +72,8 @@ async fn idle_manager_has_another_name_after_its_connections_have_ended() {
         }
     };
     let new = guarded(renamed).await;
-    let told = wait_for_turn(&server, &locks, &other).await;
-    assert!(channels(&server).contains(&told), "it listens to the name that it has: {told}");
+    let channel = wait_for_turn(&server, &locks, &other).await;
+    assert!(channels(&server).contains(&channel), "it listens to the name that it has: {channel}");
     assert!(!channels(&server).contains(&old));
     assert_ne!(new, old);
 }

@@ -64,8 +64,8 @@ async fn opposite_orders_panic_in_strict_manager(fleet: Fleet) {
     assert!(of_set.is_err(), "a set is checked as well");
     let panic = catch_unwind(AssertUnwindSafe(both("user:1", "cart:1"))).await;
     let panic = panic.expect_err("the orders are opposite");
-    let told = panic.downcast_ref::<String>().expect("it has a message");
-    assert!(told.contains("`cart:1` is acquired inside `user:1`"), "{told}");
+    let message = panic.downcast_ref::<String>().expect("it has a message");
+    assert!(message.contains("`cart:1` is acquired inside `user:1`"), "{message}");
 }
 
 /// A set of 9 and 10 locks `account:10` first, so it deadlocks with a body that holds `account:9`.
@@ -85,8 +85,8 @@ async fn nesting_against_the_order_of_sets_panics_in_strict_manager(fleet: Fleet
     nest(&locks, "account:10", "account:9").await;
     let panic = catch_unwind(AssertUnwindSafe(nest(&locks, "account:9", "account:10"))).await;
     let panic = panic.expect_err("a set has the opposite order");
-    let told = panic.downcast_ref::<String>().expect("it has a message");
-    assert!(told.contains("string order"), "{told}");
+    let message = panic.downcast_ref::<String>().expect("it has a message");
+    assert!(message.contains("string order"), "{message}");
 
     let locks = fleet.build(LockManager::builder().strict()).await;
     nest(&locks, "account:9", "account:10").await;

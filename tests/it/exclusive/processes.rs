@@ -95,8 +95,8 @@ async fn crashed_holder_frees_lock() {
     let mut holder = start(CHILD, &server, &Task::Hold);
     let token = next_message(&mut holder).await.expect("the child holds the lock");
     // Wait for longer than the child's lease, to show that it is renewed.
-    let impatient = BRIEF.timeout(Duration::from_secs(4));
-    let error = locks.acquire("room", &impatient).await.expect_err("the child holds it");
+    let short_wait = BRIEF.timeout(Duration::from_secs(4));
+    let error = locks.acquire("room", &short_wait).await.expect_err("the child holds it");
     assert!(error.is_contended(), "{error}");
 
     holder.process.kill().expect("it runs");

@@ -15,8 +15,8 @@ use crate::common::{
 
 on_each_store!(
     sections_of_both_kinds_exclude_each_other,
-    caller_that_needs_number_gets_one,
-    lock_without_number_is_held_extended_and_lost_like_others,
+    caller_that_needs_fencing_token_gets_one,
+    unfenced_lock_is_held_extended_and_lost_like_others,
 );
 
 /// A lease that never expires during a test.
@@ -56,7 +56,7 @@ async fn sections_of_both_kinds_exclude_each_other(fleet: Fleet) {
 }
 
 /// A fenced caller gets the lock from an unfenced holder in the same process.
-async fn caller_that_needs_number_gets_one(fleet: Fleet) {
+async fn caller_that_needs_fencing_token_gets_one(fleet: Fleet) {
     let locks = fleet.manager().await;
     let mut last = 0;
     for _ in 0..10 {
@@ -78,7 +78,7 @@ async fn caller_that_needs_number_gets_one(fleet: Fleet) {
     assert_eq!(fleet.records(), 0);
 }
 
-async fn lock_without_number_is_held_extended_and_lost_like_others(fleet: Fleet) {
+async fn unfenced_lock_is_held_extended_and_lost_like_others(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let guard = here.acquire_unfenced("room", &PATIENT).await.expect("it is free");
     guard.extend(Duration::from_secs(3600)).await.expect("the server answers");
@@ -143,7 +143,7 @@ async fn with_guard(locks: &LockManager) -> Result<i64, LockError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn attribute_takes_number_where_its_body_can_read_it() {
+async fn attribute_takes_fencing_token_where_its_body_can_read_it() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("it runs");
     guarded(without_guard(&locks)).await.expect("it is free");
@@ -153,7 +153,7 @@ async fn attribute_takes_number_where_its_body_can_read_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn plain_command_without_answer_is_taken_back() {
+async fn plain_command_without_reply_is_taken_back() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
     let builder = LockManager::builder().attempt_timeout(Duration::from_millis(200));
@@ -162,7 +162,7 @@ async fn plain_command_without_answer_is_taken_back() {
     let options = HOUR.timeout(Duration::from_millis(100));
     // On a busy machine the caller may be cancelled before its request is written.
     for _ in 0..100 {
-        let carried_out = server.calls("set");
+        let executed = server.calls("set");
         proxy.set(Direction::Replies, Fault::Hold);
         let error = guarded(locks.acquire_unfenced("room", &options)).await;
         let error = error.expect_err("there is no answer");
@@ -171,7 +171,7 @@ async fn plain_command_without_answer_is_taken_back() {
         proxy.pass();
         wait_until_idle(&locks);
         wait_until_clean(&server);
-        if server.calls("set") > carried_out {
+        if server.calls("set") > executed {
             return;
         }
     }

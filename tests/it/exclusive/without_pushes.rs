@@ -31,7 +31,7 @@ fn builder() -> LockManagerBuilder {
 }
 
 /// A manager whose attempt timeout is longer than a busy machine blocks a core.
-async fn patient(url: &str) -> LockManager {
+async fn manager_with_long_attempts(url: &str) -> LockManager {
     let builder = LockManager::builder().attempt_timeout(Duration::from_secs(10));
     builder.connect(url).await.expect("the user is let in")
 }
@@ -142,20 +142,22 @@ async fn user_with_channels_gets_pushes() {
 async fn fleet_of_both_kinds_takes_turns() {
     for more in ["", "&cl2:* +subscribe", "&cl2:* +publish"] {
         let server = limited(more);
-        let (told, untold) =
+        let (notified, polling) =
             (manager(&server.url()).await, manager(&server.url_of_user("app")).await);
-        for [holder, waiter] in [[&told, &untold], [&untold, &told], [&told, &untold]] {
+        for [holder, waiter] in
+            [[&notified, &polling], [&polling, &notified], [&notified, &polling]]
+        {
             let guard = holder.acquire("room", &LONG).await.expect("it is free");
             let callers = sections(waiter, 5, 2);
             wait_until("they wait", || waiter.in_hand().keys == 1);
             release(guard).await;
             all(callers).await;
         }
-        let mut callers = sections(&told, 10, 20);
-        callers.extend(sections(&untold, 10, 20));
+        let mut callers = sections(&notified, 10, 20);
+        callers.extend(sections(&polling, 10, 20));
         all(callers).await;
         wait_until_clean(&server);
-        [told, untold].iter().for_each(wait_until_idle);
+        [notified, polling].iter().for_each(wait_until_idle);
     }
 }
 
@@ -166,8 +168,8 @@ async fn waiter_without_pushes_gets_turns_beside_two_with_them() {
     let managers = [manager(&server.url()).await, manager(&server.url()).await];
     let callers: Vec<_> =
         managers.iter().flat_map(|locks| sections(locks, 20, usize::MAX)).collect();
-    let untold = manager(&server.url_of_user("app")).await;
-    all(sections(&untold, 1, 3)).await;
+    let polling = manager(&server.url_of_user("app")).await;
+    all(sections(&polling, 1, 3)).await;
     callers.iter().for_each(JoinHandle::abort);
 }
 
@@ -175,14 +177,14 @@ async fn waiter_without_pushes_gets_turns_beside_two_with_them() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiter_with_pushes_gets_turns_beside_one_without_them() {
     let server = limited("");
-    let untold = manager(&server.url_of_user("app")).await;
-    let callers = sections(&untold, 20, usize::MAX);
-    let told = manager(&server.url()).await;
+    let polling = manager(&server.url_of_user("app")).await;
+    let callers = sections(&polling, 20, usize::MAX);
+    let notified = manager(&server.url()).await;
     guarded(async {
         for _ in 0..50 {
-            all(sections(&told, 1, 1)).await;
-            let so_far = untold.stats().acquired;
-            wait_until("the others go on", || untold.stats().acquired > so_far + 20);
+            all(sections(&notified, 1, 1)).await;
+            let so_far = polling.stats().acquired;
+            wait_until("the others go on", || polling.stats().acquired > so_far + 20);
         }
     })
     .await;
@@ -190,32 +192,38 @@ async fn waiter_with_pushes_gets_turns_beside_one_without_them() {
 }
 
 /// Whether the owner tokens of a user with these rights announce hand-offs, before and after the manager's first release.
-async fn tells(rules: &str) -> [bool; 2] {
+async fn advertises_pushes(rules: &str) -> [bool; 2] {
     let server = RedisServer::builder().user("app", "word", rules).start();
     let locks = connected(&server).await;
-    let mut told = [false; 2];
-    for told in &mut told {
+    let mut advertised = [false; 2];
+    for advertised in &mut advertised {
         let guard = locks.acquire("room", &LONG).await.expect("it is free");
         let holder = server.cli(&["GET", "room"]);
-        *told = holder.starts_with("cl2:");
-        assert!(*told || holder.starts_with("cl0:"), "{holder}");
+        *advertised = holder.starts_with("cl2:");
+        assert!(*advertised || holder.starts_with("cl0:"), "{holder}");
         release(guard).await;
     }
-    told
+    advertised
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn holder_that_cannot_publish_says_so_by_its_token() {
-    assert_eq!(tells(RULES).await, [false, false]);
-    assert_eq!(tells(&format!("resetchannels {RULES} &cl2:* +subscribe")).await, [false, false]);
-    assert_eq!(tells(&format!("resetchannels {RULES} &cl2:* +publish")).await, [true, true]);
+async fn owner_token_shows_that_holder_cannot_publish() {
+    assert_eq!(advertises_pushes(RULES).await, [false, false]);
+    assert_eq!(
+        advertises_pushes(&format!("resetchannels {RULES} &cl2:* +subscribe")).await,
+        [false, false]
+    );
+    assert_eq!(
+        advertises_pushes(&format!("resetchannels {RULES} &cl2:* +publish")).await,
+        [true, true]
+    );
     // The manager learns that it may not use waiting lists only when a script accesses one.
-    assert_eq!(tells(&without_lists()).await, [true, false]);
+    assert_eq!(advertises_pushes(&without_lists()).await, [true, false]);
 }
 
 /// A manager that has already tried to subscribe. A later attempt would reset what it knows about the waiting lists.
 async fn connected(server: &RedisServer) -> LockManager {
-    let locks = patient(&server.url_of_user("app")).await;
+    let locks = manager_with_long_attempts(&server.url_of_user("app")).await;
     locks.receives_pushes().await.expect("the server replies");
     locks
 }
@@ -251,20 +259,21 @@ fn what_is_known_of_lists_holds_for_all_runtimes() {
 async fn waiter_whose_rights_are_given_while_it_waits_gets_its_turn() {
     let server = limited("");
     let url = server.url_of_user("app");
-    let (locks, other) = (patient(&url).await, patient(&server.url()).await);
+    let (locks, other) =
+        (manager_with_long_attempts(&url).await, manager_with_long_attempts(&server.url()).await);
     let guard = other.acquire("room", &LONG).await.expect("it is free");
     let waiter = tokio::spawn({
         let locks = locks.clone();
         async move { locks.acquire("room", &LONG).await }
     });
     let monitor = Monitor::of(&server);
-    let asked = || monitor.calls(&server).iter().filter(|call| call.is_acquire()).count();
-    wait_until("it asks", || asked() > 0);
+    let requests = || monitor.calls(&server).iter().filter(|call| call.is_acquire()).count();
+    wait_until("it asks", || requests() > 0);
     server.cli(&["ACL", "SETUSER", "app", "&cl2:*", "+subscribe", "+publish"]);
     server.cli(&["CLIENT", "KILL", "USER", "app"]);
     wait_until("it listens", || !server.cli(&["PUBSUB", "CHANNELS"]).is_empty());
-    let before = asked();
-    wait_until("it asks again", || asked() >= before + 2);
+    let before = requests();
+    wait_until("it asks again", || requests() >= before + 2);
     let list = server.cli(&["ZRANGE", "room:{room}:waiting", "0", "-1"]);
     assert!(!list.contains("cl0:"), "{list}");
     release(guard).await;

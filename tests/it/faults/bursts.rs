@@ -51,7 +51,7 @@ fn scripts(server: &RedisServer) -> u64 {
 }
 
 /// The numbers of acquisitions, of releases, and of releases by a token that did not hold the lock.
-fn asked_released_forgotten(server: &RedisServer) -> [u64; 3] {
+fn requested_released_forgotten(server: &RedisServer) -> [u64; 3] {
     // Each acquisition reads the time; each release reads the waiting list.
     [server.calls("time"), server.calls("del"), server.calls("zrem")]
 }
@@ -66,17 +66,17 @@ async fn free_keys_of_burst_cost_one_request_each() {
     let locks = builder.connect(&server.url()).await.expect("it runs");
     // Load the scripts and open a connection.
     guarded(locks.run("first", &PATIENT, async |_| ())).await.expect("it is free");
-    let [asked, released, _] = asked_released_forgotten(&server);
+    let [requested, released, _] = requested_released_forgotten(&server);
     let guards = outcomes(burst(&locks, KEYS, PATIENT.expire(Duration::from_secs(600)))).await;
     assert!(guards.iter().all(Result::is_ok), "{:?}", guards.iter().find(|guard| guard.is_err()));
     drop(guards);
     wait_until_idle(&locks);
     wait_until_clean(&server);
-    let [asked_now, released_now, forgotten] = asked_released_forgotten(&server);
-    let (asked, released) = (asked_now - asked, released_now - released);
+    let [requested_now, released_now, forgotten] = requested_released_forgotten(&server);
+    let (requested, released) = (requested_now - requested, released_now - released);
     assert!(
-        asked <= KEYS as u64 && released <= KEYS as u64 && forgotten == 0,
-        "{asked} asked, {released} released, {forgotten} forgotten"
+        requested <= KEYS as u64 && released <= KEYS as u64 && forgotten == 0,
+        "{requested} asked, {released} released, {forgotten} forgotten"
     );
 }
 
@@ -151,7 +151,7 @@ async fn renewed_beside_burst(leases: usize, expire: Duration, callers: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn caller_whose_time_ends_before_its_request_is_sent_is_told_so() {
+async fn timeout_before_request_is_sent_is_reported_as_such() {
     const CALLERS: usize = 2_000;
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
@@ -226,8 +226,8 @@ async fn callers_that_give_up_in_backlog_leave_nothing() {
 async fn lock_whose_pass_was_not_sent_is_released() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let patient = LockManager::builder().attempt_timeout(Duration::from_secs(30));
-    let locks = patient.connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
+    let locks = builder.connect(&server.url_through(proxy.port())).await.expect("it runs");
     let hour = PATIENT.expire(Duration::from_secs(3600));
     let guard = guarded(locks.acquire("room", &hour)).await.expect("it is free");
     proxy.set(Direction::Replies, Fault::Hold);
@@ -281,8 +281,8 @@ async fn releases_wait_their_turn_in_backlog() {
 async fn over_a_link(delay: Duration, expire: Duration) -> (Vec<Call>, Acquired) {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let patient = LockManager::builder().attempt_timeout(Duration::from_secs(30));
-    let locks = patient.connect_lazy(&server.url_through(proxy.port())).expect("a URL");
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
+    let locks = builder.connect_lazy(&server.url_through(proxy.port())).expect("a URL");
     let options = PATIENT.expire(expire).renew(false);
     // Load the scripts.
     guarded(locks.run("first", &PATIENT, async |_| ())).await.expect("it is free");
@@ -294,7 +294,7 @@ async fn over_a_link(delay: Duration, expire: Duration) -> (Vec<Call>, Acquired)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_server_is_asked_once() {
+async fn slow_server_gets_one_request() {
     let (calls, acquired) = over_a_link(Duration::from_millis(250), Duration::from_secs(60)).await;
     assert!(acquired.is_ok(), "{acquired:?}");
     assert!(matches!(&calls[..], [call] if call.is_acquire()), "{calls:?}");
@@ -304,8 +304,8 @@ async fn slow_server_is_asked_once() {
 async fn releases_over_slow_link(end: impl AsyncFnOnce(&LockManager, &dyn Fn())) -> usize {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let patient = LockManager::builder().attempt_timeout(Duration::from_secs(30));
-    let locks = patient.connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
+    let locks = builder.connect(&server.url_through(proxy.port())).await.expect("it runs");
     // Load the scripts.
     guarded(locks.run("first", &PATIENT, async |_| ())).await.expect("it is free");
     server.cli(&["ZADD", "room:{room}:waiting", "1", "cl2:gone:0"]);
@@ -349,8 +349,8 @@ async fn background_release_on_blocked_runtime_is_sent() {
     // A grant may wait half an attempt for its replica; a release may not.
     let _replica = RedisServer::builder().replica_of(&server).start();
     wait_until("it replicates", || server.cli(&["INFO", "replication"]).contains("state=online"));
-    let patient = LockManager::builder().attempt_timeout(ATTEMPT).replicas(1);
-    let locks = patient.connect(&server.url()).await.expect("it runs");
+    let builder = LockManager::builder().attempt_timeout(ATTEMPT).replicas(1);
+    let locks = builder.connect(&server.url()).await.expect("it runs");
     let options = PATIENT.expire(Duration::from_secs(3600)).background_release(true);
     guarded(locks.run("room", &options, async |_| ())).await.expect("it is free");
     let blocking = async move {
@@ -365,7 +365,7 @@ async fn background_release_on_blocked_runtime_is_sent() {
 
 /// The shortest lease gives a request 50 ms, which a busy machine may exceed by itself, so the test repeats.
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_server_is_asked_once_for_short_lease() {
+async fn slow_server_gets_one_request_for_short_lease() {
     for _ in 0..50 {
         let link = over_a_link(Duration::from_millis(20), Duration::from_millis(100)).await;
         if matches!(&link, (calls, Ok(_)) if matches!(&calls[..], [call] if call.is_acquire())) {
@@ -376,11 +376,11 @@ async fn slow_server_is_asked_once_for_short_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn waiters_of_slow_server_ask_no_more_than_others() {
+async fn waiters_of_slow_server_send_no_more_requests_than_others() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let patient = LockManager::builder().attempt_timeout(Duration::from_secs(30));
-    let locks = patient.connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
+    let locks = builder.connect(&server.url_through(proxy.port())).await.expect("it runs");
     let both = async || {
         let (first, second) = guarded(async {
             tokio::join!(
@@ -398,10 +398,10 @@ async fn waiters_of_slow_server_ask_no_more_than_others() {
     both().await;
     let calls = monitor.calls(&server);
     // A script that the server did not know is resent under the same token.
-    let asked: HashSet<_> =
+    let requested: HashSet<_> =
         calls.iter().filter(|call| call.is_acquire()).map(|call| &call.owner).collect();
     let released = calls.iter().filter(|call| call.is_release()).count();
-    assert!(asked.len() <= 2 && released <= asked.len(), "{calls:?}");
+    assert!(requested.len() <= 2 && released <= requested.len(), "{calls:?}");
 }
 
 #[tokio::test]
@@ -436,8 +436,8 @@ async fn future_is_dropped_at_any_point_of_backlog() {
 async fn forbidden_key_holds_up_no_other_release() {
     const HELD: usize = 1_000;
     let server = RedisServer::builder().user("app", "word", "~* &* +@all").start();
-    let patient = LockManager::builder().attempt_timeout(Duration::from_secs(30));
-    let locks = patient.connect(&server.url_of_user("app")).await.expect("it runs");
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
+    let locks = builder.connect(&server.url_of_user("app")).await.expect("it runs");
     let hour = PATIENT.expire(Duration::from_secs(3600));
     let mut guards = outcomes(burst(&locks, HELD, hour)).await;
     guards.insert(HELD - 10, locks.acquire("forbidden", &hour).await);

@@ -85,15 +85,15 @@ async fn restart_without_data_ends_leases_at_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restart_without_data_leaves_two_holders_for_one_trip() {
     let server = RedisServer::start();
-    let (is_shut, answers) =
+    let (is_shut, allowed) =
         (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(usize::MAX)));
     let front = Proxy::with_rule(server.port(), {
-        let (is_shut, answers) = (Arc::clone(&is_shut), Arc::clone(&answers));
+        let (is_shut, allowed) = (Arc::clone(&is_shut), Arc::clone(&allowed));
         move |parts, _| match parts.first().map(String::as_str) {
             None if is_shut.load(Ordering::SeqCst) => Verdict::Close(""),
             Some("EVAL" | "EVALSHA") if parts[2] != "0" => {
                 let left = |left: usize| left.checked_sub(1);
-                match answers.fetch_update(Ordering::SeqCst, Ordering::SeqCst, left) {
+                match allowed.fetch_update(Ordering::SeqCst, Ordering::SeqCst, left) {
                     Ok(_) => Verdict::Pass,
                     Err(_) => Verdict::Refuse("BUSY Redis is busy running a script."),
                 }
@@ -104,7 +104,7 @@ async fn restart_without_data_leaves_two_holders_for_one_trip() {
     let locks = connect(front.port()).await;
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
     is_shut.store(true, Ordering::SeqCst);
-    answers.store(1, Ordering::SeqCst);
+    allowed.store(1, Ordering::SeqCst);
     server.restart(Data::Lose);
     let next = connect(server.port()).await.acquire("room", &LONG).await.expect("it is free");
     assert!(!guard.is_lost(), "its manager has asked nobody");
@@ -314,9 +314,9 @@ async fn refusal(port: u16) -> (String, BackendErrorKind, bool) {
 
 /// The error includes the reason that a server gives before it closes a connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_server_says_before_it_closes_is_in_error() {
+async fn error_includes_what_server_sends_before_it_closes() {
     let server = RedisServer::start();
-    for (says, what, kind, retryable) in [
+    for (text, what, kind, retryable) in [
         (
             "-ERR max number of clients reached\r\n",
             "max number",
@@ -331,7 +331,7 @@ async fn what_server_says_before_it_closes_is_in_error() {
         ),
     ] {
         let front = Proxy::with_rule(server.port(), move |parts, _| match parts.is_empty() {
-            true => Verdict::Close(says),
+            true => Verdict::Close(text),
             false => Verdict::Pass,
         });
         // The two ends of the connection race, so repeat.
@@ -346,7 +346,7 @@ async fn what_server_says_before_it_closes_is_in_error() {
 /// The server's error message is lost if the client has already sent something. So after two connections were closed at HELLO, the
 /// manager reads the reason from a connection on which it sends nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn server_that_closes_at_hello_is_asked_why() {
+async fn server_that_closes_at_hello_is_probed_for_reason() {
     let server = RedisServer::start();
     // On a busy machine the reply may come after the manager has stopped waiting, so the test repeats.
     for _ in 0..20 {
@@ -453,14 +453,14 @@ async fn proxy_without_scripts_over_several_keys_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn full_server_says_so_and_is_waited_for() {
+async fn full_server_is_reported_and_waited_for() {
     let server = RedisServer::builder().config("maxclients", "1").start();
     let mut only = loop {
         let mut client = TcpStream::connect(("127.0.0.1", server.port())).expect("it listens");
-        let mut answer = [0; 5];
+        let mut reply = [0; 5];
         // The server closes the connections that exceed its limit.
-        if client.write_all(b"PING\r\n").and_then(|()| client.read_exact(&mut answer)).is_ok()
-            && answer == *b"+PONG"
+        if client.write_all(b"PING\r\n").and_then(|()| client.read_exact(&mut reply)).is_ok()
+            && reply == *b"+PONG"
         {
             break client;
         }

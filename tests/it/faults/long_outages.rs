@@ -74,7 +74,7 @@ fn begin(proxy: &Proxy, outage: Outage) {
 }
 
 #[test]
-fn lock_of_lost_answer_is_released_after_outage() {
+fn lock_of_lost_reply_is_released_after_outage() {
     at_once(Outage::ALL, async |outage| {
         let network = Network::new().await;
         // The take-back follows the request, so repeat until the outage begins between the two.
@@ -118,7 +118,7 @@ fn old_token_of_lost_pass_is_released_after_outage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lock_whose_extension_was_not_answered_is_released_after_outage() {
+async fn lock_whose_extension_got_no_reply_is_released_after_outage() {
     let network = Network::new().await;
     let brief = LONG.expire(Duration::from_secs(1));
     let guard = network.locks.acquire("room", &brief).await.expect("it is free");

@@ -126,7 +126,7 @@ async fn cancelled_request_that_arrives_late_is_taken_back_behind_it() {
 
 /// The owner token of a request without a reply is retired. Its lock is released, and the retry uses a new token.
 #[tokio::test(flavor = "multi_thread")]
-async fn unanswered_request_is_taken_back_and_made_anew() {
+async fn request_without_reply_is_taken_back_and_retried() {
     let network = Network::new(Duration::from_millis(500)).await;
     let Network { server, proxy, monitor, locks, .. } = &network;
     proxy.set(Direction::Replies, Fault::Hold);
@@ -142,8 +142,8 @@ async fn unanswered_request_is_taken_back_and_made_anew() {
     proxy.pass();
     let guard = acquire.await.expect("no panic").expect("the network is back");
     let calls = monitor.calls(server);
-    let asked = about(&calls, &first).into_iter().filter(|call| call.is_acquire()).count();
-    assert_eq!(asked, 1, "{calls:#?}");
+    let requests = about(&calls, &first).into_iter().filter(|call| call.is_acquire()).count();
+    assert_eq!(requests, 1, "{calls:#?}");
     extended(&guard).await;
     released(guard).await;
     network.assert_clean().await;
@@ -164,7 +164,7 @@ async fn caller_that_gives_up_leaves_no_orphan() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn released_lock_whose_answer_is_lost_is_released() {
+async fn release_whose_reply_is_lost_still_releases() {
     let network = Network::new(Duration::from_millis(200)).await;
     let Network { proxy, locks, .. } = &network;
     for requests_too in [false, true] {
@@ -224,7 +224,7 @@ async fn two_late_requests_replace_connection() {
 
 /// The kind of request.
 #[derive(Clone, Copy, PartialEq)]
-enum Asked {
+enum Requested {
     Lock,
     Several,
     Ticket,
@@ -232,18 +232,18 @@ enum Asked {
 
 /// A runtime's connection closes when the runtime ends. A request that was already sent may still arrive, even after its take-back
 /// on another connection.
-fn outlive_runtime(asked: Asked) {
+fn outlive_runtime(requested: Requested) {
     let runtime = || tokio::runtime::Runtime::new().expect("there are threads");
     let first = runtime();
     let network = first.block_on(Network::new(Duration::from_secs(1)));
     let Network { server, proxy, monitor, locks } = &network;
-    let ticket = (asked == Asked::Ticket).then(|| first.block_on(ticket(&network)));
-    if asked == Asked::Several {
+    let ticket = (requested == Requested::Ticket).then(|| first.block_on(ticket(&network)));
+    if requested == Requested::Several {
         // Load the script.
         drop(first.block_on(locks.acquire_all(["hall", "room"], &OPTIONS)).expect("free"));
         wait_until("they are released", || server.cli(&["EXISTS", "hall", "room"]) == "0");
     }
-    let keys = if asked == Asked::Several { 4 } else { 3 };
+    let keys = if requested == Requested::Several { 4 } else { 3 };
     let requests = || monitor.calls(server).iter().filter(|call| call.keys == keys).count();
     let before = requests();
     proxy.set(Direction::Requests, Fault::Delay(Duration::from_secs(4)));
@@ -252,7 +252,7 @@ fn outlive_runtime(asked: Asked) {
         async move {
             match ticket {
                 Some(ticket) => drop(locks.adopt(&ticket, &OPTIONS).await),
-                None if asked == Asked::Several => {
+                None if requested == Requested::Several => {
                     drop(locks.acquire_all(["hall", "room"], &OPTIONS).await);
                 }
                 None => drop(locks.acquire("room", &OPTIONS).await),
@@ -270,7 +270,7 @@ fn outlive_runtime(asked: Asked) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unanswered_request_for_several_is_taken_back() {
+async fn request_for_several_without_reply_is_taken_back() {
     let network = Network::new(Duration::from_secs(2)).await;
     let Network { server, proxy, locks, .. } = &network;
     let both = || locks.acquire_all(["hall", "room"], &OPTIONS);
@@ -286,7 +286,7 @@ async fn unanswered_request_for_several_is_taken_back() {
 
 /// The retries find no record, which does not mean that the leases had expired.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn release_of_several_with_lost_answer_is_not_called_late() {
+async fn release_of_several_with_lost_reply_is_not_called_late() {
     let network = Network::new(Duration::from_secs(30)).await;
     let Network { server, proxy, locks, .. } = &network;
     let both = async || locks.acquire_all(["hall", "room"], &OPTIONS).await.expect("free");
@@ -302,17 +302,17 @@ async fn release_of_several_with_lost_answer_is_not_called_late() {
 
 #[test]
 fn request_that_outlives_its_runtime_is_taken_back() {
-    outlive_runtime(Asked::Lock);
+    outlive_runtime(Requested::Lock);
 }
 
 #[test]
 fn request_for_several_that_outlives_its_runtime_is_taken_back() {
-    outlive_runtime(Asked::Several);
+    outlive_runtime(Requested::Several);
 }
 
 #[test]
 fn adoption_that_outlives_its_runtime_is_taken_back() {
-    outlive_runtime(Asked::Ticket);
+    outlive_runtime(Requested::Ticket);
 }
 
 /// Creates a ticket with a manager that bypasses the proxy. Also loads the script that adopts it.
@@ -327,14 +327,14 @@ async fn ticket(network: &Network) -> LockTicket {
 }
 
 /// The adoption request arrives after its caller was cancelled or has timed out.
-async fn give_up_adoption(attempt: Duration, patience: Duration) {
+async fn give_up_adoption(attempt: Duration, timeout: Duration) {
     let network = Network::new(attempt).await;
     let Network { proxy, locks, .. } = &network;
     let ticket = ticket(&network).await;
     let kept = network.record();
     proxy.set(Direction::Requests, Fault::Delay(Duration::from_secs(2)));
     let mut adoption = Box::pin(locks.adopt(&ticket, &OPTIONS));
-    if let Ok(adopted) = tokio::time::timeout(patience, &mut adoption).await {
+    if let Ok(adopted) = tokio::time::timeout(timeout, &mut adoption).await {
         let error = adopted.expect_err("there is no answer");
         assert!(error.is_retryable(), "{error}");
     }
@@ -351,7 +351,7 @@ async fn cancelled_adoption_is_taken_back_behind_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn adoption_without_answer_is_taken_back_behind_it() {
+async fn adoption_without_reply_is_taken_back_behind_it() {
     give_up_adoption(Duration::from_millis(500), Duration::from_secs(30)).await;
 }
 
@@ -418,34 +418,34 @@ async fn lost_lock_that_server_still_has_makes_no_ticket() {
 /// A proxy that gives up on a slow server replies with its own error, although the server still executes the request. The outcome
 /// is equally unknown if the reply is not one that the script returns, or cannot be parsed.
 #[test]
-fn answer_that_leaves_outcome_open_is_taken_back_and_asked_again() {
+fn request_with_ambiguous_reply_is_taken_back_and_retried() {
     at_once(
         ["-ERR Connection timed out\r\n", "-upstream failure\r\n", "+what\r\n", "?\r\n"],
-        async |answer| {
+        async |reply| {
             let network = Network::new(Duration::from_secs(1)).await;
             let Network { server, proxy, monitor, locks, .. } = &network;
             // The server learns the script, so that it executes the request.
             released(locks.acquire("room", &OPTIONS).await.expect("it is free")).await;
             let before = monitor.calls(server).len();
-            proxy.set(Direction::Replies, Fault::Answer(answer));
+            proxy.set(Direction::Replies, Fault::Replace(reply));
             let acquire = tokio::spawn({
                 let locks = locks.clone();
                 async move { locks.acquire("room", &OPTIONS).await }
             });
             // After a reply that is no error, the connection is replaced, and the take-back has to wait for the next one.
-            let stays_connected = answer.starts_with('-');
+            let stays_connected = reply.starts_with('-');
             wait_until("it is executed, and taken back if possible", || {
-                assert!(!acquire.is_finished(), "{answer:?} ends the wait");
+                assert!(!acquire.is_finished(), "{reply:?} ends the wait");
                 let calls = monitor.calls(server).split_off(before);
                 let Some(first) = calls.iter().find(|call| call.is_acquire()) else { return false };
                 !stays_connected || about(&calls, &first.owner).into_iter().any(Call::is_release)
             });
             // The reply is on its way back.
             tokio::time::sleep(Duration::from_millis(50)).await;
-            assert!(!acquire.is_finished(), "{answer:?} ends the wait");
+            assert!(!acquire.is_finished(), "{reply:?} ends the wait");
             proxy.pass();
-            let guard = acquire.await.expect("no panic").expect(answer);
-            assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::Released), "{answer:?}");
+            let guard = acquire.await.expect("no panic").expect(reply);
+            assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::Released), "{reply:?}");
             network.assert_clean().await;
         },
     );
@@ -457,7 +457,7 @@ async fn connection_with_an_impossible_reply_is_replaced() {
     let network = Network::new(Duration::from_secs(30)).await;
     let Network { proxy, locks, .. } = &network;
     let before = proxy.accepted();
-    proxy.set(Direction::Replies, Fault::Answer("+what\r\n"));
+    proxy.set(Direction::Replies, Fault::Replace("+what\r\n"));
     locks.try_acquire("room", &OPTIONS).await.expect_err("the reply is none of the script's");
     proxy.pass();
     wait_until("the manager reconnects", || proxy.accepted() > before);

@@ -373,8 +373,8 @@ fn waiters_outlive_refusal_that_passes() {
         assert_backend(&error, BackendErrorKind::Unavailable);
         assert!(error.is_retryable(), "{error}");
         let waiters = Hammer::start(&locks, 10, 1, PATIENT);
-        let asked = refused.load(Ordering::SeqCst);
-        wait_until("they ask again", || refused.load(Ordering::SeqCst) > asked + 3);
+        let requests = refused.load(Ordering::SeqCst);
+        wait_until("they ask again", || refused.load(Ordering::SeqCst) > requests + 3);
         assert!(waiters.tasks.iter().all(|waiter| !waiter.is_finished()), "{refusal}");
         refuses.store(false, Ordering::SeqCst);
         for outcome in waiters.outcomes().await {
@@ -408,10 +408,10 @@ async fn waiters_outlive_failed_save() {
         let options = LockOptions::new().timeout(Duration::from_secs(60));
         async move { locks.acquire("room", &options).await }
     });
-    let asked = server.calls("evalsha");
+    let requests = server.calls("evalsha");
     wait_until("it asks again", || {
         assert!(!waiting.is_finished(), "it does not wait");
-        server.calls("evalsha") > asked + 2
+        server.calls("evalsha") > requests + 2
     });
     std::fs::remove_dir(&in_the_way).expect("it is empty");
     server.cli(&["BGSAVE"]);

@@ -161,11 +161,11 @@ fn options_for_explains_a_pattern_and_names_its_prefix() {
         [("suite:*", 1), ("suite*", 1), ("suite:{id}", 1), ("{eu}:suite", 0), ("suite", 0)]
     {
         build(prefix, PATIENT).expect("it is only a warning");
-        let said = log.matching(|record| {
+        let records = log.matching(|record| {
             record.field("prefix") == prefix
                 && record.message().contains("`options_for(\"suite\", ..)`")
         });
-        assert_eq!(said.len(), warnings, "{prefix}");
+        assert_eq!(records.len(), warnings, "{prefix}");
     }
     let error =
         build("suite", LockOptions::new().expire(Duration::ZERO)).expect_err("it is too short");

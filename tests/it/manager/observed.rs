@@ -47,7 +47,7 @@ async fn store_is_there(fleet: Fleet) {
 }
 
 #[tokio::test]
-async fn server_that_has_gone_does_not_answer() {
+async fn server_that_has_gone_does_not_respond() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("it runs");
     locks.ping().await.expect("it answers");
@@ -57,7 +57,7 @@ async fn server_that_has_gone_does_not_answer() {
 }
 
 #[tokio::test]
-async fn servers_that_cannot_be_asked_are_counted() {
+async fn unreachable_servers_are_counted() {
     let locks = LockManager::builder().connect_lazy("redis://127.0.0.1:1").expect("the URL is one");
     let error =
         locks.try_acquire("job", &LockOptions::new()).await.expect_err("there is no server");

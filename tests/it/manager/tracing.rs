@@ -31,7 +31,7 @@ fn event(log: &Log, message: &str, key: &LockKey) -> Record {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn healthy_lock_says_nothing_above_debug() {
+async fn healthy_lock_logs_nothing_above_debug() {
     let (log, _server, locks, key) = start("healthy").await;
     let inside = async |_: &_| tracing::info!(key = "the body of healthy", "at work");
     locks.run(key.clone(), &ONCE, inside).await.expect("it is free");
@@ -74,8 +74,8 @@ async fn healthy_lock_says_nothing_above_debug() {
 async fn cancelled_acquisition_has_no_outcome() {
     let (log, _server, locks, key) = start("cancelled").await;
     let _guard = locks.acquire(key.clone(), &ONCE).await.expect("it is free");
-    let patient = LockOptions::new().timeout(Duration::from_secs(60));
-    let waiting = locks.acquire(key.clone(), &patient);
+    let long_wait = LockOptions::new().timeout(Duration::from_secs(60));
+    let waiting = locks.acquire(key.clone(), &long_wait);
     assert!(tokio::time::timeout(Duration::from_millis(50), waiting).await.is_err());
     assert_eq!(spans(&log, "cache_lock.acquire", &key)[1].field("outcome"), "");
 }
@@ -157,7 +157,7 @@ async fn shutdown_warns_once_of_locks_that_it_ends() {
     // The managers of other tests are shut down meanwhile, each on a thread of its own.
     let thread = event(&log, "lock lost: ", &key.part(0)).thread;
     let shut_down = |record: &Record| record.message().starts_with("locks lost: ");
-    let told = log.matching(|record| record.thread == thread && shut_down(record));
-    assert_eq!(told.len(), 1, "{told:#?}");
-    assert_eq!((told[0].level, told[0].field("lost")), (Level::WARN, "20"));
+    let records = log.matching(|record| record.thread == thread && shut_down(record));
+    assert_eq!(records.len(), 1, "{records:#?}");
+    assert_eq!((records[0].level, records[0].field("lost")), (Level::WARN, "20"));
 }

@@ -6,7 +6,7 @@ use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager, LockOptions,
 use test_support::{Data, LONG_LEASE, Proxy, RedisServer, Verdict, wait_until};
 
 use crate::common::fleet::ONCE;
-use crate::common::{chain::says_nothing_twice, log::Log};
+use crate::common::{chain::assert_no_repeated_message, log::Log};
 
 /// All the rights that locking needs, on Redis 7.
 const RULES: &str = "~room:* +evalsha +eval +set +get +pttl +pexpire +del +time";
@@ -30,7 +30,7 @@ async fn connect_error(url: &str) -> (String, BackendErrorKind) {
     let error = LockManager::connect(url).await.expect_err("it cannot connect");
     let LockError::Connect { server, source, .. } = &error else { panic!("{error:?}") };
     assert!(error.to_string().contains(&**server), "{error}");
-    says_nothing_twice(&error);
+    assert_no_repeated_message(&error);
     (error.to_string(), source.kind())
 }
 
@@ -67,7 +67,7 @@ async fn each_right_is_needed() {
         assert_eq!(source.kind(), BackendErrorKind::Denied, "{rule}: {error}");
         assert!(!error.is_retryable(), "{rule}: {error}");
         assert!(error.to_string().contains("does not allow it"), "{rule}: {error}");
-        says_nothing_twice(&error);
+        assert_no_repeated_message(&error);
         wait_until("nothing is left", || server.cli(&["EXISTS", "room:42"]) == "0");
     }
 }
@@ -120,7 +120,7 @@ async fn password_without_its_colon_is_not_shown() {
         assert!(error.to_string().contains("requires a password"), "{error}");
         let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
         assert_eq!(source.kind(), BackendErrorKind::Denied, "{error}");
-        says_nothing_twice(&error);
+        assert_no_repeated_message(&error);
     }
     let (message, kind) = connect_error(&without_colon("hunter2")).await;
     assert!(!message.contains("hunter2"), "{message}");
@@ -230,7 +230,7 @@ async fn server_without_scripts_is_named_without_their_text() {
     let shown = format!("{error} {error:?}");
     // The quotation marks differ between server versions.
     assert!(shown.contains("unknown command") && shown.contains("EVAL"), "{shown}");
-    says_nothing_twice(&error);
+    assert_no_repeated_message(&error);
     let is_lua = |text: &str| text.contains("args beginning with") || text.contains("redis.call");
     assert!(!is_lua(&shown), "{shown}");
     let shown = log.matching(|record| is_lua(&format!("{record:?}")));
@@ -334,8 +334,11 @@ async fn without_time(server: &RedisServer, url: &str) {
         let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
         assert_eq!(source.kind(), BackendErrorKind::Denied, "{error}");
         assert!(!error.is_retryable(), "{error}");
-        let said = error.to_string();
-        assert!(said.contains("scripts may not call TIME") && said.contains("`+time`"), "{said}");
+        let message = error.to_string();
+        assert!(
+            message.contains("scripts may not call TIME") && message.contains("`+time`"),
+            "{message}"
+        );
         assert_eq!(server.cli(&["EXISTS", "room:42"]), "0", "nothing is left behind");
     }
     assert_eq!(warnings(), 1);

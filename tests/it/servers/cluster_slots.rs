@@ -65,7 +65,7 @@ async fn key_whose_slot_fence_cannot_share_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_that_does_not_have_slot_says_so() {
+async fn node_that_does_not_have_slot_is_reported() {
     let server = RedisServer::builder().config("cluster-enabled", "yes").start();
     let locks = LockManager::connect(&server.url()).await.expect("the server runs");
     let error = locks.acquire("room", &ONCE).await.expect_err("it serves no slots");

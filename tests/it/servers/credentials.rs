@@ -62,8 +62,8 @@ async fn rotating_password_costs_no_lock() {
 async fn open_connections_get_new_credentials() {
     // The test's own commands are those of another user, who needs no password.
     let server = RedisServer::builder().user("app", "word", EVERYTHING).start();
-    let asked = Arc::new(AtomicUsize::new(0));
-    let count = Arc::clone(&asked);
+    let requests = Arc::new(AtomicUsize::new(0));
+    let count = Arc::clone(&requests);
     let locks = LockManager::builder()
         .credentials(move || {
             count.fetch_add(1, Ordering::Relaxed);
@@ -80,7 +80,7 @@ async fn open_connections_get_new_credentials() {
     wait_until("each connection is authenticated again", || {
         server.calls("auth") >= calls + 3 * connections as u64
     });
-    assert!(asked.load(Ordering::Relaxed) >= 4 * connections);
+    assert!(requests.load(Ordering::Relaxed) >= 4 * connections);
     assert_eq!(locks.in_hand().connections, connections);
 }
 

@@ -31,8 +31,8 @@ fn name_that_is_not_known_is_looked_up_again() {
         .env("PORT", server.port().to_string())
         .output()
         .expect("it ran before");
-    let said = String::from_utf8_lossy(&child.stdout);
-    assert!(child.status.success() && said.contains("1 passed"), "{said}{child:?}");
+    let stdout = String::from_utf8_lossy(&child.stdout);
+    assert!(child.status.success() && stdout.contains("1 passed"), "{stdout}{child:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -69,7 +69,7 @@ async fn fence_that_is_no_number_is_left_alone() {
 }
 
 #[tokio::test]
-async fn numbers_of_fence_keep_every_digit() {
+async fn fencing_tokens_keep_every_digit() {
     let (server, locks) = start().await;
     for fence in ["0", "1", "1700000000000000"] {
         server.cli(&["SET", FENCE, fence]);
@@ -91,11 +91,11 @@ async fn numbers_of_fence_keep_every_digit() {
 }
 
 #[tokio::test]
-async fn record_without_expiry_is_held_and_said_so() {
+async fn record_without_expiry_is_held_and_reported() {
     let (server, locks) = start().await;
     server.cli(&["SET", "room", "foreign"]);
-    let patient = ONCE.timeout(Duration::from_millis(300));
-    for options in [ONCE, patient] {
+    let waiting = ONCE.timeout(Duration::from_millis(300));
+    for options in [ONCE, waiting] {
         let error = locks.acquire("room", &options).await.expect_err("it is held");
         assert!(matches!(error, LockError::Contended { no_expiry: true, .. }), "{error:?}");
         assert!(error.to_string().contains("has no expiry"), "{error}");
@@ -103,7 +103,7 @@ async fn record_without_expiry_is_held_and_said_so() {
     assert_eq!(server.cli(&["GET", "room"]), "foreign");
     assert_eq!(server.cli(&["PTTL", "room"]), "-1");
     server.cli(&["PEXPIRE", "room", "3600000"]);
-    let error = locks.acquire("room", &patient).await.expect_err("it is held");
+    let error = locks.acquire("room", &waiting).await.expect_err("it is held");
     assert!(matches!(error, LockError::Contended { no_expiry: false, .. }), "{error:?}");
     assert!(!error.to_string().contains("expiry"), "{error}");
 }

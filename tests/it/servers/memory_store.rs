@@ -29,7 +29,7 @@ async fn store_that_fails_costs_callers_their_timeouts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn failure_that_lasts_costs_holder_its_lease() {
+async fn holder_loses_lease_in_long_failure() {
     let store = MemoryStore::new();
     let [here, _] = managers(&store);
     let guard = here.acquire("job", &PATIENT.expire(Duration::from_millis(300))).await;

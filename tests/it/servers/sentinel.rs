@@ -257,28 +257,28 @@ fn kind(result: Result<LockManager, LockError>) -> (BackendErrorKind, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sentinels_that_name_no_primary_say_why() {
+async fn error_explains_why_sentinels_name_no_primary() {
     let server = RedisServer::start();
     let sentinel = RedisServer::builder().password("word").sentinel_of(&server, 1).start();
     let url = sentinel.sentinel_url(&format!("redis://127.0.0.1:{}/", server.port()));
 
-    let (denied, said) = kind(LockManager::connect(&url).await);
-    assert_eq!(denied, BackendErrorKind::Denied, "{said}");
-    assert!(said.contains("sentinelPassword"), "{said}");
+    let (denied, message) = kind(LockManager::connect(&url).await);
+    assert_eq!(denied, BackendErrorKind::Denied, "{message}");
+    assert!(message.contains("sentinelPassword"), "{message}");
 
     let url = format!("{url}&sentinelPassword=word");
     let locks = LockManager::connect(&url).await.expect("the sentinel lets it in");
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
     assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::Released));
 
-    let (unknown, said) = kind(LockManager::connect(&url.replace("=main", "=mian")).await);
-    assert_eq!(unknown, BackendErrorKind::Configuration, "{said}");
-    assert!(said.contains("`mian`"), "{said}");
+    let (unknown, message) = kind(LockManager::connect(&url.replace("=main", "=mian")).await);
+    assert_eq!(unknown, BackendErrorKind::Configuration, "{message}");
+    assert!(message.contains("`mian`"), "{message}");
 
     sentinel.kill();
-    let (unreachable, said) = kind(LockManager::connect(&url).await);
-    assert_eq!(unreachable, BackendErrorKind::Unreachable, "{said}");
-    assert!(said.contains("sentinel"), "{said}");
+    let (unreachable, message) = kind(LockManager::connect(&url).await);
+    assert_eq!(unreachable, BackendErrorKind::Unreachable, "{message}");
+    assert!(message.contains("sentinel"), "{message}");
     // A connected manager needs no sentinel.
     release(locks.acquire("room", &LONG).await.expect("the primary is there")).await;
 }

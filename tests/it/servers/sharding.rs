@@ -79,7 +79,7 @@ async fn locks_work_on_cluster_of_one_shard() {
 
 /// Some managed servers check slots, and do not report that in their reply to HELLO.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn locks_work_on_server_that_only_says_crossslot() {
+async fn locks_work_on_server_that_only_replies_crossslot() {
     let server = RedisServer::cluster_of_one();
     let front = Proxy::with_rule(server.port(), |command, _| match command {
         [name] if name == "HELLO" => Verdict::Instead(vec!["PING".to_owned()]),
@@ -89,7 +89,7 @@ async fn locks_work_on_server_that_only_says_crossslot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn locks_work_behind_proxy_that_says_err_crossslot() {
+async fn locks_work_behind_proxy_that_replies_err_crossslot() {
     let server = RedisServer::start();
     let proxy = Proxy::checking_slots(&server);
     let url = server.url_through(proxy.port());
@@ -125,8 +125,8 @@ async fn set_takes_one_request_on_one_server_that_speaks_resp2() {
         Some(name) if name == "HELLO" => Verdict::Refuse("ERR unknown command"),
         _ => Verdict::Pass,
     });
-    let asked_for = server.url_through(server.port()) + "?protocol=resp2";
-    for url in [asked_for, server.url_through(front.port()) + "?sharded=false"] {
+    let resp2_url = server.url_through(server.port()) + "?protocol=resp2";
+    for url in [resp2_url, server.url_through(front.port()) + "?sharded=false"] {
         assert_set_takes_one_request(&url, &server, "room").await;
     }
 }

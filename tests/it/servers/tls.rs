@@ -5,7 +5,7 @@ use std::{fs, path::Path, process::Command};
 use cache_lock::{BackendErrorKind, LockError, LockManager, TlsConfig};
 use test_support::RedisServer;
 
-use crate::common::chain::says_nothing_twice;
+use crate::common::chain::assert_no_repeated_message;
 use crate::common::fleet::ONCE;
 
 fn read(path: impl AsRef<Path>) -> Vec<u8> {
@@ -52,7 +52,7 @@ async fn foreign_root_certificate_is_refused() {
         let error = connect(&server, tls).await.expect_err("the authority is unknown");
         let LockError::Connect { source, .. } = &error else { panic!("{error:?}") };
         assert_eq!(source.kind(), BackendErrorKind::Configuration, "{error}");
-        says_nothing_twice(&error);
+        assert_no_repeated_message(&error);
         assert!(error.to_string().contains("certificate"), "{error}");
         assert!(!error.is_retryable(), "{error}");
     }
@@ -71,7 +71,7 @@ async fn client_certificate_is_shown() {
     let error = connect(&server, trusting(&server)).await.expect_err("it shows no certificate");
     let LockError::Connect { source, .. } = &error else { panic!("{error:?}") };
     assert_eq!(source.kind(), BackendErrorKind::Configuration, "{error}");
-    says_nothing_twice(&error);
+    assert_no_repeated_message(&error);
     assert!(error.to_string().to_lowercase().contains("certificate"), "{error}");
 }
 
@@ -85,7 +85,7 @@ async fn invalid_certificate_is_configuration_error() {
         let error = connect(&server, tls).await.expect_err("they are none");
         let LockError::Connect { source, .. } = &error else { panic!("{error:?}") };
         assert_eq!(source.kind(), BackendErrorKind::Configuration, "{error}");
-        says_nothing_twice(&error);
+        assert_no_repeated_message(&error);
     }
 }
 

@@ -19,7 +19,7 @@ async fn refusal(url: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn parameter_that_asks_for_tls_is_refused_before_connecting() {
+async fn parameter_that_requests_tls_is_refused_before_connecting() {
     let server = RedisServer::builder().password("hunter2").start();
     let proxy = Proxy::start(server.port());
     let url = server.url_through(proxy.port());
@@ -40,17 +40,17 @@ async fn parameter_that_asks_for_tls_is_refused_before_connecting() {
         "timeout=5&ssl=true",
         "timeout=5;ssl=true",
     ] {
-        let said = refusal(&format!("{url}?{query}")).await;
-        assert!(said.contains("write `rediss://`"), "{query}: {said}");
+        let message = refusal(&format!("{url}?{query}")).await;
+        assert!(message.contains("write `rediss://`"), "{query}: {message}");
     }
     let behind_sentinels = url.replace("redis://", "redis-sentinel://");
-    let said = refusal(&format!("{behind_sentinels}?sentinelServiceName=main&ssl=true")).await;
-    assert!(said.contains("write `rediss-sentinel://`"), "{said}");
+    let message = refusal(&format!("{behind_sentinels}?sentinelServiceName=main&ssl=true")).await;
+    assert!(message.contains("write `rediss-sentinel://`"), "{message}");
     assert_eq!(proxy.accepted(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn parameter_that_asks_for_another_database_is_refused_before_connecting() {
+async fn parameter_that_requests_another_database_is_refused_before_connecting() {
     let server = RedisServer::builder().password("hunter2").start();
     let proxy = Proxy::start(server.port());
     let url = server.url_through(proxy.port());
@@ -63,13 +63,13 @@ async fn parameter_that_asks_for_another_database_is_refused_before_connecting()
         "1?db=3",
         "?db=0&db=3",
     ] {
-        let said = refusal(&format!("{url}{rest}")).await;
-        assert!(said.contains("`/3`"), "{rest}: {said}");
+        let message = refusal(&format!("{url}{rest}")).await;
+        assert!(message.contains("`/3`"), "{rest}: {message}");
     }
     assert!(refusal(&format!("{url}?db=hunter2")).await.contains("database"));
     assert_eq!(proxy.accepted(), 0);
-    let said = refusal(&format!("{}&database=3", server.unix_url())).await;
-    assert!(said.contains("`db=3`"), "{said}");
+    let message = refusal(&format!("{}&database=3", server.unix_url())).await;
+    assert!(message.contains("`db=3`"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

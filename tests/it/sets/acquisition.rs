@@ -28,7 +28,7 @@ on_each_store!(
     set_with_taken_lock_leaves_others_free,
     set_that_is_dropped_while_it_waits_leaves_others_free,
     set_that_fails_keeps_no_lock,
-    set_that_loses_lock_while_it_waits_begins_anew,
+    set_that_loses_lock_while_it_waits_restarts,
     set_is_lost_with_one_of_its_locks,
     late_release_of_set_leaves_next_holder_alone,
     sets_have_limits,
@@ -121,7 +121,7 @@ async fn set_that_fails_keeps_no_lock(fleet: Fleet) {
     }
 }
 
-async fn set_that_loses_lock_while_it_waits_begins_anew(fleet: Fleet) {
+async fn set_that_loses_lock_while_it_waits_restarts(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let taken = there.acquire(account(2), &PATIENT).await.expect("free");
     let waits = tokio::spawn({
@@ -381,7 +381,7 @@ async fn late_release_of_set_leaves_next_holder_alone(fleet: Fleet) {
 
 /// One fence is ahead of the server's clock, so the locks cannot share a fencing token.
 #[tokio::test]
-async fn each_lock_of_set_is_numbered_above_its_fence() {
+async fn each_lock_of_set_gets_token_above_its_fence() {
     let fleet = Fleet::redis();
     let (locks, server) = (fleet.manager().await, fleet.server().expect("it is on Redis"));
     let all = async || locks.acquire_all([1, 2, 3].map(account), &PATIENT).await;

@@ -45,7 +45,7 @@ async fn blocked_runtime_of_set_stops_no_other_caller() {
     let fleet = Fleet::redis();
     // The other callers must not have to wait for the attempt timeout.
     let locks = fleet.build(LockManager::builder().attempt_timeout(LONG)).await;
-    let (asked, was_asked) = std::sync::mpsc::channel();
+    let (requested, was_requested) = std::sync::mpsc::channel();
     let (end, ended) = std::sync::mpsc::channel::<()>();
     let thread = std::thread::spawn({
         let locks = locks.clone();
@@ -62,13 +62,13 @@ async fn blocked_runtime_of_set_stops_no_other_caller() {
                         Poll::Ready(set) => set?.release().await?,
                     };
                 };
-                asked.send(()).expect("it is waited for");
+                requested.send(()).expect("it is waited for");
                 ended.recv().expect("the test ends it");
                 set.await?.release().await
             })
         }
     });
-    was_asked.recv().expect("it asks");
+    was_requested.recv().expect("it asks");
     let other = tokio::time::timeout(LONG / 2, locks.acquire(account(2), &PATIENT)).await;
     release(other.expect("it does not hang").expect("it gets its turn")).await;
     end.send(()).expect("it waits");

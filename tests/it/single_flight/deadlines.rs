@@ -153,10 +153,10 @@ async fn dead_server_is_named() {
     let locks = fleet.manager().await;
     fleet.server().expect("it is on Redis").kill();
     let work = Work::that_is_done();
-    let patient = |time| LOCKED.lock(PATIENT.timeout(time));
-    let first = calling(&locks, patient(SOON), &work);
-    let unpolled = calling(&locks, patient(SOON), &work);
-    let second = tokio::spawn(calling(&locks, patient(Duration::from_secs(3600)), &work));
+    let with_timeout = |time| LOCKED.lock(PATIENT.timeout(time));
+    let first = calling(&locks, with_timeout(SOON), &work);
+    let unpolled = calling(&locks, with_timeout(SOON), &work);
+    let second = tokio::spawn(calling(&locks, with_timeout(Duration::from_secs(3600)), &work));
     let is_backend = |outcome: Outcome| {
         matches!(outcome, Err(SingleFlightError::Lock(LockError::Backend { .. })))
     };

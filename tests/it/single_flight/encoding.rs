@@ -15,7 +15,7 @@ use crate::common::fleet::{Fleet, on_each_store};
 on_each_store!(value_that_json_keeps_is_recorded, value_that_json_loses_stays_in_its_process);
 
 /// Two processes each request a value three times. Returns the number of computations, and the results.
-async fn asked<T>(fleet: &Fleet, value: &T) -> (usize, Vec<T>)
+async fn round_trip<T>(fleet: &Fleet, value: &T) -> (usize, Vec<T>)
 where
     T: Clone + Debug + Send + Sync + 'static,
     Recorded: Kind<T>,
@@ -43,9 +43,9 @@ where
     T: Clone + Debug + PartialEq + Send + Sync + 'static,
     Recorded: Kind<T>,
 {
-    let (computed, values) = asked(fleet, &value).await;
+    let (computed, values) = round_trip(fleet, &value).await;
     assert_eq!(computed, 1, "{value:?}");
-    assert!(values.iter().all(|got| *got == value), "{value:?}: {values:?}");
+    assert!(values.iter().all(|received| *received == value), "{value:?}: {values:?}");
 }
 
 /// Asserts that each process computes the value once, and gets it unchanged.
@@ -54,8 +54,8 @@ where
     T: Clone + Debug + Send + Sync + 'static,
     Recorded: Kind<T>,
 {
-    let (computed, values) = asked(fleet, &value).await;
-    let is_same = |got: &T| format!("{got:?}") == format!("{value:?}");
+    let (computed, values) = round_trip(fleet, &value).await;
+    let is_same = |received: &T| format!("{received:?}") == format!("{value:?}");
     assert!(values.iter().all(is_same), "{value:?}: {values:?}");
     assert_eq!(computed, 2, "{value:?}");
 }
@@ -72,9 +72,9 @@ async fn value_that_json_keeps_is_recorded(fleet: Fleet) {
     is_kept(&fleet, BTreeMap::from([('a', 1), ('"', 2)])).await;
     is_kept(&fleet, (0..100).collect::<HashSet<i32>>()).await;
     is_kept(&fleet, std::time::Duration::from_nanos(1_000_000_001)).await;
-    let negative = asked(&fleet, &-0.0_f64).await;
+    let negative = round_trip(&fleet, &-0.0_f64).await;
     assert_eq!(negative.0, 1);
-    assert!(negative.1.iter().all(|got| got.is_sign_negative()), "{negative:?}");
+    assert!(negative.1.iter().all(|received| received.is_sign_negative()), "{negative:?}");
     // Full-precision floats, whose last digit an inexact parser would lose.
     let mut bits = 0x0123_4567_89ab_cdef_u64;
     let mut doubles = vec![f64::MAX, f64::MIN_POSITIVE, 5e-324, 0.1 + 0.2];

@@ -48,7 +48,7 @@ async fn error_is_not_kept() {
 }
 
 #[tokio::test]
-async fn value_whose_time_is_over_is_dropped() {
+async fn expired_value_is_dropped() {
     let locks = LockManager::in_memory();
     let value = Arc::new(());
     let brief = LOCAL.keep(Duration::from_millis(1));

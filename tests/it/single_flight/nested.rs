@@ -7,7 +7,7 @@ use super::{LOCAL, LOCKED, Outcome, PATIENT, RECORDED, SingleFlight, Work, call}
 use crate::common::fleet::{Fleet, on_each_store};
 
 on_each_store!(
-    caller_that_would_wait_for_itself_is_told_at_once,
+    caller_that_would_wait_for_itself_fails_at_once,
     local_flight_takes_no_lock,
     flights_inside_of_other_locks,
 );
@@ -28,7 +28,7 @@ async fn in_itself<K: Kind<usize>>(locks: &LockManager, options: SingleFlight<K>
     assert_eq!(work.begun(), 0);
 }
 
-async fn caller_that_would_wait_for_itself_is_told_at_once(fleet: Fleet) {
+async fn caller_that_would_wait_for_itself_fails_at_once(fleet: Fleet) {
     let locks = fleet.manager().await;
     in_itself(&locks, LOCAL).await;
     in_itself(&locks, LOCKED).await;

@@ -13,7 +13,7 @@ on_each_store!(
     refresh_that_fails_leaves_stale_value,
     refresh_that_is_dropped_leaves_stale_value,
     refresh_ignores_hold_at_least,
-    value_that_is_over_is_not_returned,
+    expired_value_is_not_returned,
 );
 
 /// Records a value for two hours, and treats it as stale after one.
@@ -89,7 +89,7 @@ async fn refresh_that_is_dropped_leaves_stale_value(fleet: Fleet) {
     assert_eq!(call(here.clone(), STALE, work.clone()).await.ok(), Some(3));
 }
 
-async fn value_that_is_over_is_not_returned(fleet: Fleet) {
+async fn expired_value_is_not_returned(fleet: Fleet) {
     let locks = fleet.manager().await;
     let work = Work::that_is_done();
     let brief = LOCKED.record(Duration::from_millis(1)).stale(Duration::from_millis(1));
@@ -105,8 +105,8 @@ async fn late_refresh_gets_new_value() {
     let fleet = Fleet::redis();
     let server = fleet.server().expect("it is on Redis");
     let proxy = Proxy::start(server.port());
-    let patient = LockManager::builder().attempt_timeout(Duration::from_secs(30));
-    let late = patient.connect(&server.url_through(proxy.port())).await.expect("it is there");
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
+    let late = builder.connect(&server.url_through(proxy.port())).await.expect("it is there");
     let here = fleet.manager().await;
     let work = Work::that_waits();
     recorded(&here, &work).await;

@@ -5,7 +5,7 @@ use std::{convert::Infallible, time::Duration};
 use cache_lock::{LockKey, LockManager, MemoryStore, SingleFlight};
 
 #[tokio::test]
-async fn records_that_are_over_are_removed() {
+async fn expired_records_are_removed() {
     let store = MemoryStore::new();
     let locks = LockManager::builder().in_memory(store.clone()).expect("the settings are valid");
     let record = async |number: u32, ttl| {

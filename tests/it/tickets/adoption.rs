@@ -13,7 +13,7 @@ use crate::common::{
 on_each_store!(
     lock_goes_to_process_with_its_ticket,
     ticket_is_adopted_once,
-    ticket_is_over_with_its_lease,
+    ticket_expires_with_its_lease,
     lost_lock_has_no_ticket,
     waiters_follow_adopter,
     adopted_lock_is_renewed_and_lost_as_others,
@@ -66,7 +66,7 @@ async fn ticket_is_adopted_once(fleet: Fleet) {
     release(next).await;
 }
 
-async fn ticket_is_over_with_its_lease(fleet: Fleet) {
+async fn ticket_expires_with_its_lease(fleet: Fleet) {
     let locks = fleet.manager().await;
     let guard = locks.acquire("job", &SHORT_LEASE).await.expect("free");
     let ticket = guard.into_ticket().await;

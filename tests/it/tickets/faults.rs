@@ -15,7 +15,7 @@ use crate::common::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ticket_is_over_when_its_record_is_gone() {
+async fn ticket_is_invalid_when_its_record_is_gone() {
     let fleet = Fleet::redis();
     let server = fleet.server().expect("it is one");
     let (here, there) = (fleet.manager().await, fleet.manager().await);
@@ -27,8 +27,8 @@ async fn ticket_is_over_when_its_record_is_gone() {
         } else {
             server.restart(Data::Lose);
         }
-        let over = there.adopt(&ticket, &PATIENT).await.expect_err("it is over");
-        assert_eq!(loss(&over), Some(LostReason::TicketOver), "{over}");
+        let invalid = there.adopt(&ticket, &PATIENT).await.expect_err("it is over");
+        assert_eq!(loss(&invalid), Some(LostReason::TicketOver), "{invalid}");
         release(there.acquire("job", &PATIENT).await.expect("free")).await;
     }
 }
@@ -75,8 +75,8 @@ async fn adoption_that_too_few_replicas_have_is_taken_back() {
     let error = strict.adopt(&ticket, &PATIENT).await.expect_err("there is no replica");
     assert!(matches!(error, LockError::Backend { .. }), "{error}");
     wait_until("it is taken back", || fleet.records() == 0);
-    let over = locks.adopt(&ticket, &PATIENT).await.expect_err("it is over");
-    assert_eq!(loss(&over), Some(LostReason::TicketOver), "{over}");
+    let invalid = locks.adopt(&ticket, &PATIENT).await.expect_err("it is over");
+    assert_eq!(loss(&invalid), Some(LostReason::TicketOver), "{invalid}");
     wait_until_idle(&strict);
 }
 
@@ -104,7 +104,7 @@ async fn adoption_that_is_read_too_late_grants_nothing() {
 
 /// A job may reach a worker of another environment.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ticket_of_other_store_is_over() {
+async fn ticket_of_other_store_is_invalid() {
     let stores = [Fleet::memory(), Fleet::redis(), Fleet::memory(), Fleet::redis()];
     for (number, store) in stores.iter().enumerate() {
         let guard = store.manager().await.acquire("job", &PATIENT).await.expect("free");
@@ -115,8 +115,8 @@ async fn ticket_of_other_store_is_over() {
             for is_taken in [false, true] {
                 let taken =
                     if is_taken { locks.try_acquire("job", &PATIENT).await } else { Ok(None) };
-                let over = locks.adopt(&ticket, &PATIENT).await.expect_err("it is over");
-                assert_eq!(loss(&over), Some(LostReason::TicketOver), "{over}");
+                let invalid = locks.adopt(&ticket, &PATIENT).await.expect_err("it is over");
+                assert_eq!(loss(&invalid), Some(LostReason::TicketOver), "{invalid}");
                 if let Some(guard) = taken.expect("no failure") {
                     assert!(!guard.is_lost());
                     release(guard).await;

@@ -43,15 +43,15 @@ impl Running {
     ///
     /// When no such line appears.
     #[must_use]
-    pub fn told(&self, label: &str) -> String {
-        let mut told = None;
+    pub fn wait_for_line(&self, label: &str) -> String {
+        let mut found = None;
         wait_until(label, || {
             let stdout = self.read("out.log");
             let rest = stdout.split_once(label).and_then(|(_, rest)| rest.split_once('\n'));
-            told = rest.map(|(rest, _)| rest.to_owned());
-            told.is_some()
+            found = rest.map(|(rest, _)| rest.to_owned());
+            found.is_some()
         });
-        told.unwrap_or_default()
+        found.unwrap_or_default()
     }
 
     /// Waits until the command exits.

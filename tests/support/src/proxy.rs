@@ -43,7 +43,7 @@ pub enum Fault {
     /// Forwards each chunk after this delay.
     Delay(Duration),
     /// Replaces each chunk with this text, like a proxy that gives up on a slow server.
-    Answer(&'static str),
+    Replace(&'static str),
 }
 
 /// A TCP proxy in front of a server on 127.0.0.1, with faults that a test switches on and off.

@@ -204,15 +204,15 @@ impl RedisServer {
         // A loading server serves its clients once per this many bytes, so here after each key. In Redis 6.2 the interval is fixed
         // at 2 MiB, and loading ends after 10 s.
         let interval = "loading-process-events-interval-bytes";
-        let is_told = self.cli(&["CONFIG", "GET", interval]).starts_with(interval);
-        let (keys, length) = if is_told { ("1000", 1100) } else { ("100", 2_100_000) };
+        let is_configurable = self.cli(&["CONFIG", "GET", interval]).starts_with(interval);
+        let (keys, length) = if is_configurable { ("1000", 1100) } else { ("100", 2_100_000) };
         let fill = "for i = 1, ARGV[2] do redis.call('SET', 'filler:' .. i, ARGV[1]) end";
         self.cli(&["EVAL", fill, "0", &"x".repeat(length), keys]);
         self.cli(&["CONFIG", "SET", "rdbcompression", "no"]);
         self.cli(&["SAVE"]);
         self.kill();
         self.append_config("key-load-delay 100000\n");
-        if is_told {
+        if is_configurable {
             self.append_config(&format!("{interval} 1024\n"));
         }
         self.relaunch(Data::Keep);
@@ -343,13 +343,13 @@ impl RedisServer {
                 process.is_running().then_some(id)
             });
             ended = running.is_none();
-            running.is_none_or(|id| self.answers(id))
+            running.is_none_or(|id| self.responds(id))
         });
         if ended { Err(self.dir.log_tail("out.log")) } else { Ok(()) }
     }
 
     /// Whether the port is served by the process `pid`, and not by another process that took the port first.
-    fn answers(&self, pid: u32) -> bool {
+    fn responds(&self, pid: u32) -> bool {
         let Ok(Ok(Reply::Text(info))) = self.try_command(&["INFO", "server"]) else { return false };
         info.lines().any(|line| line == format!("process_id:{pid}"))
             && matches!(self.try_command(&["PING"]), Ok(Ok(_)))

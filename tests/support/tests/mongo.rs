@@ -16,7 +16,7 @@ fn is_master() -> Vec<u8> {
 }
 
 #[test]
-fn it_answers_with_a_wire_version_of_current_drivers() {
+fn it_replies_with_a_wire_version_of_current_drivers() {
     let server = MongoServer::start();
     assert_eq!(MongoServer::start().uri(), server.uri(), "one for the process");
     let address = server.uri().strip_prefix("mongodb://").expect("a connection string");

@@ -74,7 +74,7 @@ fn a_restart_keeps_or_loses_the_data() {
 }
 
 #[test]
-fn a_loading_server_says_so_until_it_is_let_go() {
+fn a_loading_server_replies_loading_until_it_is_resumed() {
     let redis = RedisServer::start();
     redis.cli(&["SET", "k", "1"]);
     redis.restart_loading();

@@ -284,7 +284,7 @@ impl Implementation {
         match self {
             Self::Raw(lock) => lock.section(&name(run, key), body).await,
             Self::RawOnCluster(lock) => lock.section(&name(run, key), body).await,
-            Self::Numbered(lock) => lock.numbered_section(&name(run, key), body).await,
+            Self::Numbered(lock) => lock.fenced_section(&name(run, key), body).await,
             Self::RawSet(lock) => {
                 let names: Vec<_> = (0..SET).map(|lock| name(run, key * SET + lock)).collect();
                 lock.set_section(&names, body).await
@@ -379,6 +379,6 @@ fn resp3_client(url: &str) -> Result<Client, Error> {
 }
 
 /// A busy server is no reason to give up: the default bound on a reply is for programs.
-fn patient() -> AsyncConnectionConfig {
+fn long_timeouts() -> AsyncConnectionConfig {
     AsyncConnectionConfig::new().set_response_timeout(Some(TIMEOUT))
 }

@@ -181,7 +181,7 @@ async fn run(
     }
     let before = Counters::read(nodes);
     for worker in &workers {
-        worker.tell(&())?;
+        worker.send(&())?;
     }
     let mut outcomes = Vec::new();
     for worker in &mut workers {

@@ -69,16 +69,16 @@ impl Buyers {
 /// Returns the nanoseconds that each purchase took, and the error that stopped the buyer.
 async fn buy_until(seller: Seller, buyer: u32, end: u64) -> (Vec<u64>, Option<String>) {
     let mut waits = Vec::new();
-    let mut asked = clock::now();
-    while asked < end {
+    let mut requested_at = clock::now();
+    while requested_at < end {
         match seller.sell(buyer).await {
             Ok(true) => {}
             Ok(false) => return (waits, Some("the item is sold out".to_owned())),
             Err(error) => return (waits, Some(error.to_string())),
         }
         let served = clock::now();
-        waits.push(served - asked);
-        asked = served;
+        waits.push(served - requested_at);
+        requested_at = served;
     }
     (waits, None)
 }

@@ -16,7 +16,7 @@ use crate::clock;
 pub(crate) struct Body {
     pub(crate) work: Work,
     /// Given when the section has begun.
-    pub(crate) tell: Option<Arc<Signal>>,
+    pub(crate) notify: Option<Arc<Signal>>,
 }
 
 /// How long the section takes.
@@ -41,7 +41,7 @@ pub(crate) struct Interval {
 impl Body {
     pub(crate) async fn run(self) -> Interval {
         let start = clock::now();
-        if let Some(signal) = &self.tell {
+        if let Some(signal) = &self.notify {
             signal.send(Word::Inside);
         }
         match self.work {

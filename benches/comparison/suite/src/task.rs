@@ -80,10 +80,10 @@ pub(crate) struct Outcome {
 }
 
 impl Outcome {
-    fn section(&mut self, key: u32, asked: u64, outcome: Result<Interval, Error>) -> bool {
+    fn section(&mut self, key: u32, requested_at: u64, outcome: Result<Interval, Error>) -> bool {
         match outcome {
             Ok(interval) => {
-                self.waits.push(interval.start - asked);
+                self.waits.push(interval.start - requested_at);
                 self.sections.push((key, interval));
                 true
             }
@@ -234,9 +234,9 @@ async fn cycle(lock: &Implementation, run: u64, cycles: u32, process: Option<u32
     for cycle in 0..cycles {
         let process_of_key = process.map_or(0, |own| if cycle % 10 == 9 { 1 - own } else { own });
         let key = process_of_key * KEYS + cycle % KEYS;
-        let asked = clock::now();
+        let requested_at = clock::now();
         let section = lock.section(run, key, Body::default()).await;
-        outcome.section(key, asked, section);
+        outcome.section(key, requested_at, section);
     }
     outcome
 }
@@ -250,9 +250,9 @@ fn gather(lock: &Implementation, run: u64, number: u32, keys: Range<u32>, sectio
             doors.wait().await;
             let mut outcomes = Vec::with_capacity(sections as usize);
             for _ in 0..sections {
-                let asked = clock::now();
+                let requested_at = clock::now();
                 let body = Body { work: Work::Yield, ..Body::default() };
-                outcomes.push((key, asked, lock.section(run, key, body).await));
+                outcomes.push((key, requested_at, lock.section(run, key, body).await));
             }
             outcomes
         });
@@ -275,11 +275,11 @@ fn share(lock: &Implementation, run: u64, sharing: Sharing) -> Ready {
                 if role == Role::Writer {
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
-                let asked = clock::now();
-                let body = Body { work: Work::Sleep(Duration::from_millis(hold_ms)), tell: None };
+                let requested_at = clock::now();
+                let body = Body { work: Work::Sleep(Duration::from_millis(hold_ms)), notify: None };
                 let section = lock.shared_section(role, run, body).await;
                 if role != Role::SteadyReader || section.is_err() {
-                    outcomes.push((reported, asked, section));
+                    outcomes.push((reported, requested_at, section));
                 }
             }
             outcomes
@@ -292,8 +292,8 @@ async fn crowd(mut callers: JoinSet<Vec<Section>>, doors: &Barrier) -> Result<Ou
     let mut outcome = Outcome::default();
     doors.wait().await;
     while let Some(caller) = callers.join_next().await {
-        for (key, asked, section) in caller? {
-            outcome.section(key, asked, section);
+        for (key, requested_at, section) in caller? {
+            outcome.section(key, requested_at, section);
         }
     }
     Ok(outcome)
@@ -318,15 +318,15 @@ async fn take_turns(
         };
         let body = match turns.apart {
             true => Body::default(),
-            false => Body { work, tell: Some(Arc::clone(signal)) },
+            false => Body { work, notify: Some(Arc::clone(signal)) },
         };
-        let asked = clock::now();
-        if !outcome.section(0, asked, player.section(body).await) {
+        let requested_at = clock::now();
+        if !outcome.section(0, requested_at, player.section(body).await) {
             signal.send(Word::GaveUp);
             break;
         }
         if turns.apart {
-            Body { work, tell: None }.run().await;
+            Body { work, notify: None }.run().await;
             signal.send(Word::Inside);
         }
     }

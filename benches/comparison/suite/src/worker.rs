@@ -16,7 +16,7 @@ use crate::{
 pub(crate) const ARGUMENT: &str = "worker";
 
 /// No run takes that long, unless a caller waits for ever.
-const PATIENCE: Duration = Duration::from_secs(180);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// What a process has to do.
 #[derive(Debug, Serialize, Deserialize)]
@@ -62,9 +62,9 @@ pub(crate) async fn outcome(worker: &mut Child<Message>) -> Result<Outcome, Erro
 }
 
 async fn next(worker: &mut Child<Message>) -> Result<Message, Error> {
-    match tokio::time::timeout(PATIENCE, worker.next()).await {
+    match tokio::time::timeout(REPORT_TIMEOUT, worker.next()).await {
         Ok(message) => message?.ok_or_else(|| "a worker has ended".into()),
-        Err(_) => Err(format!("nothing was heard of a worker for {PATIENCE:?}").into()),
+        Err(_) => Err(format!("nothing was heard of a worker for {REPORT_TIMEOUT:?}").into()),
     }
 }
 

@@ -134,7 +134,7 @@ fn retries(options: &Options) -> &'static [u64] {
 const CACHE_LOCK: [Kind; 2] =
     [Kind::CacheLock { background: false }, Kind::CacheLock { background: true }];
 
-fn by_hand(options: &Options) -> impl Iterator<Item = Kind> + use<> {
+fn baselines(options: &Options) -> impl Iterator<Item = Kind> + use<> {
     retries(options).iter().map(|&retry_ms| Kind::Raw { retry_ms })
 }
 

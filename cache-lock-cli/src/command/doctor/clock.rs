@@ -6,7 +6,7 @@ use cache_lock::private::records::ServerHandle;
 
 use super::{problem::Problem, report::Report};
 use crate::{
-    command::client::{ask, command},
+    command::client::{command, query},
     error::Error,
 };
 
@@ -70,7 +70,7 @@ pub(super) fn compare(clocks: &[(f64, f64)], report: &mut Report) {
 
 async fn read(server: &ServerHandle) -> Result<Reading, Error> {
     let sent = Instant::now();
-    let (seconds, microseconds): (u64, u64) = ask(server, command(&["TIME"])).await?;
+    let (seconds, microseconds): (u64, u64) = query(server, command(&["TIME"])).await?;
     let trip = sent.elapsed();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let server = Duration::from_secs(seconds) + Duration::from_micros(microseconds);

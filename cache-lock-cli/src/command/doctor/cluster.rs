@@ -5,7 +5,7 @@ use redis::Value;
 
 use super::{problem::Problem, report::Report};
 use crate::{
-    command::client::{ask, command},
+    command::client::{command, query},
     error::Error,
 };
 
@@ -15,7 +15,8 @@ const SAMPLED: u32 = 256;
 /// Without a complete slot map, only redirects show whether the other primaries can be reached.
 pub(super) async fn check_redirects(locks: &LockManager, prefix: &str, report: &mut Report) {
     for number in 0..SAMPLED {
-        match ask::<Value>(locks, command(&["PTTL", &format!("{prefix}:doctor-{number}")])).await {
+        match query::<Value>(locks, command(&["PTTL", &format!("{prefix}:doctor-{number}")])).await
+        {
             Ok(_) => {}
             Err(Error::Server(error)) if error.is_transient() => {
                 return report.find(Problem::UnreachablePrimary, error.to_string());
@@ -26,12 +27,12 @@ pub(super) async fn check_redirects(locks: &LockManager, prefix: &str, report: &
 }
 
 pub(super) async fn check(node: &ServerHandle, report: &mut Report) {
-    match ask::<String>(node, command(&["CLUSTER", "INFO"])).await {
+    match query::<String>(node, command(&["CLUSTER", "INFO"])).await {
         Ok(info) if info.contains("cluster_state:ok") => {}
         Ok(_) => report.find(Problem::Cluster, "the node reports that the cluster is down"),
         Err(error) => report.miss("the cluster's state, by CLUSTER INFO", error),
     }
-    match ask::<String>(node, command(&["CLUSTER", "NODES"])).await {
+    match query::<String>(node, command(&["CLUSTER", "NODES"])).await {
         Ok(nodes) => {
             // The fields are the ID, `host:port@bus`, and the flags.
             let failed = |line: &str| {

@@ -4,7 +4,7 @@ use cache_lock::private::records::ServerHandle;
 use redis::InfoDict;
 
 use super::{problem::Problem, report::Report};
-use crate::command::client::{ask, command};
+use crate::command::client::{command, query};
 
 /// The first version whose `SET` takes `NX` and `GET` together, as the scripts need.
 const OLDEST: (u32, u32) = (6, 2);
@@ -16,7 +16,7 @@ const LAG: u64 = 10;
 const BEHIND: u64 = 1 << 20;
 
 pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
-    match ask::<InfoDict>(server, command(&["INFO"])).await {
+    match query::<InfoDict>(server, command(&["INFO"])).await {
         Ok(info) => {
             version(&info, report);
             memory(&info, report);

@@ -4,7 +4,7 @@ use cache_lock::private::records::ServerHandle;
 
 use super::{problem::Problem, report::Report};
 use crate::command::{
-    client::{ask, command},
+    client::{command, query},
     records::{Found, Search},
     text::Shown,
 };
@@ -53,7 +53,7 @@ pub(super) async fn check(server: &ServerHandle, most: u64, report: &mut Report)
 async fn fences(server: &ServerHandle, found: &Found, report: &mut Report) {
     let mut scale = 1.0;
     if !found.complete {
-        match ask::<u64>(server, command(&["DBSIZE"])).await {
+        match query::<u64>(server, command(&["DBSIZE"])).await {
             Ok(keys) => scale = (keys as f64 / found.keys as f64).max(1.0),
             Err(error) => return report.miss("the memory of fences, by DBSIZE", error),
         }

@@ -12,8 +12,8 @@ const ENOUGH: usize = 3;
 
 pub(super) async fn check(locks: &LockManager, report: &mut Report) {
     let mut known = None;
-    for (sentinel, answer) in locks.ask_sentinels("MASTER").await {
-        match answer.map(HashMap::<String, String>::from_redis_value) {
+    for (sentinel, reply) in locks.ask_sentinels("MASTER").await {
+        match reply.map(HashMap::<String, String>::from_redis_value) {
             Ok(Ok(fields)) => known = Some(fields),
             Ok(Err(error)) => report.miss("a sentinel", format!("{sentinel}: {error}")),
             Err(error) => report
@@ -34,9 +34,9 @@ pub(super) async fn check(locks: &LockManager, report: &mut Report) {
     if count("num-slaves") == Some(0) {
         report.find(Problem::NoReplica, "the sentinels do not know of any replica");
     }
-    for (sentinel, answer) in locks.ask_sentinels("CKQUORUM").await {
+    for (sentinel, reply) in locks.ask_sentinels("CKQUORUM").await {
         // A sentinel that does not answer is named already.
-        if let Err(error) = answer
+        if let Err(error) = reply
             && error.to_string().contains("NOQUORUM")
         {
             return report.find(Problem::SentinelQuorum, format!("{sentinel}: {error}"));

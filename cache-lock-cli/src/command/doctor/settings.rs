@@ -10,7 +10,7 @@ use redis::Value;
 
 use super::{problem::Problem, report::Report};
 use crate::{
-    command::client::{ask, command},
+    command::client::{command, query},
     error::Error,
 };
 
@@ -26,7 +26,7 @@ pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
     if let Err(error) = settings(server, report).await {
         report.miss("appendfsync and busy-reply-threshold, by CONFIG GET", error);
     }
-    match ask::<Vec<Value>>(server, command(&["SLOWLOG", "GET", LAST])).await {
+    match query::<Vec<Value>>(server, command(&["SLOWLOG", "GET", LAST])).await {
         Ok(slow) => slow_commands(&slow.iter().filter_map(read_slow).collect::<Vec<_>>(), report),
         Err(error) => report.miss("slow commands, by SLOWLOG", error),
     }
@@ -60,7 +60,8 @@ async fn settings(server: &ServerHandle, report: &mut Report) -> Result<(), Erro
 }
 
 async fn setting(server: &ServerHandle, name: &str) -> Result<Option<String>, Error> {
-    let mut found: HashMap<String, String> = ask(server, command(&["CONFIG", "GET", name])).await?;
+    let mut found: HashMap<String, String> =
+        query(server, command(&["CONFIG", "GET", name])).await?;
     Ok(found.remove(name))
 }
 

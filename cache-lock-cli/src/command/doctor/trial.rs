@@ -13,12 +13,12 @@ use redis::Value;
 
 use super::{problem::Problem, report::Report};
 use crate::{
-    command::client::{ask, command},
+    command::client::{command, query},
     error::Error,
 };
 
 /// In milliseconds. If this process dies, the lock goes by itself.
-const LASTS: &str = "10000";
+const TTL_MILLIS: &str = "10000";
 /// Among this many keys, even a node with few slots has one.
 const SEARCHED: u32 = 100_000;
 /// Tokens of managers begin with it, and so their channels do.
@@ -86,10 +86,10 @@ async fn lacking_rules(node: &ServerHandle, names: &RecordNames) -> Result<Lacks
     let mut lacks = Lacks::default();
     let unknown = "0".repeat(40);
     for (rule, words) in [
-        ("+set", &["SET", lock, "doctor", "PX", LASTS][..]),
+        ("+set", &["SET", lock, "doctor", "PX", TTL_MILLIS][..]),
         ("+get", &["GET", lock]),
         ("+pttl", &["PTTL", lock]),
-        ("+pexpire", &["PEXPIRE", lock, LASTS]),
+        ("+pexpire", &["PEXPIRE", lock, TTL_MILLIS]),
         ("+del", &["DEL", lock]),
         ("+time", &["TIME"]),
         ("+eval", &["EVAL", "return 1", "0"]),
@@ -121,7 +121,7 @@ async fn lacking_rules(node: &ServerHandle, names: &RecordNames) -> Result<Lacks
 
 /// Whether the user may not run the command. Other errors are those of the trial lock.
 async fn is_denied(node: &ServerHandle, words: &[&str]) -> Result<bool, BackendError> {
-    match ask::<Value>(node, command(words)).await {
+    match query::<Value>(node, command(words)).await {
         Err(Error::Server(error)) if error.kind() == BackendErrorKind::Denied => {
             let is_of_key =
                 error.to_string().contains("access") && error.to_string().contains("key");
@@ -156,5 +156,5 @@ async fn polling(locks: &LockManager, lacks: &Lacks, report: &mut Report) {
 /// All records expire, but a fence would stay for long.
 async fn remove(locks: &LockManager, names: &RecordNames) {
     let RecordNames { lock, fence, waiting } = names;
-    let _ = ask::<Value>(locks, command(&["DEL", lock, fence, waiting])).await;
+    let _ = query::<Value>(locks, command(&["DEL", lock, fence, waiting])).await;
 }

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 
 use super::{LockRecords, read_all};
 use crate::{
-    command::client::{ask, command},
+    command::client::{command, query},
     error::Error,
 };
 
@@ -76,7 +76,7 @@ impl Search<'_> {
         while !found.complete && self.most.is_none_or(|most| found.keys < most) {
             let mut scan = command(&["SCAN", &cursor, "MATCH", self.pattern, "TYPE", "string"]);
             scan.arg("COUNT").arg(BATCH);
-            let (next, strings): (String, Vec<Vec<u8>>) = ask(server, scan).await?;
+            let (next, strings): (String, Vec<Vec<u8>>) = query(server, scan).await?;
             found.strings += strings.len() as u64;
             found.keys += BATCH;
             let candidates = self.candidates(server, strings, &mut found).await?;
@@ -99,7 +99,8 @@ impl Search<'_> {
         strings: Vec<Vec<u8>>,
         found: &mut Found,
     ) -> Result<Vec<RecordNames>, Error> {
-        let read = |name| ask(server, command(&["GETRANGE"]).arg(name).arg(0).arg(LONGEST).take());
+        let read =
+            |name| query(server, command(&["GETRANGE"]).arg(name).arg(0).arg(LONGEST).take());
         let values: Vec<Result<Vec<u8>, _>> = join_all(strings.iter().map(read)).await;
         let mut candidates = Vec::new();
         for (name, value) in strings.into_iter().zip(values) {

@@ -31,7 +31,7 @@ impl Lab<'_> {
         let processes: Vec<_> =
             processes.filter(|process| !self.schedule.runs_other_commit(*process)).collect();
         for &process in &processes {
-            self.judge.tell(Some(process), &order(process));
+            self.judge.send_order(Some(process), &order(process));
         }
         for process in self.judge.wait_for_step(&processes, step, STEP) {
             let text = format!("process {process} did not complete {:?}", order(process));

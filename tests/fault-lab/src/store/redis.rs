@@ -56,7 +56,7 @@ pub(super) const ENTRY: StoreEntry = StoreEntry {
 };
 
 /// How long the lab retries one of its own commands.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// How far a lagging replica is behind.
 const LAG: Duration = Duration::from_millis(200);
 fn managers(url: Option<&str>) -> Result<Managers, LockError> {
@@ -100,7 +100,7 @@ impl Redis {
 
     /// Runs one of the lab's own commands, even while the server is busy. A command that the server rejects is skipped.
     fn control(&mut self, parts: &[&str]) -> Option<Reply> {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while Instant::now() < until {
             match self.session.command(parts) {
                 Ok(Ok(reply)) => return Some(reply),
@@ -131,7 +131,7 @@ impl Redis {
         let port = self.server.port().to_string();
         let mut session = replica.session();
         let _ = session.command(&["REPLICAOF", "127.0.0.1", &port]);
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let info = session.command(&["INFO", "replication"]);
             if matches!(&info, Ok(Ok(Reply::Text(text))) if text.contains("master_link_status:up"))
@@ -148,7 +148,7 @@ impl Redis {
         sleep(LAG);
         self.server.kill();
         replica.cont();
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while !matches!(session.command(&["REPLICAOF", "NO", "ONE"]), Ok(Ok(_))) {
             assert!(Instant::now() < until, "the replica was not promoted");
             sleep(Duration::from_millis(10));

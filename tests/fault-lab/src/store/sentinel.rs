@@ -38,7 +38,7 @@ const LAG: u64 = 1_000;
 /// The least time between two failovers: each takes seconds.
 const REST: u64 = 10_000;
 /// An old primary is demoted within this time.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Sentinel {
     redis: ReplicatedRedis,
@@ -81,7 +81,7 @@ impl Sentinel {
             }
         }
         // Until it is demoted, the old primary may grant locks to a process that has not heard of the failover.
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while !is_replica(old) && Instant::now() < until {
             sleep(Duration::from_millis(20));
         }

@@ -72,7 +72,7 @@ impl Caller {
             };
             // A pause or the end cancels all waits, so that the checks see what a cancellation leaves behind.
             tokio::select! {
-                () = self.carry_out(plan, &mut random) => {}
+                () = self.execute(plan, &mut random) => {}
                 () = cancelled => {}
                 () = stopped => {}
             }
@@ -116,7 +116,7 @@ impl Caller {
         }
     }
 
-    async fn carry_out(&self, plan: Plan, random: &mut ChaCha8Rng) {
+    async fn execute(&self, plan: Plan, random: &mut ChaCha8Rng) {
         let options = LockOptions::new().timeout(plan.timeout).expire(plan.expire);
         let options = options.renew(plan.renew).retain(plan.retain);
         let options = options.hold_at_least(plan.hold_at_least);
@@ -272,7 +272,7 @@ impl Caller {
         let called = clock::now();
         let flight = SingleFlight::new().lock(lock).record(TTL);
         let compute = async |token: cache_lock::FencingToken| {
-            let (running, answer) = self.link.begin(Begun {
+            let (running, response) = self.link.begin(Begun {
                 kind: plan.kind,
                 key: plan.key,
                 token: Some(token.as_i64()),
@@ -293,7 +293,7 @@ impl Caller {
                 computed: clock::now(),
                 ttl: nanos(TTL),
             };
-            if let Some(read) = Running::read(answer.await) {
+            if let Some(read) = Running::read(response.await) {
                 sleep(plan.hold.min(Duration::from_millis(20))).await;
                 let _ = running.write(read, 0).await;
             }

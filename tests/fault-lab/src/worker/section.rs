@@ -43,7 +43,7 @@ impl Caller {
         called: u64,
         reckless: bool,
     ) {
-        let (mut running, answer) = self.link.begin(Begun {
+        let (mut running, response) = self.link.begin(Begun {
             kind: plan.kind,
             key: plan.key,
             token,
@@ -59,7 +59,7 @@ impl Caller {
             },
             expire: nanos(plan.expire),
         });
-        let Some(read) = Running::read(answer.await) else { return };
+        let Some(read) = Running::read(response.await) else { return };
         let until = clock::now() + nanos(plan.hold);
         loop {
             let now = clock::now();

@@ -13,8 +13,8 @@ use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_s
 on_each_store!(
     body_longer_than_its_lease_keeps_it,
     without_renewal_lease_ends,
-    extension_by_hand_counts,
-    extension_by_hand_and_renewal_go_together,
+    manual_extension_counts,
+    manual_extension_and_renewal_go_together,
     many_leases_stay_held,
     leases_that_end_while_they_are_renewed_leave_nothing,
 );
@@ -38,7 +38,7 @@ async fn without_renewal_lease_ends(fleet: Fleet) {
     there.acquire("job", &PATIENT).await.expect("free").release().await.expect("no failure");
 }
 
-async fn extension_by_hand_counts(fleet: Fleet) {
+async fn manual_extension_counts(fleet: Fleet) {
     let locks = fleet.manager().await;
     let guard = locks.acquire("job", &RENEWED.renew(false)).await.expect("free");
     guard.extend(2 * EXPIRE).await.expect("held");
@@ -47,7 +47,7 @@ async fn extension_by_hand_counts(fleet: Fleet) {
     assert_eq!(guard.lost().await, LostReason::Expired, "and its second one is noticed");
 }
 
-async fn extension_by_hand_and_renewal_go_together(fleet: Fleet) {
+async fn manual_extension_and_renewal_go_together(fleet: Fleet) {
     let locks = fleet.manager().await;
     let guard = locks.acquire("job", &RENEWED).await.expect("free");
     guard.extend(2 * EXPIRE).await.expect("held");

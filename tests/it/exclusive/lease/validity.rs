@@ -14,7 +14,7 @@ const DELAY: Duration = Duration::from_secs(1);
 const EXPIRE: Duration = Duration::from_secs(20);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn way_of_answer_is_taken_off_lease() {
+async fn reply_latency_is_subtracted_from_lease() {
     guarded(async {
         let server = RedisServer::start();
         let proxy = Proxy::start(server.port());
@@ -23,10 +23,10 @@ async fn way_of_answer_is_taken_off_lease() {
         let locks = locks.expect("the server is there");
         proxy.set(Direction::Replies, Fault::Delay(DELAY));
 
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         let guard = locks.acquire("job", &PATIENT.expire(EXPIRE).renew(false)).await;
         let guard = guard.expect("free");
-        assert!(Instant::now() >= asked + DELAY, "the proxy has delayed the answer");
+        assert!(Instant::now() >= requested_at + DELAY, "the proxy has delayed the answer");
         assert!(guard.remaining() <= EXPIRE - DELAY, "{:?}", guard.remaining());
 
         guard.extend(2 * EXPIRE).await.expect("held");
@@ -37,7 +37,7 @@ async fn way_of_answer_is_taken_off_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_slower_than_lease_grant_nothing() {
+async fn replies_slower_than_lease_grant_nothing() {
     guarded(async {
         let (server, proxy, locks) = proxied().await;
         let options = PATIENT.expire(Duration::from_millis(300)).timeout(2 * DELAY);
@@ -54,7 +54,7 @@ async fn answers_slower_than_lease_grant_nothing() {
 
 /// The reply arrives in time, but the caller's thread is blocked until the lease has expired. Another thread serves the connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn answer_that_is_read_too_late_grants_nothing() {
+async fn reply_that_is_read_too_late_grants_nothing() {
     guarded(async {
         let (server, proxy, locks) = proxied().await;
         let expire = Duration::from_secs(2);

@@ -367,7 +367,7 @@ async fn grant_lost_with_its_connection_is_found_again() {
 
 /// On Redis 8.8 the clock stands still during a script, so a second fencing token would be ahead of it.
 #[tokio::test]
-async fn free_lock_beside_waiting_list_reserves_one_number() {
+async fn free_lock_beside_waiting_list_reserves_one_fencing_token() {
     let server = RedisServer::start();
     let locks = manager(&server).await;
     server.cli(&["ZADD", "room:{room}:waiting", "1", "cl2:gone:0"]);

@@ -15,7 +15,7 @@ use crate::common::fleet::{Fleet, guarded, on_each_store};
 
 on_each_store! {
     waiter_cancelled_in_middle_of_line_leaves_nothing,
-    waiter_cancelled_while_it_asks_leaves_nothing,
+    waiter_cancelled_during_its_request_leaves_nothing,
     waiter_cancelled_with_grant_leaves_nothing,
     waiter_cancelled_at_any_poll_of_hand_over_leaves_nothing,
     thousands_of_cancelled_waits_leave_nothing,
@@ -59,7 +59,7 @@ async fn waiter_cancelled_in_middle_of_line_leaves_nothing(fleet: Fleet) {
 }
 
 /// The next waiter takes over the request of the cancelled one.
-async fn waiter_cancelled_while_it_asks_leaves_nothing(fleet: Fleet) {
+async fn waiter_cancelled_during_its_request_leaves_nothing(fleet: Fleet) {
     let (locks, holder) = (fleet.manager().await, fleet.manager().await);
     for others in [0, 1, 5] {
         let guard = taken(&holder).await;

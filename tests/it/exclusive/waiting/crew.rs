@@ -104,12 +104,12 @@ impl Member {
     }
 
     pub(crate) fn begin(&mut self, work: Work) {
-        self.0.tell(&Some(work)).expect("it reads");
+        self.0.send(&Some(work)).expect("it reads");
     }
 
     /// Ends work that has no fixed number of sections.
     pub(crate) fn end(&mut self) {
-        self.0.tell(&None::<Work>).expect("it reads");
+        self.0.send(&None::<Work>).expect("it reads");
     }
 
     /// Waits until all of its callers are done.

@@ -93,8 +93,8 @@ async fn caller_that_comes_again_at_once_leaves_turns_to_others() {
     let holders = Arc::new(Mutex::new(Vec::new()));
     let mut callers = Vec::new();
     for id in 0..2 {
-        let patient = LockManager::builder().attempt_timeout(10 * SECOND);
-        let locks = patient.connect(&server.url()).await.expect("the server runs");
+        let builder = LockManager::builder().attempt_timeout(10 * SECOND);
+        let locks = builder.connect(&server.url()).await.expect("the server runs");
         let holders = Arc::clone(&holders);
         callers.push(tokio::spawn(async move {
             loop {

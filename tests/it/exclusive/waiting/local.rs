@@ -107,7 +107,7 @@ async fn hundreds_of_sections_cost_few_commands() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lone_caller_reserves_one_number() {
+async fn lone_caller_reserves_one_fencing_token() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("the server runs");
     let mut last = 0;
@@ -122,7 +122,7 @@ async fn lone_caller_reserves_one_number() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn numbers_rise_between_managers() {
+async fn fencing_tokens_rise_between_managers() {
     let server = RedisServer::start();
     let (sections, mut callers) = (Sections::default(), Vec::new());
     for _ in 0..2 {
@@ -145,7 +145,7 @@ async fn numbers_rise_between_managers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn numbers_go_on_above_those_of_data_that_were_lost() {
+async fn fencing_tokens_keep_rising_after_data_loss() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("the server runs");
     let sections = Sections::default();

@@ -10,8 +10,8 @@ use super::{LONG, SECOND, acquiring, listed, poll_once, wait_until_idle};
 use crate::common::fleet::{Fleet, guarded, on_each_store};
 
 on_each_store! {
-    each_gets_lease_that_it_asks_for,
-    each_waits_for_as_long_as_it_said,
+    each_gets_lease_that_it_requests,
+    each_waits_for_its_own_timeout,
 }
 
 const EXPIRES: [Duration; 5] = [
@@ -22,7 +22,7 @@ const EXPIRES: [Duration; 5] = [
     Duration::from_millis(400),
 ];
 
-async fn each_gets_lease_that_it_asks_for(fleet: Fleet) {
+async fn each_gets_lease_that_it_requests(fleet: Fleet) {
     let locks = fleet.manager().await;
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
     let mut line = JoinSet::new();
@@ -61,28 +61,28 @@ async fn each_gets_lease_that_it_asks_for(fleet: Fleet) {
     wait_until_idle(&locks);
 }
 
-async fn each_waits_for_as_long_as_it_said(fleet: Fleet) {
+async fn each_waits_for_its_own_timeout(fleet: Fleet) {
     let (locks, holder) = (fleet.manager().await, fleet.manager().await);
     // Another manager holds it, then the same manager.
     for holder in [&holder, &locks] {
         let guard = holder.acquire("room", &LONG).await.expect("it is free");
         let timeouts = [0, 30, 60, 10, 0, 50, 20];
-        let impatient: Vec<_> = timeouts
+        let short_waits: Vec<_> = timeouts
             .into_iter()
             .map(|timeout| {
                 let options = LONG.timeout(Duration::from_millis(timeout));
                 tokio::spawn(acquiring(&locks, options))
             })
             .collect();
-        let patient: Vec<_> =
+        let long_waits: Vec<_> =
             (0..5).map(|_| tokio::spawn(one_section(locks.clone(), LONG))).collect();
-        for waiting in impatient {
+        for waiting in short_waits {
             let error = guarded(waiting).await.expect("no panic").expect_err("it is held");
             assert!(error.is_contended(), "{error}");
         }
         assert_eq!(locks.in_hand().keys, 1);
         drop(guard);
-        for waiting in patient {
+        for waiting in long_waits {
             guarded(waiting).await.expect("no panic");
         }
         wait_until_idle(&locks);

@@ -13,7 +13,7 @@ use crate::common::{
 
 const RETAINED: LockOptions = LONG.retain(SECOND);
 /// Shorter than the retained lease, and longer than a claim.
-const ASKED: LockOptions = LONG.expire(Duration::from_secs(600));
+const DEMANDING: LockOptions = LONG.expire(Duration::from_secs(600));
 const FENCE: &str = "room:{room}:fence";
 
 fn integer(server: &RedisServer, command: &[&str]) -> i64 {
@@ -78,7 +78,7 @@ async fn manager_that_waits_demands_the_lock() {
 
 /// On a busy machine the retention may end before the demand, so the test repeats.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn demanded_lock_is_claimed_with_its_own_lease_and_number() {
+async fn demanded_lock_is_claimed_with_its_own_lease_and_fencing_token() {
     let server = RedisServer::start();
     let (here, there) = (manager(&server).await, manager(&server).await);
     let monitor = Monitor::of(&server);
@@ -86,11 +86,11 @@ async fn demanded_lock_is_claimed_with_its_own_lease_and_number() {
         retain(&here).await;
         let (demanded, last) = (here.stats().demanded, integer(&server, &["GET", FENCE]));
         let (number, guard) = if fenced {
-            let guard = there.acquire("room", &ASKED).await.expect("it gets its turn");
+            let guard = there.acquire("room", &DEMANDING).await.expect("it gets its turn");
             assert!(guard.token().as_i64() > last);
             (guard.token().as_i64(), guard.into())
         } else {
-            (last, there.acquire_unfenced("room", &ASKED).await.expect("it gets its turn"))
+            (last, there.acquire_unfenced("room", &DEMANDING).await.expect("it gets its turn"))
         };
         assert_eq!(integer(&server, &["GET", FENCE]), number);
         let left = integer(&server, &["PTTL", "room"]);
@@ -116,7 +116,7 @@ async fn demanded_lock_needs_the_confirmation_of_replicas() {
     let demands = async {
         while here.stats().demanded < 3 {
             retain(&here).await;
-            let options = ASKED.expire(SECOND / 2).timeout(SECOND / 10);
+            let options = DEMANDING.expire(SECOND / 2).timeout(SECOND / 10);
             strict.acquire("room", &options).await.expect_err("there is no replica");
         }
     };
@@ -134,7 +134,7 @@ async fn each_lock_of_a_retained_set_is_released_on_demand() {
         assert_eq!(server.cli(&["GET", "hall"]), server.cli(&["GET", "room"]));
         set.release().await.expect("the server answers");
         for key in ["hall", "room"] {
-            release(there.acquire(key, &ASKED).await.expect("it gets its turn")).await;
+            release(there.acquire(key, &DEMANDING).await.expect("it gets its turn")).await;
         }
         wait_until_idle(&here);
         here.stats().demanded == demanded + 2
@@ -155,11 +155,11 @@ async fn refused_command_of_a_demanded_release_leaves_no_holder_without_record()
         let last = integer(&server, &["GET", FENCE]);
         server.cli(&["ACL", "SETUSER", "app", rule]);
         let guard = if fenced {
-            let guard = there.acquire("room", &ASKED).await.expect(rule);
+            let guard = there.acquire("room", &DEMANDING).await.expect(rule);
             assert!(guard.token().as_i64() > last, "{rule}");
             guard.into()
         } else {
-            there.acquire_unfenced("room", &ASKED).await.expect(rule)
+            there.acquire_unfenced("room", &DEMANDING).await.expect(rule)
         };
         guard.extend(SECOND).await.expect(rule);
         guard.release().await.expect(rule);
@@ -175,9 +175,9 @@ async fn holder_learns_by_a_demanded_release_that_it_may_not_publish() {
     let here = LockManager::connect(&server.url_of_user("app")).await.expect("it may lock");
     guarded(retain(&here)).await;
     server.cli(&["ACL", "SETUSER", "app", "-publish"]);
-    release(there.acquire("room", &ASKED).await.expect("its timer goes off")).await;
+    release(there.acquire("room", &DEMANDING).await.expect("its timer goes off")).await;
     wait_until_idle(&here);
-    let guard = here.acquire("room", &ASKED).await.expect("it is free");
+    let guard = here.acquire("room", &DEMANDING).await.expect("it is free");
     assert!(here.stats().demanded == 0 || server.cli(&["GET", "room"]).starts_with("cl0:"));
     release(guard).await;
 }
@@ -258,7 +258,7 @@ async fn manager_that_ends_leaves_nothing_retained() {
 
 /// Without pushes, another manager could not demand the lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn manager_that_hears_nothing_retains_nothing() {
+async fn manager_without_pushes_retains_nothing() {
     let server = RedisServer::builder().user("silent", "silent", "resetchannels ~* +@all").start();
     let locks = LockManager::connect(&server.url_of_user("silent")).await.expect("it may lock");
     for _ in 0..20 {

@@ -139,9 +139,9 @@ fn paused_test_waits_for_its_whole_timeout(fleet: Fleet) {
         let timeout = Duration::from_millis(300);
         let guard = here.acquire("job", &PATIENT).await.expect("free");
         let waiting = async {
-            let asked = Instant::now();
+            let requested_at = Instant::now();
             let error = there.acquire("job", &PATIENT.timeout(timeout)).await.expect_err("held");
-            (error, asked.elapsed())
+            (error, requested_at.elapsed())
         };
         let ((error, waited), ()) = tokio::join!(waiting, sleep(HOUR));
         assert!(error.is_contended(), "{error}");

@@ -124,8 +124,8 @@ async fn sections_exclude_each_other_while_their_slot_keeps_moving() {
     for _ in 0..3 {
         let (locks, shared) = (manager(&cluster).await, Arc::clone(&shared));
         callers.spawn(async move {
-            let (is_inside, last, is_over) = &*shared;
-            while !is_over.load(SeqCst) {
+            let (is_inside, last, is_stopped) = &*shared;
+            while !is_stopped.load(SeqCst) {
                 let guard = hold(&locks, KEY, &PATIENT).await;
                 assert!(!is_inside.swap(true, SeqCst), "two holders");
                 assert!(last.swap(guard.token().as_i64(), SeqCst) < guard.token().as_i64());

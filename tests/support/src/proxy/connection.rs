@@ -88,7 +88,7 @@ impl Shared {
             }
             let fault = *self.faults().of(direction);
             let bytes = match fault {
-                Fault::Answer(text) => text.as_bytes(),
+                Fault::Replace(text) => text.as_bytes(),
                 _ => &chunk,
             };
             if to.write_all(bytes).is_err() {
@@ -108,7 +108,7 @@ impl Shared {
                 return false;
             }
             match *faults.of(direction) {
-                Fault::Pass | Fault::Answer(_) => return true,
+                Fault::Pass | Fault::Replace(_) => return true,
                 Fault::Swallow => return false,
                 Fault::Delay(delay) => {
                     drop(faults);

@@ -121,7 +121,9 @@ impl Cluster {
     #[must_use]
     pub fn replicas(&self, primary: &RedisServer) -> Vec<&RedisServer> {
         let line = format!("master_port:{}\r", primary.port);
-        self.running().filter(|node| says(node, &["INFO", "replication"]).contains(&line)).collect()
+        self.running()
+            .filter(|node| query(node, &["INFO", "replication"]).contains(&line))
+            .collect()
     }
 
     /// A key `prefix:N` for each of the [`primaries`](Self::primaries).
@@ -140,10 +142,10 @@ impl Cluster {
         wait_until("the cluster has settled", || {
             let map = self.map();
             let is_settled = |node: &RedisServer| {
-                let replication = says(node, &["INFO", "replication"]);
+                let replication = query(node, &["INFO", "replication"]);
                 let is_primary = map.iter().any(|range| self.nodes[range.2].port == node.port);
                 let role = if is_primary { "role:master" } else { "master_link_status:up" };
-                says(node, &["CLUSTER", "INFO"]).contains("cluster_state:ok")
+                query(node, &["CLUSTER", "INFO"]).contains("cluster_state:ok")
                     && self.map_of(node) == map
                     && replication.contains(role)
             };
@@ -199,7 +201,7 @@ impl Cluster {
             let assign = ["CLUSTER", "SETSLOT", &slot.to_string(), "NODE", &self.ids[to]];
             if let Err(error) = node.command(&assign) {
                 // A primary that has lost its last slot may have become a replica already.
-                assert!(says(node, &["ROLE"]).starts_with("slave"), "{assign:?} failed: {error}");
+                assert!(query(node, &["ROLE"]).starts_with("slave"), "{assign:?} failed: {error}");
             }
         }
     }
@@ -281,7 +283,7 @@ fn start_node(node: RedisBuilder) -> RedisServer {
 }
 
 /// The reply of a node that may close connections, as it does when it becomes a replica.
-fn says(node: &RedisServer, command: &[&str]) -> String {
+fn query(node: &RedisServer, command: &[&str]) -> String {
     node.try_command(command)
         .ok()
         .and_then(Result::ok)

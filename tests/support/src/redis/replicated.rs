@@ -103,8 +103,8 @@ impl ReplicatedRedis {
     pub fn wait_until_whole(&self) {
         wait_until("the sentinels know each other and the replicas", || {
             self.sentinels.iter().all(|sentinel| {
-                let told = sentinel.cli(&["SENTINEL", "MASTER", SERVICE]);
-                let lines: Vec<_> = told.lines().collect();
+                let reply = sentinel.cli(&["SENTINEL", "MASTER", SERVICE]);
+                let lines: Vec<_> = reply.lines().collect();
                 let field = |name: &str| {
                     lines.chunks(2).find(|field| field[0] == name).and_then(|field| field.get(1))
                 };

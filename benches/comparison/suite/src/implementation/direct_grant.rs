@@ -15,7 +15,7 @@ use std::{
 use redis::{PushInfo, PushKind, Script, Value, aio::MultiplexedConnection};
 use tokio::sync::oneshot;
 
-use super::{EXPIRE, TIMEOUT, patient, resp3_client};
+use super::{EXPIRE, TIMEOUT, long_timeouts, resp3_client};
 use crate::{
     Error, clock,
     section::{Body, Interval},
@@ -71,7 +71,7 @@ impl DirectGrant {
         let waiting = Arc::new(Waiting::default());
         let receiver = Arc::clone(&waiting);
         // Called by the connection itself, so that no other task stands between.
-        let config = patient().set_push_sender(move |push: PushInfo| {
+        let config = long_timeouts().set_push_sender(move |push: PushInfo| {
             grant(&receiver, &push);
             Ok::<(), redis::aio::SendError>(())
         });

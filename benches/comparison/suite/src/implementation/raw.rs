@@ -14,7 +14,7 @@ use redis::{
     cluster_async::ClusterConnection,
 };
 
-use super::{EXPIRE, client, cluster_client, patient};
+use super::{EXPIRE, client, cluster_client, long_timeouts};
 use crate::{
     Error,
     section::{Body, Interval},
@@ -69,11 +69,11 @@ impl Raw<ClusterConnection> {
 impl Raw {
     pub(super) async fn connect(url: &str, retry_ms: u64) -> Result<Self, Error> {
         let connection =
-            client(url)?.get_multiplexed_async_connection_with_config(&patient()).await?;
+            client(url)?.get_multiplexed_async_connection_with_config(&long_timeouts()).await?;
         Ok(Self { connection, retry: Duration::from_millis(retry_ms) })
     }
 
-    pub(super) async fn numbered_section(&self, name: &str, body: Body) -> Result<Interval, Error> {
+    pub(super) async fn fenced_section(&self, name: &str, body: Body) -> Result<Interval, Error> {
         let (mut connection, owner) = (self.connection.clone(), owner());
         let mut take = TAKE_SCRIPT.key(name);
         take.key(format!("{name}:number")).arg(&owner).arg(EXPIRE.as_millis() as u64);
@@ -146,7 +146,7 @@ pub(crate) const FOREIGN_RELEASE_RUNS: u64 = 3;
 impl Foreign {
     pub(crate) async fn connect(url: &str, record: String) -> Result<Self, Error> {
         let mut connection =
-            client(url)?.get_multiplexed_async_connection_with_config(&patient()).await?;
+            client(url)?.get_multiplexed_async_connection_with_config(&long_timeouts()).await?;
         // The script is loaded.
         release(&mut connection, &record, "nobody").await?;
         Ok(Self { connection, record, sets: 0 })

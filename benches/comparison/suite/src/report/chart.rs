@@ -15,7 +15,7 @@ use crate::Error;
 
 /// One hue; what is ours is full, what is written by hand is in between, peers are pale.
 const OURS: RGBColor = RGBColor(21, 88, 160);
-const BY_HAND: RGBColor = RGBColor(110, 158, 208);
+const BASELINE: RGBColor = RGBColor(110, 158, 208);
 const PEER: RGBColor = RGBColor(185, 208, 232);
 const INK: RGBColor = RGBColor(30, 36, 44);
 const FAINT: RGBColor = RGBColor(120, 128, 138);
@@ -25,7 +25,7 @@ const GRID: RGBColor = RGBColor(228, 232, 237);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Whose {
     Ours,
-    ByHand,
+    Baseline,
     Peer,
 }
 
@@ -33,7 +33,7 @@ impl Whose {
     fn colour(self) -> RGBColor {
         match self {
             Self::Ours => OURS,
-            Self::ByHand => BY_HAND,
+            Self::Baseline => BASELINE,
             Self::Peer => PEER,
         }
     }

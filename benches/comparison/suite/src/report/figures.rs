@@ -217,6 +217,6 @@ fn whose(measured: &Measured) -> Whose {
         kind if kind.is_peer() => Whose::Peer,
         // Pale, so that it stands apart from the lock-free lines.
         Kind::Sale(Way::Locked) => Whose::Peer,
-        _ => Whose::ByHand,
+        _ => Whose::Baseline,
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
-use super::{CACHE_LOCK, Case, Figure, Plan, by_hand, peers};
+use super::{CACHE_LOCK, Case, Figure, Plan, baselines, peers};
 use crate::{
     cli::{Options, Workload},
     implementation::{Kind, Peer, Tuning},
@@ -40,7 +40,7 @@ fn waits(kind: &Kind) -> bool {
 pub(super) fn hand_off(options: &Options, directory: &Path) -> Plan {
     let floors = [Kind::DirectGrant { raise: true }, Kind::DirectGrant { raise: false }];
     let ours = CACHE_LOCK.into_iter().chain([Kind::Retained]);
-    let kinds = floors.into_iter().chain(by_hand(options)).chain(ours).chain(peers(options));
+    let kinds = floors.into_iter().chain(baselines(options)).chain(ours).chain(peers(options));
     let case = |kind| {
         let task = |process| {
             Task::TakeTurns(Turns {
@@ -76,7 +76,7 @@ pub(super) fn hand_off(options: &Options, directory: &Path) -> Plan {
 }
 
 pub(super) fn foreign_holder(options: &Options, directory: &Path) -> Plan {
-    let kinds = by_hand(options).chain(CACHE_LOCK).chain(peers(options));
+    let kinds = baselines(options).chain(CACHE_LOCK).chain(peers(options));
     let case = |kind: Kind| {
         let turns = |process, hold_us| Turns {
             turns: turns(options, kind),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{CACHE_LOCK, Case, Figure, Plan, RETRY, by_hand, peers};
+use super::{CACHE_LOCK, Case, Figure, Plan, RETRY, baselines, peers};
 use crate::{
     cli::{Options, Workload},
     implementation::{Kind, Peer, Tuning},
@@ -32,7 +32,7 @@ fn few_rounds(options: &Options) -> u32 {
 
 pub(super) fn seckill(options: &Options) -> Plan {
     let callers = if options.quick { 400 } else { 1000 };
-    let kinds = by_hand(options).chain(CACHE_LOCK).chain([Kind::InMemory]).chain(peers(options));
+    let kinds = baselines(options).chain(CACHE_LOCK).chain([Kind::InMemory]).chain(peers(options));
     Plan {
         workload: Workload::Seckill,
         rounds: options.rounds(),
@@ -44,7 +44,7 @@ pub(super) fn seckill(options: &Options) -> Plan {
 
 pub(super) fn processes(options: &Options) -> Plan {
     let callers = if options.quick { 400 } else { 1000 };
-    let kinds = by_hand(options).chain(CACHE_LOCK).chain(peers(options));
+    let kinds = baselines(options).chain(CACHE_LOCK).chain(peers(options));
     Plan {
         workload: Workload::Processes,
         rounds: options.rounds(),

@@ -1,6 +1,6 @@
 //! Takeovers, and nodes that leave a cluster.
 
-use super::{Cluster, says};
+use super::{Cluster, query};
 use crate::{Proxy, RedisBuilder, RedisServer, wait::wait_until};
 
 impl Cluster {
@@ -37,7 +37,7 @@ impl Cluster {
         heir.cli(&["CLUSTER", "ADDSLOTS"].into_iter().chain(slots).collect::<Vec<_>>());
         wait_until("the other nodes serve all slots", || {
             let mut others = self.running().filter(|node| node.port != leaving.port);
-            others.all(|node| says(node, &["CLUSTER", "INFO"]).contains("cluster_state:ok"))
+            others.all(|node| query(node, &["CLUSTER", "INFO"]).contains("cluster_state:ok"))
         });
     }
 

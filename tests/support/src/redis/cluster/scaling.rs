@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Cluster, Migration, says, start_node};
+use super::{Cluster, Migration, query, start_node};
 use crate::{RedisBuilder, RedisServer, wait::wait_until};
 
 /// A replica abandons a manual failover after 5 s, which a busy machine may need. It is then requested again.
@@ -52,9 +52,9 @@ impl Cluster {
         let new = others.pop().expect("the primary has a replica");
         let mut requested: Option<Instant> = None;
         wait_until("the replica has taken over", || {
-            let has_taken_over = says(new, &["ROLE"]).starts_with("master");
+            let has_taken_over = query(new, &["ROLE"]).starts_with("master");
             if !has_taken_over && requested.is_none_or(|at| at.elapsed() > FAILOVER_RETRY) {
-                says(new, &["CLUSTER", "FAILOVER"]);
+                query(new, &["CLUSTER", "FAILOVER"]);
                 requested = Some(Instant::now());
             }
             has_taken_over
@@ -66,7 +66,7 @@ impl Cluster {
         for other in others {
             // A replica that hears from the old primary first may keep following it, as on Redis 8.8.
             wait_until("the shard follows its new primary", || {
-                follows(other) || says(other, &["CLUSTER", "REPLICATE", &id]) == "OK"
+                follows(other) || query(other, &["CLUSTER", "REPLICATE", &id]) == "OK"
             });
         }
         self.wait_until_settled();
@@ -85,15 +85,15 @@ impl Cluster {
 
     /// Waits until each node serves requests and knows every node's role, and each replica has its primary's data.
     fn wait_until_introduced(&self) {
-        let is_replica = |node: &RedisServer| says(node, &["ROLE"]).starts_with("slave");
+        let is_replica = |node: &RedisServer| query(node, &["ROLE"]).starts_with("slave");
         let replicas = self.nodes.iter().filter(|node| is_replica(node)).count();
         for node in &self.nodes {
             wait_until("the nodes know each other", || {
-                let known = says(node, &["CLUSTER", "NODES"]);
+                let known = query(node, &["CLUSTER", "NODES"]);
                 self.ids.iter().all(|id| known.lines().any(|line| line.starts_with(id)))
                     && known.matches("slave").count() == replicas
-                    && says(node, &["CLUSTER", "INFO"]).contains("cluster_state:ok")
-                    && !says(node, &["INFO", "replication"]).contains("master_link_status:down")
+                    && query(node, &["CLUSTER", "INFO"]).contains("cluster_state:ok")
+                    && !query(node, &["INFO", "replication"]).contains("master_link_status:down")
             });
         }
     }
