@@ -51,7 +51,7 @@ fn cycle(runtime: &Runtime, locks: &LockManager, cycles: u32) -> Duration {
         let start = Instant::now();
         for _ in 0..cycles {
             let guard = locks.acquire_unfenced("room:42", &OPTIONS).await.expect("it is free");
-            guard.release().await.expect("the store answers");
+            guard.release().await.expect("the store responds");
         }
         start.elapsed() / cycles
     })

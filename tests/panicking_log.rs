@@ -143,7 +143,7 @@ async fn losses_and_renewals(locks: LockManager) {
     let renewed = renewed.expect("it is free");
     tokio::time::sleep(3 * expire / 2).await;
     assert!(!renewed.is_lost());
-    assert_eq!(renewed.release().await.expect("it answers"), ReleaseOutcome::Released);
+    assert_eq!(renewed.release().await.expect("it responds"), ReleaseOutcome::Released);
     let outcome = locks.run("renewed", &short, async |_| "the body's outcome").await;
     assert_eq!(outcome.expect("it is free"), "the body's outcome");
     wait_until("nothing is in hand", || locks.in_hand().leases == 0);

@@ -25,7 +25,7 @@ use cache_lock::{
 async fn is_held(locks: &LockManager, key: impl Into<LockKey>) -> bool {
     match locks.acquire(key.into(), &LockOptions::new().timeout(Duration::ZERO)).await {
         Ok(guard) => {
-            guard.release().await.expect("the memory store answers");
+            guard.release().await.expect("the memory store responds");
             false
         }
         Err(error) => {

@@ -35,7 +35,7 @@ async fn run_that_has_ended_is_not_repeated_in_its_night() {
         let mut rows = Vec::new();
         for locks in &fleet(&server).await {
             let outcome = once(locks, night, async |_| import(&runs).await).await;
-            rows.push(outcome.expect("the server answers"));
+            rows.push(outcome.expect("the server responds"));
             locks.shutdown().await;
         }
         assert_eq!(rows[0], rows[1], "{night}");
@@ -51,7 +51,7 @@ async fn run_that_fails_is_another_process_turn() {
     assert!(failed.is_err());
     let runs = AtomicU64::new(0);
     let rows = once(&second, "2026-12-01", async |_| import(&runs).await).await;
-    assert_eq!(rows.expect("the server answers"), 1);
+    assert_eq!(rows.expect("the server responds"), 1);
 }
 
 #[cache_lock(prefix = "import", skip_if_locked)]
@@ -66,6 +66,6 @@ async fn skip_if_locked_repeats_run_that_has_ended() {
     let runs = AtomicU64::new(0);
     for (locks, count) in fleet(&server).await.iter().zip(1..) {
         let run = locks.scope(import_alone(&runs)).await;
-        assert_eq!(run.expect("the server answers"), Some(count));
+        assert_eq!(run.expect("the server responds"), Some(count));
     }
 }

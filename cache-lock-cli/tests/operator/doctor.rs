@@ -209,9 +209,9 @@ const CASES: [Case; 30] = [
         after(|server| {
             let mut session = server.session();
             let mut set = |most| session.command(&["CONFIG", "SET", "maxclients", most]);
-            let _ = set("1").expect("it answers");
+            let _ = set("1").expect("it responds");
             wait_until("it is full", || !matches!(server.try_command(&["PING"]), Ok(Ok(_))));
-            let _ = set("100").expect("it answers");
+            let _ = set("100").expect("it responds");
         })
     }),
     (&["no-maxmemory"], || with("maxmemory", "0")),

@@ -62,7 +62,7 @@ async fn locks_are_found_among_many_keys() {
     server.cli(&["CONFIG", "RESETSTAT"]);
     assert_eq!(keys(&server.url(), &["ls"]), ["room:1", "room:2"]);
     assert_eq!(server.calls("keys"), 0);
-    assert!(server.calls("scan") >= 100, "the server is never asked for all at once");
+    assert!(server.calls("scan") >= 100, "no request reads all keys at once");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -36,7 +36,7 @@ async fn in_database(test: impl AsyncFn(&Database)) {
     let client = Client::with_uri_str(MongoServer::start().uri()).await.expect("it is reachable");
     let database = client.database(&format!("fenced_test_{}", ObjectId::new().to_hex()));
     test(&database).await;
-    database.drop().await.expect("it answers");
+    database.drop().await.expect("it responds");
 }
 
 fn set(stock: i32) -> Document {
@@ -45,14 +45,14 @@ fn set(stock: i32) -> Document {
 
 async fn raw(items: &Collection<Item>) -> Document {
     let found = items.clone_with_type::<Document>().find_one(doc! { "_id": ITEM.id }).await;
-    found.expect("it answers").expect("it is there")
+    found.expect("it responds").expect("it is there")
 }
 
 #[tokio::test]
 async fn stale_holder_writes_nothing() {
     in_database(async |database| {
         let items = database.collection::<Item>("items");
-        items.insert_one(ITEM).await.expect("it answers");
+        items.insert_one(ITEM).await.expect("it responds");
         let [older, newer] = holders().await;
         let (late, items_of_newer) = (older.fenced(&items), newer.fenced(&items));
         let which = || doc! { "_id": ITEM.id };
@@ -87,7 +87,7 @@ async fn missing_document_is_no_error() {
         assert_eq!(found, None);
         assert!(!fenced.update_one(which(), set(1)).await.expect("it is not stale"));
         assert!(!fenced.delete_one(which()).await.expect("it is not stale"));
-        assert_eq!(items.count_documents(doc! {}).await.expect("it answers"), 0);
+        assert_eq!(items.count_documents(doc! {}).await.expect("it responds"), 0);
     })
     .await;
 }
@@ -127,12 +127,12 @@ async fn inserted_document_is_that_of_the_driver() {
         let visit = |fence| Visit { _id: ObjectId::new(), from: Ipv4Addr::LOCALHOST.into(), fence };
         let [lock, _] = holders().await;
         let token = lock.token().as_i64();
-        visits.insert_one(visit(token)).await.expect("it answers");
+        visits.insert_one(visit(token)).await.expect("it responds");
         assert!(lock.fenced(&visits).insert_one(&visit(0)).await.expect("it is new"));
         let mut found =
-            visits.clone_with_type::<Document>().find(doc! {}).await.expect("it answers");
+            visits.clone_with_type::<Document>().find(doc! {}).await.expect("it responds");
         let mut documents = Vec::new();
-        while found.advance().await.expect("it answers") {
+        while found.advance().await.expect("it responds") {
             let mut document = found.deserialize_current().expect("it is a document");
             assert!(matches!(document.remove("_id"), Some(Bson::ObjectId(_))));
             documents.push(document);
@@ -150,7 +150,7 @@ async fn document_without_fence_is_not_written_yet() {
         let [older, newer] = holders().await;
         let documents =
             [doc! { "_id": 1 }, doc! { "_id": 2, "fence": null }, doc! { "_id": 3, "fence": 0 }];
-        items.insert_many(documents).await.expect("it answers");
+        items.insert_many(documents).await.expect("it responds");
         for id in 1..=3 {
             let raised =
                 newer.fenced(&items).find_one_and_update(doc! { "_id": id }, doc! {}).await;
@@ -166,12 +166,12 @@ async fn document_without_fence_is_not_written_yet() {
 async fn field_that_is_no_fence_is_left_alone() {
     in_database(async |database| {
         let gardens = database.collection::<Document>("gardens");
-        gardens.insert_one(doc! { "_id": 7, "fence": "of wood" }).await.expect("it answers");
+        gardens.insert_one(doc! { "_id": 7, "fence": "of wood" }).await.expect("it responds");
         let [lock, _] = holders().await;
         let which = || doc! { "_id": 7 };
         assert_stale(lock.fenced(&gardens).update_one(which(), set(1)).await, &lock);
         let fenced = lock.fenced(&gardens).field("token");
-        let found = fenced.find_one_and_update(which(), set(1)).await.expect("it answers");
+        let found = fenced.find_one_and_update(which(), set(1)).await.expect("it responds");
         let token = lock.token().as_i64();
         assert_eq!(found, Some(doc! { "_id": 7, "fence": "of wood", "stock": 1, "token": token }));
     })
@@ -182,7 +182,7 @@ async fn field_that_is_no_fence_is_left_alone() {
 async fn filter_may_have_conditions_that_newer_holder_ends() {
     in_database(async |database| {
         let items = database.collection::<Item>("items");
-        items.insert_one(ITEM).await.expect("it answers");
+        items.insert_one(ITEM).await.expect("it responds");
         let [older, newer] = holders().await;
         let available = || doc! { "_id": ITEM.id, "$or": [{ "stock": 3 }, { "stock": 4 }] };
         assert!(newer.fenced(&items).update_one(available(), set(0)).await.expect("it is newer"));
@@ -199,8 +199,8 @@ async fn filter_may_have_fence_or_another_unique_field() {
         let rooms = database.collection::<Document>("rooms");
         let unique = IndexOptions::builder().unique(true).build();
         let by_number = IndexModel::builder().keys(doc! { "number": 1 }).options(unique).build();
-        rooms.create_index(by_number).await.expect("it answers");
-        rooms.insert_one(doc! { "_id": 1, "number": 42 }).await.expect("it answers");
+        rooms.create_index(by_number).await.expect("it responds");
+        rooms.insert_one(doc! { "_id": 1, "number": 42 }).await.expect("it responds");
         let [older, newer] = holders().await;
         let exactly = |lock: &LockGuard| doc! { "number": 42, "fence": lock.token().as_i64() };
 
@@ -224,7 +224,7 @@ async fn filter_may_have_fence_or_another_unique_field() {
 async fn write_that_no_fence_can_guard_is_refused() {
     in_database(async |database| {
         let items = database.collection::<Document>("items");
-        items.insert_one(doc! { "_id": 7, "stock": 3 }).await.expect("it answers");
+        items.insert_one(doc! { "_id": 7, "stock": 3 }).await.expect("it responds");
         let [lock, _] = holders().await;
         let fenced = lock.fenced(&items);
         for (update, advice) in [
@@ -242,9 +242,9 @@ async fn write_that_no_fence_can_guard_is_refused() {
         assert_unfenceable(fenced.insert_one(&doc! { "stock": 2 }).await.err(), "`_id`");
         let inside = fenced.field("about.fence").insert_one(&doc! { "_id": 8 }).await;
         assert_unfenceable(inside.err(), "use a top-level field");
-        let found = items.find_one(doc! {}).await.expect("it answers");
+        let found = items.find_one(doc! {}).await.expect("it responds");
         assert_eq!(found, Some(doc! { "_id": 7, "stock": 3 }), "nothing was written");
-        assert_eq!(items.count_documents(doc! {}).await.expect("it answers"), 1);
+        assert_eq!(items.count_documents(doc! {}).await.expect("it responds"), 1);
     })
     .await;
 }
@@ -279,7 +279,7 @@ async fn mongodb_is_queried_twice_only_if_no_document_is_found() {
     assert_eq!(sent(), 3);
     assert!(!fenced.delete_one(doc! { "_id": ITEM.id }).await.expect("it is not stale"));
     assert_eq!(sent(), 2);
-    database.drop().await.expect("it answers");
+    database.drop().await.expect("it responds");
 }
 
 #[tokio::test]
@@ -337,14 +337,14 @@ async fn sell(items: &Collection<Item>, id: i32) -> Result<bool, SaleError> {
 async fn body_under_attribute_writes_through_fence() {
     in_database(async |database| {
         let items = database.collection::<Item>("items");
-        items.insert_one(ITEM).await.expect("it answers");
+        items.insert_one(ITEM).await.expect("it responds");
         let locks = LockManager::in_memory();
         let mut buyers = tokio::task::JoinSet::new();
         for _ in 0..5 {
             let (items, locks) = (items.clone(), locks.clone());
             buyers.spawn(async move { locks.scope(sell(&items, ITEM.id)).await });
         }
-        let sold = buyers.join_all().await.into_iter().map(|sold| sold.expect("it answers"));
+        let sold = buyers.join_all().await.into_iter().map(|sold| sold.expect("it responds"));
         assert_eq!(sold.filter(|sold| *sold).count(), 3);
         assert_eq!(raw(&items).await.get_i32("stock").ok(), Some(0));
     })
@@ -366,7 +366,7 @@ async fn upsert_inserts_updates_and_rejects_a_stale_holder() {
             assert_eq!(updated.expect("it exists").get_i32("stock"), Ok(2));
             assert_stale(late.update_one(which.clone(), set(3)).await, &older);
             assert_stale(late.find_one_and_update(which.clone(), set(3)).await, &older);
-            assert_eq!(items.count_documents(which).await.expect("it answers"), 1);
+            assert_eq!(items.count_documents(which).await.expect("it responds"), 1);
         }
         let inserted =
             current.find_one_and_update(doc! { "_id": 8 }, set(5)).await.expect("it inserts");
@@ -387,12 +387,12 @@ async fn filter_for_other_drivers_matches_a_document_without_a_fence() {
     assert!(page.contains("{ _id: id, $or: [{ fence: { $lte: token } }, { fence: null }] }"));
     in_database(async |database| {
         let items = database.collection::<Item>("items");
-        items.insert_one(ITEM).await.expect("it answers");
+        items.insert_one(ITEM).await.expect("it responds");
         for (token, matches) in [(5, 1), (5, 1), (4, 0), (6, 1)] {
             let filter =
                 doc! { "_id": ITEM.id, "$or": [{ "fence": { "$lte": token } }, { "fence": null }] };
             let updated = items.update_one(filter, doc! { "$set": { "fence": token } }).await;
-            assert_eq!(updated.expect("it answers").matched_count, matches);
+            assert_eq!(updated.expect("it responds").matched_count, matches);
         }
     })
     .await;

@@ -77,7 +77,7 @@ fn child_of_a_started_manager_is_refused() {
     ] {
         block_on(async {
             let guard = locks.acquire("other", &OPTIONS).await.expect("it is free");
-            guard.release().await.expect("the server answers");
+            guard.release().await.expect("the server responds");
         });
         assert_eq!(in_child(|| acquire(&locks)), FORKED);
         let shut_down = in_child(|| {
@@ -106,7 +106,7 @@ fn child_of_a_holder_leaves_its_lease_alone() {
         });
         assert_eq!(dropped, ACQUIRED);
         assert_eq!(acquire(&locks), CONTENDED);
-        block_on(take().release()).expect("the server answers");
+        block_on(take().release()).expect("the server responds");
         assert_eq!(acquire(&locks), ACQUIRED, "the parent releases");
     }
 }

@@ -38,7 +38,7 @@ async fn does_not_run_without_lock() {
     let held = locks.acquire("body", &LockOptions::new()).await.expect("free");
     assert_eq!(locks.scope(run(&runs, false)).await, Err(Failed::Lock));
     assert_eq!(runs.load(Ordering::Relaxed), 0);
-    held.release().await.expect("the memory store answers");
+    held.release().await.expect("the memory store responds");
     // The body does not run without a manager either.
     assert_eq!(run(&runs, false).await, Err(Failed::Lock));
     locks.shutdown().await;

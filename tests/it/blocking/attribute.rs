@@ -24,7 +24,7 @@ on_each_store_outside_of_tokio!(
 /// Whether another process would find the lock taken.
 fn is_held(fleet: &Fleet, key: &'static str) -> bool {
     let there = fleet.cold_manager(LockManager::builder().expire(LONG_LEASE)).blocking();
-    there.try_acquire(key, &ONCE).expect("an answer").is_none()
+    there.try_acquire(key, &ONCE).expect("a reply").is_none()
 }
 
 #[cache_lock(prefix = "job", key = "{id}", bind = lock, on_lost = "finish")]
@@ -47,7 +47,7 @@ fn plain_function_runs_under_lock(fleet: Fleet) {
     assert_eq!(locks.scope(|| hasty(7, &called)), "busy");
     assert_eq!(locks.scope(|| skipped(7, &called)).expect("no failure"), None);
     assert!(!called.get(), "there was no lock");
-    guard.release().expect("an answer");
+    guard.release().expect("a reply");
     assert_eq!(locks.scope(|| hasty(7, &called)), "done");
     assert_eq!(locks.scope(|| skipped(7, &called)).expect("no failure"), Some(7));
 }
@@ -169,7 +169,7 @@ fn release_is_waited_for_unless_attribute_says_otherwise() {
         let call = scope.spawn(|| waits_for_release(&locks, &proxy));
         wait_until("it is acquired", || locks.stats().acquired == 3);
         wait_until("it is released", || records(&server) == 0);
-        assert!(!call.is_finished(), "the answer is held back");
+        assert!(!call.is_finished(), "the reply is held back");
         proxy.pass();
         call.join().expect("no panic").expect("it is free");
     });

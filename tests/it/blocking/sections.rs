@@ -52,7 +52,7 @@ fn lock_goes_from_thread_to_thread_with_its_ticket(fleet: Fleet) {
     let guard = here.acquire("job", &PATIENT).expect("free");
     let (first, ticket) = (guard.token(), guard.into_ticket().expect("it is held"));
     assert!(here.try_acquire("job", &PATIENT).expect("no failure").is_none());
-    let guard = there.adopt(&ticket, &PATIENT).expect("it is not over");
+    let guard = there.adopt(&ticket, &PATIENT).expect("it is valid");
     assert!(guard.token() > first);
     assert_eq!(guard.release().expect("no failure"), ReleaseOutcome::Released);
     assert_eq!(fleet.records(), 0);
@@ -90,14 +90,14 @@ fn waiting_thread_gets_lock_or_gives_up(fleet: Fleet) {
         let hasty = PATIENT.timeout(Duration::from_millis(50));
         let error = locks.acquire("job", &hasty).expect_err("it is held");
         assert!(error.is_contended(), "{error}");
-        assert!(locks.try_acquire("job", &PATIENT).expect("an answer").is_none());
+        assert!(locks.try_acquire("job", &PATIENT).expect("a reply").is_none());
     }
     thread::scope(|scope| {
         let next = || there.blocking().acquire("job", &PATIENT).map(|next| next.token());
         let waiter = scope.spawn(next);
         wait_until("it waits", || there.in_hand().keys > 0);
         let token = guard.token();
-        guard.release().expect("an answer");
+        guard.release().expect("a reply");
         assert!(waiter.join().expect("no panic").expect("its turn comes") > token);
     });
 }
@@ -107,7 +107,7 @@ fn lock_of_panicking_body_is_free(fleet: Fleet) {
     let run = || locks.run("job", &PATIENT, |_| panic!("on purpose"));
     let panic = thread::scope(|scope| scope.spawn(run).join()).expect_err("it goes on");
     assert_eq!(panic.downcast_ref(), Some(&"on purpose"));
-    locks.acquire("job", &PATIENT).expect("it is free").release().expect("an answer");
+    locks.acquire("job", &PATIENT).expect("it is free").release().expect("a reply");
 }
 
 fn dropped_guard_frees_lock(fleet: Fleet) {
@@ -123,7 +123,7 @@ fn release_returns_outcome(fleet: Fleet) {
     let (here, there) = two_managers(&fleet);
     let guard = here.blocking().acquire("job", &SHORT_LEASE).expect("it is free");
     let next = there.blocking().acquire("job", &PATIENT).expect("the lease ends");
-    assert!(guard.extend(LONGER).expect_err("it is over").is_lost());
+    assert!(guard.extend(LONGER).expect_err("it has ended").is_lost());
     assert_eq!(guard.release().ok(), Some(ReleaseOutcome::AlreadyExpired));
     assert_eq!(next.release().ok(), Some(ReleaseOutcome::Released));
 
@@ -145,7 +145,7 @@ fn lease_is_renewed_while_body_blocks(fleet: Fleet) {
             let before = std::mem::replace(&mut left, lock.remaining());
             left > before
         });
-        there.blocking().try_acquire("job", &PATIENT).expect("an answer").is_some()
+        there.blocking().try_acquire("job", &PATIENT).expect("a reply").is_some()
     });
     assert!(!other.expect("it is free"), "it is held to the end of the body");
 }
@@ -161,7 +161,7 @@ fn body_runs_on_when_its_lease_is_lost(fleet: Fleet) {
         });
         let next = next.expect("the value of the body");
         assert!(!next.is_lost(), "the late release leaves the next holder alone");
-        next.release().expect("an answer");
+        next.release().expect("a reply");
     }
 }
 

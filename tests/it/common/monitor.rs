@@ -56,7 +56,7 @@ impl Monitor {
         stream.write_all(b"MONITOR\r\n").expect("it reads");
         let mut reader = BufReader::new(stream.try_clone().expect("a socket"));
         let mut line = String::new();
-        reader.read_line(&mut line).expect("it answers");
+        reader.read_line(&mut line).expect("it responds");
         assert_eq!(line, "+OK\r\n");
         let lines = Arc::new(Mutex::new(Vec::new()));
         let seen = Arc::clone(&lines);

@@ -92,7 +92,7 @@ impl Distant {
         let locks = builder.attempt_timeout(Duration::from_secs(60)).connect(&url).await;
         let locks = locks.expect("the server is there");
         // Load the scripts, so that a release takes a single request.
-        locks.acquire("warm", &PATIENT).await.expect("free").release().await.expect("an answer");
+        locks.acquire("warm", &PATIENT).await.expect("free").release().await.expect("a reply");
         Self { server, proxy, locks, body_ran: AtomicBool::new(false) }
     }
 

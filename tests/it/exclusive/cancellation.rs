@@ -100,7 +100,7 @@ fn cold(fleet: &Fleet) -> LockManager {
 async fn warm(fleet: &Fleet) -> LockManager {
     let locks = cold(fleet);
     let guard = locks.acquire("warm", &OPTIONS).await.expect("it is free");
-    guard.release().await.expect("the store answers");
+    guard.release().await.expect("the store responds");
     locks
 }
 
@@ -146,7 +146,7 @@ async fn cancelled_acquire_of_released_lock_leaves_nothing(fleet: Fleet) {
         let guard = held(&holder).await;
         let release = tokio::spawn(guard.release());
         let acquired = polled(cut, locks.acquire("room", &OPTIONS)).await;
-        let released = release.await.expect("it does not panic").expect("the store answers");
+        let released = release.await.expect("it does not panic").expect("the store responds");
         assert_eq!(released, ReleaseOutcome::Released);
         let done = acquired.is_some();
         drop(acquired);

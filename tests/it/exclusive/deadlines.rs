@@ -36,7 +36,7 @@ impl Held {
         let (locks, options) = (self.locks.clone(), OPTIONS.timeout(timeout));
         let waiter = tokio::spawn(async move { locks.acquire("room", &options).await });
         // A second request is sent only after the reply to the first.
-        wait_until("it was told", || self.server.calls("evalsha") >= 2);
+        wait_until("the server has received it", || self.server.calls("evalsha") >= 2);
         self.proxy.swallow();
         guarded(waiter).await.expect("no panic").expect_err("it is held")
     }
@@ -50,7 +50,7 @@ async fn zero_timeout_sends_one_request() {
     assert!(error.is_contended() && error.is_retryable(), "{error}");
     assert_eq!(held.server.calls("evalsha"), 1);
     assert!(
-        guarded(held.locks.try_acquire("room", &FOR_EVER)).await.expect("it answers").is_none()
+        guarded(held.locks.try_acquire("room", &FOR_EVER)).await.expect("it responds").is_none()
     );
     assert_eq!(held.server.calls("evalsha"), 2, "`try_acquire` does not wait either");
 }
@@ -65,7 +65,7 @@ async fn caller_with_zero_timeout_is_refused_by_first_reply() {
     };
     // The second caller finds a request in flight.
     let first = acquire(Duration::from_secs(10));
-    wait_until("it asks", || held.server.calls("evalsha") == 1);
+    wait_until("it sends a request", || held.server.calls("evalsha") == 1);
     let second = acquire(Duration::ZERO);
     wait_until("both wait", || held.locks.in_hand().tasks >= 2);
     held.proxy.pass();
@@ -131,7 +131,7 @@ async fn server_unreachable_at_deadline_is_named() {
     let locks = held.locks.clone();
     let options = OPTIONS.timeout(Duration::from_secs(2));
     let waiter = tokio::spawn(async move { locks.acquire("room", &options).await });
-    wait_until("it was told", || held.server.calls("evalsha") >= 2);
+    wait_until("the server has received it", || held.server.calls("evalsha") >= 2);
     held.proxy.refuse();
     let error = guarded(waiter).await.expect("no panic").expect_err("it is held");
     let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };

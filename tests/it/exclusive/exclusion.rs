@@ -120,7 +120,7 @@ async fn ended_lease_is_free_though_its_holder_is_there(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let forgotten = here.acquire("job", &SHORT_LEASE).await.expect("free");
     let guard = there.acquire("job", &PATIENT).await.expect("it ends by itself");
-    assert!(forgotten.is_lost(), "it was over for its holder before it was for the next one");
+    assert!(forgotten.is_lost(), "its holder lost it before the next one acquired it");
     assert!(guard.token() > forgotten.token());
 }
 

@@ -189,7 +189,7 @@ async fn expired_minimum_hold_leaves_nothing(fleet: Fleet) {
     for job in 0..10 {
         release(locks.acquire(format!("job:{job}"), &briefly).await.expect("free")).await;
     }
-    wait_until("the times are over", || fleet.records() == 0);
+    wait_until("the times have expired", || fleet.records() == 0);
 }
 
 async fn lost_lease_keeps_nothing(fleet: Fleet) {

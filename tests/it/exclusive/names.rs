@@ -38,10 +38,10 @@ async fn wait_for_turn(server: &RedisServer, locks: &LockManager, other: &LockMa
         tokio::spawn(async move { locks.acquire("room", &LONG).await })
     };
     wait_until_listed(server, 1);
-    held.release().await.expect("the server answers");
+    held.release().await.expect("the server responds");
     let guard = guarded(waiting).await.expect("no panic").expect("its turn");
     let name = holder(server);
-    guard.release().await.expect("the server answers");
+    guard.release().await.expect("the server responds");
     name
 }
 
@@ -65,7 +65,7 @@ async fn idle_manager_has_another_name_after_its_connections_have_ended() {
             kill_connections(&server);
             let guard = locks.acquire("room", &LONG).await.expect("free");
             let name = holder(&server);
-            guard.release().await.expect("the server answers");
+            guard.release().await.expect("the server responds");
             if name != old {
                 return name;
             }
@@ -87,5 +87,5 @@ async fn holder_keeps_its_name_when_its_connections_end() {
     kill_connections(&server);
     wait_until("it listens again", || channels(&server).contains(&old));
     assert_eq!(wait_for_turn(&server, &locks, &other).await, old);
-    held.release().await.expect("the server answers");
+    held.release().await.expect("the server responds");
 }

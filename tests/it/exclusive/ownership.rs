@@ -42,7 +42,7 @@ async fn late_extension_leaves_next_holder_alone(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let late = here.acquire("job", &SHORT_LEASE).await.expect("free");
     let next = there.acquire("job", &PATIENT).await.expect("the lease before ends");
-    let error = late.extend(HOUR).await.expect_err("it is over");
+    let error = late.extend(HOUR).await.expect_err("it has ended");
     assert_eq!(loss(&error), Some(LostReason::Expired));
     assert_eq!(late.remaining(), Duration::ZERO);
     assert!(!next.is_lost());

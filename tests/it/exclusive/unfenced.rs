@@ -36,13 +36,13 @@ async fn sections_of_both_kinds_exclude_each_other(fleet: Fleet) {
             assert!(guard.token().as_i64() > before, "{:?} after {before}", guard.token());
             tokio::task::yield_now().await;
             leave();
-            guard.release().await.expect("the server answers");
+            guard.release().await.expect("the server responds");
         } else {
             let guard = locks.acquire_unfenced("room", &PATIENT).await.expect("its turn comes");
             enter();
             tokio::task::yield_now().await;
             leave();
-            guard.release().await.expect("the server answers");
+            guard.release().await.expect("the server responds");
         }
     };
     let many = async |from: usize| {
@@ -63,7 +63,7 @@ async fn caller_that_needs_fencing_token_gets_one(fleet: Fleet) {
         let holder = locks.acquire_unfenced("room", &HOUR).await.expect("it is free");
         let (fenced, ()) = tokio::join!(locks.acquire("room", &HOUR), async {
             tokio::task::yield_now().await;
-            holder.release().await.expect("the server answers");
+            holder.release().await.expect("the server responds");
         });
         let fenced = fenced.expect("it is passed on");
         assert!(fenced.token().as_i64() > last);
@@ -71,9 +71,9 @@ async fn caller_that_needs_fencing_token_gets_one(fleet: Fleet) {
         // And the other way round.
         let (unfenced, ()) = tokio::join!(locks.acquire_unfenced("room", &HOUR), async {
             tokio::task::yield_now().await;
-            fenced.release().await.expect("the server answers");
+            fenced.release().await.expect("the server responds");
         });
-        unfenced.expect("it is passed on").release().await.expect("the server answers");
+        unfenced.expect("it is passed on").release().await.expect("the server responds");
     }
     assert_eq!(fleet.records(), 0);
 }
@@ -81,7 +81,7 @@ async fn caller_that_needs_fencing_token_gets_one(fleet: Fleet) {
 async fn unfenced_lock_is_held_extended_and_lost_like_others(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let guard = here.acquire_unfenced("room", &PATIENT).await.expect("it is free");
-    guard.extend(Duration::from_secs(3600)).await.expect("the server answers");
+    guard.extend(Duration::from_secs(3600)).await.expect("the server responds");
     assert!(guard.remaining() > Duration::from_secs(3000) && !guard.is_lost());
     let once = PATIENT.timeout(Duration::ZERO);
     let error = there.acquire_unfenced("room", &once).await.expect_err("it is held");
@@ -98,7 +98,7 @@ fn cost(server: &RedisServer) -> [u64; 3] {
 
 async fn cycle(locks: &LockManager) {
     let guard = guarded(locks.acquire_unfenced("room", &HOUR)).await.expect("it is free");
-    guarded(guard.release()).await.expect("the server answers");
+    guarded(guard.release()).await.expect("the server responds");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,9 +124,9 @@ async fn lock_that_is_taken_is_waited_for_in_list() {
         async move { locks.acquire_unfenced("room", &HOUR).await }
     });
     wait_until_listed(&server, 1);
-    guarded(holder.release()).await.expect("the server answers");
+    guarded(holder.release()).await.expect("the server responds");
     let guard = guarded(waiter).await.expect("no panic").expect("it is handed over");
-    guarded(guard.release()).await.expect("the server answers");
+    guarded(guard.release()).await.expect("the server responds");
     server.cli(&["CONFIG", "RESETSTAT"]);
     cycle(&locks).await;
     assert_eq!(cost(&server), [1, 1, 0]);
@@ -165,7 +165,7 @@ async fn plain_command_without_reply_is_taken_back() {
         let executed = server.calls("set");
         proxy.set(Direction::Replies, Fault::Hold);
         let error = guarded(locks.acquire_unfenced("room", &options)).await;
-        let error = error.expect_err("there is no answer");
+        let error = error.expect_err("there is no reply");
         let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
         assert_eq!(source.kind(), BackendErrorKind::Timeout, "{error}");
         proxy.pass();

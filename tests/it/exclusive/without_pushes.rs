@@ -268,12 +268,12 @@ async fn waiter_whose_rights_are_given_while_it_waits_gets_its_turn() {
     });
     let monitor = Monitor::of(&server);
     let requests = || monitor.calls(&server).iter().filter(|call| call.is_acquire()).count();
-    wait_until("it asks", || requests() > 0);
+    wait_until("it sends a request", || requests() > 0);
     server.cli(&["ACL", "SETUSER", "app", "&cl2:*", "+subscribe", "+publish"]);
     server.cli(&["CLIENT", "KILL", "USER", "app"]);
     wait_until("it listens", || !server.cli(&["PUBSUB", "CHANNELS"]).is_empty());
     let before = requests();
-    wait_until("it asks again", || requests() >= before + 2);
+    wait_until("it retries", || requests() >= before + 2);
     let list = server.cli(&["ZRANGE", "room:{room}:waiting", "0", "-1"]);
     assert!(!list.contains("cl0:"), "{list}");
     release(guard).await;

@@ -76,7 +76,7 @@ async fn free_keys_of_burst_cost_one_request_each() {
     let (requested, released) = (requested_now - requested, released_now - released);
     assert!(
         requested <= KEYS as u64 && released <= KEYS as u64 && forgotten == 0,
-        "{requested} asked, {released} released, {forgotten} forgotten"
+        "{requested} requested, {released} released, {forgotten} forgotten"
     );
 }
 
@@ -163,7 +163,7 @@ async fn timeout_before_request_is_sent_is_reported_as_such() {
     let sent = scripts(&server) - before;
     let mut overloaded = 0;
     for outcome in refused {
-        let error = outcome.expect_err("there is no answer");
+        let error = outcome.expect_err("there is no reply");
         let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
         assert!(error.is_retryable(), "{error}");
         overloaded += usize::from(source.kind() == BackendErrorKind::Overloaded);
@@ -173,7 +173,7 @@ async fn timeout_before_request_is_sent_is_reported_as_such() {
     proxy.pass();
     wait_until_idle(&locks);
     wait_until_clean(&server);
-    guarded(locks.run(key(0), &PATIENT, async |_| ())).await.expect("the server answers again");
+    guarded(locks.run(key(0), &PATIENT, async |_| ())).await.expect("the server responds again");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -372,7 +372,7 @@ async fn slow_server_gets_one_request_for_short_lease() {
             return;
         }
     }
-    panic!("it was asked more than once each time");
+    panic!("each run sent more than one request");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -107,7 +107,7 @@ async fn restart_without_data_leaves_two_holders_for_one_trip() {
     allowed.store(1, Ordering::SeqCst);
     server.restart(Data::Lose);
     let next = connect(server.port()).await.acquire("room", &LONG).await.expect("it is free");
-    assert!(!guard.is_lost(), "its manager has asked nobody");
+    assert!(!guard.is_lost(), "its manager has sent no request");
     is_shut.store(false, Ordering::SeqCst);
     assert_eq!(guarded(guard.lost()).await, LostReason::Gone);
     assert_eq!(guarded(next.release()).await.ok(), Some(ReleaseOutcome::Released));
@@ -155,7 +155,7 @@ async fn replica_costs_tens_of_connections() {
     assert!(proxy.accepted() < 200, "{} connections", proxy.accepted());
     let before = proxy.accepted();
     let callers = callers(Duration::from_secs(50));
-    wait_until("they ask", || proxy.accepted() > before + 2);
+    wait_until("they retry", || proxy.accepted() > before + 2);
     server.cli(&["REPLICAOF", "NO", "ONE"]);
     for caller in callers {
         guarded(caller).await.expect("no panic").expect("it takes writes again");
@@ -220,8 +220,8 @@ async fn server_that_is_busy_is_listened_to_later() {
         wait_until("it is refused", || refused.load(Ordering::SeqCst) > 2);
         busy.store(false, Ordering::SeqCst);
         wait_until_listed(&server, 1);
-        guard.release().await.expect("the server answers");
-        guarded(waiter).await.expect("no panic").expect("it is told");
+        guard.release().await.expect("the server responds");
+        guarded(waiter).await.expect("no panic").expect("it is notified");
         assert_eq!(log.count(front.port(), "no push notifications"), 0, "{command}: {error}");
     }
 }
@@ -241,7 +241,7 @@ async fn manager_is_idle_while_full_server_refuses_to_subscribe() {
         }
     });
     let locks = connect(front.port()).await;
-    assert!(!locks.receives_pushes().await.expect("the server answers"));
+    assert!(!locks.receives_pushes().await.expect("the server responds"));
     // Several times in a row, as no timer is set during a retry.
     let mut idle = 0;
     wait_until("it stays idle", || {
@@ -276,7 +276,7 @@ async fn pushes_have_a_connection_of_their_own() {
     wait_until("it is renewed", || guard.is_lost() || server.calls("pexpire") > renewals + 1);
     guard.extend(LONG_LEASE).await.expect("it is not lost");
     assert_eq!(guarded(guard.release()).await.ok(), Some(ReleaseOutcome::Released));
-    guarded(waiter).await.expect("no panic").expect("it is told");
+    guarded(waiter).await.expect("no panic").expect("it is notified");
     assert_eq!(log.count(front.port(), "no push notifications"), 0);
 }
 
@@ -299,8 +299,8 @@ async fn connection_that_breaks_while_it_is_set_up_is_opened_again() {
     let guard = holder.acquire("room", &LONG).await.expect("it is free");
     let waiter = tokio::spawn(async move { locks.run("room", &LONG, async |_| ()).await });
     wait_until_listed(&server, 1);
-    guard.release().await.expect("the server answers");
-    guarded(waiter).await.expect("no panic").expect("it is told");
+    guard.release().await.expect("the server responds");
+    guarded(waiter).await.expect("no panic").expect("it is notified");
     assert!(broken.load(Ordering::SeqCst) > 2);
     assert_eq!(log.count(front.port(), "no push notifications"), 0);
 }
@@ -365,7 +365,7 @@ async fn server_that_closes_at_hello_is_probed_for_reason() {
             return;
         }
     }
-    panic!("it was never asked");
+    panic!("it was never probed");
 }
 
 /// A proxy that does not know HELLO replies with its own error text, or with none.

@@ -31,7 +31,7 @@ impl Network {
         let locks =
             LockManager::builder().attempt_timeout(ATTEMPT).connect_lazy(&url).expect("a URL");
         let guard = locks.acquire("warm", &LONG.timeout(Duration::from_secs(30))).await;
-        guard.expect("it is free").release().await.expect("the server answers");
+        guard.expect("it is free").release().await.expect("the server responds");
         Self { server, proxy, locks }
     }
 
@@ -86,7 +86,7 @@ fn lock_of_lost_reply_is_released_after_outage() {
             });
             while !network.is_held() && !acquire.is_finished() {}
             begin(&network.proxy, outage);
-            let error = acquire.await.expect("no panic").expect_err("the answer is lost");
+            let error = acquire.await.expect("no panic").expect_err("the reply is lost");
             assert!(matches!(error, LockError::Backend { .. }), "{error}");
             if network.is_held() {
                 break;
@@ -111,7 +111,7 @@ fn old_token_of_lost_pass_is_released_after_outage() {
         begin(&network.proxy, outage);
         // The waiter needs a pass, since the current lease is too long for it.
         drop(guard);
-        let error = waiter.await.expect("no panic").expect_err("the server does not answer");
+        let error = waiter.await.expect("no panic").expect_err("the server does not respond");
         assert!(matches!(error, LockError::Backend { .. }), "{error}");
         network.assert_free_after_outage().await;
     });
@@ -123,9 +123,9 @@ async fn lock_whose_extension_got_no_reply_is_released_after_outage() {
     let brief = LONG.expire(Duration::from_secs(1));
     let guard = network.locks.acquire("room", &brief).await.expect("it is free");
     // Load the script.
-    guard.extend(Duration::from_secs(2)).await.expect("the server answers");
+    guard.extend(Duration::from_secs(2)).await.expect("the server responds");
     network.proxy.set(Direction::Replies, Fault::Swallow);
-    guard.extend(Duration::from_secs(3600)).await.expect_err("the answer is lost");
+    guard.extend(Duration::from_secs(3600)).await.expect_err("the reply is lost");
     wait_until("the lease is long", || {
         network.server.cli(&["PTTL", "room"]).parse().is_ok_and(|left: u64| left > 1_000_000)
     });

@@ -173,7 +173,7 @@ async fn release_whose_reply_is_lost_still_releases() {
         if requests_too {
             proxy.swallow();
         }
-        let error = guard.release().await.expect_err("there is no answer");
+        let error = guard.release().await.expect_err("there is no reply");
         assert!(matches!(error, LockError::Backend { .. }), "{error}");
         proxy.pass();
         network.assert_clean().await;
@@ -322,7 +322,7 @@ async fn ticket(network: &Network) -> LockTicket {
         let guard = giver.acquire("room", &OPTIONS).await.expect("it is free");
         guard.into_ticket().await.expect("it is held")
     };
-    released(network.locks.adopt(&make().await, &OPTIONS).await.expect("it is not over")).await;
+    released(network.locks.adopt(&make().await, &OPTIONS).await.expect("it is valid")).await;
     make().await
 }
 
@@ -335,7 +335,7 @@ async fn give_up_adoption(attempt: Duration, timeout: Duration) {
     proxy.set(Direction::Requests, Fault::Delay(Duration::from_secs(2)));
     let mut adoption = Box::pin(locks.adopt(&ticket, &OPTIONS));
     if let Ok(adopted) = tokio::time::timeout(timeout, &mut adoption).await {
-        let error = adopted.expect_err("there is no answer");
+        let error = adopted.expect_err("there is no reply");
         assert!(error.is_retryable(), "{error}");
     }
     // What is sent from now on is not delayed.
@@ -407,10 +407,10 @@ async fn lost_lock_that_server_still_has_makes_no_ticket() {
     let brief = OPTIONS.expire(Duration::from_secs(1)).renew(false);
     let guard = locks.acquire("room", &brief).await.expect("it is free");
     proxy.set(Direction::Replies, Fault::Hold);
-    guard.extend(EXPIRE).await.expect_err("there is no answer");
+    guard.extend(EXPIRE).await.expect_err("there is no reply");
     tokio::time::sleep(guard.remaining()).await;
     proxy.pass();
-    let error = guard.into_ticket().await.expect_err("the lease is over");
+    let error = guard.into_ticket().await.expect_err("the lease has expired");
     assert!(error.is_lost(), "{error}");
     network.assert_clean().await;
 }

@@ -185,7 +185,7 @@ async fn silent_network_is_timeout() {
     }
     let extended = guarded(held.extend(2 * LONG_LEASE)).await;
     assert_backend(&extended.expect_err("it is silent"), BackendErrorKind::Timeout);
-    assert!(!held.is_lost(), "no answer said so");
+    assert!(!held.is_lost(), "no reply reported a loss");
     let error = guarded(held.release()).await.expect_err("it is silent");
     assert_backend(&error, BackendErrorKind::Timeout);
     proxy.pass();
@@ -374,7 +374,7 @@ fn waiters_outlive_refusal_that_passes() {
         assert!(error.is_retryable(), "{error}");
         let waiters = Hammer::start(&locks, 10, 1, PATIENT);
         let requests = refused.load(Ordering::SeqCst);
-        wait_until("they ask again", || refused.load(Ordering::SeqCst) > requests + 3);
+        wait_until("they retry", || refused.load(Ordering::SeqCst) > requests + 3);
         assert!(waiters.tasks.iter().all(|waiter| !waiter.is_finished()), "{refusal}");
         refuses.store(false, Ordering::SeqCst);
         for outcome in waiters.outcomes().await {
@@ -409,12 +409,12 @@ async fn waiters_outlive_failed_save() {
         async move { locks.acquire("room", &options).await }
     });
     let requests = server.calls("evalsha");
-    wait_until("it asks again", || {
+    wait_until("it retries", || {
         assert!(!waiting.is_finished(), "it does not wait");
         server.calls("evalsha") > requests + 2
     });
     std::fs::remove_dir(&in_the_way).expect("it is empty");
     server.cli(&["BGSAVE"]);
     let guard = waiting.await.expect("no panic").expect("the save has succeeded");
-    guard.release().await.expect("the server answers");
+    guard.release().await.expect("the server responds");
 }

@@ -67,7 +67,7 @@ async fn calls_count_by_their_outcomes(fleet: Fleet) {
     assert!(locks.try_acquire("job:1", &PATIENT).await.expect("no failure").is_none());
     release(guard).await;
     let guard = locks.acquire("job:2", &SHORT_LEASE).await.expect("it is free");
-    wait_until("the lease is over", || guard.is_lost());
+    wait_until("the lease has expired", || guard.is_lost());
     drop(guard);
 
     let expected = [

@@ -15,10 +15,10 @@ async fn how_calls_end_is_counted(fleet: Fleet) {
     let soon = LockOptions::new().timeout(Duration::from_millis(10));
     let error = locks.acquire("job", &soon).await.expect_err("it is held");
     assert!(error.is_contended(), "{error}");
-    guard.release().await.expect("the store answers");
+    guard.release().await.expect("the store responds");
 
     let guard = locks.acquire("job", &SHORT_LEASE).await.expect("it is free");
-    wait_until("the lease is over", || guard.is_lost());
+    wait_until("the lease has expired", || guard.is_lost());
     drop(guard);
 
     let LockStats { acquired, contended, failed, lost, .. } = locks.stats();
@@ -40,7 +40,7 @@ async fn guard_knows_how_long_it_was_waited_for(fleet: Fleet) {
 
 async fn store_is_there(fleet: Fleet) {
     let locks = fleet.manager().await;
-    locks.ping().await.expect("it answers");
+    locks.ping().await.expect("it responds");
     assert_eq!(fleet.records(), 0, "nothing is left of it");
     locks.shutdown().await;
     assert!(matches!(locks.ping().await, Err(LockError::ShutDown)));
@@ -50,7 +50,7 @@ async fn store_is_there(fleet: Fleet) {
 async fn server_that_has_gone_does_not_respond() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("it runs");
-    locks.ping().await.expect("it answers");
+    locks.ping().await.expect("it responds");
     drop(server);
     let error = locks.ping().await.expect_err("it does not");
     assert!(matches!(error, LockError::Ping { .. }), "{error}");

@@ -263,7 +263,7 @@ async fn pending_releases_are_waited_for() {
         drop(guards);
         let mut shutdown = Box::pin(locks.shutdown());
         let early = tokio::time::timeout(Duration::from_millis(200), &mut shutdown).await;
-        assert!(early.is_err(), "the server has not been told anything yet");
+        assert!(early.is_err(), "the server has not received anything yet");
         proxy.pass();
         shutdown.await;
         assert_eq!(records(&server), 0);
@@ -357,7 +357,7 @@ async fn after_shutdown_nothing_is_sent() {
         let locks = LockManager::builder().connect_lazy(&url).expect("a URL");
         if used {
             let guard = locks.acquire("job", &PATIENT).await.expect("it is free");
-            guard.release().await.expect("the server answers");
+            guard.release().await.expect("the server responds");
         }
         locks.shutdown().await;
         let before = (proxy.accepted(), proxy.commands());

@@ -150,7 +150,7 @@ async fn locks_are_kept_in_database_of_url() {
     let there = "redis.call('SELECT', 3) return redis.call('EXISTS', KEYS[1])";
     assert_eq!(server.cli(&["EVAL", there, "1", "room:42"]), "1");
     assert_eq!(server.cli(&["EXISTS", "room:42"]), "0");
-    guard.release().await.expect("it answers");
+    guard.release().await.expect("it responds");
     let (message, kind) = connect_error(&format!("{}99", server.url())).await;
     assert!(
         message.contains("99") && message.contains("does not have the selected database"),
@@ -168,7 +168,7 @@ async fn settings_of_builder_apply() {
     let there = "redis.call('SELECT', 3) return redis.call('EXISTS', KEYS[1])";
     assert_eq!(server.cli(&["EVAL", there, "1", "room:42"]), "1");
     assert!(server.cli(&["CLIENT", "LIST"]).contains(" name=the-app "));
-    guard.release().await.expect("it answers");
+    guard.release().await.expect("it responds");
     for builder in [
         LockManager::builder().connect_timeout(Duration::ZERO),
         LockManager::builder().keepalive(Duration::ZERO),
@@ -214,7 +214,7 @@ async fn server_without_evalsha_serves_locks() {
     let locks = LockManager::connect(&server.url()).await.expect("the server runs");
     cycle(&locks).await.expect("scripts are sent in full");
     assert!(server.calls("eval") >= 5);
-    assert_eq!(locks.try_acquire(key(), &ONCE).await.expect("it answers").map(drop), Some(()));
+    assert_eq!(locks.try_acquire(key(), &ONCE).await.expect("it responds").map(drop), Some(()));
 }
 
 /// The server's error quotes the unknown command, which includes the script's text.
@@ -384,6 +384,6 @@ async fn each_keepalive_in_range_connects() {
     for milliseconds in [1000, 1999, 3_600_000] {
         let builder = LockManager::builder().keepalive(Duration::from_millis(milliseconds));
         let locks = builder.connect(&server.url()).await.expect("the server runs");
-        locks.ping().await.expect("it answers");
+        locks.ping().await.expect("it responds");
     }
 }

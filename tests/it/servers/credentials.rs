@@ -48,7 +48,7 @@ async fn rotating_password_costs_no_lock() {
     };
     guarded(async {
         while !rotating.is_finished() {
-            let guard = locks.acquire("room", &PATIENT).await.expect("it is asked for again");
+            let guard = locks.acquire("room", &PATIENT).await.expect("they are requested again");
             release(guard).await;
         }
     })

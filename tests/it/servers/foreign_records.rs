@@ -42,7 +42,7 @@ async fn other_type_under_name_of_lock_is_left_alone() {
         assert_foreign(&server, &locks, "room", command[0]).await;
         server.cli(&["DEL", "room"]);
     }
-    locks.acquire("room", &ONCE).await.expect("it is gone").release().await.expect("it answers");
+    locks.acquire("room", &ONCE).await.expect("it is gone").release().await.expect("it responds");
 }
 
 #[tokio::test]
@@ -53,7 +53,7 @@ async fn other_type_under_name_of_fence_is_left_alone() {
         assert_foreign(&server, &locks, FENCE, command[0]).await;
         server.cli(&["DEL", FENCE]);
     }
-    locks.acquire("room", &ONCE).await.expect("it is gone").release().await.expect("it answers");
+    locks.acquire("room", &ONCE).await.expect("it is gone").release().await.expect("it responds");
 }
 
 /// Values that are not a valid fence, and a fence that cannot be incremented.
@@ -78,7 +78,7 @@ async fn fencing_tokens_keep_every_digit() {
         let seconds: i64 = server.cli(&["TIME"]).lines().next().expect("two").parse().expect("one");
         assert!(guard.token().as_i64() / 1_000_000 <= seconds, "it is ahead of the clock");
         assert_eq!(server.cli(&["GET", FENCE]), guard.token().to_string());
-        guard.release().await.expect("it answers");
+        guard.release().await.expect("it responds");
     }
     // These fences are far ahead of any clock, so tokens rise from them one by one, up to the precision of a double.
     for fence in [8_888_888_888_888_888, 9_007_199_254_739_999, (1 << 53) - 3, (1 << 53) - 2_i64] {
@@ -86,7 +86,7 @@ async fn fencing_tokens_keep_every_digit() {
         let guard = locks.acquire("room", &ONCE).await.expect("it is free");
         assert_eq!(guard.token().as_i64(), fence + 1);
         assert_eq!(server.cli(&["GET", FENCE]), (fence + 1).to_string());
-        guard.release().await.expect("it answers");
+        guard.release().await.expect("it responds");
     }
 }
 

@@ -212,16 +212,16 @@ async fn holder_of_another_version_is_foreign() {
     let (server, locks) = start().await;
     let first = locks.acquire("room:42", &ONCE).await.expect("it is free");
     let last = first.token().as_i64() + 100;
-    first.release().await.expect("the server answers");
+    first.release().await.expect("the server responds");
     server.cli(&["SET", "room:42", "cl1:host.1.00ab:77", "PX", "3600000"]);
     server.cli(&["SET", FENCE, &last.to_string(), "PX", "3600000"]);
     let monitor = Monitor::of(&server);
     let waiter = tokio::spawn(async move { locks.acquire("room:42", &PATIENT).await });
-    wait_until("it has asked again", || monitor.calls(&server).len() > 2);
+    wait_until("it has retried", || monitor.calls(&server).len() > 2);
     assert_eq!(server.cli(&["GET", "room:42"]), "cl1:host.1.00ab:77", "it is not marked");
     assert_eq!(server.cli(&["EXISTS", "room:{room:42}:waiting"]), "0");
     server.cli(&["EVAL", REDLOCK_RELEASE, "1", "room:42", "cl1:host.1.00ab:77"]);
     let guard = waiter.await.expect("no panic").expect("it is free");
     assert!(guard.token().as_i64() > last);
-    guard.release().await.expect("the server answers");
+    guard.release().await.expect("the server responds");
 }

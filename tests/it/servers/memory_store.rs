@@ -19,7 +19,7 @@ async fn store_that_fails_costs_callers_their_timeouts() {
     let [here, there] = managers(&store);
     let held = here.acquire("held", &PATIENT).await.expect("free");
     store.fail();
-    let error = guarded(there.acquire("job", &SOON)).await.expect_err("nothing answers");
+    let error = guarded(there.acquire("job", &SOON)).await.expect_err("nothing responds");
     assert!(error.is_retryable() && !error.is_contended(), "{error}");
     let waits = tokio::spawn(async move { there.acquire("held", &PATIENT).await });
     assert!(held.release().await.is_err());

@@ -124,9 +124,9 @@ async fn lock_counts_once_replicas_have_it() {
     let extended = held.extend(Duration::from_secs(1)).await;
     assert!(extended.is_err_and(|error| error.is_retryable()), "one has it at most");
     wait_until("the lock is given back", || redis.primary().cli(&["EXISTS", "hall"]) == "0");
-    release(one.acquire("hall", &LONG).await.expect("one replica answers")).await;
+    release(one.acquire("hall", &LONG).await.expect("one replica responds")).await;
     replica.cont();
-    release(both.acquire("hall", &LONG).await.expect("both answer again")).await;
+    release(both.acquire("hall", &LONG).await.expect("both respond again")).await;
 }
 
 /// The runtime of a caller may be blocked while its lock is being confirmed: other locks are renewed all the same.

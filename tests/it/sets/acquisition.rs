@@ -220,7 +220,7 @@ async fn set_that_is_granted_during_shutdown_is_given_back() {
         wait_until_idle(&locks);
     };
     // The driver completes the request, since the caller is not polled. Only the call itself remains.
-    wait_until("the driver has the answer", || locks.in_hand().tasks == 1);
+    wait_until("the driver has the reply", || locks.in_hand().tasks == 1);
     let mut shutdown = pin!(locks.shutdown());
     assert!(poll_once(shutdown.as_mut()).await.is_none());
     let error = set.await.expect_err("the manager has ended");
@@ -292,7 +292,7 @@ async fn tuples_name_the_same_locks_as_a_template() {
 async fn body_of_set_is_not_polled_after_end() {
     const LEASE: LockOptions = PATIENT.expire(Duration::from_secs(2)).renew(false);
     let locks = Fleet::memory().manager().await;
-    assert!(locks.scope(outlive(LEASE)).await.expect_err("the leases are over").is_lost());
+    assert!(locks.scope(outlive(LEASE)).await.expect_err("the leases have expired").is_lost());
 }
 
 #[cache_lock(prefix = "account", keys = [1, 2], options = options)]

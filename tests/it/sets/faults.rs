@@ -68,7 +68,7 @@ async fn blocked_runtime_of_set_stops_no_other_caller() {
             })
         }
     });
-    was_requested.recv().expect("it asks");
+    was_requested.recv().expect("it sends a request");
     let other = tokio::time::timeout(LONG / 2, locks.acquire(account(2), &PATIENT)).await;
     release(other.expect("it does not hang").expect("it gets its turn")).await;
     end.send(()).expect("it waits");

@@ -37,7 +37,7 @@ async fn lock_goes_to_process_with_its_ticket(fleet: Fleet) {
     }
     let ticket: LockTicket = text.parse().expect("it is a ticket");
     assert_eq!(ticket.key().as_str(), "job");
-    let guard = there.adopt(&ticket, &PATIENT).await.expect("it is not over");
+    let guard = there.adopt(&ticket, &PATIENT).await.expect("it is valid");
     assert!(guard.token() > first);
     assert!(here.try_acquire("job", &PATIENT).await.expect("no failure").is_none());
     let holder = there.holder("job").await.expect("no failure").expect("it is held");
@@ -52,15 +52,15 @@ async fn ticket_is_adopted_once(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let guard = here.acquire("job", &PATIENT).await.expect("free");
     let ticket = guard.into_ticket().await.expect("it is held");
-    let guard = there.adopt(&ticket, &PATIENT).await.expect("it is not over");
+    let guard = there.adopt(&ticket, &PATIENT).await.expect("it is valid");
     for locks in [&here, &there] {
-        let again = locks.adopt(&ticket, &PATIENT).await.expect_err("it is over");
+        let again = locks.adopt(&ticket, &PATIENT).await.expect_err("it has ended");
         assert_eq!(loss(&again), Some(LostReason::TicketOver));
     }
     assert!(!guard.is_lost());
     release(guard).await;
     let next = here.acquire("job", &PATIENT).await.expect("free");
-    let again = there.adopt(&ticket, &PATIENT).await.expect_err("it is over");
+    let again = there.adopt(&ticket, &PATIENT).await.expect_err("it has ended");
     assert_eq!(loss(&again), Some(LostReason::TicketOver));
     assert!(!next.is_lost());
     release(next).await;
@@ -73,7 +73,7 @@ async fn ticket_expires_with_its_lease(fleet: Fleet) {
     release(locks.acquire("job", &PATIENT).await.expect("free in the end")).await;
     // On a busy machine the lease may have expired already.
     if let Ok(ticket) = ticket {
-        let late = locks.adopt(&ticket, &PATIENT).await.expect_err("it is over");
+        let late = locks.adopt(&ticket, &PATIENT).await.expect_err("it has ended");
         assert_eq!(loss(&late), Some(LostReason::TicketOver));
     }
 }
@@ -104,7 +104,7 @@ async fn waiters_follow_adopter(fleet: Fleet) {
     });
     wait_until("both wait", || here.in_hand().keys + there.in_hand().keys == 2);
     let ticket = guard.into_ticket().await.expect("it is held");
-    let guard = there.adopt(&ticket, &PATIENT).await.expect("it is not over");
+    let guard = there.adopt(&ticket, &PATIENT).await.expect("it is valid");
     tokio::time::sleep(Duration::from_millis(20)).await;
     let adopted = guard.token();
     assert!(!guard.is_lost() && waiters.iter().all(|waiter| !waiter.is_finished()));
@@ -119,7 +119,7 @@ async fn adopted_lock_is_renewed_and_lost_as_others(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let guard = here.acquire("job", &PATIENT).await.expect("free");
     let ticket = guard.into_ticket().await.expect("it is held");
-    let guard = there.adopt(&ticket, &PATIENT.expire(EXPIRE)).await.expect("it is not over");
+    let guard = there.adopt(&ticket, &PATIENT.expire(EXPIRE)).await.expect("it is valid");
     tokio::time::sleep(EXPIRE * 2).await;
     assert!(!guard.is_lost());
     assert!(here.try_acquire("job", &PATIENT).await.expect("no failure").is_none());
@@ -136,7 +136,7 @@ async fn dropped_adoption_leaves_no_lock(fleet: Fleet) {
         // In memory the adoption completes in the first poll.
         drop(poll_once(adoption).await);
     }
-    wait_until("what was asked for is given back", || there.in_hand().tasks == 0);
+    wait_until("the requested lock is released", || there.in_hand().tasks == 0);
     // If the request was never sent, the ticket is still valid.
     if let Ok(guard) = there.adopt(&ticket, &PATIENT).await {
         release(guard).await;
@@ -148,7 +148,7 @@ async fn shutdown_releases_adopted_lock(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let guard = here.acquire("job", &PATIENT).await.expect("free");
     let ticket = guard.into_ticket().await.expect("it is held");
-    let guard = there.adopt(&ticket, &PATIENT).await.expect("it is not over");
+    let guard = there.adopt(&ticket, &PATIENT).await.expect("it is valid");
     there.shutdown().await;
     assert!(guard.is_lost());
     assert_eq!(fleet.records(), 0);
@@ -164,7 +164,7 @@ async fn adopted_lock_goes_on_with_another_ticket(fleet: Fleet) {
         for other in &managers {
             assert!(other.try_acquire("job", &PATIENT).await.expect("no failure").is_none());
         }
-        guard = locks.adopt(&ticket, &PATIENT).await.expect("it is not over");
+        guard = locks.adopt(&ticket, &PATIENT).await.expect("it is valid");
         assert!(guard.token() > before);
     }
     release(guard).await;
@@ -177,10 +177,10 @@ async fn lock_of_ignored_ticket_is_free_in_the_end(fleet: Fleet) {
     let guard = locks.acquire("job", &PATIENT).await.expect("free");
     let ticket = guard.into_ticket().await.expect("it is held");
     let brief = PATIENT.expire(Duration::from_secs(1));
-    let guard = locks.adopt(&ticket, &brief).await.expect("it is not over");
+    let guard = locks.adopt(&ticket, &brief).await.expect("it is valid");
     let ticket = guard.into_ticket().await.expect("it is held");
     release(locks.acquire("job", &PATIENT).await.expect("free in the end")).await;
-    let late = locks.adopt(&ticket, &PATIENT).await.expect_err("it is over");
+    let late = locks.adopt(&ticket, &PATIENT).await.expect_err("it has ended");
     assert_eq!(loss(&late), Some(LostReason::TicketOver));
     assert_eq!(locks.in_hand().keys, 0);
 }
@@ -231,7 +231,7 @@ async fn lock_with_other_plans_goes_on_with_its_ticket(fleet: Fleet) {
             let guard = here.acquire("job", &options).await.expect("free");
             let ticket = guard.into_ticket().await.expect("it is held");
             assert!(here.try_acquire("job", &options).await.expect("no failure").is_none());
-            release(there.adopt(&ticket, &options).await.expect("it is not over")).await;
+            release(there.adopt(&ticket, &options).await.expect("it is valid")).await;
             assert_eq!(fleet.records(), 0);
         }
     }
@@ -243,7 +243,7 @@ async fn refused_options_leave_ticket_good(fleet: Fleet) {
     let ticket = guard.into_ticket().await.expect("it is held");
     let error = locks.adopt(&ticket, &PATIENT.expire(Duration::ZERO)).await.expect_err("too short");
     assert!(matches!(error, LockError::InvalidOption { .. }), "{error}");
-    release(locks.adopt(&ticket, &PATIENT).await.expect("it is not over")).await;
+    release(locks.adopt(&ticket, &PATIENT).await.expect("it is valid")).await;
 }
 
 /// The adopter's release grants the lock to the waiter, which has sent no request meanwhile.
@@ -262,7 +262,7 @@ async fn listed_waiter_is_granted_lock_by_adopter() {
         });
         wait_until("it is on the list", || server.cli(&["ZCARD", "job:{job}:waiting"]) == "1");
         let ticket = guard.into_ticket().await.expect("it is held");
-        let guard = there.adopt(&ticket, &PATIENT).await.expect("it is not over");
+        let guard = there.adopt(&ticket, &PATIENT).await.expect("it is valid");
         guard.release().await.expect("no failure");
         granted += usize::from(server.cli(&["EXISTS", "job"]) == "1");
         release(waiter.await.expect("no panic")).await;
@@ -300,7 +300,7 @@ async fn ticket_fits_no_other_lock_of_its_set() {
                 tickets[0].to_string().replace(" one", " two").parse().expect("it has the form");
             assert!(locks.adopt(&forged, &PATIENT).await.expect_err("it is forged").is_lost());
             for ticket in &tickets {
-                release(locks.adopt(ticket, &PATIENT).await.expect("it is not over")).await;
+                release(locks.adopt(ticket, &PATIENT).await.expect("it is valid")).await;
             }
             if locks.stats().reused == reused + 2 {
                 return;

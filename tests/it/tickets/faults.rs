@@ -27,7 +27,7 @@ async fn ticket_is_invalid_when_its_record_is_gone() {
         } else {
             server.restart(Data::Lose);
         }
-        let invalid = there.adopt(&ticket, &PATIENT).await.expect_err("it is over");
+        let invalid = there.adopt(&ticket, &PATIENT).await.expect_err("it has ended");
         assert_eq!(loss(&invalid), Some(LostReason::TicketOver), "{invalid}");
         release(there.acquire("job", &PATIENT).await.expect("free")).await;
     }
@@ -45,10 +45,10 @@ async fn refused_adoption_leaves_ticket_good() {
     assert!(matches!(error, LockError::Backend { .. }), "{error}");
     server.cli(&["CONFIG", "SET", "maxmemory", "0"]);
     server.cli(&["SCRIPT", "FLUSH"]);
-    let guard = locks.adopt(&ticket, &PATIENT).await.expect("it is not over");
+    let guard = locks.adopt(&ticket, &PATIENT).await.expect("it is valid");
     server.cli(&["SCRIPT", "FLUSH"]);
     let ticket = guard.into_ticket().await.expect("it is held");
-    release(locks.adopt(&ticket, &PATIENT).await.expect("it is not over")).await;
+    release(locks.adopt(&ticket, &PATIENT).await.expect("it is valid")).await;
     assert_eq!(server.cli(&["EXISTS", "job"]), "0");
 }
 
@@ -75,7 +75,7 @@ async fn adoption_that_too_few_replicas_have_is_taken_back() {
     let error = strict.adopt(&ticket, &PATIENT).await.expect_err("there is no replica");
     assert!(matches!(error, LockError::Backend { .. }), "{error}");
     wait_until("it is taken back", || fleet.records() == 0);
-    let invalid = locks.adopt(&ticket, &PATIENT).await.expect_err("it is over");
+    let invalid = locks.adopt(&ticket, &PATIENT).await.expect_err("it has ended");
     assert_eq!(loss(&invalid), Some(LostReason::TicketOver), "{invalid}");
     wait_until_idle(&strict);
 }
@@ -94,7 +94,7 @@ async fn adoption_that_is_read_too_late_grants_nothing() {
             continue; // On a busy machine the answer may be there before the poll has ended.
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
-        let error = adoption.await.expect_err("its lease is over");
+        let error = adoption.await.expect_err("its lease has expired");
         assert!(error.is_lost() || error.is_retryable(), "{error}");
         // If the request was never sent, the ticket is still valid.
         drop(locks.adopt(&ticket, &PATIENT).await);
@@ -115,7 +115,7 @@ async fn ticket_of_other_store_is_invalid() {
             for is_taken in [false, true] {
                 let taken =
                     if is_taken { locks.try_acquire("job", &PATIENT).await } else { Ok(None) };
-                let invalid = locks.adopt(&ticket, &PATIENT).await.expect_err("it is over");
+                let invalid = locks.adopt(&ticket, &PATIENT).await.expect_err("it has ended");
                 assert_eq!(loss(&invalid), Some(LostReason::TicketOver), "{invalid}");
                 if let Some(guard) = taken.expect("no failure") {
                     assert!(!guard.is_lost());

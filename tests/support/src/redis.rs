@@ -265,7 +265,7 @@ impl RedisServer {
     #[track_caller]
     pub fn command(&self, command: &[&str]) -> Result<Reply, String> {
         self.try_command(command)
-            .unwrap_or_else(|error| panic!("{command:?} got no answer: {error}"))
+            .unwrap_or_else(|error| panic!("{command:?} got no reply: {error}"))
     }
 
     /// As [`command`](Self::command), for a server that may be down or close connections, as it does when it becomes a replica.
@@ -337,7 +337,7 @@ impl RedisServer {
     /// Waits until our server process responds. Returns its log as the error if it exits instead.
     fn wait_until_ready(&self) -> Result<(), String> {
         let mut ended = false;
-        wait_until("redis-server answers", || {
+        wait_until("redis-server responds", || {
             let running = self.process().as_mut().and_then(|process| {
                 let id = process.id();
                 process.is_running().then_some(id)

@@ -25,9 +25,9 @@ fn it_replies_with_a_wire_version_of_current_drivers() {
     stream.set_read_timeout(Some(Duration::from_secs(30))).expect("a socket");
     stream.write_all(&is_master()).expect("it reads");
     let mut length = [0; 4];
-    stream.read_exact(&mut length).expect("it answers");
+    stream.read_exact(&mut length).expect("it responds");
     let mut reply = vec![0; u32::from_le_bytes(length) as usize - 4];
-    stream.read_exact(&mut reply).expect("it answers in full");
+    stream.read_exact(&mut reply).expect("it responds in full");
 
     let name = b"maxWireVersion\0";
     let at =

@@ -17,6 +17,6 @@ pub(crate) fn assert_stale<T>(written: Result<T, FenceError>, older: &LockGuard)
             assert_eq!((&key, token), (older.key(), older.token()));
         }
         Err(error) => panic!("{error}"),
-        Ok(_) => panic!("a stale holder has written, or was told that there is no document"),
+        Ok(_) => panic!("a stale holder has written, or found no document"),
     }
 }

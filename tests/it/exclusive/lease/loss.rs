@@ -76,7 +76,7 @@ async fn body_that_is_ready_has_won(fleet: Fleet) {
         lock.is_lost()
     };
     let lost = locks.run("job", &BEGINS, body).await.expect("it is ready in its first poll");
-    assert!(lost, "the lease was over at the end of that poll");
+    assert!(lost, "the lease had expired at the end of that poll");
 }
 
 async fn body_is_not_polled_after_end(fleet: Fleet) {

@@ -166,7 +166,7 @@ async fn first_mismatch_is_final() {
         assert_eq!(guard.lost().await, LostReason::Gone);
         drop(guard);
         sleep(Duration::from_millis(100)).await;
-        assert_eq!(server.calls("evalsha"), 0, "nothing is asked for what is lost");
+        assert_eq!(server.calls("evalsha"), 0, "a lost lease sends no requests");
     })
     .await;
 }

@@ -26,7 +26,7 @@ async fn reply_latency_is_subtracted_from_lease() {
         let requested_at = Instant::now();
         let guard = locks.acquire("job", &PATIENT.expire(EXPIRE).renew(false)).await;
         let guard = guard.expect("free");
-        assert!(Instant::now() >= requested_at + DELAY, "the proxy has delayed the answer");
+        assert!(Instant::now() >= requested_at + DELAY, "the proxy has delayed the reply");
         assert!(guard.remaining() <= EXPIRE - DELAY, "{:?}", guard.remaining());
 
         guard.extend(2 * EXPIRE).await.expect("held");
@@ -43,7 +43,7 @@ async fn replies_slower_than_lease_grant_nothing() {
         let options = PATIENT.expire(Duration::from_millis(300)).timeout(2 * DELAY);
         drop(locks.acquire("other", &PATIENT).await.expect("free"));
         proxy.set(Direction::Replies, Fault::Delay(DELAY));
-        let error = locks.acquire("job", &options).await.expect_err("no answer is of use");
+        let error = locks.acquire("job", &options).await.expect_err("no reply is of use");
         let LockError::Backend { source, .. } = &error else { panic!("{error}") };
         assert_eq!(source.kind(), BackendErrorKind::Timeout);
         proxy.pass();
@@ -69,7 +69,7 @@ async fn reply_that_is_read_too_late_grants_nothing() {
             wait_until("it is granted", || server.calls("set") > 0);
             std::thread::sleep(expire * 9 / 8);
         });
-        let error = acquired.expect_err("its lease is over");
+        let error = acquired.expect_err("its lease has expired");
         let LockError::Backend { source, .. } = &error else { panic!("{error}") };
         assert_eq!(source.kind(), BackendErrorKind::Stalled);
         wait_until("all is given back", || locks.in_hand().tasks == 0 && records(&server) == 0);

@@ -374,7 +374,7 @@ async fn free_lock_beside_waiting_list_reserves_one_fencing_token() {
     let before = server.calls("time");
     let guard = taken(&locks).await;
     assert_eq!(server.calls("time") - before, 1);
-    assert!(server.cli(&["GET", "room"]).ends_with('+'), "the record tells of the list");
+    assert!(server.cli(&["GET", "room"]).ends_with('+'), "the record is marked");
     release(guard).await;
 }
 

@@ -116,7 +116,7 @@ async fn waiter_cancelled_at_any_poll_of_hand_over_leaves_nothing(fleet: Fleet) 
             drop(waiting);
             let done = !matches!(acquired, Ok(None));
             drop(acquired);
-            let released = releasing.await.expect("no panic").expect("the store answers");
+            let released = releasing.await.expect("no panic").expect("the store responds");
             assert_eq!(released, ReleaseOutcome::Released);
             drop(guarded(behind).await.expect("no panic").expect("it gets its turn"));
             assert_clean(&fleet, &locks);

@@ -100,11 +100,11 @@ async fn caller_that_comes_again_at_once_leaves_turns_to_others() {
             loop {
                 let guard = locks.acquire("room", &LONG).await.expect("it gets its turn");
                 if lead(&holders.lock().expect("no panic")).abs() == LEAD {
-                    return guard.release().await.expect("the server answers");
+                    return guard.release().await.expect("the server responds");
                 }
                 holders.lock().expect("no panic").push(id);
                 tokio::time::sleep(SECOND * 3 / 10).await;
-                guard.release().await.expect("the server answers");
+                guard.release().await.expect("the server responds");
             }
         }));
     }

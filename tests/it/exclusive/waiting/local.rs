@@ -28,7 +28,7 @@ fn line(locks: &LockManager, callers: usize, sections: &Sections) -> Vec<JoinHan
             tokio::spawn(async move {
                 let guard = waiting.await.expect("it gets its turn");
                 note(&sections, number, &guard);
-                guard.release().await.expect("the store answers");
+                guard.release().await.expect("the store responds");
             })
         })
         .collect()
@@ -117,7 +117,7 @@ async fn lone_caller_reserves_one_fencing_token() {
         assert_eq!(guard.token().as_i64(), fence);
         assert!(last < fence && fence <= time);
         last = fence;
-        guard.release().await.expect("the server answers");
+        guard.release().await.expect("the server responds");
     }
 }
 
@@ -133,7 +133,7 @@ async fn fencing_tokens_rise_between_managers() {
                 for _ in 0..20 {
                     let guard = locks.acquire("room", &LONG).await.expect("it gets its turn");
                     note(&sections, number, &guard);
-                    guard.release().await.expect("the server answers");
+                    guard.release().await.expect("the server responds");
                 }
             }));
         }

@@ -94,7 +94,7 @@ async fn each_waits_for_its_own_timeout(fleet: Fleet) {
 
 async fn one_section(locks: LockManager, options: LockOptions) {
     let guard = locks.acquire("room", &options).await.expect("it gets its turn");
-    guard.release().await.expect("the store answers");
+    guard.release().await.expect("the store responds");
 }
 
 /// The waiter's last request, at its deadline, does not join the waiting list.

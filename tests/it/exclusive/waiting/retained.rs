@@ -97,7 +97,7 @@ async fn demanded_lock_is_claimed_with_its_own_lease_and_fencing_token() {
         assert!(guard.remaining().as_millis() as i64 <= left && left <= 600_000, "{left}");
         let token = server.cli(&["GET", "room"]);
         let scripts = monitor.calls(&server).iter().filter(|call| call.owner == token).count();
-        guard.release().await.expect("the server answers");
+        guard.release().await.expect("the server responds");
         // The request that demands the lock, and the claim.
         scripts == 2 && here.stats().demanded > demanded
     };
@@ -132,7 +132,7 @@ async fn each_lock_of_a_retained_set_is_released_on_demand() {
         let demanded = here.stats().demanded;
         let set = here.acquire_all(["hall", "room"], &RETAINED).await.expect("they are free");
         assert_eq!(server.cli(&["GET", "hall"]), server.cli(&["GET", "room"]));
-        set.release().await.expect("the server answers");
+        set.release().await.expect("the server responds");
         for key in ["hall", "room"] {
             release(there.acquire(key, &DEMANDING).await.expect("it gets its turn")).await;
         }
@@ -199,7 +199,7 @@ async fn caller_that_does_not_wait_gets_the_idle_lock_of_a_distant_holder() {
 
     far.set(Direction::Requests, Fault::Delay(TRIP * 17 / 8));
     near.set(Direction::Replies, Fault::Delay(TRIP));
-    let tried = guarded(locks.try_acquire("room", &LONG)).await.expect("the server answers");
+    let tried = guarded(locks.try_acquire("room", &LONG)).await.expect("the server responds");
     near.pass();
     release(tried.expect("no section needs the lock")).await;
 }
@@ -210,7 +210,7 @@ async fn caller_that_does_not_wait_is_refused_while_a_section_runs() {
     let (here, there) = (manager(&server).await, manager(&server).await);
     guarded(retain(&here)).await;
     let guard = here.acquire("room", &RETAINED).await.expect("it is free");
-    assert!(there.try_acquire("room", &LONG).await.expect("the server answers").is_none());
+    assert!(there.try_acquire("room", &LONG).await.expect("the server responds").is_none());
     release(guard).await;
 }
 
@@ -222,13 +222,13 @@ async fn retained_lease_that_is_taken_away_is_not_reused() {
         loop {
             retain(&here).await;
             let before = here.stats();
-            there.force_release("room").await.expect("the server answers");
+            there.force_release("room").await.expect("the server responds");
             // Without the demand the lease would be retained for a second more.
             wait_until("the retention ends", || {
                 here.stats().demanded > before.demanded || here.in_hand().keys == 0
             });
             let guard = there.acquire("room", &LONG).await.expect("it is free");
-            assert!(here.try_acquire("room", &LONG).await.expect("it answers").is_none());
+            assert!(here.try_acquire("room", &LONG).await.expect("it responds").is_none());
             assert_eq!(here.stats().reused, before.reused);
             release(guard).await;
             // On a busy machine the retention may end before the demand.

@@ -38,7 +38,7 @@ async fn taken(locks: &LockManager) -> LockGuard {
 }
 
 async fn release(guard: LockGuard) {
-    guard.release().await.expect("the store answers");
+    guard.release().await.expect("the store responds");
 }
 
 /// A caller that was left unpolled gets the lock when it is polled again.
@@ -66,7 +66,7 @@ async fn waiter_polled_after_its_timeout_is_stalled(fleet: Fleet) {
     release(guard).await;
     release(taken(&locks).await).await;
     tokio::time::sleep(SECOND * 5 / 2).await;
-    let error = unpolled.await.expect_err("its time is over");
+    let error = unpolled.await.expect_err("its time has expired");
     let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
     assert_eq!(source.kind(), BackendErrorKind::Stalled, "{error}");
     wait_until_idle(&locks);
@@ -130,7 +130,7 @@ async fn unpolled_release_stops_no_other_caller(fleet: Fleet) {
     poll_once(&mut unpolled);
     release(taken(&other).await).await;
     release(taken(&locks).await).await;
-    releasing.await.expect("the server answers");
+    releasing.await.expect("the server responds");
     comes_back(unpolled, &locks).await;
 }
 

@@ -70,7 +70,7 @@ fn release_on_blocked_runtime_reaches_waiter(fleet: Fleet) {
             pollster_thread(|| pollster::block_on(there.acquire("job", &PATIENT)).map(drop));
         acquired.expect("it gets its turn");
         if polled.is_pending() {
-            releasing.await.expect("the server answers");
+            releasing.await.expect("the server responds");
         }
     });
 }

@@ -80,9 +80,9 @@ fn resting_runtime_blocks_no_other(fleet: Fleet) {
         resting.block_on(locks.run("resting", &once, body)).expect("it is free");
     }
     let guard = resting.block_on(locks.acquire("resting", &once)).expect("free");
-    other.block_on(locks.run("other", &once, body)).expect("the server answers");
-    pollster::block_on(locks.run("outside", &once, body)).expect("the server answers");
-    assert_eq!(pollster::block_on(guard.release()).expect("it answers"), ReleaseOutcome::Released);
+    other.block_on(locks.run("other", &once, body)).expect("the server responds");
+    pollster::block_on(locks.run("outside", &once, body)).expect("the server responds");
+    assert_eq!(pollster::block_on(guard.release()).expect("it responds"), ReleaseOutcome::Released);
     resting.block_on(locks.run("resting", &once, body)).expect("it goes on where it was");
 }
 

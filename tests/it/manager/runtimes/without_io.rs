@@ -13,7 +13,7 @@ fn locks_are_taken_extended_and_released() {
     for _ in 0..2 {
         let runtime = Builder::new_current_thread().build().expect("a runtime");
         runtime.block_on(async {
-            locks.ping().await.expect("the server answers");
+            locks.ping().await.expect("the server responds");
             for number in 0..3 {
                 let key = LockKey::new("room").part(number);
                 let guard = locks.acquire(key, &LockOptions::new()).await.expect("it is free");
@@ -21,7 +21,7 @@ fn locks_are_taken_extended_and_released() {
                 assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::Released));
             }
             let value = locks.try_acquire("room", &LockOptions::new()).await;
-            drop(value.expect("the server answers").expect("it is free"));
+            drop(value.expect("the server responds").expect("it is free"));
         });
         let connections = |locks: &LockManager| locks.in_hand().connections;
         assert_eq!(connections(&locks), 1, "that of the thread");

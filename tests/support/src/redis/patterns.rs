@@ -21,7 +21,7 @@ impl PatternSubscriber {
         stream.write_all(b"PSUBSCRIBE *\r\n").expect("it reads");
         let mut reader = BufReader::new(stream.try_clone().expect("a socket"));
         let mut line = String::new();
-        reader.read_line(&mut line).expect("it answers");
+        reader.read_line(&mut line).expect("it responds");
         assert_eq!(line, "*3\r\n");
         std::thread::spawn(move || std::io::copy(&mut reader, &mut std::io::sink()));
         Self { stream }
