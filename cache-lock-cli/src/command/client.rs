@@ -8,11 +8,11 @@ use redis::{Cmd, FromRedisValue, Value};
 use crate::{error::Error, server::Server};
 
 /// A script may read the records of hundreds of locks, on a server that has other work.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connects to the server of the command line.
 pub(super) async fn connect(server: &Server) -> Result<LockManager, Error> {
-    let locks = server.builder()?.attempt_timeout(ANSWER_WITHIN);
+    let locks = server.builder()?.attempt_timeout(RESPONSE_TIMEOUT);
     Ok(locks.connect(server.url()?).await?)
 }
 

@@ -70,17 +70,17 @@ async fn release(server: &Server, options: &Options) -> Result<ExitCode, Error> 
         return Ok(unchanged(server, options, "is left alone"));
     }
     // Another lease may have begun while the operator thought about it.
-    let Some(number) = locks.force_release_of(&key, &lease.token).await? else {
+    let Some(fencing_token) = locks.force_release_of(&key, &lease.token).await? else {
         return Ok(unchanged(server, options, "has changed hands, and is left alone"));
     };
-    let number = number.as_i64();
+    let fencing_token = fencing_token.as_i64();
     print(&if server.json {
         let holder = lease.holder.as_ref();
-        json(&Outcome { key: &options.key, released: true, holder, fence: Some(number) })
+        json(&Outcome { key: &options.key, released: true, holder, fence: Some(fencing_token) })
     } else {
         format!(
             "{name} was taken away from {}, which keeps running until its next renewal.\nTo reject \
-             its writes, raise the fence of the protected resource to {number}.\n",
+             its writes, raise the fence of the protected resource to {fencing_token}.\n",
             lease.held_by()
         )
     });
