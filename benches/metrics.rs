@@ -1,7 +1,7 @@
-//! What metrics cost a lock that no other caller wants: `cargo bench --features metrics --bench metrics`.
+//! Measures the cost of metrics for an uncontended lock: `cargo bench --features metrics --bench metrics`.
 //!
-//! Two managers take turns, one with a recorder and one without, so that both meet the same moods of the machine.
-//! Without the feature both do the same, and the difference is the error of the measurement.
+//! Two managers take turns, one with a recorder and one without, so that noise affects both equally. Without the
+//! feature both do the same work, and their difference is the measurement error.
 
 use std::time::{Duration, Instant};
 
@@ -34,7 +34,7 @@ fn compare(runtime: &Runtime, store: &str, cycles: u32, manager: impl Fn() -> Lo
     let managers = [ready(), with_local_recorder(&recorder, ready)];
     let mut times = [Vec::new(), Vec::new()];
     for round in 0..2 * ROUNDS {
-        // Neither is always the first.
+        // Alternate which manager goes first.
         let which = (round + round / 2) % 2;
         times[which].push(cycle(runtime, &managers[which], cycles));
         recorder.handle().run_upkeep();
@@ -44,7 +44,7 @@ fn compare(runtime: &Runtime, store: &str, cycles: u32, manager: impl Fn() -> Lo
     println!("{store}: {without:?} without a recorder, {with:?} with one: {share:+.1} %");
 }
 
-/// The mean time of some acquisitions and their releases.
+/// Returns the mean time of an acquisition and its release.
 fn cycle(runtime: &Runtime, locks: &LockManager, cycles: u32) -> Duration {
     const OPTIONS: LockOptions = LockOptions::new().timeout(Duration::from_secs(10));
     runtime.block_on(async {
@@ -57,7 +57,7 @@ fn cycle(runtime: &Runtime, locks: &LockManager, cycles: u32) -> Duration {
     })
 }
 
-/// The time that a tenth of the rounds did not need: other processes disturb the rest.
+/// Returns the 10th percentile, because other processes disturb the slower rounds.
 fn undisturbed(mut times: Vec<Duration>) -> Duration {
     times.sort_unstable();
     times[times.len() / 10]

@@ -47,7 +47,7 @@ mod tests {
     #[test]
     fn every_number_has_its_bounds() {
         Options::command().debug_assert();
-        // An exit code is any number of its type.
+        // Every value of its type is a valid exit code.
         let unbounded = test_support::unbounded_numbers(&Options::command());
         assert_eq!(unbounded, ["exec --conflict_exit_code"]);
     }

@@ -1,4 +1,4 @@
-//! The commands, one in each file, and what several of them need.
+//! The subcommands, one in each file, and their shared helpers.
 
 pub(crate) mod completions;
 pub(crate) mod doctor;

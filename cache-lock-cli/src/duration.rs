@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use cache_lock::private::parse_duration;
 
-/// The longest lease that the library grants. No other time needs to be longer.
+/// The longest lease that the library grants. No other duration needs to be longer.
 const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Reads `500ms`, `1.5s`, `5m` or `1h`; a bare number counts seconds, as with flock(1).
+/// Parses `500ms`, `1.5s`, `5m` or `1h`. A bare number means seconds, as with flock(1).
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let duration = parse_duration(text).or_else(|error| {
         let is_bare = text.chars().all(|c| c.is_ascii_digit() || c == '.');

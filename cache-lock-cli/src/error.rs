@@ -1,4 +1,4 @@
-//! Why a command fails, and the exit code that says so; and warnings, which change no exit code.
+//! Errors with their exit codes, and warnings, which do not affect the exit code.
 
 use std::{
     ffi::OsString,
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::shown::{self, Shown};
 
-/// `EX_USAGE` of sysexits.h, as flock(1) has it.
+/// `EX_USAGE` of sysexits.h, as in flock(1).
 pub(crate) const USAGE: u8 = 64;
 /// `EX_UNAVAILABLE`.
 pub(crate) const UNAVAILABLE: u8 = 69;
@@ -19,9 +19,9 @@ pub(crate) const UNAVAILABLE: u8 = 69;
 const SYSTEM: u8 = 71;
 /// `EX_TEMPFAIL`.
 pub(crate) const CONTENDED: u8 = 75;
-/// sysexits.h has no word for it. It follows that of a lock that was not acquired.
+/// sysexits.h has no code for a lost lock, so this is the code after `CONTENDED`.
 const LOST: u8 = 76;
-/// As shells have them.
+/// The codes that shells use.
 const NOT_EXECUTABLE: u8 = 126;
 const NOT_FOUND: u8 = 127;
 
@@ -96,12 +96,12 @@ impl Error {
         }
     }
 
-    /// Ends a command with this error.
+    /// Reports this error and returns its exit code.
     pub(crate) fn end(&self, json: bool) -> ExitCode {
         self.end_with(self.exit_code(), json)
     }
 
-    /// Ends a command with this error, and the exit code that the user has chosen for it.
+    /// Reports this error and returns the exit code that the user has chosen for it.
     pub(crate) fn end_with(&self, exit_code: u8, json: bool) -> ExitCode {
         let error = self.to_string();
         report(&error, json.then(|| json!({ "error": error, "exit_code": exit_code })));
@@ -109,7 +109,7 @@ impl Error {
     }
 }
 
-/// What is wrong with the lock of a command that has an exit code of its own.
+/// A problem with the lock that does not replace the command's own exit code.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Warning {
     #[error("lock `{key}` was lost: {reason}; the command keeps running without it")]
@@ -135,6 +135,6 @@ impl Warning {
 fn report(text: &str, json: Option<Value>) {
     let line =
         json.map_or_else(|| format!("cache-lock: {}\n", Shown(text)), |json| shown::json(&json));
-    // Without a reader there is nothing else to do.
+    // If standard error is closed, there is nowhere else to report.
     let _ = write!(io::stderr(), "{line}");
 }

@@ -17,7 +17,7 @@ use crate::{
 };
 
 fn main() -> ExitCode {
-    // By its name, so that users and their shells do not see it among the commands.
+    // The program name selects the watchdog, so that it does not appear among the subcommands or their completions.
     if std::env::args_os().next().is_some_and(|name| name == watchdog::NAME) {
         watchdog::run()
     } else {
@@ -25,7 +25,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// For a command line that cannot be parsed.
+/// Looks for `--json` in a command line that cannot be parsed.
 fn requests_json() -> bool {
     std::env::args_os().take_while(|argument| argument != "--").any(|argument| argument == "--json")
 }
@@ -43,7 +43,7 @@ async fn run() -> ExitCode {
             eprintln!("{text}");
             return ExitCode::from(error::USAGE);
         }
-        // Help and the version are no errors, and go to standard output.
+        // Help and the version are not errors, and go to standard output.
         Err(message) => {
             let _ = message.print();
             return ExitCode::SUCCESS;

@@ -1,4 +1,4 @@
-//! The options that all commands have.
+//! The global options.
 
 use cache_lock::{LockManager, LockManagerBuilder};
 use clap::Args;
@@ -8,7 +8,7 @@ use crate::error::Error;
 #[cfg(feature = "tls")]
 mod tls;
 
-/// What all commands have in common.
+/// The options that all subcommands share.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Server {
@@ -35,7 +35,7 @@ impl Server {
         Ok(builder)
     }
 
-    /// An empty variable is none: so a shell unsets one for a single command.
+    /// An empty variable counts as unset, since that is how a shell clears one for a single command.
     pub(crate) fn url(&self) -> Result<&str, Error> {
         self.redis.as_deref().filter(|url| !url.is_empty()).ok_or(Error::NoServer)
     }

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
-/// Escapes the characters that a terminal obeys, or that would end a column.
+/// Escapes the characters that a terminal interprets, or that would end a column.
 pub(crate) struct Shown<'a>(pub(crate) &'a str);
 
 impl fmt::Display for Shown<'_> {
@@ -14,7 +14,7 @@ impl fmt::Display for Shown<'_> {
     }
 }
 
-/// A usage error, which quotes the arguments: escaped, and without a misplaced URL's password.
+/// Escapes a usage error, which quotes the arguments, and removes the password of a misplaced URL.
 pub(crate) fn usage_error(message: &str) -> String {
     let mut message = message.trim().to_owned();
     for argument in std::env::args_os() {
@@ -30,7 +30,7 @@ pub(crate) fn usage_error(message: &str) -> String {
 
 /// One line of JSON, with the same characters escaped.
 pub(crate) fn json(value: &impl serde::Serialize) -> String {
-    // Our types have nothing that JSON lacks.
+    // Serializing these types cannot fail.
     let text = serde_json::to_string(value).unwrap_or_default();
     let escaped =
         |c: char| if is_control(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() };

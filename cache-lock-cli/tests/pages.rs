@@ -1,4 +1,4 @@
-//! What packages of the command ship beside it: completions and man pages.
+//! The completions and man pages that packages ship with the command.
 
 use std::process::Command;
 

@@ -13,7 +13,7 @@ use std::{
 
 fn main() -> ExitCode {
     let bench = Path::new(env!("CARGO_MANIFEST_DIR"));
-    // The target directory is shared, so what both workspaces need is built once.
+    // The target directory is shared, so dependencies of both workspaces are built once.
     let error = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args(["run", "--release", "--manifest-path"])
         .arg(bench.join("suite/Cargo.toml"))

@@ -1,4 +1,4 @@
-//! Commands to the server that keeps the locks.
+//! Sends Redis commands to the server that stores the locks.
 
 use std::time::Duration;
 
@@ -7,23 +7,23 @@ use redis::{Cmd, FromRedisValue, Value};
 
 use crate::{error::Error, server::Server};
 
-/// A script may read the records of hundreds of locks, on a server that has other work.
+/// Generous, because a script may read the records of hundreds of locks on a busy server.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Connects to the server of the command line.
+/// Connects to the server given on the command line.
 pub(super) async fn connect(server: &Server) -> Result<LockManager, Error> {
     let locks = server.builder()?.attempt_timeout(RESPONSE_TIMEOUT);
     Ok(locks.connect(server.url()?).await?)
 }
 
-/// What takes commands: one server, or a manager, which picks any primary of a cluster.
+/// The recipient of a command: one server, or a manager, which picks any primary of a cluster.
 pub(super) trait Target {
     async fn send(&self, command: Cmd) -> Result<Value, Error>;
 }
 
 impl Target for LockManager {
     async fn send(&self, command: Cmd) -> Result<Value, Error> {
-        // A manager that `connect` has made is on a server.
+        // A manager from `connect` always has a server.
         Ok(self.command(command).await.ok_or(Error::NoServer)??)
     }
 }
@@ -34,7 +34,7 @@ impl Target for ServerHandle {
     }
 }
 
-/// The reply to a command.
+/// Sends a command and parses its reply.
 pub(super) async fn query<T: FromRedisValue>(
     target: &impl Target,
     command: Cmd,
@@ -42,7 +42,7 @@ pub(super) async fn query<T: FromRedisValue>(
     Ok(T::from_redis_value(target.send(command).await?)?)
 }
 
-/// A command of these words.
+/// Builds a command from its name and arguments.
 pub(super) fn command(words: &[&str]) -> Cmd {
     let mut command = Cmd::new();
     for word in words {

@@ -32,7 +32,7 @@ Exit codes:
   64  an argument is wrong
   69  the server cannot be reached";
 
-/// There is a problem that counts.
+/// The exit code for an error, or for a warning with `--strict`.
 const UNSOUND: u8 = 1;
 
 /// Checks the server for problems that make locks unsafe or slow.

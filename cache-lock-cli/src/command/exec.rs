@@ -102,7 +102,7 @@ pub(crate) async fn run(server: &Server, options: Options) -> ExitCode {
         Ok(ended) => ended.exit_code(),
         Err(Error::Lock(error)) if error.is_contended() => {
             let exit_code = options.conflict_exit_code;
-            // With -n the caller asks whether the lock is free, and the exit code is the answer.
+            // With -n, a held lock is an expected result, which only the exit code reports.
             if options.nonblock {
                 return ExitCode::from(exit_code);
             }
@@ -151,7 +151,7 @@ async fn hold(
             Err(error.into())
         }
     };
-    // A lock that counts as lost is released by its drop, without a second message about the same server.
+    // A lost lock is released when its guard is dropped, which avoids a second message about the same server.
     let is_lost = guard.is_lost() || matches!(ended, Err(Error::Lost { .. }));
     if !is_lost && let Err(error) = guard.release().await {
         Warning::NotReleased(error).report(json);

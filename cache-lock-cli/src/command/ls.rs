@@ -52,7 +52,7 @@ async fn list(server: &Server, options: &Options) -> Result<ExitCode, Error> {
             Err(error) => gaps.push(Error::Node(Box::new(error))),
         }
     }
-    // A user who is limited to some keys gets a complete list of those.
+    // For a user who is limited to some keys, a list of those keys is complete.
     let is_limited = found.denied > 0 && found.why.contains("permissions to access");
     if is_limited {
         eprintln!("keys that the user may not read, and that are not listed: {}", found.denied);

@@ -21,7 +21,7 @@ pub(crate) struct Options {
 pub(crate) fn run(program: clap::Command, options: &Options) -> ExitCode {
     match page(program, options) {
         Ok(page) => {
-            // A reader that closes the pipe early has read enough.
+            // It is not an error if the reader closes the pipe early.
             let _ = io::stdout().write_all(&page);
             ExitCode::SUCCESS
         }
@@ -31,7 +31,7 @@ pub(crate) fn run(program: clap::Command, options: &Options) -> ExitCode {
 
 fn page(program: clap::Command, options: &Options) -> Result<Vec<u8>, Error> {
     let mut program = program.disable_help_subcommand(true);
-    // Gives the commands their full names, and the options of all.
+    // Gives the subcommands their full names and the global options.
     program.build();
     let command = match &options.command {
         None => &program,

@@ -1,4 +1,4 @@
-//! The locks on a server, by their records.
+//! Reads the state of locks from their records on a server.
 
 mod search;
 
@@ -17,24 +17,24 @@ use crate::{error::Error, shown::Shown};
 
 const READ: &str = include_str!("records/read.lua");
 
-/// The owner token, the remaining milliseconds, the last number, the waiting list.
+/// The owner token, the remaining milliseconds, the last fencing token, and the waiting list.
 type Reply = (Option<Vec<u8>>, i64, Option<Vec<u8>>, Option<Vec<Vec<u8>>>);
 
-/// A lock, as its records tell it.
+/// The state of a lock, as read from its records.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct LockRecords {
     pub(super) key: String,
     /// `None` if the lock is free.
     pub(super) lease: Option<Lease>,
-    /// The last fencing number. `None` if its record has expired, or the user may not read it.
+    /// The last fencing token. `None` if the fence has expired, or the user may not read it.
     pub(super) fence: Option<i64>,
-    /// The managers that wait, the next one first. `None` if the list cannot be read.
+    /// The waiting managers, in order. `None` if the list cannot be read.
     pub(super) waiters: Option<Vec<Process>>,
 }
 
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Lease {
-    /// `None` if another library has the lock. Of a shared lock, the holder whose lease ends last.
+    /// `None` if another library holds the lock. For a shared lock, this is the holder whose lease ends last.
     pub(super) holder: Option<Process>,
     /// `None` if the record has no expiry.
     pub(super) remaining_ms: Option<u64>,
@@ -48,7 +48,7 @@ pub(super) struct Lease {
     pub(super) count: usize,
     /// The holders of a shared lock.
     pub(super) shares: Vec<Share>,
-    /// What tells this lease from the next one.
+    /// Distinguishes this lease from the next one.
     #[serde(skip)]
     pub(super) token: Vec<u8>,
 }
@@ -91,7 +91,7 @@ impl Lease {
         self.holder.is_none().then_some("This key may not be a lock: cache-lock has not written it, and releasing it deletes its value.\n")
     }
 
-    /// The holder, for a sentence.
+    /// Describes the holder, for use in a sentence.
     pub(super) fn held_by(&self) -> String {
         let plural = if self.count == 1 { "" } else { "s" };
         match (self.kind, &self.holder) {
@@ -171,7 +171,7 @@ pub(super) async fn read(locks: &LockManager, key: &LockKey) -> Result<LockRecor
     let server = server.ok_or_else(|| unknown.map_or(Error::NoServer, Error::Server))?;
     let lock = read_one(server, &names).await?;
     if lock.lease.is_none() {
-        // The error if there is a record that is no string.
+        // Returns the server's error if the record is not a string.
         let _: Option<Vec<u8>> = query(server, command(&["GET", key.as_str()])).await?;
     }
     Ok(lock)
@@ -196,7 +196,7 @@ fn is_unavailable<T>(result: &Result<T, Error>) -> bool {
 async fn read_all(server: &ServerHandle, names: &[RecordNames]) -> Result<Vec<LockRecords>, Error> {
     if server.takes_batches() {
         let together = read_together(server, names).await;
-        // A proxy may show only by its refusal that it checks slots.
+        // A proxy may reveal that it checks slots only by refusing the script.
         if !is_unavailable(&together) {
             return together;
         }

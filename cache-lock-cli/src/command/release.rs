@@ -26,7 +26,7 @@ Exit codes:
   64  an argument is wrong or missing
   69  the server cannot be reached, or refuses the request";
 
-/// Nothing was taken away.
+/// The exit code if no lock was released.
 const UNCHANGED: u8 = 1;
 
 /// Takes a lock away from its holder.
@@ -43,13 +43,13 @@ pub(crate) struct Options {
     yes: bool,
 }
 
-/// What was done.
+/// The result, as `--json` prints it.
 #[derive(Debug, Serialize)]
 struct Outcome<'a> {
     key: &'a str,
     released: bool,
     holder: Option<&'a Process>,
-    /// Greater than the number of the holder.
+    /// Greater than the holder's fencing token.
     fence: Option<i64>,
 }
 
@@ -69,7 +69,7 @@ async fn release(server: &Server, options: &Options) -> Result<ExitCode, Error> 
     if !options.yes && !confirmed(&options.key, &lease)? {
         return Ok(unchanged(server, options, "is left alone"));
     }
-    // Another lease may have begun while the operator thought about it.
+    // Another lease may have begun while the prompt was waiting.
     let Some(fencing_token) = locks.force_release_of(&key, &lease.token).await? else {
         return Ok(unchanged(server, options, "has changed hands, and is left alone"));
     };

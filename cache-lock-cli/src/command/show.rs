@@ -20,7 +20,7 @@ Exit codes:
   64  an argument is wrong
   69  the server cannot be reached, or refuses the request";
 
-/// The lock is free.
+/// The exit code if the lock is free.
 const FREE: u8 = 1;
 
 const ENDLESS: &str = "\

@@ -10,7 +10,7 @@ pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_cache-lock");
 /// lease outlasts the test.
 pub(crate) fn exec(url: &str, arguments: &[&str], script: &str) -> Running {
     let command = ["--", "sh", "-c", script];
-    // What ignores signals, such as nohup, may run the tests.
+    // The tests may run under a program that ignores signals, such as nohup.
     let program = ["--default-signal", PROGRAM, "exec", "--redis", url];
     let expire = format!("--expire={}s", LONG_LEASE.as_secs());
     let expire = if arguments.contains(&"--expire") { &[][..] } else { &[&*expire] };
@@ -33,14 +33,14 @@ pub(crate) fn try_lock(url: &str) -> Option<i32> {
 pub(crate) fn assert_lost(command: Running) {
     let output = command.finish();
     assert_eq!(output.code, Some(76), "{}", output.stderr);
-    // A shell may say that its commands were terminated.
+    // A shell may also report that its commands were terminated.
     let error = output.stderr.lines().find(|line| line.starts_with("cache-lock: "));
     let error = error.expect("an error");
     assert!(error.starts_with("cache-lock: lock `job` was lost: "), "{error}");
     assert!(error.ends_with("; the command was terminated"), "{error}");
 }
 
-/// Waits until the server has extended the lease of `job` so many times.
+/// Waits until the server has extended the lease of `job` `count` times.
 pub(crate) fn wait_for_renewals(redis: &RedisServer, count: usize) {
     let left = || redis.cli(&["PTTL", "job"]).parse::<i64>().expect("a number");
     let mut last = left();
@@ -59,7 +59,7 @@ pub(crate) fn wait_until_ended(process: &str) {
 
 pub(crate) fn has_ended(process: &str) -> bool {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    // Its parent may take no notice of its end.
+    // The parent may never reap the process.
     stat.is_empty() || stat.contains(") Z ")
 }
 

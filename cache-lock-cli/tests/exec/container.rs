@@ -33,7 +33,7 @@ fn first_process_holds_the_lock_until_the_worker_has_exited() {
 
 #[test]
 fn first_process_ends_its_command_with_any_proc() {
-    // Without `--mount-proc`, `/proc` has the numbers of another namespace.
+    // Without `--mount-proc`, `/proc` has the process IDs of another namespace.
     for namespace in [&["--mount-proc"][..], &[]] {
         let (redis, family) = (RedisServer::start(), Family::new());
         let Some(command) = start(&redis, namespace, &family.command(ESCAPERS)) else { return };

@@ -1,4 +1,4 @@
-//! The exit codes, and the errors beside them.
+//! The exit codes and their error messages.
 
 use std::fs;
 

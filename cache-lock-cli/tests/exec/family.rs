@@ -6,8 +6,8 @@ use test_support::{Running, TempDir};
 
 use crate::common::exec;
 
-/// One process of each kind that a signal to the command's process group does not end. All ignore TERM. The shell prints
-/// the number of its parent, and runs `$LAST_STEP` if that is set.
+/// One process of each kind that a signal to the command's process group does not end. All ignore TERM. The shell
+/// prints its parent's process ID, and runs `$LAST_STEP` if that is set.
 pub(crate) const ESCAPERS: &str = r#"
     trap '' TERM
     idle='trap "" TERM; touch $DIR/$0; while [ -d $DIR ]; do sleep 0.1; done'

@@ -1,10 +1,10 @@
-//! No command runs on without the process that holds its lock.
+//! A command does not outlive the process that holds its lock.
 
 use test_support::RedisServer;
 
 use crate::common::{exec, hold, try_lock, wait_until_ended};
 
-/// Prints the numbers of its two processes.
+/// Prints the IDs of its two processes.
 const FAMILY: &str = "sleep 600 & echo \"processes $$ $!\"; wait";
 
 #[test]
@@ -14,7 +14,7 @@ fn command_ends_with_all_its_processes_when_exec_is_killed() {
     let processes = command.wait_for_line("processes ");
     command.process.signal("KILL");
     processes.split(' ').for_each(wait_until_ended);
-    // Until the lease ends, the lock guards the end of the command.
+    // The lock stays held until the lease expires, which covers the command's termination.
     assert_eq!(try_lock(&redis.url()), Some(75));
 }
 

@@ -92,7 +92,7 @@ fn command_outlasts_an_outage_in_which_a_renewal_is_lost() {
     proxy.set(Direction::Replies, Fault::Swallow);
     wait_for_renewals(&redis, 1);
     proxy.pass();
-    // The last of them is due after the lease that the outage has threatened.
+    // The last of these renewals is due after the lease from before the outage would have expired.
     wait_for_renewals(&redis, 3);
     command.process.signal("HUP");
     assert_eq!(command.finish().code, Some(129));

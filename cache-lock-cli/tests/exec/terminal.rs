@@ -51,10 +51,10 @@ impl Terminal {
         Self { process, screen }
     }
 
-    /// One with a shell that has job control.
+    /// Opens a terminal with a shell that has job control.
     fn with_shell(redis: &RedisServer) -> Self {
         let terminal = Self::open(redis, "bash --noprofile --norc --noediting -i");
-        // What is typed must not look like output.
+        // Typed input must not look like output.
         terminal.type_in("stty -echo; PS1='shell''> '\n");
         terminal.wait_for(PROMPT);
         terminal
@@ -73,7 +73,7 @@ impl Terminal {
         self.wait_for(&format!("code: {code}\r"));
     }
 
-    /// Waits for the text, and forgets all up to its end.
+    /// Waits for the text, and discards the output up to its end.
     #[track_caller]
     fn wait_for(&self, text: &str) {
         wait_until(text, || {
@@ -194,7 +194,7 @@ fn keys_reach_a_command_in_a_pipeline() {
 fn ctrl_z_stops_a_pipeline() {
     let redis = RedisServer::start();
     let shell = Terminal::with_shell(&redis);
-    // No shell: one that is just starting a command may not stop.
+    // Avoid a shell, which may not stop while it is starting a command.
     let program =
         "$| = 1; $SIG{CONT} = sub { print qq(going on\\n) }; print qq(inside\\n); sleep while 1";
     shell.type_in(&format!("$LOCK job -- perl -e '{program}' | cat\n"));

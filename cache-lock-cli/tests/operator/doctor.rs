@@ -7,12 +7,12 @@ use test_support::{
 
 use crate::{cache_lock, json, unreachable::announce_dead_end};
 
-/// The rules of docs/redis.md, and those to look at the server.
+/// The ACL rules of docs/redis.md, plus those needed to inspect the server.
 const RULES: &str = "~* resetchannels &cl2:* +eval +evalsha +set +get +del +pttl +pexpire +time \
                      +publish +subscribe +zadd +zscore +zrange +zrem +zcard +pubsub|numsub \
                      +info +config|get +slowlog +scan +getrange";
 
-/// A server on which nothing is wrong.
+/// A server without problems.
 fn sound() -> RedisBuilder {
     RedisServer::builder()
         .config("maxmemory", "100mb")
@@ -23,10 +23,10 @@ fn sound() -> RedisBuilder {
         .config("slowlog-log-slower-than", "-1")
 }
 
-/// What a case sets up, and where the doctor is sent.
+/// The servers of a case, and the URL that `doctor` checks.
 struct Stage {
     url: String,
-    /// Ends with the case.
+    /// Dropped at the end of the case.
     _running: Vec<Box<dyn Any>>,
 }
 
@@ -36,19 +36,19 @@ impl From<RedisServer> for Stage {
     }
 }
 
-/// A sound server with one other setting.
+/// A sound server with one setting changed.
 fn with(name: &str, value: &str) -> Stage {
     sound().config(name, value).start().into()
 }
 
-/// A sound server that is asked by a user without some of the rules.
+/// A sound server, accessed by a user who lacks some of the rules.
 fn without(rules: &str) -> Stage {
     let rules = rules.split(' ').fold(RULES.to_owned(), |rules, rule| rules.replace(rule, ""));
     let server = sound().user("app", "word", &rules).start();
     Stage { url: server.url_of_user("app"), _running: vec![Box::new(server)] }
 }
 
-/// A sound server that answers a command otherwise, by a script.
+/// A sound server whose reply to one command comes from a script.
 fn replying(command: &'static str, script: &'static str) -> Stage {
     let server = sound().start();
     let front = Proxy::with_rule(server.port(), move |words, _| match words.first() {
@@ -63,17 +63,17 @@ fn replying(command: &'static str, script: &'static str) -> Stage {
     }
 }
 
-/// A sound server after something was done to it.
+/// A sound server after `harm` has changed it.
 fn after(harm: impl FnOnce(&RedisServer)) -> Stage {
     let server = sound().start();
     harm(&server);
     server.into()
 }
 
-/// All that is to be found on a server.
+/// The problems that `doctor` must find, and the setup that causes them.
 type Case = (&'static [&'static str], fn() -> Stage);
 
-/// Each problem is made on purpose.
+/// Each case causes its problems deliberately.
 const CASES: [Case; 30] = [
     (&["version"], || {
         replying(
@@ -228,7 +228,7 @@ fn problems(url: &str) -> (Option<i32>, Vec<String>, Value) {
     (code, names.collect(), report)
 }
 
-/// What is wrong is found, and nothing else.
+/// `doctor` finds the expected problems and no others.
 #[test]
 fn each_problem_is_found() {
     for some in CASES.chunks(4) {
@@ -271,7 +271,7 @@ fn nothing_is_wrong_on_a_sound_server() {
     }
 }
 
-/// Some servers tell less, and count their versions otherwise.
+/// Some servers report fewer fields, and use another version format.
 #[test]
 fn missing_information_is_not_a_problem() {
     let stage =

@@ -71,7 +71,7 @@ async fn foreign_records_are_distinguished() {
     let locks = manager(&server.url()).await;
     hold(&locks, "room:2").await.release().await.expect("it is held");
     server.cli(&["SET", "room:1", "0b5e8bfe92a34c6e", "PX", "60000"]);
-    // Without an end, but under the key of a lock.
+    // This string has no expiry, but has the key of a lock.
     server.cli(&["SET", "room:2", "0b5e8bfe92a34c6e"]);
     server.cli(&["SET", "name", "Ann"]);
     server.cli(&["SET", "page", &"x".repeat(1000), "PX", "60000"]);

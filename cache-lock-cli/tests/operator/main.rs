@@ -1,4 +1,4 @@
-//! The commands for operators (`ls`, `show`, `release`, `doctor`), as they are run, on real servers.
+//! The commands for operators (`ls`, `show`, `release`, `doctor`), run as processes against real servers.
 
 mod cluster;
 mod doctor;
@@ -18,13 +18,13 @@ use test_support::{LONG_LEASE, Output, RedisServer, Running, wait_until};
 
 const LONG: LockOptions = LockOptions::new().timeout(Duration::from_secs(60)).expire(LONG_LEASE);
 
-/// Runs the command to its end.
+/// Runs the command until it exits.
 fn cache_lock(url: &str, arguments: &[&str]) -> Output {
     let arguments: Vec<_> = ["--redis", url].iter().chain(arguments).copied().collect();
     Running::start(env!("CARGO_BIN_EXE_cache-lock"), &arguments).finish()
 }
 
-/// The same with `--json`: the exit code, and what each line says.
+/// Runs the command with `--json`. Returns the exit code and the parsed lines.
 #[track_caller]
 fn json(url: &str, arguments: &[&str]) -> (Option<i32>, Vec<Value>) {
     let arguments: Vec<_> = arguments.iter().chain(&["--json"]).copied().collect();
@@ -41,7 +41,7 @@ async fn hold(locks: &LockManager, key: &str) -> LockGuard {
     locks.acquire(key, &LONG).await.expect("it is free")
 }
 
-/// Begins to wait for a lock. Returns when the manager is on the waiting list, behind so many others.
+/// Starts to wait for a lock. Returns when the manager is on the waiting list, behind the given number of others.
 async fn wait_for(
     server: &RedisServer,
     url: &str,
@@ -58,7 +58,7 @@ async fn wait_for(
     locks
 }
 
-/// With a certificate of an authority of one's own.
+/// The certificate comes from a private authority.
 #[cfg(feature = "tls")]
 #[test]
 fn locks_are_read_over_tls() {
@@ -71,7 +71,7 @@ fn locks_are_read_over_tls() {
     assert!(output.stdout.contains("app-7 (process 4242)"), "{output:?}");
 }
 
-/// A password is in no output, whatever goes wrong.
+/// No output contains a password, whatever goes wrong.
 #[test]
 fn passwords_appear_nowhere() {
     let server = RedisServer::builder().password("hunter2").start();

@@ -1,4 +1,4 @@
-//! Dragonfly, ElastiCache Serverless and proxies, each imitated by a front before Redis.
+//! Dragonfly, ElastiCache Serverless and sharding proxies, each imitated by a proxy in front of Redis.
 
 use test_support::{Proxy, RedisServer, Running, Verdict};
 

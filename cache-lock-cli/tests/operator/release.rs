@@ -58,7 +58,7 @@ async fn terminal_is_prompted_first() {
     assert_eq!(cache_lock(&server.url(), &["show", "room:42"]).code, Some(1), "it is free");
 }
 
-/// The operator has decided about another holder.
+/// The operator's confirmation applied to the previous holder.
 #[tokio::test(flavor = "multi_thread")]
 async fn lock_that_changes_hands_meanwhile_is_left_alone() {
     let server = RedisServer::start();

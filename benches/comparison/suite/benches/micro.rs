@@ -1,4 +1,4 @@
-//! The parts of a lock that cost next to nothing, so that it stays like that.
+//! Micro-benchmarks that keep the cheap parts of a lock cheap.
 #![allow(missing_docs)] // What criterion's macros expand to has none.
 
 use std::{

@@ -4,28 +4,26 @@ use std::path::{Path, PathBuf};
 
 use clap::{Parser, ValueEnum};
 
-/// Measures cache-lock beside locks written by hand and the other lock crates for Redis.
+/// Compares cache-lock with baselines of raw Redis commands and with the other lock crates for Redis.
 ///
-/// It starts Redis servers of its own, lets every implementation run every workload in turn, round
-/// after round, and writes docs/benchmarks.md with its charts. The whole takes about 50 minutes on
-/// two cores; keep the machine quiet meanwhile.
+/// It starts its own Redis servers, runs every implementation on every workload for several rounds, and writes
+/// docs/benchmarks.md with its charts. A full run takes about 50 minutes on two cores, and needs an otherwise idle
+/// machine.
 #[derive(Debug, Parser)]
 #[command(name = "lock-bench", bin_name = "lock-bench", version)]
 pub(crate) struct Options {
-    /// A look in less than a minute: fewer rounds, sizes and settings, and no docs unless --docs
-    /// says where
+    /// Finishes in less than a minute: uses fewer rounds, sizes and settings, and writes no docs without --docs
     #[arg(long)]
     pub(crate) quick: bool,
     /// Runs this workload only; may be given several times
     #[arg(long, value_name = "WORKLOAD")]
     pub(crate) only: Vec<Workload>,
-    /// Runs implementations only whose name and settings contain this text, such as "rslock" or
-    /// "retry 5 ms"; may be given several times. The first one of each workload stays, for
-    /// comparison
+    /// Runs only the implementations whose name and settings contain this text, such as "rslock" or "retry 5 ms"; may
+    /// be given several times. The first implementation of each workload always runs, for comparison
     #[arg(long, value_name = "TEXT")]
     pub(crate) implementation: Vec<String>,
-    /// Rounds, in each of which every implementation runs once; of hand-off, those without a target run in 7
-    /// at most [default: 7, for hand-off 49, for sale 5, with --quick 2 or fewer]
+    /// The number of rounds. Every implementation runs once in each, except that hand-off cases without a target run in
+    /// at most 7 [default: 7, for hand-off 49, for sale 5, with --quick 2 or fewer]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) rounds: Option<u32>,
     /// Writes the results as an array of JSON objects, one for each row of the tables
@@ -37,7 +35,7 @@ pub(crate) struct Options {
     pub(crate) docs: Option<PathBuf>,
 }
 
-/// What is measured.
+/// A workload to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Workload {
     /// One caller acquires and releases, alone
@@ -50,11 +48,11 @@ pub(crate) enum Workload {
     Processes,
     /// 512 callers of 1 to 64 processes at once, on one key
     Scaling,
-    /// One caller, on servers with 0 to a million keys of others
+    /// One caller, on servers with 0 to a million unrelated keys
     IdleKeys,
     /// One process holds 100,000 locks for a minute
     Leases,
-    /// A foreign program holds the lock, and tells no waiter of the release
+    /// A foreign program holds the lock, and does not notify waiters of the release
     ForeignHolder,
     /// 1 to 200,000 callers at once, each on a key of its own
     Burst,
@@ -88,7 +86,7 @@ impl Workload {
         Self::Sale,
     ];
 
-    /// As on the command line.
+    /// The workload's name on the command line.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Uncontended => "uncontended",
@@ -121,7 +119,7 @@ impl Options {
         self.only.is_empty() || self.only.contains(&workload)
     }
 
-    /// Where the report goes. An incomplete run does not take the place of a complete one.
+    /// The report's directory. By default, an incomplete run does not overwrite the report of a complete one.
     pub(crate) fn docs(&self) -> Option<PathBuf> {
         let complete = !self.quick && self.only.is_empty() && self.implementation.is_empty();
         let own = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs");

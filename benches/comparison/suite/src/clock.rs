@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Nanoseconds of `CLOCK_MONOTONIC`. Every process reads the same clock, so times of two of them
-/// can be subtracted, which those of `std::time::Instant` cannot.
+/// Nanoseconds of `CLOCK_MONOTONIC`. Unlike `std::time::Instant`, these times can be compared between processes.
 pub(crate) fn now() -> u64 {
     nanoseconds(ClockId::Monotonic)
 }
 
-/// What all threads of this process have computed so far.
+/// The CPU time that all threads of this process have used so far.
 pub(crate) fn cpu() -> Duration {
     Duration::from_nanos(nanoseconds(ClockId::ProcessCPUTime))
 }

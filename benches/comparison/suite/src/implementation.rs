@@ -1,4 +1,4 @@
-//! The locks that are compared, each behind the same few functions.
+//! The locks that are compared, behind one interface.
 
 mod async_redis_lock;
 mod cache_lock;
@@ -24,32 +24,33 @@ use crate::{
     section::{Body, Interval},
 };
 
-/// The lease, wherever a crate lets it be set.
+/// The lease length, for the crates that have such an option.
 pub(crate) const EXPIRE: Duration = Duration::from_secs(10);
-/// The longest wait for a lock, wherever a crate lets it be set.
+/// The wait timeout, for the crates that have such an option.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The pause of polling locks in a quick run, and in workloads in which all pauses would take too long, in ms.
+/// The polling interval in ms for quick runs, and for workloads in which trying every interval would take too long.
 pub(crate) const RETRY: u64 = 5;
 
-/// Which lock, with which settings.
+/// A lock implementation and its settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Kind {
-    /// `SET NX PX`, and a script that compares and deletes, as one writes them by hand.
+    /// The baseline: `SET NX PX`, and a compare-and-delete script.
     Raw { retry_ms: u64 },
-    /// As `Raw`, with a number for each holder from the script that takes the lock.
+    /// Like `Raw`, but acquires with a script that also returns a fencing token.
     Numbered,
-    /// A waiting list and a pushed grant, as one would write them by hand for speed alone.
+    /// The baseline for a hand-off: a waiting list and a pushed grant, written only for speed.
     DirectGrant { raise: bool },
     /// This crate, on Redis.
     CacheLock { background: bool },
-    /// This crate, on Redis, without a fencing number.
+    /// This crate, on Redis, without a fencing token.
     Unfenced,
-    /// This crate, on Redis, where a sentinel names the server.
+    /// This crate, on a Redis server that it finds through a sentinel.
     BehindSentinel,
     /// This crate, on Redis, with leases that are retained.
     Retained,
-    /// Eight locks by two scripts, as one writes them by hand: one takes all or none and numbers each, one releases.
+    /// The baseline for eight locks. One script acquires all or none, each with a fencing token, and another releases
+    /// them.
     RawSet,
     /// This crate, on Redis, eight locks at once.
     Set,
@@ -69,9 +70,9 @@ pub(crate) enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Role {
     Reader,
-    /// A reader of which only the errors count.
+    /// A reader for which only errors are recorded.
     SteadyReader,
-    /// Pauses before each section, so that the readers are back.
+    /// Pauses before each section, so that the readers hold the lock again.
     Writer,
     Permit,
 }
@@ -97,12 +98,12 @@ pub(crate) enum Peer {
     DistributedLock,
 }
 
-/// How a peer is set.
+/// How a peer is configured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Tuning {
-    /// As the crate's documentation begins: no option is set.
+    /// No option is set, as in the first example of the crate's documentation.
     Defaults,
-    /// The pause between two tries in ms; lease and patience as those of the others.
+    /// The retry interval in ms. The lease and the timeout are the same as for the other implementations.
     Retry(u64),
 }
 
@@ -176,7 +177,7 @@ impl Kind {
         matches!(self, Self::Peer(..))
     }
 
-    /// The record in Redis of the lock of that name.
+    /// The Redis key of the lock with this name.
     pub(crate) fn record(self, name: &str) -> String {
         match self {
             Self::Peer(Peer::RedisLock, _) => format!("redlock:{name}"),
@@ -185,8 +186,8 @@ impl Kind {
         }
     }
 
-    /// Whether its clients send a plain `SET` for each try. What its scripts call does not matter:
-    /// none of them calls `SET` unless the client never does.
+    /// Whether the client sends a plain `SET` for each attempt. No implementation uses `SET` both directly and in its
+    /// scripts.
     pub(crate) fn sends_set(self) -> bool {
         match self {
             Self::Raw { .. } | Self::Unfenced => true,
@@ -209,7 +210,7 @@ impl Kind {
 /// The number of locks in a set.
 const SET: u32 = 8;
 
-/// The name of the lock `key` of a run. A run finds nothing of an earlier one.
+/// The name of the lock `key` in a run. Names differ between runs, so that runs do not affect each other.
 pub(crate) fn name(run: u64, key: u32) -> String {
     format!("bench:{}", part(run, key))
 }
@@ -307,7 +308,7 @@ impl Implementation {
         }
     }
 
-    /// The same on a key that others share.
+    /// Like `section`, on a key that other callers share.
     pub(crate) async fn shared_section(
         &self,
         role: Role,
@@ -326,7 +327,7 @@ impl Implementation {
         }
     }
 
-    /// Acquires a lock to keep it, if the crate extends the lease by itself.
+    /// Acquires a lock to hold it, if the crate renews leases automatically.
     pub(crate) async fn hold(&self, run: u64, key: u32) -> Result<Held, Error> {
         match self {
             Self::CacheLock(lock) => Ok(Held::Ours(lock.hold(part(run, key)).await?)),
@@ -337,7 +338,7 @@ impl Implementation {
         }
     }
 
-    /// Waits for what goes on in the background.
+    /// Waits for background work to finish.
     pub(crate) async fn finish(&self) {
         if let Self::CacheLock(lock) | Self::Unfenced(lock) | Self::Set(lock) = self {
             lock.shutdown().await;
@@ -345,7 +346,7 @@ impl Implementation {
     }
 }
 
-/// A lock that is kept.
+/// A lock that is being held.
 pub(crate) enum Held {
     Ours(::cache_lock::LockGuard),
     AsyncRedis(Box<::async_redis_lock::Lock>),
@@ -360,7 +361,7 @@ impl Held {
     }
 }
 
-/// A client that sends small requests at once.
+/// A client with Nagle's algorithm off.
 fn client(url: &str) -> Result<Client, Error> {
     let info = Client::open(url)?.get_connection_info().clone();
     Ok(Client::open(info.set_tcp_settings(TcpSettings::default().set_nodelay(true)))?)
@@ -371,14 +372,14 @@ fn cluster_client(url: &str) -> Result<ClusterClient, Error> {
     Ok(builder.tcp_settings(TcpSettings::default().set_nodelay(true)).build()?)
 }
 
-/// A client with pushes, which need the newer protocol.
+/// A client that receives pushes, which need RESP3.
 fn resp3_client(url: &str) -> Result<Client, Error> {
     let info = client(url)?.get_connection_info().clone();
     let redis = info.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
     Ok(Client::open(info.set_redis_settings(redis))?)
 }
 
-/// A busy server is no reason to give up: the default bound on a reply is for programs.
+/// The default response timeout suits applications, but a benchmark must wait for a busy server.
 fn long_timeouts() -> AsyncConnectionConfig {
     AsyncConnectionConfig::new().set_response_timeout(Some(TIMEOUT))
 }

@@ -1,8 +1,7 @@
-//! What a lock costs, beside the same thing written by hand and the other crates for it.
+//! Measures the cost of a lock, compared with baselines of raw commands and with other crates.
 //!
-//! All implementations of a workload take turns within each round, on private Redis servers, so that
-//! a noisy machine is noisy for all of them. Compare what one run has measured; times of different
-//! runs say little.
+//! All implementations of a workload take turns within each round, on private Redis servers, so that noise affects them
+//! equally. Compare only results of the same run.
 
 mod cli;
 mod clock;

@@ -1,4 +1,4 @@
-//! What a run has found, for people and for programs.
+//! Reports the results of a run as tables, pages and JSON.
 
 mod chart;
 mod figures;
@@ -18,7 +18,7 @@ use crate::{
     run::Results,
 };
 
-/// Prints the tables, and writes the files that the options ask for.
+/// Prints the tables, and writes the files that the options request.
 pub(crate) fn write(options: &Options, results: &[Results<'_>]) -> Result<(), Error> {
     for results in results {
         println!("{}\n", table::title(results.plan));

@@ -1,4 +1,4 @@
-//! Runs the plans: rounds, processes, and what came of them.
+//! Runs the plans in rounds of worker processes, and collects the results.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ pub(crate) struct Results<'a> {
 /// One run of a case.
 #[derive(Debug)]
 pub(crate) struct Sample {
-    /// By which implementations are compared, in microseconds.
+    /// The time that is compared, in microseconds.
     pub(crate) figure_us: f64,
     pub(crate) wall_ms: f64,
     /// Sections that ran, locks that were held, or purchases.
@@ -65,7 +65,7 @@ impl Sample {
     }
 }
 
-/// Runs all of it.
+/// Runs all plans.
 pub(crate) async fn all(plans: &[Plan]) -> Result<Vec<Results<'_>>, Error> {
     let steps_of = |plan: &Plan| {
         let cases = |round| plan.cases.iter().filter(|case| plan.runs(case, round)).count() as u64;
@@ -95,7 +95,7 @@ pub(crate) async fn all(plans: &[Plan]) -> Result<Vec<Results<'_>>, Error> {
             .collect();
         let number = cases.len();
         for round in 0..plan.rounds {
-            // Another case begins in each round, so the order is no advantage.
+            // Each round starts with another case, so that no case gains from the order.
             for turn in 0..number {
                 let measured = &mut cases[(round as usize * 7 + turn) % number];
                 let case = &measured.case;
@@ -111,7 +111,7 @@ pub(crate) async fn all(plans: &[Plan]) -> Result<Vec<Results<'_>>, Error> {
                 if plan.servers[case.server] == 0 {
                     nodes.iter().for_each(|node| drop(node.cli(&["FLUSHALL"])));
                 }
-                // One that fails altogether is no reason to lose all others.
+                // A case that fails completely must not discard the results of the others.
                 let sample = run(case, nodes, stock.as_ref(), runs).await.unwrap_or_else(|error| {
                     let Case { kind, .. } = case;
                     let (name, workload) = (kind.name(), plan.workload.name());
@@ -132,7 +132,7 @@ pub(crate) async fn all(plans: &[Plan]) -> Result<Vec<Results<'_>>, Error> {
     Ok(results)
 }
 
-/// A server with that many records of others, which expire long after the run.
+/// Starts a server with this many unrelated keys, which expire long after the run.
 fn server(keys: u32) -> RedisServer {
     let server = RedisServer::start();
     const FILL: &str = "for i = ARGV[1], ARGV[2] do \
@@ -161,7 +161,7 @@ async fn run(
         .then(|| RedisServer::builder().sentinel_of(server, 1).start());
     let url = sentinel.as_ref().map_or(url.clone(), |sentinel| sentinel.sentinel_url(&url));
     let mut workers = Vec::new();
-    // A few at once: many processes that start together hold each other up.
+    // Start a few at a time, because many processes that start together delay each other.
     for tasks in case.tasks.chunks(8) {
         let mut starting = Vec::new();
         for task in tasks {
@@ -193,14 +193,14 @@ async fn run(
         without_foreign(&mut spent, outcome, sends_set);
     }
     let sample = sample(case.figure, outcomes, spent);
-    // A purchase that failed may have taken a piece, and counts as an error anyway.
+    // A failed purchase may have taken an item, and already counts as an error.
     if let Some(stock) = stock.filter(|_| sample.errors == 0) {
         stock.audit(sample.acquired).await?;
     }
     Ok(sample)
 }
 
-/// Takes away what a foreign program has sent.
+/// Subtracts the commands that a foreign program has sent.
 fn without_foreign(spent: &mut Spent, outcome: &Outcome, sends_set: bool) {
     let Some(sets) = outcome.foreign_sets.map(u64::from) else { return };
     let releases = outcome.sections.len() as u64;
@@ -250,20 +250,20 @@ fn sample(figure: Figure, outcomes: Vec<Outcome>, spent: Spent) -> Sample {
     sample
 }
 
-/// From the end of one process's section, where it begins to release, to the start of the other
-/// one's, in microseconds.
+/// Returns the microseconds from the end of one process's section, when it starts to release, to the start of the other
+/// process's section.
 fn hand_offs(mut turns: Vec<(usize, Interval)>, to_second_only: bool) -> Vec<f64> {
     turns.sort_by_key(|(_, interval)| interval.start);
     turns
         .windows(2)
         .filter(|pair| pair[0].0 != pair[1].0 && (!to_second_only || pair[1].0 == 1))
-        // Where sections overlap, nothing was handed over.
+        // Overlapping sections are not a hand-off.
         .filter_map(|pair| pair[1].1.start.checked_sub(pair[0].1.end))
         .map(|time| time as f64 / 1e3)
         .collect()
 }
 
-/// The median; of an even number, the mean of the two in the middle. What failed has no value.
+/// Returns the median, which for an even count is the mean of the two middle values. Failed runs have no value.
 pub(crate) fn median(values: &[f64]) -> f64 {
     let mut sorted: Vec<f64> = values.iter().copied().filter(|value| !value.is_nan()).collect();
     sorted.sort_by(f64::total_cmp);

@@ -1,4 +1,4 @@
-//! The critical section that every implementation guards, and the check that it did.
+//! The critical section that every implementation protects, and the check for overlaps.
 
 use std::{
     path::{Path, PathBuf},
@@ -11,11 +11,11 @@ use tokio::net::UnixDatagram;
 
 use crate::clock;
 
-/// What is done under the lock.
+/// The work that runs under the lock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Body {
     pub(crate) work: Work,
-    /// Given when the section has begun.
+    /// Notified when the section has begun.
     pub(crate) notify: Option<Arc<Signal>>,
 }
 
@@ -53,22 +53,22 @@ impl Body {
     }
 }
 
-/// What one process tells the other.
+/// A message from one process to the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Word {
-    /// It is in the section: the other one may get in line.
+    /// The sender is in its section, so the receiver may request the lock.
     Inside = b'!' as isize,
-    /// It has failed, and will not be back.
+    /// The sender has failed and takes no more turns.
     GaveUp = b'.' as isize,
 }
 
-/// Where the sockets of two processes are.
+/// The directory for the sockets of two processes.
 #[derive(Debug)]
 pub(crate) struct MeetingPlace(PathBuf);
 
 impl MeetingPlace {
     pub(crate) fn new() -> std::io::Result<Self> {
-        // Short, as paths of sockets must be.
+        // Socket paths must be short.
         let path = std::env::temp_dir().join(format!("lock-bench-{}", std::process::id()));
         std::fs::create_dir(&path)?;
         Ok(Self(path))
@@ -85,7 +85,7 @@ impl Drop for MeetingPlace {
     }
 }
 
-/// The way from one process to the other, past the server and past the parent.
+/// A direct channel between two processes, which bypasses the server and the parent.
 #[derive(Debug)]
 pub(crate) struct Signal {
     socket: UnixDatagram,
@@ -93,17 +93,17 @@ pub(crate) struct Signal {
 }
 
 impl Signal {
-    /// The sockets of the two processes are beside each other in a directory.
+    /// Both processes have their sockets in `directory`.
     pub(crate) fn open(directory: &Path, process: u32) -> std::io::Result<Self> {
         let path = |process: u32| directory.join(format!("signal-{process}"));
         let own = path(process);
-        // Left by an earlier run.
+        // An earlier run may have left the file.
         let _ = std::fs::remove_file(&own);
         Ok(Self { socket: UnixDatagram::bind(own)?, peer: path(1 - process) })
     }
 
     pub(crate) fn send(&self, word: Word) {
-        // One that cannot be told has ended, and the parent hears of that.
+        // The send fails only if the peer has exited, which the parent detects.
         let _ = self.socket.try_send_to(&[word as u8], &self.peer);
     }
 
@@ -143,7 +143,7 @@ mod tests {
     fn sections_of_a_key_are_compared_and_no_others() {
         assert_eq!(overlaps(vec![section(0, 5, 9), section(0, 0, 5), section(1, 2, 7)]), 0);
         assert_eq!(overlaps(vec![section(0, 4, 9), section(0, 0, 5), section(1, 2, 7)]), 1);
-        // Both of the later ones ran beside the first.
+        // Both later sections overlap the first.
         assert_eq!(overlaps(vec![section(0, 0, 9), section(0, 1, 2), section(0, 3, 4)]), 2);
     }
 }

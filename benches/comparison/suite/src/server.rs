@@ -1,10 +1,10 @@
-//! What the server says of itself.
+//! Reads the server's statistics.
 
 use std::{collections::HashMap, time::Duration};
 
 use test_support::RedisServer;
 
-/// Commands that a script cannot call: their numbers are those of the clients.
+/// Scripts cannot call these commands, so all their calls come from clients.
 const NEVER_IN_SCRIPTS: [&str; 12] = [
     "auth",
     "client|setinfo",
@@ -27,18 +27,18 @@ pub(crate) struct Counters {
     cpu: Duration,
 }
 
-/// What has been counted between two of those moments.
+/// The difference between two readings of the counters.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Spent {
     /// Commands that clients sent.
     pub(crate) sent: u64,
-    /// Commands that the server ran, those that scripts called included.
+    /// Commands that the server executed, including those that scripts called.
     pub(crate) ran: u64,
     pub(crate) cpu: Duration,
 }
 
 impl Counters {
-    /// The sums over the nodes of a cluster, or of one server.
+    /// Sums the counters of a cluster's nodes, or reads those of one server.
     pub(crate) fn read(nodes: &[RedisServer]) -> Self {
         let mut sum = Self { calls: HashMap::new(), cpu: Duration::ZERO };
         for node in nodes {
@@ -61,7 +61,7 @@ impl Counters {
         let mut spent = Spent { sent: 0, ran: 0, cpu: self.cpu.saturating_sub(earlier.cpu) };
         let mut has_scripts = false;
         for (command, &calls) in &self.calls {
-            // The command itself.
+            // Skip the command that reads the counters.
             if command == "info" {
                 continue;
             }
@@ -79,7 +79,7 @@ impl Counters {
     }
 }
 
-/// Of a line such as `cmdstat_client|setinfo:calls=12,usec=345,...`.
+/// Parses a line such as `cmdstat_client|setinfo:calls=12,usec=345,...`.
 fn calls_of(line: &str) -> Option<(String, u64)> {
     let (command, numbers) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
     Some((command.to_owned(), numbers.split(',').next()?.parse().ok()?))

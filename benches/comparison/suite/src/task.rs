@@ -15,21 +15,20 @@ use crate::{
 /// One process's part of a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Task {
-    /// Acquires and releases, again and again, one lock after the other of sixteen.
+    /// Repeatedly acquires and releases sixteen locks in turn.
     Cycle { cycles: u32 },
-    /// The same on keys of its own, and each tenth time on one of the process of the other number.
+    /// Like `Cycle` on the process's own keys, but every tenth cycle uses a key of the other process.
     ComeBack { cycles: u32, process: u32 },
-    /// Callers that come at the same moment, spread over these keys; each has so many sections.
+    /// Callers that start at the same moment, spread over `keys`. Each runs `sections` sections.
     Crowd { callers: u32, keys: Range<u32>, sections: u32 },
-    /// Takes turns with the process of the other number: while one holds the lock, the other waits
-    /// for it, and never does one take it twice in a row.
+    /// Takes turns with the other process. One waits while the other holds the lock, and neither acquires it twice in a
+    /// row.
     TakeTurns(Turns),
-    /// As `TakeTurns`, but as a foreign program would: with a plain `SET NX PX` on the record of
-    /// the other one's lock.
+    /// Like `TakeTurns`, but acts as a foreign program, with a plain `SET NX PX` on the lock's record.
     TakeTurnsAsForeigner(Turns),
-    /// Holds that many locks for some time.
+    /// Holds `leases` locks for some time.
     Hold { leases: u32, milliseconds: u64 },
-    /// Callers that come at the same moment, and share one key.
+    /// Callers that start at the same moment, and share one key.
     Share(Sharing),
     /// Buyers of one item on MongoDB.
     Sell(sale::Part),
@@ -48,17 +47,18 @@ pub(crate) struct Sharing {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Turns {
     pub(crate) turns: u32,
-    /// 0 or 1; 0 begins.
+    /// 0 or 1. Process 0 has the first turn.
     pub(crate) process: u32,
-    /// The length of a section in microseconds: at random between the two.
+    /// The range of a section's random length, in microseconds.
     pub(crate) hold_us: (u64, u64),
-    /// The other one asks that long after the section, not in it: the lease may be retained by then.
+    /// The other process requests the lock that long after the section instead of during it, so the lease may be
+    /// retained by then.
     pub(crate) apart: bool,
-    /// Where the two meet.
+    /// The directory for the two processes' sockets.
     pub(crate) directory: PathBuf,
 }
 
-/// What came of it.
+/// The results of a task.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Outcome {
     /// Nanoseconds of the clock that all processes share.
@@ -71,9 +71,9 @@ pub(crate) struct Outcome {
     pub(crate) failed: u32,
     pub(crate) first_error: Option<String>,
     pub(crate) cpu: Duration,
-    /// How many `SET` were sent, if this is the foreign program.
+    /// How many `SET` commands were sent, if this is the foreign program.
     pub(crate) foreign_sets: Option<u32>,
-    /// Of the locks that were held.
+    /// The number of locks that were held.
     pub(crate) held: u32,
     pub(crate) lost: u32,
     pub(crate) purchases: u64,
@@ -96,14 +96,14 @@ impl Outcome {
     }
 }
 
-/// A task that waits for the word to begin.
+/// A task that waits for the start signal.
 pub(crate) struct Prepared {
     lock: Option<Implementation>,
     run: u64,
     task: Ready,
 }
 
-/// A section's key, when it was asked for, and what came of it.
+/// A section's key, the time of its request, and its result.
 type Section = (u32, u64, Result<Interval, Error>);
 
 enum Ready {
@@ -125,7 +125,7 @@ enum Ready {
     Sell(Buyers),
 }
 
-/// One of two that take turns.
+/// One of the two processes that take turns.
 enum Player {
     With(Implementation, u64),
     Foreign(Foreign),
@@ -140,7 +140,7 @@ impl Player {
     }
 }
 
-/// Opens connections, loads scripts, and does all else that must be done before the clock starts.
+/// Opens connections, loads scripts, and does all other setup before the measurement starts.
 pub(crate) async fn prepare(
     task: Task,
     kind: Kind,
@@ -160,7 +160,7 @@ pub(crate) async fn prepare(
         return Ok(Prepared { lock: None, run, task });
     }
     let lock = Implementation::connect(kind, url).await?;
-    // Of a key of its own: those of the run begin with 0.
+    // Warm up on a separate key. The run's keys start at 0.
     let warm_up = u32::MAX - std::process::id();
     // On a cluster, enough keys to reach every node.
     for step in 0..if matches!(kind, Kind::OnCluster(_)) { 24 } else { 1 } {
@@ -209,7 +209,7 @@ impl Prepared {
                     ended: clock::now(),
                     ..failed
                 };
-                // A hundred thousand releases are not what is measured.
+                // Skip the releases, which are not part of the measurement.
                 std::mem::forget(held);
                 return Ok(outcome);
             }
@@ -218,7 +218,7 @@ impl Prepared {
         outcome.started = started;
         outcome.ended = clock::now();
         if let Some(lock) = &lock {
-            // What goes on behind the caller's back is work nonetheless.
+            // Background work counts towards the cost.
             lock.finish().await;
         }
         outcome.cpu = clock::cpu() - cpu;
@@ -226,7 +226,7 @@ impl Prepared {
     }
 }
 
-/// The keys that a process takes one after the other.
+/// The number of keys that a process locks in turn.
 const KEYS: u32 = 16;
 
 async fn cycle(lock: &Implementation, run: u64, cycles: u32, process: Option<u32>) -> Outcome {
@@ -307,7 +307,7 @@ async fn take_turns(
     let mut outcome = Outcome::default();
     for turn in 0..turns.turns {
         if turn > 0 || turns.process > 0 {
-            // The other one is inside: time to get in line.
+            // Request the lock once the other process is in its section.
             if signal.receive().await? == Word::GaveUp {
                 break;
             }
@@ -336,7 +336,7 @@ async fn take_turns(
     Ok(outcome)
 }
 
-/// Enough at once to keep the connection busy, and not so many that they time out.
+/// Enough concurrent requests to keep the connection busy, but too few to cause timeouts.
 const AT_ONCE: u32 = 64;
 
 async fn acquire_all(

@@ -1,4 +1,4 @@
-//! Processes of a run: this program, started again with `worker` as its argument.
+//! The worker processes of a run. Each is this program, started with the argument `worker`.
 
 use std::time::Duration;
 
@@ -15,23 +15,23 @@ use crate::{
 /// The hidden subcommand.
 pub(crate) const ARGUMENT: &str = "worker";
 
-/// No run takes that long, unless a caller waits for ever.
+/// A run takes this long only if a caller hangs.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// What a process has to do.
+/// A worker's assignment.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Job {
     pub(crate) kind: Kind,
     pub(crate) flavour: Flavour,
     pub(crate) url: String,
-    /// For a sale.
+    /// The URI of MongoDB, for a sale.
     pub(crate) mongodb: Option<String>,
-    /// Keys of different runs are different.
+    /// Gives each run its own keys.
     pub(crate) run: u64,
     pub(crate) task: Task,
 }
 
-/// What the tasks of a process run on.
+/// The kind of runtime that a worker uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Flavour {
     CurrentThread,
@@ -50,7 +50,7 @@ impl Flavour {
 /// What a worker reports: first that it is ready, then the outcome.
 pub(crate) type Message = Option<Outcome>;
 
-/// Starts a worker, and waits until it is ready. Any order is the word to begin.
+/// Starts a worker, and waits until it is ready. Any message to the worker then starts its task.
 pub(crate) async fn start(job: &Job) -> Result<Child<Message>, Error> {
     let mut worker = Child::start(&[ARGUMENT], job)?;
     next(&mut worker).await?;
@@ -68,7 +68,7 @@ async fn next(worker: &mut Child<Message>) -> Result<Message, Error> {
     }
 }
 
-/// The worker's own side.
+/// The main function of a worker process.
 pub(crate) fn main() -> Result<(), Error> {
     let (job, word): (Job, _) = child_process::accept()?;
     let mut runtime = match job.flavour {
@@ -76,10 +76,10 @@ pub(crate) fn main() -> Result<(), Error> {
         Flavour::MultiThread => tokio::runtime::Builder::new_multi_thread(),
     };
     let runtime = runtime.enable_all().build()?;
-    // In a task, as in a program: on the multi-threaded flavour, what `block_on` itself runs is on
-    // none of its threads.
+    // Run in a task, as an application would. On the multi-threaded runtime, `block_on` does not run its future on a
+    // worker thread.
     let outcome = runtime.block_on(runtime.spawn(work(job, word)));
-    // Nothing that is left is worth waiting for.
+    // The remaining tasks need not finish.
     runtime.shutdown_background();
     Ok(child_process::report(&Some(outcome??))?)
 }

@@ -1,4 +1,4 @@
-//! What the implementations run: for each workload a list of cases.
+//! The workloads, each of which is a list of cases.
 
 mod alone;
 mod between_processes;
@@ -17,14 +17,14 @@ use crate::{
     worker::Flavour,
 };
 
-/// A workload as it is to be run.
+/// A workload with its parameters for this run.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) workload: Workload,
     pub(crate) rounds: u32,
-    /// For the title.
+    /// The size, as shown in the title.
     pub(crate) size: String,
-    /// The keys that each server has before it begins.
+    /// The number of keys that each server has at the start.
     pub(crate) servers: Vec<u32>,
     pub(crate) cases: Vec<Case>,
 }
@@ -33,14 +33,14 @@ pub(crate) struct Plan {
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
     pub(crate) kind: Kind,
-    /// What the workload varies, such as the number of processes; empty if nothing.
+    /// The parameter that the workload varies, such as the number of processes. Empty if there is none.
     pub(crate) variant: String,
     pub(crate) flavour: Flavour,
     /// One for each process.
     pub(crate) tasks: Vec<Task>,
-    /// Its place in [`Plan::servers`].
+    /// An index into [`Plan::servers`].
     pub(crate) server: usize,
-    /// The time that a packet takes from the processes to the server, or back, beyond that of this machine.
+    /// The latency that is added in each direction between the processes and the server.
     pub(crate) latency: Duration,
     pub(crate) figure: Figure,
 }
@@ -48,14 +48,14 @@ pub(crate) struct Case {
 /// The time by which implementations are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Figure {
-    /// Of all sections, divided by their number.
+    /// The total time divided by the number of sections.
     Cycle,
-    /// From the first caller's request to the end of the last one's.
+    /// From the first caller's request to the end of the last section.
     Wall,
     /// The median from the beginning of one process's release to the start of the other one's
     /// section.
     HandOff,
-    /// As `HandOff`, of those from process 0 to process 1 only.
+    /// Like `HandOff`, but only from process 0 to process 1.
     HandOffToSecond,
     /// The median from the request to the start of the section.
     Wait,
@@ -78,9 +78,9 @@ impl Plan {
 }
 
 impl Case {
-    /// The implementation's name and everything that is set.
+    /// The implementation's name and settings.
     pub(crate) fn settings(&self) -> String {
-        // A caller alone does not try again.
+        // A lone caller never retries.
         let alone = self.figure == Figure::Cycle;
         let settings = if alone { String::new() } else { self.kind.settings() };
         match (&*settings, &*self.variant) {
@@ -96,7 +96,7 @@ impl Case {
     }
 }
 
-/// All that the options ask for. `directory` is where processes meet.
+/// Returns the plans that the options select. `directory` is for the processes' sockets.
 pub(crate) fn plan(options: &Options, directory: &Path) -> Vec<Plan> {
     let mut plans = Vec::new();
     for workload in Workload::ALL.into_iter().filter(|workload| options.runs(*workload)) {
@@ -124,7 +124,7 @@ pub(crate) fn plan(options: &Options, directory: &Path) -> Vec<Plan> {
     plans
 }
 
-/// The pauses of those that ask again, in ms.
+/// The retry intervals of the polling locks, in ms.
 const RETRIES: [u64; 3] = [2, 5, 20];
 
 fn retries(options: &Options) -> &'static [u64] {
@@ -138,7 +138,7 @@ fn baselines(options: &Options) -> impl Iterator<Item = Kind> + use<> {
     retries(options).iter().map(|&retry_ms| Kind::Raw { retry_ms })
 }
 
-/// Each peer at its defaults, unless the run is a quick one, and at every pause.
+/// Each peer with every retry interval and, except in a quick run, with its defaults.
 fn peers(options: &Options) -> impl Iterator<Item = Kind> {
     let defaults = (!options.quick).then_some(Tuning::Defaults);
     let tunings = defaults.into_iter().chain(retries(options).iter().map(|&ms| Tuning::Retry(ms)));

@@ -1,4 +1,4 @@
-//! The way to the server, and its clock beside ours.
+//! Measures the round trip to the server, and compares the server's clock with the local clock.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -10,22 +10,22 @@ use crate::{
     error::Error,
 };
 
-/// Of so many trips the shortest says most about the clock.
+/// The number of round trips. The shortest one gives the best estimate of the clock offset.
 const TRIPS: usize = 5;
-/// Numbers rise after a failover if the clocks differ by less than it takes.
+/// Fencing tokens keep rising after a failover if the clocks differ by less than the failover takes.
 const APART: Duration = Duration::from_secs(1);
 
-/// In seconds. It is the shortest lease.
+/// In seconds. This is the length of the shortest lease.
 const NODES_APART: f64 = 0.1;
 
 struct Reading {
     trip: Duration,
     server: Duration,
-    /// Ours, in the middle of the trip.
+    /// The local time in the middle of the round trip.
     here: Duration,
 }
 
-/// Returns the least and the most that the server's clock may be ahead of this machine's, in seconds.
+/// Returns the lower and upper bound of how far the server's clock is ahead of the local clock, in seconds.
 pub(super) async fn check(server: &ServerHandle, report: &mut Report) -> Option<(f64, f64)> {
     let mut shortest: Option<Reading> = None;
     for _ in 0..TRIPS {

@@ -1,4 +1,4 @@
-//! The state of a cluster.
+//! Checks the state of a cluster.
 
 use cache_lock::{LockManager, private::records::ServerHandle};
 use redis::Value;
@@ -9,7 +9,7 @@ use crate::{
     error::Error,
 };
 
-/// So many keys are likely to include one of each shard, even among 50 shards.
+/// A sample of this size is likely to include a key of each shard, even among 50 shards.
 const SAMPLED: u32 = 256;
 
 /// Without a complete slot map, only redirects show whether the other primaries can be reached.

@@ -1,4 +1,4 @@
-//! What the server tells of itself by `INFO`.
+//! Checks the server's `INFO` output.
 
 use cache_lock::private::records::ServerHandle;
 use redis::InfoDict;
@@ -6,13 +6,13 @@ use redis::InfoDict;
 use super::{problem::Problem, report::Report};
 use crate::command::client::{command, query};
 
-/// The first version whose `SET` takes `NX` and `GET` together, as the scripts need.
+/// The first version whose `SET` accepts `NX` and `GET` together, which the scripts need.
 const OLDEST: (u32, u32) = (6, 2);
-/// From this part on a limit is said to be near.
+/// The fraction of a limit at which usage is reported as near that limit.
 const NEARLY: f64 = 0.9;
-/// Seconds without a word of a replica. The default of `min-replicas-max-lag`.
+/// The seconds that a replica may be silent. This is the default of `min-replicas-max-lag`.
 const LAG: u64 = 10;
-/// Bytes that a replica may be behind: a grant has about 300.
+/// The bytes that a replica may lag behind. A grant takes about 300.
 const BEHIND: u64 = 1 << 20;
 
 pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
@@ -35,7 +35,7 @@ pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
 fn version(info: &InfoDict, report: &mut Report) {
     if let Some(version) = info.get::<String>("redis_version") {
         let numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
-        // Other servers may have versions of another form.
+        // Other servers may use another version format.
         if let [major, minor, ..] = numbers.collect::<Vec<_>>()[..]
             && (major, minor) < OLDEST
         {
@@ -118,7 +118,7 @@ fn replication(info: &InfoDict, report: &mut Report) {
     if replicas == 0 {
         return;
     }
-    // The server counts them if it needs any.
+    // The server reports this field only if it requires replicas.
     if info.get::<u64>("min_slaves_good_slaves").is_none() {
         let fact = "the server keeps granting locks when it has lost its replicas (`min-replicas-to-write 0`)";
         report.find(Problem::MinReplicas, fact);
@@ -162,7 +162,7 @@ fn connections(info: &InfoDict, report: &mut Report) {
     }
 }
 
-/// Figures that are shown as the server tells them.
+/// Copies fields into the report unchanged.
 fn copy(info: &InfoDict, report: &mut Report, fields: &[(&str, &'static str)]) {
     for &(field, name) in fields {
         match (info.get::<u64>(field), info.get::<String>(field)) {
@@ -173,7 +173,7 @@ fn copy(info: &InfoDict, report: &mut Report, fields: &[(&str, &'static str)]) {
     }
 }
 
-/// To three digits.
+/// Rounds to three digits.
 fn rounded(number: f64) -> f64 {
     (number * 1000.0).round() / 1000.0
 }

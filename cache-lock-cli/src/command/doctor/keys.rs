@@ -1,4 +1,4 @@
-//! Locks that nothing will end, and the memory that fences take.
+//! Finds locks without an expiry, and estimates the memory that fences use.
 
 use cache_lock::private::records::ServerHandle;
 
@@ -9,9 +9,9 @@ use crate::command::{
     text::Shown,
 };
 
-/// So many are named.
+/// The maximum number of locks that the report names.
 const NAMED: usize = 3;
-/// What a fence takes on a 64-bit server, apart from its name.
+/// The size of a fence on a 64-bit server, without its name.
 const FENCE_BYTES: u64 = 105;
 
 pub(super) async fn check(server: &ServerHandle, most: u64, report: &mut Report) {

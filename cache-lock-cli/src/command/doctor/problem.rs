@@ -5,19 +5,19 @@ use std::fmt;
 use clap::{ValueEnum, builder::styling::AnsiColor};
 use serde::Serialize;
 
-/// How bad a problem is.
+/// How serious a problem is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Severity {
-    /// Locks do not work, or two holders may have one without a failure of any machine.
+    /// Locks do not work, or two holders may have the same lock although no machine has failed.
     Error,
-    /// A failure costs more than it has to, or locks are slow.
+    /// A failure does avoidable damage, or locks are slow.
     Warning,
-    /// Good to know.
+    /// For information only.
     Hint,
 }
 
-/// In its colour.
+/// Writes the severity in colour.
 impl fmt::Display for Severity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (colour, word) = match self {
@@ -30,7 +30,7 @@ impl fmt::Display for Severity {
     }
 }
 
-/// A problem. The comments are a part of `--help`, which ends them without a dot.
+/// A problem. The variants' comments appear in `--help`, so they end without a full stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Problem {
     /// The server is too old
@@ -96,7 +96,7 @@ pub(super) enum Problem {
 }
 
 impl Problem {
-    /// How bad it is, and what to do.
+    /// Returns the severity and the advice.
     pub(super) fn row(self) -> (Severity, &'static str) {
         use Severity::{Error, Hint, Warning};
         match self {
@@ -191,9 +191,9 @@ impl Problem {
         }
     }
 
-    /// What `--ignore` takes.
+    /// The name that `--ignore` accepts.
     pub(super) fn name(self) -> String {
-        // None is hidden.
+        // No variant is hidden, so each has a name.
         self.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
     }
 }

@@ -1,4 +1,4 @@
-//! What `cache-lock doctor` has found, and how it is shown.
+//! Collects and prints the findings of `cache-lock doctor`.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
@@ -10,13 +10,13 @@ use crate::command::text::{Shown, aligned};
 
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
-    /// Its address, without a password.
+    /// The server's address, without the password.
     server: String,
     findings: Vec<Finding>,
     unseen: Vec<Unseen>,
-    /// Numbers of the server's. A name says the unit.
+    /// The server's statistics. Each name includes its unit.
     figures: Figures,
-    /// The same for each node of a cluster.
+    /// The statistics of each node of a cluster.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     nodes: BTreeMap<String, Figures>,
     /// The node that is being checked.
@@ -28,17 +28,17 @@ pub(super) struct Report {
 
 type Figures = BTreeMap<&'static str, Value>;
 
-/// A problem of this server.
+/// A problem that was found on this server.
 #[derive(Debug, Serialize)]
 struct Finding {
     severity: Severity,
     problem: String,
-    /// How it shows here.
+    /// The evidence for the problem.
     fact: String,
     advice: &'static str,
 }
 
-/// Something that could not be looked at.
+/// A check that could not be run.
 #[derive(Debug, Serialize)]
 struct Unseen {
     what: &'static str,
@@ -69,7 +69,7 @@ impl Report {
             fact: self.about_node(fact.into()),
             advice,
         };
-        // The worst come first.
+        // Findings are sorted by severity, the worst first.
         let place = self.findings.partition_point(|other| other.severity <= severity);
         self.findings.insert(place, finding);
     }

@@ -1,4 +1,4 @@
-//! The sentinels of the URL.
+//! Checks the sentinels in the URL.
 
 use std::collections::HashMap;
 
@@ -7,7 +7,7 @@ use redis::FromRedisValue as _;
 
 use super::{problem::Problem, report::Report};
 
-/// Of fewer, none may fail.
+/// Fewer sentinels cannot tolerate the failure of one.
 const ENOUGH: usize = 3;
 
 pub(super) async fn check(locks: &LockManager, report: &mut Report) {
@@ -35,7 +35,7 @@ pub(super) async fn check(locks: &LockManager, report: &mut Report) {
         report.find(Problem::NoReplica, "the sentinels do not know of any replica");
     }
     for (sentinel, reply) in locks.ask_sentinels("CKQUORUM").await {
-        // A sentinel that does not answer is named already.
+        // A sentinel that does not respond has already been reported.
         if let Err(error) = reply
             && error.to_string().contains("NOQUORUM")
         {

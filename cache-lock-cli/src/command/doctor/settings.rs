@@ -1,4 +1,4 @@
-//! Settings that the server tells by `CONFIG GET` alone, and the commands that were slow.
+//! Checks the slow log, and the settings that only `CONFIG GET` returns.
 
 use std::{
     collections::HashMap,
@@ -14,12 +14,13 @@ use crate::{
     error::Error,
 };
 
-/// In microseconds. A request for a lock has a second to be answered.
+/// In microseconds. A lock request times out after one second.
 const SLOW: u64 = 100_000;
-/// How many of the last slow commands are looked at. The server keeps 128 by default.
+/// How many entries of the slow log are read. The server keeps 128 by default.
 const LAST: &str = "128";
 const DAY: Duration = Duration::from_secs(86_400);
-/// The longest time that a script may run before others can end it, in milliseconds. The default is 5 s.
+/// The longest acceptable time that a script may run before it can be killed, in milliseconds. The server's default is
+/// 5 s.
 const BUSY: u64 = 10_000;
 
 pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
@@ -45,7 +46,7 @@ async fn settings(server: &ServerHandle, report: &mut Report) -> Result<(), Erro
         }
         _ => {}
     }
-    // This name is known to all versions.
+    // All versions accept this name.
     let limit =
         setting(server, "lua-time-limit").await?.and_then(|limit| limit.parse::<u64>().ok());
     if let Some(limit) = limit.filter(|limit| *limit == 0 || *limit > BUSY) {
@@ -65,7 +66,7 @@ async fn setting(server: &ServerHandle, name: &str) -> Result<Option<String>, Er
     Ok(found.remove(name))
 }
 
-/// Its time in seconds, its microseconds, and its arguments.
+/// A command's timestamp in seconds, its duration in microseconds, and its arguments.
 type SlowCommand<'a> = (u64, u64, &'a [Value]);
 
 /// Servers differ in the fields that follow the arguments.

@@ -1,4 +1,4 @@
-//! Whether this user can lock here: by trial, on records of its own.
+//! Checks that the user can acquire locks, by trying it on test records.
 
 use std::{
     process,
@@ -17,11 +17,11 @@ use crate::{
     error::Error,
 };
 
-/// In milliseconds. If this process dies, the lock goes by itself.
+/// The test lock expires if this process dies.
 const TTL_MILLIS: &str = "10000";
-/// Among this many keys, even a node with few slots has one.
+/// Among this many keys, at least one belongs even to a node with few slots.
 const SEARCHED: u32 = 100_000;
-/// Tokens of managers begin with it, and so their channels do.
+/// Owner tokens and channels share the prefix `cl2:`.
 const CHANNEL: &str = "cl2:doctor";
 
 pub(super) async fn check(
@@ -66,13 +66,13 @@ pub(super) async fn check(
     remove(locks, &names).await;
 }
 
-/// No other trial has it.
+/// Returns a name that no other trial uses.
 fn unique() -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     format!("doctor-{}-{}", process::id(), now.as_nanos())
 }
 
-/// Rules that the user does not have.
+/// The ACL rules that the user lacks.
 #[derive(Debug, Default)]
 struct Lacks {
     to_lock: Vec<&'static str>,
@@ -80,7 +80,7 @@ struct Lacks {
     to_count: bool,
 }
 
-/// Tries each command by itself. An error if the user may not touch the keys.
+/// Tries each command separately. Fails if the user may not access the keys.
 async fn lacking_rules(node: &ServerHandle, names: &RecordNames) -> Result<Lacks, BackendError> {
     let RecordNames { lock, waiting, .. } = names;
     let mut lacks = Lacks::default();
@@ -93,7 +93,7 @@ async fn lacking_rules(node: &ServerHandle, names: &RecordNames) -> Result<Lacks
         ("+del", &["DEL", lock]),
         ("+time", &["TIME"]),
         ("+eval", &["EVAL", "return 1", "0"]),
-        // An unknown script is refused after the user's rights were looked at.
+        // The server checks permissions before it rejects an unknown script.
         ("+evalsha", &["EVALSHA", &unknown, "0"]),
     ] {
         if is_denied(node, words).await? {
@@ -119,7 +119,7 @@ async fn lacking_rules(node: &ServerHandle, names: &RecordNames) -> Result<Lacks
     Ok(lacks)
 }
 
-/// Whether the user may not run the command. Other errors are those of the trial lock.
+/// Returns whether the user is denied the command. The test lock reports other errors.
 async fn is_denied(node: &ServerHandle, words: &[&str]) -> Result<bool, BackendError> {
     match query::<Value>(node, command(words)).await {
         Err(Error::Server(error)) if error.kind() == BackendErrorKind::Denied => {
@@ -131,7 +131,7 @@ async fn is_denied(node: &ServerHandle, words: &[&str]) -> Result<bool, BackendE
     }
 }
 
-/// Acquires, extends and releases.
+/// Acquires, extends and releases a lock.
 async fn cycle(locks: &LockManager, key: &LockKey) -> Result<(), LockError> {
     let guard = locks.acquire(key.clone(), &LockOptions::new().timeout(Duration::ZERO)).await?;
     guard.extend(Duration::from_secs(10)).await?;
@@ -153,7 +153,7 @@ async fn polling(locks: &LockManager, lacks: &Lacks, report: &mut Report) {
     );
 }
 
-/// All records expire, but a fence would stay for long.
+/// Deletes the test records. They all expire, but a fence would remain for a long time.
 async fn remove(locks: &LockManager, names: &RecordNames) {
     let RecordNames { lock, fence, waiting } = names;
     let _ = query::<Value>(locks, command(&["DEL", lock, fence, waiting])).await;

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{deadline::Timing, ended::Ended};
 
-/// The first message of `exec`. As arguments, the command would make the watchdog match `pkill -f COMMAND`.
+/// The first message from `exec`. If the command were passed as arguments, the watchdog would match `pkill -f COMMAND`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Setup {
     pub(super) program: OsString,
@@ -47,9 +47,9 @@ pub(super) enum Order {
 /// From the watchdog to `exec`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Report {
-    /// Signals to the process group no longer harm the watchdog.
+    /// Signals to the process group no longer affect the watchdog.
     Ready,
-    /// The command cannot be started, for this `errno`.
+    /// The command failed to start with this `errno`.
     CannotRun(i32),
     /// The command was not started, as too little of the lease was left.
     TooLate,
@@ -57,7 +57,7 @@ pub(super) enum Report {
     Stopped(i32),
     /// The command has exited after a terminating signal, and its descendants have outlasted the grace period.
     Lingering,
-    /// The watchdog has begun to end the command, for want of the lock.
+    /// The watchdog has begun to terminate the command, because the lock is lost or about to expire.
     Ending,
     /// The lock may be released.
     Ended(Ended),
@@ -104,7 +104,8 @@ impl Channel {
         }
     }
 
-    /// Sends our standard input, before any message. The watchdog cannot inherit it, as its own is the socket.
+    /// Sends the standard input of `exec`, before any message. The watchdog cannot inherit it, because the watchdog's
+    /// standard input is the socket.
     pub(super) fn send_stdin(&self) -> io::Result<()> {
         let stdin = io::stdin();
         let descriptors = [stdin.as_fd()];

@@ -33,7 +33,7 @@ impl Timing {
         self.latest_kill(lease_end).saturating_sub(self.grace.min(self.lease / 6))
     }
 
-    /// When a command gets KILL that got TERM at `term_sent`.
+    /// When the command gets KILL, if it got TERM at `term_sent`.
     pub(super) fn kill_at(self, lease_end: Duration, term_sent: Duration) -> Duration {
         self.latest_kill(lease_end).min(term_sent + self.grace)
     }

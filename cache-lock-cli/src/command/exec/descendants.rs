@@ -44,9 +44,9 @@ pub(super) fn trees_of(mut processes: Vec<Pid>) -> Vec<Pid> {
 /// so the caller repeats this until it has no children.
 pub(super) fn kill_trees(mut processes: Vec<Pid>) {
     while let Some(process) = processes.pop() {
-        // No fork escapes a signal to a whole group. This fails if the process leads none.
+        // No fork escapes a signal to a whole group. This fails if the process is not a group leader.
         let _ = killpg(process, Signal::SIGKILL);
-        // Before its children are read, so that it cannot add to them.
+        // Kill the process before listing its children, so that it cannot fork more.
         let _ = kill(process, Signal::SIGKILL);
         processes.extend(children_of(process));
     }

@@ -30,10 +30,10 @@ impl Ended {
     }
 }
 
-/// A shell ends a script at Ctrl-C only if the command that it waits for ends by the signal.
+/// Ends this process with SIGINT. A shell aborts a script on Ctrl-C only if the running command dies of that signal.
 fn end_as_interrupted() {
     let is_foreground = Terminal::open().is_some_and(|terminal| terminal.is_with(getpgrp()));
-    // The first process of a container cannot end by it.
+    // The first process of a container cannot kill itself with a signal.
     if is_foreground && std::process::id() != 1 {
         let _ = signal_hook::low_level::emulate_default_handler(Signal::SIGINT as i32);
     }

@@ -25,7 +25,7 @@ impl Guard {
             return Ok(Self::Unfenced(locks.acquire_unfenced(key, options).await?));
         }
         locks.acquire(key, options).await.map(Self::Fenced).map_err(|error| match &error {
-            // The error has no kind of its own.
+            // This error has no kind of its own, so match its message.
             LockError::Backend { source, .. }
                 if source.to_string().contains("may not call TIME") =>
             {

@@ -32,7 +32,7 @@ pub(super) struct Job<'a> {
     terminal: Option<Terminal>,
     json: bool,
     lost: Option<LostReason>,
-    /// The watchdog has begun to end the command.
+    /// The watchdog has begun to terminate the command.
     is_ending: bool,
 }
 
@@ -46,7 +46,7 @@ impl<'a> Job<'a> {
     ) -> io::Result<Self> {
         signals.listen(numbers(JOB_CONTROL).chain(numbers(harmless())))?;
         let terminal = Terminal::open();
-        // With a terminal, they have to stop this process together with the rest of its job.
+        // With a terminal, these signals must stop this process together with the rest of its job.
         if terminal.is_none() {
             signals.listen(numbers(BACKGROUND))?;
         }
@@ -87,7 +87,7 @@ impl<'a> Job<'a> {
         let now = now();
         let lease_end = now + self.guard.remaining();
         self.watchdog.send(&Order::Lease(lease_end));
-        // The nearer TERM is, the sooner the watchdog has to know of a renewal.
+        // The closer TERM is, the sooner the watchdog must learn of a renewal.
         let until_term = self.setup.timing.term_at(lease_end).saturating_sub(now);
         let is_urgent = self.setup.needs_lock && !self.is_ending;
         let left = if is_urgent { until_term } else { self.setup.timing.lease };
@@ -136,7 +136,8 @@ impl<'a> Job<'a> {
     fn handle_signal(&self, signal: i32) {
         match Signal::try_from(signal) {
             Ok(Signal::SIGCHLD) => self.watchdog.keep_running(),
-            // A stopped command must not go on without its lock. The watchdog continues it if it has time to clean up.
+            // A stopped command must not resume without its lock. The watchdog continues the command if there is time
+            // to clean up.
             Ok(Signal::SIGCONT) if self.setup.needs_lock && self.guard.is_lost() => {}
             Ok(Signal::SIGCONT) => self.resume(),
             Ok(named) if TERMINATING.contains(&named) => {
@@ -158,7 +159,7 @@ impl<'a> Job<'a> {
     }
 
     fn lost_error(&self) -> Error {
-        // The watchdog acts before the lease has run out.
+        // The watchdog acts before the lease expires.
         Error::Lost { key: self.key(), reason: self.lost.unwrap_or(LostReason::Expired) }
     }
 
@@ -166,7 +167,7 @@ impl<'a> Job<'a> {
         send_to_group(self.watchdog.group(), signal as i32);
     }
 
-    /// If the user has stopped the command, the job stops as a whole, so that the shell goes on.
+    /// If the user has stopped the command, stops the whole job, so that the shell gets control back.
     fn stopped(&self, signal: Signal) {
         // Without a terminal there is no such shell, and the lease is renewed meanwhile.
         let Some(terminal) = &self.terminal else { return };
@@ -174,7 +175,7 @@ impl<'a> Job<'a> {
         if wants_terminal && terminal.lend(self.watchdog.group()) {
             return self.signal(Signal::SIGCONT);
         }
-        // SIGSTOP is otherwise another process's, which will continue the command.
+        // Any other SIGSTOP comes from another process, which will also continue the command.
         let is_by_user = terminal.take_back(self.watchdog.group()) || signal == Signal::SIGTSTP;
         if terminal::has_job_control() {
             if is_by_user || wants_terminal {
@@ -205,7 +206,7 @@ impl<'a> Job<'a> {
             .as_ref()
             .is_some_and(|terminal| terminal.take_back(self.watchdog.group()));
         if had_terminal && ended == Some(Ended::by(Signal::SIGINT)) {
-            // Ctrl-C has reached the command alone, and is for the script that runs it, too.
+            // Ctrl-C has reached only the command, but is also meant for the script that runs `exec`.
             let _ = killpg(getpgrp(), Signal::SIGINT);
         }
     }

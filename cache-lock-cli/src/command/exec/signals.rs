@@ -17,14 +17,14 @@ use tokio::{
     sync::mpsc,
 };
 
-/// The signals that ask a command to end.
+/// The signals that request termination.
 pub(super) const TERMINATING: [Signal; 4] =
     [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT];
 
-/// What stops and continues a job, and tells of it.
+/// The signals that stop and continue a job, or report a change in its state.
 pub(super) const JOB_CONTROL: [Signal; 3] = [Signal::SIGTSTP, Signal::SIGCONT, Signal::SIGCHLD];
 
-/// What a terminal sends to a background job that uses it.
+/// The signals that a terminal sends to a background job that accesses it.
 pub(super) const BACKGROUND: [Signal; 2] = [Signal::SIGTTIN, Signal::SIGTTOU];
 
 /// The signals that also report a fault of the process itself. A handler would return to the faulting instruction, so they
@@ -109,11 +109,11 @@ impl Signals {
         Ok(Self { handled: Vec::new(), faults })
     }
 
-    /// Receives these, too, unless they are ignored.
+    /// Also receives these signals, unless they are ignored.
     pub(super) fn listen(&mut self, signals: impl Iterator<Item = i32>) -> io::Result<()> {
         let ignored = Ignored::read();
         for signal in signals {
-            // The end of a child must be seen.
+            // The exit of a child must always be detected.
             if !ignored.contains(signal) || signal == Signal::SIGCHLD as i32 {
                 match unix::signal(SignalKind::from_raw(signal)) {
                     Ok(stream) => self.handled.push((signal, stream)),
@@ -126,7 +126,7 @@ impl Signals {
         Ok(())
     }
 
-    /// The next signal. None is lost if the future is dropped.
+    /// Returns the next signal. No signal is lost if the future is dropped.
     pub(super) async fn next(&mut self) -> i32 {
         poll_fn(|context| self.poll(context)).await
     }
@@ -143,12 +143,13 @@ impl Signals {
     }
 }
 
-/// The signals that our parent has us ignore. They stay ignored, by the command as well: so nohup(1) works.
+/// The signals that were ignored when this process started. They stay ignored, also by the command, so that nohup(1)
+/// works.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ignored(u64);
 
 impl Ignored {
-    /// None where the system does not tell.
+    /// The set is empty on systems that do not report it.
     pub(super) fn read() -> Self {
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let bits = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

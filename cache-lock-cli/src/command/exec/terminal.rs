@@ -1,4 +1,5 @@
-//! The terminal, which one process group at a time can read from: a shell lends it to its jobs, and a job to the command.
+//! The controlling terminal. Only its foreground process group can read from it: a shell lends it to a job, and `exec`
+//! lends it to the command.
 
 use std::{
     fs::File,
@@ -21,22 +22,22 @@ impl Terminal {
         File::options().read(true).write(true).open("/dev/tty").ok().map(Self)
     }
 
-    /// Whether this process group has it.
+    /// Whether `group` is the foreground process group.
     pub(super) fn is_with(&self, group: Pid) -> bool {
         tcgetpgrp(&self.0) == Ok(group)
     }
 
-    /// Lends it to a process group, if it is ours to lend.
+    /// Moves `group` to the foreground, if this process is in the foreground.
     pub(super) fn lend(&self, group: Pid) -> bool {
         self.is_with(getpgrp()) && tcsetpgrp(&self.0, group).is_ok()
     }
 
-    /// Takes it back from a process group; `false` if that does not have it.
+    /// Takes the terminal back from `group`. Returns `false` if `group` is not in the foreground.
     pub(super) fn take_back(&self, group: Pid) -> bool {
         if !self.is_with(group) {
             return false;
         }
-        // This stops a process that does not have the terminal, unless it blocks the signal.
+        // A background process that takes the terminal is stopped, unless it blocks the signal.
         let mut stop = SigSet::empty();
         stop.add(Signal::SIGTTOU);
         let Ok(before) = stop.thread_swap_mask(SigmaskHow::SIG_BLOCK) else { return false };
@@ -46,16 +47,16 @@ impl Terminal {
     }
 }
 
-/// Whether the command gets the terminal before it asks. In a pipeline the last program is likely to need it, as a pager
-/// does.
+/// Whether the command gets the terminal before it tries to use it. In a pipeline the last program, such as a pager, is
+/// more likely to need it.
 pub(super) fn is_for_command() -> bool {
     let output = io::stdout().as_fd().try_clone_to_owned().map(File::from);
     let kind = output.and_then(|output| output.metadata()).map(|output| output.file_type());
     io::stdin().is_terminal() && !kind.is_ok_and(|kind| kind.is_fifo())
 }
 
-/// Whether a shell could continue us: one with job control gives each job a process group. Without it we are in the
-/// group of the session's first process, as in a container.
+/// Whether a shell could continue this process. A shell with job control gives each job a process group. Otherwise this
+/// process is in the session leader's group, as in a container.
 pub(super) fn has_job_control() -> bool {
     getsid(None) != Ok(getpgrp())
 }

@@ -123,7 +123,8 @@ enum State {
     Draining { term_at: Duration },
     /// Descendants have outlasted the grace period. They get no KILL while the lock is held.
     Lingering,
-    /// The command is being ended for want of the lock. A renewal that succeeds now does not undo that.
+    /// The command is being terminated, because the lock is lost or about to expire. A renewal that succeeds now does
+    /// not undo that.
     Ending { since: Duration },
 }
 
@@ -143,14 +144,15 @@ struct Watchdog {
 impl Watchdog {
     fn watch(mut self) {
         while self.is_exec_alive || self.setup.needs_lock {
-            // Before the orders, so that a stall of the watchdog cannot make a renewed lease look expired.
+            // Read the clock before the orders, so that a stall of the watchdog cannot make a renewed lease look
+            // expired.
             let now = now();
             self.follow_orders(now);
             self.enforce_deadlines(now);
             if let Some(signal) = self.family.reap() {
                 self.channel.send(&Report::Stopped(signal));
             }
-            // After the reaping, so that a Ctrl-C that has ended the command is seen.
+            // Handle signals after reaping, so that a Ctrl-C that has ended the command is seen.
             let was_signalled = self.handle_signals();
             if let Some(ended) = self.outcome(now) {
                 // This report must not be dropped, and nothing is left to guard.
@@ -198,7 +200,7 @@ impl Watchdog {
             State::Draining { term_at } if now >= term_at => {
                 self.state = State::Lingering;
                 self.channel.send(&Report::Lingering);
-                // Many programs take a second TERM for an order to skip their cleanup.
+                // Many programs skip their cleanup at a second TERM.
                 if !self.has_sent_term {
                     self.signal_all(Signal::SIGTERM);
                 }

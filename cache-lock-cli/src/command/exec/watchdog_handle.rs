@@ -27,7 +27,7 @@ use super::{
     watchdog::NAME,
 };
 
-/// Where this program is. On Linux it also finds one that was replaced or removed since it was started.
+/// The path of this program. On Linux it stays valid if the file is replaced or removed while the program runs.
 const PROGRAM: Option<&str> = if cfg!(target_os = "linux") { Some("/proc/self/exe") } else { None };
 
 /// If the handle is dropped, the watchdog acts as if `exec` had died.
@@ -37,14 +37,14 @@ pub(super) struct WatchdogHandle {
     channel: Channel,
     /// The same socket, registered with tokio.
     readiness: tokio::net::UnixStream,
-    /// Children from before the command, such as the `tee` of a shell that has replaced itself with `exec`.
+    /// Children that predate the command, such as the `tee` of a shell that has replaced itself with `exec`.
     unrelated: Vec<Pid>,
 }
 
 impl WatchdogHandle {
     /// Starts a watchdog. It starts the command at the first [`Order::Lease`].
     pub(super) fn start(setup: &Setup, guard: &Guard) -> io::Result<Self> {
-        // In case the watchdog is killed.
+        // Adopt the command's processes if the watchdog is killed.
         descendants::adopt_orphans()?;
         let unrelated = descendants::children();
         let (ours, theirs) = UnixStream::pair()?;
@@ -95,11 +95,11 @@ impl WatchdogHandle {
         let _ = self.process.wait();
     }
 
-    /// Kills what a dead watchdog has left, and waits until all of it is gone. There is no grace period, because nothing
-    /// would end the command if `exec` died next.
+    /// Kills the processes that a dead watchdog has left, and waits until they are gone. There is no grace period,
+    /// because nothing would end the command if `exec` died next.
     pub(super) async fn kill_orphans(&mut self) {
         let _ = killpg(self.group(), Signal::SIGKILL);
-        // Its children are ours only once it can be reaped.
+        // This process adopts the watchdog's children only once the watchdog can be reaped.
         self.dismiss();
         let mut pause = Duration::from_millis(1);
         loop {

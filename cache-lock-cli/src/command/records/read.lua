@@ -2,8 +2,8 @@
 --
 -- KEYS  for each lock: the lock, the fence, the waiting list
 --
--- Returns for each lock its owner token or its shares, its remaining milliseconds (-1 without an end), the last fencing number, and
--- the tokens that wait, the next one first. What is not there is nil, and so is a fence or list that may not be read.
+-- Returns for each lock its owner token or its shares, its remaining milliseconds (-1 without an expiry), the last fencing token, and
+-- the waiting owner tokens, in order. A missing record is nil, and so is a fence or list that may not be read.
 -- Returns an error if a lock may not be read, since it would look free.
 
 local function answer(value)

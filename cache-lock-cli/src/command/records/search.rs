@@ -17,17 +17,17 @@ use crate::{
     error::Error,
 };
 
-/// How many keys one step looks at.
+/// How many keys one step scans.
 const BATCH: u64 = 250;
 /// The longest value that counts as the lock of another library. One byte more of each string is read.
 const LONGEST: usize = 128;
 
-/// A look through the keys of a server.
+/// A scan of a server's keys.
 #[derive(Debug)]
 pub(crate) struct Search<'a> {
-    /// As of `SCAN .. MATCH`.
+    /// The pattern for `SCAN .. MATCH`.
     pub(crate) pattern: &'a str,
-    /// Locks of other libraries count as well.
+    /// Includes the locks of other libraries.
     pub(crate) foreign: bool,
     /// The search ends after about this many keys.
     pub(crate) most: Option<u64>,
@@ -38,14 +38,14 @@ pub(crate) struct Search<'a> {
 pub(crate) struct Found {
     /// The locks that are held, in the order of their keys.
     pub(crate) locks: Vec<LockRecords>,
-    /// How many strings were looked at.
+    /// How many strings were examined.
     pub(crate) strings: u64,
-    /// It has come to the end.
+    /// Whether the scan covered all keys.
     pub(crate) complete: bool,
     /// How many strings the user may not read, and why.
     pub(crate) denied: u64,
     pub(crate) why: String,
-    /// About how many keys of any type were looked at.
+    /// The approximate number of scanned keys, of any type.
     pub(crate) keys: u64,
     /// How many strings are fences, and the total length of their names.
     pub(crate) fences: u64,
@@ -53,7 +53,7 @@ pub(crate) struct Found {
 }
 
 impl Found {
-    /// Adds what another node of a cluster has.
+    /// Merges the results from another node of a cluster.
     pub(crate) fn add(&mut self, other: Self) {
         self.locks.extend(other.locks);
         self.locks.sort_by(|left, right| left.key.cmp(&right.key));
@@ -70,7 +70,7 @@ impl Found {
 impl Search<'_> {
     pub(crate) async fn run(&self, server: &ServerHandle) -> Result<Found, Error> {
         let mut found = Found::default();
-        // A scan may name a key twice.
+        // A scan may return a key twice.
         let mut by_key = BTreeMap::new();
         let mut cursor = "0".to_owned();
         while !found.complete && self.most.is_none_or(|most| found.keys < most) {
@@ -141,13 +141,13 @@ fn is_ours(value: &[u8]) -> bool {
     format.strip_prefix(b"cl").is_some_and(is_number)
 }
 
-/// The records of a lock with this name. The names of fences and recorded values are none.
+/// Returns the record names of the lock with this name, or `None` for the name of a fence or a recorded value.
 fn key_names(name: Vec<u8>) -> Option<RecordNames> {
     let key = LockKey::new(String::from_utf8(name).ok()?);
     RecordNames::of(&key).ok()
 }
 
-/// A string of another library is a lock if it expires, or if managers had the lock of this name.
+/// Another library's string counts as a lock if it has an expiry, or if a manager has held a lock of the same name.
 fn is_lock(records: &LockRecords, foreign: bool) -> bool {
     records.lease.as_ref().is_some_and(|lease| {
         lease.holder.is_some()

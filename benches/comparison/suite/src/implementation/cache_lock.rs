@@ -1,4 +1,4 @@
-//! This crate, without the attribute: it does the same.
+//! This crate, through the API that the attribute uses.
 
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ impl CacheLock {
     ) -> Result<Interval, Error> {
         let guard = self.0.acquire_unfenced(LockKey::new("bench").part(part), &OPTIONS).await?;
         let interval = body.run().await;
-        // As `run` does: a release that fails is tried again in the background.
+        // As in `run`, a failed release is retried in the background.
         let _ = guard.release().await;
         Ok(interval)
     }
@@ -54,7 +54,7 @@ impl CacheLock {
         let keys = parts.map(|part| LockKey::new("bench").part(part));
         let set = self.0.acquire_all(keys, &OPTIONS).await?;
         let interval = body.run().await;
-        // As `section` does: a release that fails is tried again in the background.
+        // As in `section`, a failed release is retried in the background.
         let _ = set.release().await;
         Ok(interval)
     }

@@ -1,8 +1,7 @@
-//! The floor for the hand-off between processes: a waiting list in Redis, and a grant that the
-//! releasing script pushes to the next one's channel. It has the token, the fencing number, and a
-//! raise that is awaited before the section starts; what makes a lock live when messages or
-//! processes are lost is not there. Without the raise it is unsafe: a grant may have been on its way
-//! for any time.
+//! The baseline for the hand-off between processes: a waiting list in Redis, and a grant that the releasing script
+//! pushes to the next waiter's channel. It has an owner token and a fencing token, and extends the lease (`raise`)
+//! before the section starts. It does not recover from lost messages or processes. Without `raise` it is unsafe,
+//! because a grant may be delayed for any length of time.
 
 use std::{
     collections::HashMap,
@@ -21,7 +20,7 @@ use crate::{
     section::{Body, Interval},
 };
 
-/// The number of the grant, or 0: in line.
+/// Returns the fencing token, or 0 if the caller has joined the waiting list.
 static ACQUIRE: LazyLock<Script> = LazyLock::new(|| {
     Script::new(
         "local holder = redis.call('GET', KEYS[1])
@@ -70,7 +69,7 @@ impl DirectGrant {
         let inbox = format!("inbox:{}:{}", std::process::id(), clock::now());
         let waiting = Arc::new(Waiting::default());
         let receiver = Arc::clone(&waiting);
-        // Called by the connection itself, so that no other task stands between.
+        // The connection calls this directly, so that no other task adds latency.
         let config = long_timeouts().set_push_sender(move |push: PushInfo| {
             grant(&receiver, &push);
             Ok::<(), redis::aio::SendError>(())
@@ -85,7 +84,7 @@ impl DirectGrant {
         let number = self.tokens.fetch_add(1, Ordering::Relaxed);
         let token = format!("{}|{number}", self.inbox);
         let (granted, grant) = oneshot::channel();
-        // Before the request: the grant may be faster than the reply.
+        // Register before sending the request, because the grant may arrive before the reply.
         self.waiting().insert(token.clone(), granted);
         if self.acquire(name, &token).await? == 0 {
             tokio::time::timeout(TIMEOUT, grant).await??;

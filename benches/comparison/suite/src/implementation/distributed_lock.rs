@@ -1,7 +1,6 @@
-//! distributed-lock, the part for Redis: with one server it never waits, whatever the timeout says:
-//! `acquire` fails at once if the lock is held. Its defaults therefore fail under contention;
-//! where it is tuned, the loop around `try_acquire` is ours. It has a task for each lock, which
-//! extends the lease: the first time when the lock is acquired.
+//! The Redis backend of distributed-lock. With one server it ignores the timeout: `acquire` fails at once if the lock
+//! is held. Its defaults therefore fail under contention, and the tuned variant uses our own loop around `try_acquire`.
+//! It runs a renewal task for each lock, which first extends the lease right after the acquisition.
 
 use std::{sync::Arc, time::Duration};
 
@@ -68,7 +67,7 @@ impl DistributedLock {
     }
 
     async fn hold(&self, name: &str) -> Result<RedisLockHandle, Error> {
-        // The owner's token is the lock object's, so each caller needs one of its own.
+        // The owner token belongs to the lock object, so each caller needs its own object.
         let lock = self.provider.create_lock(name);
         let Tuning::Retry(ms) = self.tuning else { return Ok(lock.acquire(Some(TIMEOUT)).await?) };
         let give_up = Instant::now() + TIMEOUT;

@@ -1,4 +1,4 @@
-//! The floor: no fencing token, no renewal, and a fixed pause between two tries.
+//! The baseline: no fencing token, no renewal, and a fixed retry interval.
 
 use std::{
     sync::{
@@ -23,11 +23,11 @@ use crate::{
 const RELEASE: &str = "if redis.call('GET', KEYS[1]) == ARGV[1] then \
                        return redis.call('DEL', KEYS[1]) end return 0";
 
-/// Returns the holder's number, or 0.
+/// Returns the fencing token, or 0 if the lock is held.
 const TAKE: &str = "if redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then \
                     return redis.call('INCR', KEYS[2]) end return 0";
 
-/// Returns the holder's number for each lock, or nothing if one is taken.
+/// Returns a fencing token for each lock, or nothing if any of them is held.
 const TAKE_SET: &str = "local numbers = {} \
                         for i = 1, #KEYS, 2 do if redis.call('EXISTS', KEYS[i]) == 1 then return numbers end end \
                         for i = 1, #KEYS, 2 do redis.call('SET', KEYS[i], ARGV[1], 'PX', ARGV[2]) \
@@ -132,22 +132,22 @@ async fn release(
     Ok(())
 }
 
-/// A holder that knows nothing of waiters: another program, in another language.
+/// A holder that ignores waiters, like a program that uses another library.
 pub(crate) struct Foreign {
     connection: MultiplexedConnection,
     record: String,
-    /// How many `SET` it has sent.
+    /// How many `SET` commands it has sent.
     pub(crate) sets: u32,
 }
 
-/// What its release runs: the script, and in it `GET` and `DEL`.
+/// The commands that its release executes: the script, and the script's `GET` and `DEL`.
 pub(crate) const FOREIGN_RELEASE_RUNS: u64 = 3;
 
 impl Foreign {
     pub(crate) async fn connect(url: &str, record: String) -> Result<Self, Error> {
         let mut connection =
             client(url)?.get_multiplexed_async_connection_with_config(&long_timeouts()).await?;
-        // The script is loaded.
+        // Loads the script.
         release(&mut connection, &record, "nobody").await?;
         Ok(Self { connection, record, sets: 0 })
     }

@@ -1,5 +1,5 @@
-//! redis-lock: `lock_across` one connection. Its defaults are a lease of 10 ms, which nothing
-//! extends, and tries every 100 ms for 10 s.
+//! redis-lock, with `lock_across` on one connection. By default it never renews its lease of 10 ms, and retries every
+//! 100 ms for 10 s.
 
 use std::{sync::Arc, time::Duration};
 

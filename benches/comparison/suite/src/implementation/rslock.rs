@@ -1,6 +1,5 @@
-//! rslock: tries again after a random pause of up to `retry_delay`, and after each try that failed
-//! sends a release, as Redlock asks of it. Its defaults are a delay of 200 ms; `acquire` tries for
-//! ever.
+//! rslock retries after a random pause of up to `retry_delay`, and sends a release after each failed attempt, as
+//! Redlock requires. The default delay is 200 ms, and `acquire` retries for ever.
 
 use std::time::Duration;
 
@@ -36,7 +35,7 @@ impl Rslock {
 }
 
 fn retrying(mut manager: LockManager, retry_ms: u64) -> LockManager {
-    // The count is high because `acquire` does not pause between two series of tries.
+    // The count is high because `acquire` does not pause between two series of attempts.
     manager.set_retry(u32::MAX, Duration::from_millis(retry_ms));
     manager
 }

@@ -1,5 +1,4 @@
-//! Charts, drawn by hand on plotters' surface: bars with their values beside them, and lines with
-//! their names at the end.
+//! Draws labelled bar and line charts with plotters' primitives.
 
 use std::path::Path;
 
@@ -13,7 +12,7 @@ use plotters::{
 
 use crate::Error;
 
-/// One hue; what is ours is full, what is written by hand is in between, peers are pale.
+/// Shades of one hue: dark for cache-lock, medium for the baselines, and pale for the peers.
 const OURS: RGBColor = RGBColor(21, 88, 160);
 const BASELINE: RGBColor = RGBColor(110, 158, 208);
 const PEER: RGBColor = RGBColor(185, 208, 232);
@@ -21,7 +20,7 @@ const INK: RGBColor = RGBColor(30, 36, 44);
 const FAINT: RGBColor = RGBColor(120, 128, 138);
 const GRID: RGBColor = RGBColor(228, 232, 237);
 
-/// Whose a bar or line is.
+/// The group of a bar or line, which decides its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Whose {
     Ours,
@@ -48,10 +47,10 @@ impl Whose {
 pub(super) struct Bar {
     pub(super) label: String,
     pub(super) value: f64,
-    /// The value for people.
+    /// The formatted value.
     pub(super) text: String,
     pub(super) whose: Whose,
-    /// Drawn as an outline: it did not do what the others did.
+    /// A run with errors is drawn as an outline, because it is not comparable.
     pub(super) failed: bool,
 }
 
@@ -62,7 +61,7 @@ pub(super) struct Line {
     pub(super) whose: Whose,
 }
 
-/// A scale from values to pixels, by powers of ten if it has to be.
+/// Maps values to pixels, linearly or logarithmically.
 struct Scale {
     from: f64,
     to: f64,
@@ -78,8 +77,7 @@ impl Scale {
         (self.start + share * (self.end - self.start)).round() as i32
     }
 
-    /// A few round numbers in its range: powers of ten if it has several, or else also their
-    /// double and fivefold.
+    /// Returns round numbers in the range: the powers of ten if there are several, or else also 2 and 5 times each.
     fn ticks(&self) -> Vec<f64> {
         if self.logarithmic {
             let steps: &[f64] = if self.to / self.from > 200.0 { &[1.0] } else { &[1.0, 2.0, 5.0] };
@@ -106,7 +104,7 @@ fn short(text: String) -> String {
     format!("{number} {unit}").trim_end().to_owned()
 }
 
-/// 1, 2 or 5 times a power of ten, not below.
+/// Rounds up to 1, 2 or 5 times a power of ten.
 fn round_step(least: f64) -> f64 {
     let power = 10_f64.powf(least.log10().floor());
     let steps = [1.0, 2.0, 5.0, 10.0].map(|step| step * power);
@@ -227,7 +225,7 @@ pub(super) fn lines(
     }
     let at = ((AXIS + x.end as i32) / 2, bottom as i32 + 36);
     root.draw(&Text::new(x_label.to_owned(), at, style(13, FAINT, HPos::Center)))?;
-    // Ours last, on top of the others.
+    // Draw cache-lock last, on top of the others.
     let mut in_order: Vec<&Line> = lines.iter().collect();
     in_order.sort_by_key(|line| line.whose == Whose::Ours);
     for line in in_order {
@@ -248,7 +246,7 @@ pub(super) fn lines(
     Ok(root.present()?)
 }
 
-/// Where the names stand: beside the ends of their lines, but not on one another.
+/// Places the labels beside the ends of their lines, without overlaps.
 fn labels<'a>(lines: &'a [Line], y: &Scale) -> Vec<(&'a Line, i32)> {
     const APART: i32 = 17;
     let mut labels: Vec<_> =
@@ -257,7 +255,7 @@ fn labels<'a>(lines: &'a [Line], y: &Scale) -> Vec<(&'a Line, i32)> {
     for index in 1..labels.len() {
         labels[index].1 = labels[index].1.max(labels[index - 1].1 + APART);
     }
-    // What was pushed below the axis goes up again, and takes those above it along.
+    // Move labels that were pushed below the axis back up, together with those above them.
     let mut lowest = y.start as i32;
     for label in labels.iter_mut().rev() {
         label.1 = label.1.min(lowest);

@@ -1,4 +1,4 @@
-//! Which charts there are.
+//! Defines the charts of each workload.
 
 use std::path::Path;
 
@@ -126,7 +126,7 @@ fn crowd(results: &Results<'_>, title: &str, walls: &Path, commands: &Path) -> R
     chart::bars(commands, title, subtitle, &bars(results, by_commands, sends), digits)
 }
 
-/// In memory nothing is sent, which has no place beside the others on a scale.
+/// The in-memory store sends no commands, so it cannot appear on the same scale.
 fn sends(measured: &Measured) -> bool {
     measured.case.kind != Kind::InMemory
 }
@@ -143,7 +143,7 @@ fn by_commands(row: &Row) -> (f64, String) {
     (row.commands_per_acquisition, digits(row.commands_per_acquisition))
 }
 
-/// The shortest first. Those with errors did not do what they are compared by, and come last.
+/// Sorts the bars by length, the shortest first. Runs with errors are not comparable, and come last.
 fn bars(
     results: &Results<'_>,
     value: fn(&Row) -> (f64, String),

@@ -1,4 +1,4 @@
-//! What the run ran on.
+//! Describes the machine and the software of a run.
 
 use std::{fs, process::Command};
 
@@ -20,12 +20,12 @@ pub(super) fn description() -> String {
             .map_or("a Redis that does not tell its version".to_owned(), |version| {
                 format!("Redis {version}")
             }),
-        // Without the commit and the day.
+        // Omit the commit and the date.
         output("rustc", "--version").split(" (").next().unwrap_or_default()
     )
 }
 
-/// The versions of the crates that are compared, by the lock file that they were built with.
+/// Reads the versions of the compared crates from the lock file.
 pub(super) fn versions(names: &[&str]) -> Vec<String> {
     const LOCK_FILE: &str = include_str!("../../Cargo.lock");
     let version = |name: &str| {

@@ -5,30 +5,30 @@ use serde::Serialize;
 
 use crate::run::{Measured, Results, median};
 
-/// An implementation's results in a workload: medians of the rounds for the wall, and all rounds
-/// together for the rest.
+/// An implementation's results in a workload. Wall times are medians of the rounds, and the other figures cover all
+/// rounds together.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Row {
     pub(crate) workload: &'static str,
     pub(crate) implementation: &'static str,
     pub(crate) settings: String,
     pub(crate) rounds: usize,
-    /// In each round, on average.
+    /// The average for a round.
     pub(crate) acquisitions: u64,
     pub(crate) wall_ms: f64,
     pub(crate) wall_ms_min: f64,
     pub(crate) wall_ms_max: f64,
-    /// By which implementations are compared: a cycle, the wall, or a hand-off.
+    /// The time that is compared: of a cycle, of the whole run, or of a hand-off.
     pub(crate) figure_us: f64,
     pub(crate) figure_us_min: f64,
     pub(crate) figure_us_max: f64,
-    /// Of all rounds.
+    /// The total of all rounds.
     pub(crate) errors: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) first_error: Option<String>,
-    /// Those that clients sent.
+    /// The commands that clients sent.
     pub(crate) commands_per_acquisition: f64,
-    /// Those that the server ran, which includes what scripts called.
+    /// The commands that the server executed, including those that scripts called.
     pub(crate) info_commands_per_acquisition: f64,
     pub(crate) p50_us: f64,
     pub(crate) p99_us: f64,
@@ -54,7 +54,7 @@ impl Row {
             spread(samples.iter().map(|sample| sample.wall_ms));
         let [figure_us, figure_us_min, figure_us_max] =
             spread(samples.iter().map(|sample| sample.figure_us));
-        // A run in which nothing was acquired still has to be divided by something.
+        // Avoid a division by zero if nothing was acquired.
         let per_acquisition = |total: f64| total / acquired.max(1) as f64;
         let waits = Waits::new(samples.iter().flat_map(|sample| &sample.waits_us).copied());
         Self {
@@ -90,7 +90,7 @@ impl Row {
     }
 }
 
-/// The median, the least and the greatest.
+/// Returns the median, the minimum and the maximum.
 fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
     let values: Vec<f64> = values.collect();
     let least = values.iter().copied().fold(f64::INFINITY, f64::min);
@@ -101,7 +101,7 @@ fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
 struct Waits {
     /// In nanoseconds.
     histogram: Histogram<u64>,
-    /// The histogram knows three digits of it. In microseconds.
+    /// In microseconds. Stored separately, because the histogram keeps only three digits.
     max: f64,
 }
 

@@ -1,4 +1,4 @@
-//! The page `docs/benchmarks/sale.md`. It has a run of its own, so it can be renewed without the other pages.
+//! The page `docs/benchmarks/sale.md`. It has its own run, so it can be regenerated without the other pages.
 
 use super::{
     Row, machine,
@@ -28,7 +28,7 @@ const METHOD: &str = "\
   their pieces, and one `insert_many` stores their orders. The processes do not wait for each other.
 ";
 
-/// Compares one way with another for the same buyers.
+/// Compares two ways to sell, with the same number of buyers.
 struct Target {
     variant: &'static str,
     ours: Way,

@@ -3,10 +3,10 @@
 use super::{Row, sale};
 use crate::{cli::Workload, run::Results, workload::Plan};
 
-/// Cells; the first line are the heads of the columns.
+/// Rows of cells. The first row is the header.
 pub(super) type Table = Vec<Vec<String>>;
 
-/// Of a workload's section.
+/// The title of a workload's section.
 pub(super) fn title(plan: &Plan) -> String {
     format!("{}: {}", name(plan.workload), plan.size)
 }
@@ -85,7 +85,7 @@ fn waits(results: &Results<'_>, rows: &[Row]) -> Table {
     table
 }
 
-/// What went wrong, a line for each implementation of which something did.
+/// Returns one line for each implementation that had errors.
 pub(super) fn errors(results: &Results<'_>) -> Vec<String> {
     let rows = Row::all(results).into_iter().filter(|row| row.errors > 0);
     rows.map(|row| {
@@ -95,8 +95,8 @@ pub(super) fn errors(results: &Results<'_>) -> Vec<String> {
     .collect()
 }
 
-/// What a row is compared with: the first one under the same conditions, or, where the conditions
-/// are what matters, the first one of the same implementation.
+/// Returns the row to compare with: the first one under the same conditions or, if the workload compares conditions,
+/// the first one of the same implementation.
 fn reference(results: &Results<'_>, index: usize) -> usize {
     let cases = &results.cases;
     let own = &cases[index].case;
@@ -123,7 +123,7 @@ fn leases(rows: &[Row]) -> Table {
     for row in rows {
         let seconds = row.wall_ms / 1e3;
         let held = row.acquisitions as f64;
-        // Of one core.
+        // In percent of one core.
         let share = |us_each: f64| format!("{} %", digits(us_each * held / 1e4 / seconds));
         table.push(vec![
             row.implementation.to_owned(),
@@ -145,7 +145,7 @@ pub(super) fn markdown(table: &Table) -> String {
     for (index, line) in table.iter().enumerate() {
         text += &format!("| {} |\n", line.join(" | "));
         if index == 0 {
-            // Names to the left, numbers to the right.
+            // Align names left and numbers right.
             let rule = line.iter().enumerate().map(|(column, _)| match column {
                 0 | 1 => "---",
                 _ => "--:",
@@ -171,7 +171,7 @@ pub(super) fn for_terminal(table: &Table) -> String {
     text
 }
 
-/// Three digits.
+/// Formats a value with three digits.
 pub(super) fn digits(value: f64) -> String {
     if !value.is_finite() {
         return "-".to_owned();
@@ -186,7 +186,7 @@ pub(super) fn digits(value: f64) -> String {
     format!("{value:.decimals$}")
 }
 
-/// A time in microseconds, with a fitting unit.
+/// Formats a time in microseconds with a suitable unit.
 pub(super) fn time(us: f64) -> String {
     if !us.is_finite() {
         return "-".to_owned();

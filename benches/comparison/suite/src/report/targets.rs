@@ -117,7 +117,7 @@ pub(super) fn rounds_by_ratio(ours: Vec<f64>, other: Vec<f64>) -> Vec<Round> {
     rounds
 }
 
-/// The fastest setting of a peer that made no error.
+/// The fastest peer setting that had no errors.
 fn best_peer<'a>(results: &'a Results<'_>) -> Option<&'a Measured> {
     let figure = |measured: &Measured| {
         median(&measured.samples.iter().map(|sample| sample.figure_us).collect::<Vec<_>>())

@@ -1,4 +1,4 @@
-//! One caller alone.
+//! Workloads with a single caller.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ fn cycles(options: &Options) -> u32 {
     if options.quick { 1000 } else { 2000 }
 }
 
-/// Short rounds and many: what disturbs a round has no part in the median then.
+/// Uses many short rounds, so that a disturbed round does not affect the median.
 fn rounds(options: &Options) -> u32 {
     options.rounds() * 2 + 1
 }
@@ -24,7 +24,7 @@ fn size(options: &Options) -> String {
 }
 
 pub(super) fn uncontended(options: &Options) -> Plan {
-    // How they wait does not matter here.
+    // The retry interval does not matter without contention.
     let mut kinds = vec![Kind::Raw { retry_ms: RETRY }, Kind::Numbered];
     kinds.extend(CACHE_LOCK);
     kinds.extend([Kind::Unfenced, Kind::BehindSentinel, Kind::InMemory]);

@@ -1,4 +1,4 @@
-//! A lock that goes from one process to another.
+//! Workloads in which a lock moves from one process to another.
 
 use std::{path::Path, time::Duration};
 
@@ -10,10 +10,10 @@ use crate::{
     worker::Flavour,
 };
 
-/// The ratio of a round varies by more than the distance to its target: of seven rounds, its interval was 1.1 to 2.3.
+/// A round's ratio varies by more than its distance from the target, so the median needs many rounds.
 const HAND_OFF_ROUNDS: u32 = 49;
 
-/// How often each process has its turn. Those that ask every 100 ms or so take long for each.
+/// The number of turns for each process. Locks that poll about every 100 ms need a long time for each turn.
 fn turns(options: &Options, kind: Kind) -> u32 {
     match (is_slow(kind), options.quick) {
         (_, true) => 12,
@@ -26,13 +26,13 @@ fn is_slow(kind: Kind) -> bool {
     matches!(kind, Kind::Peer(_, Tuning::Defaults))
 }
 
-/// How long a section takes: as long as the longest pause between two tries, so that a release
-/// falls into any part of it. The waiter begins to ask when the section begins.
+/// The range of a section's length. It reaches the longest retry interval, so that a release can fall anywhere in that
+/// interval. The waiter starts polling when the section begins.
 fn hold_us(kind: Kind) -> (u64, u64) {
     if is_slow(kind) { (1_000, 200_000) } else { (1_000, 20_000) }
 }
 
-/// One that does not wait has no hand-offs.
+/// A lock that does not wait has no hand-offs.
 fn waits(kind: &Kind) -> bool {
     *kind != Kind::Peer(Peer::DistributedLock, Tuning::Defaults)
 }

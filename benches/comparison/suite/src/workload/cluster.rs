@@ -1,4 +1,4 @@
-//! The main workloads on a Redis Cluster, beside one server.
+//! The main workloads on a Redis Cluster, compared with one server.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Many callers that come at the same moment.
+//! Workloads in which many callers start at the same moment.
 
 use std::time::Duration;
 
@@ -77,15 +77,15 @@ pub(super) fn scaling(options: &Options) -> Plan {
     }
 }
 
-/// Callers that come at once, each on a key of its own.
+/// Callers that start at once, each on its own key.
 #[derive(Clone, Copy, PartialEq)]
 struct Breadth {
     processes: u32,
-    /// Of each process.
+    /// The callers in each process.
     callers: u32,
-    /// Of each caller.
+    /// The sections of each caller.
     sections: u32,
-    /// To the server, and back.
+    /// The latency in each direction.
     latency_ms: u64,
 }
 
@@ -94,7 +94,7 @@ impl Breadth {
         Self { processes, callers, sections, latency_ms: 0 }
     }
 
-    /// To a server that is so far away.
+    /// Adds latency to the server.
     const fn over(self, latency_ms: u64) -> Self {
         Self { latency_ms, ..self }
     }
@@ -123,10 +123,9 @@ impl Breadth {
 /// The number of callers with which all peers take part.
 const MANY: u32 = 256;
 
-/// No caller waits for a holder: what is measured is how much a connection carries. A few callers that
-/// come back, and bursts.
+/// Measures the throughput of a connection without contention, for a few callers that lock repeatedly and for bursts.
 pub(super) fn burst(options: &Options) -> Plan {
-    /// As many requests on their way as there are callers.
+    /// Every caller has a request in flight at once.
     const FAR: Breadth = Breadth::new(1, 20_000, 1).over(50);
     const QUICK: &[Breadth] = &[Breadth::new(1, MANY, 20), Breadth::new(1, 20_000, 1)];
     const ALL: &[Breadth] = &[

@@ -14,9 +14,8 @@ pub(super) fn leases(options: &Options) -> Plan {
     let (leases, milliseconds) = if options.quick { (5_000, 4_000) } else { (100_000, 60_000) };
     let mut kinds = vec![Kind::CacheLock { background: false }];
     if !options.quick {
-        // redis-lock does not extend leases, and rslock only while it runs a function.
-        // distributed-lock does, with a task for each lock that sleeps and looks again: it has not
-        // acquired so many within three minutes.
+        // redis-lock does not extend leases, and rslock does so only while it runs a function. distributed-lock polls
+        // in a task for each lock, and cannot acquire this many locks within three minutes.
         kinds.push(Kind::Peer(Peer::AsyncRedisLock, Tuning::Retry(RETRY)));
     }
     let cases = kinds.into_iter().map(|kind| Case {
@@ -28,7 +27,7 @@ pub(super) fn leases(options: &Options) -> Plan {
         latency: Duration::ZERO,
         figure: Figure::Held,
     });
-    // A minute says enough: it is an average already.
+    // One round is enough, because its result is already an average over a minute.
     Plan {
         workload: Workload::Leases,
         rounds: 1,

@@ -1,4 +1,4 @@
-//! A sale of one item on MongoDB, to more and more buyers.
+//! A sale of one item on MongoDB, with increasing numbers of buyers.
 
 use std::time::Duration;
 

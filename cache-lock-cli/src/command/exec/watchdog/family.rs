@@ -63,7 +63,7 @@ impl Family {
         let own_group = getpgrp();
         let leaders: HashSet<_> = processes.iter().copied().chain([own_group]).collect();
         for signal in [signal, Signal::SIGCONT] {
-            // By groups where possible, since a signal to a group also reaches a child that is just being forked.
+            // Signal whole groups where possible, since that also reaches a child that is just being forked.
             let _ = killpg(own_group, signal);
             for &process in &processes {
                 let _ = killpg(process, signal);
