@@ -67,11 +67,11 @@ async fn release(server: &Server, options: &Options) -> Result<ExitCode, Error> 
         return Ok(unchanged(server, options, "is free"));
     };
     if !options.yes && !confirmed(&options.key, &lease)? {
-        return Ok(unchanged(server, options, "is left alone"));
+        return Ok(unchanged(server, options, "was not released"));
     }
     // Another lease may have begun while the prompt was waiting.
     let Some(fencing_token) = locks.force_release_of(&key, &lease.token).await? else {
-        return Ok(unchanged(server, options, "has changed hands, and is left alone"));
+        return Ok(unchanged(server, options, "has a new holder, and was not released"));
     };
     let fencing_token = fencing_token.as_i64();
     print(&if server.json {

@@ -130,7 +130,7 @@ impl Judge {
         self.wait(timeout, |state| state.links.values().all(|link| link.idle));
         let state = self.shared.state();
         let busy = state.links.iter().filter(|(_, link)| !link.idle);
-        busy.map(|(process, _)| format!("process {process} does not come to an end")).collect()
+        busy.map(|(process, _)| format!("process {process} does not finish its work")).collect()
     }
 
     /// Waits until the processes have exited. Returns the names of those that have not.

@@ -144,7 +144,7 @@ fn shrink(
         schedule,
         |candidate| lab::fails(candidate, store, other, &rules),
         |shorter| {
-            println!("{} faults still fail", shorter.faults.len());
+            println!("a schedule of {} faults still fails", shorter.faults.len());
             written = serde_json::to_vec_pretty(shorter)
                 .map_err(Failure::from)
                 .and_then(|text| Ok(fs::write(&path, text)?));

@@ -88,7 +88,8 @@ impl Managers {
             (in_hand.keys, in_hand.leases, in_hand.tasks, in_hand.timers, in_hand.flights)
                 != (0, 0, 0, 0, 0)
         });
-        let mut left: Vec<_> = busy.map(|in_hand| format!("a manager has {in_hand:?}")).collect();
+        let mut left: Vec<_> =
+            busy.map(|in_hand| format!("a manager is not idle: {in_hand:?}")).collect();
         if let Some(store) = &self.memory
             && !store.is_empty()
         {

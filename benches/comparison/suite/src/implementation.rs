@@ -323,7 +323,7 @@ impl Implementation {
             (Self::DistributedLock(lock), Role::Reader) => {
                 lock.read_section(&name(run, 0), body).await
             }
-            _ => Err("it has no such lock".into()),
+            _ => Err("this implementation has no shared locks".into()),
         }
     }
 
@@ -334,7 +334,7 @@ impl Implementation {
             Self::AsyncRedisLock(lock) => {
                 Ok(Held::AsyncRedis(Box::new(lock.hold(&name(run, key)).await?)))
             }
-            _ => Err("it does not extend leases by itself".into()),
+            _ => Err("this implementation does not renew leases".into()),
         }
     }
 

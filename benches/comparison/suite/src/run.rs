@@ -193,7 +193,7 @@ async fn run(
         without_foreign(&mut spent, outcome, sends_set);
     }
     let sample = sample(case.figure, outcomes, spent);
-    // A failed purchase may have taken an item, and already counts as an error.
+    // A failed purchase may have taken a piece, and already counts as an error.
     if let Some(stock) = stock.filter(|_| sample.errors == 0) {
         stock.audit(sample.acquired).await?;
     }

@@ -175,7 +175,9 @@ pub(crate) async fn prepare(
             let signal = Arc::new(Signal::open(&turns.directory, turns.process)?);
             Ready::TakeTurns(turns, signal, Player::With(lock.clone(), run))
         }
-        Task::TakeTurnsAsForeigner(..) | Task::Sell(_) => unreachable!("it has been dealt with"),
+        Task::TakeTurnsAsForeigner(..) | Task::Sell(_) => {
+            unreachable!("this task was handled above")
+        }
         Task::Hold { leases, milliseconds } => {
             let (held, failed) = acquire_all(&lock, run, leases).await?;
             Ready::Hold { held, failed, milliseconds }

@@ -63,8 +63,8 @@ pub(crate) async fn outcome(worker: &mut Child<Message>) -> Result<Outcome, Erro
 
 async fn next(worker: &mut Child<Message>) -> Result<Message, Error> {
     match tokio::time::timeout(REPORT_TIMEOUT, worker.next()).await {
-        Ok(message) => message?.ok_or_else(|| "a worker has ended".into()),
-        Err(_) => Err(format!("nothing was heard of a worker for {REPORT_TIMEOUT:?}").into()),
+        Ok(message) => message?.ok_or_else(|| "a worker exited early".into()),
+        Err(_) => Err(format!("a worker sent no report for {REPORT_TIMEOUT:?}").into()),
     }
 }
 

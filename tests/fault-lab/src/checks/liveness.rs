@@ -41,7 +41,7 @@ pub(super) fn check_callers(history: &History, found: &mut Vec<Violation>) {
             lag(history.lags.get(&process).into_iter().flatten().chain(&slow), called, returned);
         if returned > bound + LATENESS + lag {
             let text = format!(
-                "process {process}: a call for {key} was to return within {} ms, and took {} ms",
+                "process {process}: a call for {key} should have returned within {} ms, but took {} ms",
                 (bound - called) / 1_000_000,
                 (returned - called) / 1_000_000
             );
@@ -85,7 +85,7 @@ pub(super) fn check_waits(history: &History, found: &mut Vec<Violation>) {
         {
             if is_missed(history, free, until) {
                 let text = format!(
-                    "process {process}: a call for {key} waited {} ms, and {} ms of them for a free lock",
+                    "process {process}: a call for {key} waited {} ms, of which the lock was free for {} ms",
                     (returned - called) / 1_000_000,
                     (until - free) / 1_000_000
                 );

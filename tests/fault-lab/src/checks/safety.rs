@@ -33,7 +33,7 @@ fn check_kept(history: &History, of_key: &[&Section], found: &mut Vec<Violation>
         }
         if history.is_quiet(earlier.called, section.begin) {
             let text = format!(
-                "{} us too early: {} and {}",
+                "a kept lock was acquired {} us too early: {} and {}",
                 (earlier.kept_until - section.begin) / 1_000,
                 describe(history, earlier),
                 describe(history, section)
@@ -67,7 +67,7 @@ fn check_overlaps(history: &History, of_key: &[&Section], found: &mut Vec<Violat
             let expire = earlier.expire.max(longest);
             if let Some(at) = not_excused(&history.losses, section.begin, until, expire) {
                 let text = format!(
-                    "{} us at once: {} and {}",
+                    "sections overlapped for {} us: {} and {}",
                     (until - at) / 1_000,
                     describe(history, earlier),
                     describe(history, section)
@@ -174,12 +174,14 @@ pub(super) fn check_flights(history: &History, found: &mut Vec<Violation>) {
         } else if !history.computed.contains(&known) {
             "a value that was not computed"
         } else if landed.called > value.computed + value.ttl + allowance {
-            "a value whose time was over"
+            "an expired value"
         } else {
             continue;
         };
-        let text =
-            format!("process {} got for {} {problem}: {value:?}", landed.process, landed.key);
+        let text = format!(
+            "process {}: a flight for {} returned {problem}: {value:?}",
+            landed.process, landed.key
+        );
         let (rule, key) = (Rule::WrongValue, Some(landed.key));
         found.push(Violation { rule, at: landed.called, text, key });
     }

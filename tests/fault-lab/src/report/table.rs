@@ -46,7 +46,7 @@ pub(crate) fn table(schedule: &Schedule, outcome: &Outcome) -> String {
     row("sections that lost their lease", lost.to_string());
     row("calls without a lock", history.refused.len().to_string());
     row("hand-overs without the server", stats.handed_over.to_string());
-    row("retained leases used again", stats.reused.to_string());
+    row("retained leases reused", stats.reused.to_string());
     row("retained leases demanded", stats.demanded.to_string());
     row("batches of surviving processes", stats.batches.to_string());
     row("  requests in them", stats.batched.to_string());
@@ -55,7 +55,7 @@ pub(crate) fn table(schedule: &Schedule, outcome: &Outcome) -> String {
             &format!("hand-offs of the {} keys", of_group.group.name()),
             of_group.count.to_string(),
         );
-        row("  nine of ten within, in ms", format!("{:.1}", of_group.most as f64 / 1e6));
+        row("  90th percentile, in ms", format!("{:.1}", of_group.most as f64 / 1e6));
     }
     let own = history.sections.iter().filter(|section| section.key.group == Group::Own);
     row("sections on the keys of slow runtimes", own.count().to_string());
@@ -67,7 +67,7 @@ pub(crate) fn table(schedule: &Schedule, outcome: &Outcome) -> String {
     row("  refused by the fence", registers.fenced_refusals.to_string());
     row("unfenced writes", registers.unfenced_writes.to_string());
     row("  after the end of the validity", registers.late_writes.to_string());
-    row("  that cost an update", registers.excused.to_string());
+    row("  that caused a lost update", registers.excused.to_string());
     row("losses of data or of time", history.losses.len().to_string());
     row("faults", history.faults.len().to_string());
     let mut kinds: BTreeMap<String, usize> = BTreeMap::new();

@@ -34,7 +34,7 @@ pub(super) fn left(control: &mut Control<'_>, promoted: u64, dead: &HashSet<u32>
 
 fn left_now(control: &mut Control<'_>, promoted: u64, dead: &HashSet<u32>) -> Vec<String> {
     let Some(Reply::Array(keys)) = control(&["KEYS", "*"]) else {
-        return vec!["the server does not answer".to_owned()];
+        return vec!["the server does not respond".to_owned()];
     };
     let keys = keys.iter().map(Reply::to_string);
     // Fences stay for a day, and single-flight results until they expire.
@@ -65,7 +65,7 @@ fn left_now(control: &mut Control<'_>, promoted: u64, dead: &HashSet<u32>) -> Ve
         }
         for token in tokens.iter().map(Reply::to_string) {
             if !process_of(&token).is_some_and(|process| dead.contains(&process)) {
-                left.push(format!("{key} has {token} for {ttl} ms"));
+                left.push(format!("{key} still contains {token}, and expires in {ttl} ms"));
             }
         }
     }

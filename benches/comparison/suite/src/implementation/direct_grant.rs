@@ -89,7 +89,7 @@ impl DirectGrant {
         if self.acquire(name, &token).await? == 0 {
             tokio::time::timeout(TIMEOUT, grant).await??;
             if self.raise && self.acquire(name, &token).await? == 0 {
-                return Err("the grant had run out".into());
+                return Err("the grant had expired".into());
             }
         } else {
             self.waiting().remove(&token);

@@ -9,7 +9,7 @@ pub(super) fn description() -> String {
     let processor = processor
         .lines()
         .find_map(|line| line.strip_prefix("model name")?.split_once(':'))
-        .map_or("a processor that does not tell its name", |(_, name)| name.trim());
+        .map_or("an unknown processor", |(_, name)| name.trim());
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     format!(
         "{processor}, {cores} cores; Linux {}; {}; {}",
@@ -17,7 +17,7 @@ pub(super) fn description() -> String {
         output("redis-server", "--version")
             .split(' ')
             .find_map(|word| word.strip_prefix("v="))
-            .map_or("a Redis that does not tell its version".to_owned(), |version| {
+            .map_or("an unknown version of Redis".to_owned(), |version| {
                 format!("Redis {version}")
             }),
         // Omit the commit and the date.
@@ -47,7 +47,9 @@ fn output(program: &str, argument: &str) -> String {
 mod tests {
     #[test]
     fn versions_are_those_of_the_lock_file() {
-        let [version] = &super::versions(&["rslock"])[..] else { panic!("one was asked for") };
+        let [version] = &super::versions(&["rslock"])[..] else {
+            panic!("one version was requested")
+        };
         assert!(version.starts_with("rslock 0.10."), "{version}");
     }
 }

@@ -1,4 +1,4 @@
-//! The ways to sell one unit. Each checks the stock, decrements it, and inserts an order.
+//! The ways to sell one piece. Each checks the stock, decrements it, and inserts an order.
 
 use cache_lock::{FenceError, cache_lock};
 use mongodb::{
@@ -62,7 +62,7 @@ impl Seller {
         Self { way, shop, item, requests }
     }
 
-    /// Returns whether a unit was in stock.
+    /// Returns whether a piece was in stock.
     pub(super) async fn sell(&self, buyer: u32) -> Result<bool, Error> {
         let (shop, item) = (&self.shop, self.item);
         Ok(match self.way {
@@ -85,7 +85,7 @@ struct Shop {
     orders: Collection<Document>,
 }
 
-/// The buyers that get a unit of this item.
+/// The buyers that get a piece of this item.
 fn served(item: Option<Document>, buyers: &[u32]) -> &[u32] {
     let stock = item.and_then(|item| usize::try_from(item.get_i64("stock").ok()?).ok());
     &buyers[..buyers.len().min(stock.unwrap_or(0))]
@@ -174,7 +174,7 @@ async fn serve_groups(shop: Shop, item: u32, mut queue: mpsc::UnboundedReceiver<
     }
 }
 
-/// Takes as many units as are available in one update, and returns their count.
+/// Takes as many pieces as are available in one update, and returns their count.
 async fn lock_free_group(shop: &Shop, item: u32, buyers: &[u32]) -> Result<usize, Error> {
     let rest = doc! { "$max": [0_i64, { "$subtract": ["$stock", buyers.len() as i64] }] };
     let take = vec![doc! { "$set": { "stock": rest } }];

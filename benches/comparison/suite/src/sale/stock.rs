@@ -41,7 +41,7 @@ impl Stock {
         Ok(())
     }
 
-    /// Fails unless each confirmed purchase has taken one unit and left one order.
+    /// Fails unless each confirmed purchase has taken one piece and left one order.
     pub(crate) async fn audit(&self, purchases: u64) -> Result<(), Error> {
         let item = self.db.collection::<Document>("items").find_one(doc! { "_id": ITEM }).await?;
         let taken = self.pieces - item.ok_or("the item is gone")?.get_i64("stock")?;
