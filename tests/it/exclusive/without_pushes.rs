@@ -386,7 +386,7 @@ async fn closed_connections_do_not_downgrade_a_server() {
     for (closes, was_connected) in [(2, false), (2, true), (3, true), (7, true)] {
         let (server, to_close) = (RedisServer::start(), Arc::new(AtomicUsize::new(0)));
         let left = Arc::clone(&to_close);
-        let front = test_support::Proxy::with_rule(server.port(), move |command, _| {
+        let front = Proxy::with_rule(server.port(), move |command, _| {
             let is_down = |left: usize| left.checked_sub(1);
             match command.first().is_some_and(|name| name == "HELLO")
                 && left.fetch_update(SeqCst, SeqCst, is_down).is_ok()
