@@ -17,7 +17,7 @@ use crate::{
 };
 
 fn main() -> ExitCode {
-    // By its name, so that users and their shells do not see it among the commands.
+    // The program name selects the watchdog, so that it does not appear among the subcommands or their completions.
     if std::env::args_os().next().is_some_and(|name| name == watchdog::NAME) {
         watchdog::run()
     } else {
@@ -25,8 +25,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// For a command line that cannot be parsed.
-fn asks_for_json() -> bool {
+/// Looks for `--json` in a command line that cannot be parsed.
+fn requests_json() -> bool {
     std::env::args_os().take_while(|argument| argument != "--").any(|argument| argument == "--json")
 }
 
@@ -36,14 +36,14 @@ async fn run() -> ExitCode {
         Ok(options) => options,
         Err(message) if message.use_stderr() => {
             let text = shown::usage_error(&message.to_string());
-            if asks_for_json() {
+            if requests_json() {
                 return error::Error::Usage(text.trim_start_matches("error: ").to_owned())
                     .end(true);
             }
             eprintln!("{text}");
             return ExitCode::from(error::USAGE);
         }
-        // Help and the version are no errors, and go to standard output.
+        // Help and the version are not errors, and go to standard output.
         Err(message) => {
             let _ = message.print();
             return ExitCode::SUCCESS;

@@ -2,17 +2,17 @@ use std::{any::Any, collections::BTreeSet, thread};
 
 use serde_json::Value;
 use test_support::{
-    Cluster, Front, RedisBuilder, RedisServer, ReplicatedRedis, Running, Verdict, wait_until,
+    Cluster, Proxy, RedisBuilder, RedisServer, ReplicatedRedis, Running, Verdict, wait_until,
 };
 
 use crate::{cache_lock, json, unreachable::announce_dead_end};
 
-/// The rules of docs/redis.md, and those to look at the server.
+/// The ACL rules of docs/redis.md, plus those needed to inspect the server.
 const RULES: &str = "~* resetchannels &cl2:* +eval +evalsha +set +get +del +pttl +pexpire +time \
                      +publish +subscribe +zadd +zscore +zrange +zrem +zcard +pubsub|numsub \
                      +info +config|get +slowlog +scan +getrange";
 
-/// A server on which nothing is wrong.
+/// A server without problems.
 fn sound() -> RedisBuilder {
     RedisServer::builder()
         .config("maxmemory", "100mb")
@@ -23,10 +23,10 @@ fn sound() -> RedisBuilder {
         .config("slowlog-log-slower-than", "-1")
 }
 
-/// What a case sets up, and where the doctor is sent.
+/// The servers of a case, and the URL that `doctor` checks.
 struct Stage {
     url: String,
-    /// Ends with the case.
+    /// Dropped at the end of the case.
     _running: Vec<Box<dyn Any>>,
 }
 
@@ -36,22 +36,22 @@ impl From<RedisServer> for Stage {
     }
 }
 
-/// A sound server with one other setting.
+/// A sound server with one setting changed.
 fn with(name: &str, value: &str) -> Stage {
     sound().config(name, value).start().into()
 }
 
-/// A sound server that is asked by a user without some of the rules.
+/// A sound server, accessed by a user who lacks some of the rules.
 fn without(rules: &str) -> Stage {
     let rules = rules.split(' ').fold(RULES.to_owned(), |rules, rule| rules.replace(rule, ""));
     let server = sound().user("app", "word", &rules).start();
     Stage { url: server.url_of_user("app"), _running: vec![Box::new(server)] }
 }
 
-/// A sound server that answers a command otherwise, by a script.
-fn answering(command: &'static str, script: &'static str) -> Stage {
+/// A sound server whose reply to one command comes from a script.
+fn replying(command: &'static str, script: &'static str) -> Stage {
     let server = sound().start();
-    let front = Front::start(server.port(), move |words, _| match words.first() {
+    let front = Proxy::with_rule(server.port(), move |words, _| match words.first() {
         Some(name) if name == command => {
             Verdict::Instead(["EVAL", script, "0"].map(str::to_owned).into())
         }
@@ -63,20 +63,20 @@ fn answering(command: &'static str, script: &'static str) -> Stage {
     }
 }
 
-/// A sound server after something was done to it.
+/// A sound server after `harm` has changed it.
 fn after(harm: impl FnOnce(&RedisServer)) -> Stage {
     let server = sound().start();
     harm(&server);
     server.into()
 }
 
-/// All that is to be found on a server.
+/// The problems that `doctor` must find, and the setup that causes them.
 type Case = (&'static [&'static str], fn() -> Stage);
 
-/// Each problem is made on purpose.
+/// Each case causes its problems deliberately.
 const CASES: [Case; 30] = [
     (&["version"], || {
-        answering(
+        replying(
             "INFO",
             "return (redis.call('INFO'):gsub('redis_version:[%d.]+', 'redis_version:6.0.16'))",
         )
@@ -133,7 +133,7 @@ const CASES: [Case; 30] = [
         Stage { url: servers.url(), _running: vec![Box::new(servers)] }
     }),
     (&["save-failed"], || {
-        answering(
+        replying(
             "INFO",
             "return (redis.call('INFO'):gsub('bgsave_status:ok', 'bgsave_status:err'))",
         )
@@ -141,7 +141,7 @@ const CASES: [Case; 30] = [
     (&["polling"], || without("+zadd +publish")),
     (&["polling"], || {
         let server = sound().start();
-        let front = Front::start(server.port(), |words, _| match words.first() {
+        let front = Proxy::with_rule(server.port(), |words, _| match words.first() {
             Some(name) if name == "HELLO" => Verdict::Refuse("ERR unknown command"),
             _ => Verdict::Pass,
         });
@@ -188,7 +188,7 @@ const CASES: [Case; 30] = [
         servers.sentinels()[2].kill();
         Stage { url: servers.url(), _running: vec![Box::new(servers)] }
     }),
-    (&["clock"], || answering("TIME", "return {'1', '0'}")),
+    (&["clock"], || replying("TIME", "return {'1', '0'}")),
     (&["slow-commands"], || {
         after(|server| {
             server.cli(&["CONFIG", "SET", "slowlog-log-slower-than", "10000"]);
@@ -200,8 +200,8 @@ const CASES: [Case; 30] = [
         let server = sound().config("maxclients", "10").start();
         let mut sessions: Vec<_> = (0..8).map(|_| server.session()).collect();
         for session in &mut sessions {
-            let answer = session.command(&["PING"]).expect("there is room");
-            answer.expect("it is let in");
+            let reply = session.command(&["PING"]).expect("there is room");
+            reply.expect("it is let in");
         }
         Stage { url: server.url(), _running: vec![Box::new(sessions), Box::new(server)] }
     }),
@@ -209,9 +209,9 @@ const CASES: [Case; 30] = [
         after(|server| {
             let mut session = server.session();
             let mut set = |most| session.command(&["CONFIG", "SET", "maxclients", most]);
-            let _ = set("1").expect("it answers");
+            let _ = set("1").expect("it responds");
             wait_until("it is full", || !matches!(server.try_command(&["PING"]), Ok(Ok(_))));
-            let _ = set("100").expect("it answers");
+            let _ = set("100").expect("it responds");
         })
     }),
     (&["no-maxmemory"], || with("maxmemory", "0")),
@@ -228,7 +228,7 @@ fn problems(url: &str) -> (Option<i32>, Vec<String>, Value) {
     (code, names.collect(), report)
 }
 
-/// What is wrong is found, and nothing else.
+/// `doctor` finds the expected problems and no others.
 #[test]
 fn each_problem_is_found() {
     for some in CASES.chunks(4) {
@@ -271,11 +271,11 @@ fn nothing_is_wrong_on_a_sound_server() {
     }
 }
 
-/// Some servers tell less, and count their versions otherwise.
+/// Some servers report fewer fields, and use another version format.
 #[test]
-fn nothing_is_wrong_with_what_is_not_told() {
+fn missing_information_is_not_a_problem() {
     let stage =
-        answering("INFO", "return 'redis_version:df-v1.2\\r\\nmaxmemory:1\\r\\nused_memory:0'");
+        replying("INFO", "return 'redis_version:df-v1.2\\r\\nmaxmemory:1\\r\\nused_memory:0'");
     let (code, found, report) = problems(&stage.url);
     assert_eq!((code, found), (Some(0), vec![]), "{report:#}");
 }
@@ -307,7 +307,7 @@ fn what_may_not_be_looked_at_is_named() {
 }
 
 #[test]
-fn warnings_fail_if_asked_and_known_problems_never() {
+fn warnings_fail_on_request_and_known_problems_never() {
     let server = sound().config("appendonly", "no").start();
     let code = |arguments: &[&str]| cache_lock(&server.url(), arguments).code;
     assert_eq!(code(&["doctor"]), Some(0));

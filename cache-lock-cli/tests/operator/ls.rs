@@ -62,16 +62,16 @@ async fn locks_are_found_among_many_keys() {
     server.cli(&["CONFIG", "RESETSTAT"]);
     assert_eq!(keys(&server.url(), &["ls"]), ["room:1", "room:2"]);
     assert_eq!(server.calls("keys"), 0);
-    assert!(server.calls("scan") >= 100, "the server is never asked for all at once");
+    assert!(server.calls("scan") >= 100, "no request reads all keys at once");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn foreign_records_are_told_apart() {
+async fn foreign_records_are_distinguished() {
     let server = RedisServer::start();
     let locks = manager(&server.url()).await;
     hold(&locks, "room:2").await.release().await.expect("it is held");
     server.cli(&["SET", "room:1", "0b5e8bfe92a34c6e", "PX", "60000"]);
-    // Without an end, but under the key of a lock.
+    // This string has no expiry, but has the key of a lock.
     server.cli(&["SET", "room:2", "0b5e8bfe92a34c6e"]);
     server.cli(&["SET", "name", "Ann"]);
     server.cli(&["SET", "page", &"x".repeat(1000), "PX", "60000"]);

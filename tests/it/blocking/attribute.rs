@@ -17,14 +17,14 @@ use crate::common::fleet::{Fleet, ONCE, PATIENT, on_each_store_outside_of_tokio,
 on_each_store_outside_of_tokio!(
     plain_function_runs_under_lock,
     arguments_are_dropped_under_lock,
-    lock_is_released_as_attribute_says,
+    lock_is_released_as_attribute_specifies,
     body_runs_to_its_end_without_lease,
 );
 
 /// Whether another process would find the lock taken.
 fn is_held(fleet: &Fleet, key: &'static str) -> bool {
     let there = fleet.cold_manager(LockManager::builder().expire(LONG_LEASE)).blocking();
-    there.try_acquire(key, &ONCE).expect("an answer").is_none()
+    there.try_acquire(key, &ONCE).expect("a reply").is_none()
 }
 
 #[cache_lock(prefix = "job", key = "{id}", bind = lock, on_lost = "finish")]
@@ -47,7 +47,7 @@ fn plain_function_runs_under_lock(fleet: Fleet) {
     assert_eq!(locks.scope(|| hasty(7, &called)), "busy");
     assert_eq!(locks.scope(|| skipped(7, &called)).expect("no failure"), None);
     assert!(!called.get(), "there was no lock");
-    guard.release().expect("an answer");
+    guard.release().expect("a reply");
     assert_eq!(locks.scope(|| hasty(7, &called)), "done");
     assert_eq!(locks.scope(|| skipped(7, &called)).expect("no failure"), Some(7));
 }
@@ -121,7 +121,7 @@ fn wanted(wanted: &bool, locks: &LockManager) -> Result<bool, LockError> {
     Ok(lock.is_some_and(|lock| !lock.is_lost()))
 }
 
-fn lock_is_released_as_attribute_says(fleet: Fleet) {
+fn lock_is_released_as_attribute_specifies(fleet: Fleet) {
     let locks = fleet.cold_manager(LockManager::builder().expire(LONG_LEASE));
     in_the_background(&locks).expect("it is free");
     wait_until("it is released", || fleet.records() == 0);
@@ -169,7 +169,7 @@ fn release_is_waited_for_unless_attribute_says_otherwise() {
         let call = scope.spawn(|| waits_for_release(&locks, &proxy));
         wait_until("it is acquired", || locks.stats().acquired == 3);
         wait_until("it is released", || records(&server) == 0);
-        assert!(!call.is_finished(), "the answer is held back");
+        assert!(!call.is_finished(), "the reply is held back");
         proxy.pass();
         call.join().expect("no panic").expect("it is free");
     });

@@ -36,27 +36,27 @@ impl Held {
         let (locks, options) = (self.locks.clone(), OPTIONS.timeout(timeout));
         let waiter = tokio::spawn(async move { locks.acquire("room", &options).await });
         // A second request is sent only after the reply to the first.
-        wait_until("it was told", || self.server.calls("evalsha") >= 2);
+        wait_until("the server has received it", || self.server.calls("evalsha") >= 2);
         self.proxy.swallow();
         guarded(waiter).await.expect("no panic").expect_err("it is held")
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_patience_asks_once() {
+async fn zero_timeout_sends_one_request() {
     let held = Held::new(Duration::from_secs(30)).await;
     let once = OPTIONS.timeout(Duration::ZERO);
     let error = guarded(held.locks.acquire("room", &once)).await.expect_err("it is held");
     assert!(error.is_contended() && error.is_retryable(), "{error}");
     assert_eq!(held.server.calls("evalsha"), 1);
     assert!(
-        guarded(held.locks.try_acquire("room", &FOR_EVER)).await.expect("it answers").is_none()
+        guarded(held.locks.try_acquire("room", &FOR_EVER)).await.expect("it responds").is_none()
     );
     assert_eq!(held.server.calls("evalsha"), 2, "`try_acquire` does not wait either");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn caller_without_patience_is_refused_by_first_answer() {
+async fn caller_with_zero_timeout_is_refused_by_first_reply() {
     let held = Held::new(Duration::from_secs(30)).await;
     held.proxy.set(Direction::Replies, Fault::Hold);
     let acquire = |timeout| {
@@ -65,7 +65,7 @@ async fn caller_without_patience_is_refused_by_first_answer() {
     };
     // The second caller finds a request in flight.
     let first = acquire(Duration::from_secs(10));
-    wait_until("it asks", || held.server.calls("evalsha") == 1);
+    wait_until("it sends a request", || held.server.calls("evalsha") == 1);
     let second = acquire(Duration::ZERO);
     wait_until("both wait", || held.locks.in_hand().tasks >= 2);
     held.proxy.pass();
@@ -80,7 +80,7 @@ async fn caller_without_patience_is_refused_by_first_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn endless_patience_ends_with_holder() {
+async fn unlimited_wait_ends_with_holder() {
     let held = Held::new(Duration::from_secs(30)).await;
     let locks = held.locks.clone();
     let cancelled =
@@ -131,7 +131,7 @@ async fn server_unreachable_at_deadline_is_named() {
     let locks = held.locks.clone();
     let options = OPTIONS.timeout(Duration::from_secs(2));
     let waiter = tokio::spawn(async move { locks.acquire("room", &options).await });
-    wait_until("it was told", || held.server.calls("evalsha") >= 2);
+    wait_until("the server has received it", || held.server.calls("evalsha") >= 2);
     held.proxy.refuse();
     let error = guarded(waiter).await.expect("no panic").expect_err("it is held");
     let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };

@@ -13,9 +13,7 @@ use std::{
 use cache_lock::{
     BackendErrorKind, LockError, LockManager, LockOptions, LostReason, ReleaseOutcome,
 };
-use test_support::{
-    Data, Direction, Fault, Front, LONG_LEASE, Proxy, RedisServer, Verdict, wait_until,
-};
+use test_support::{Data, Direction, Fault, LONG_LEASE, Proxy, RedisServer, Verdict, wait_until};
 
 use crate::common::{fleet::guarded, log::Log, waiters::wait_until_listed};
 
@@ -87,15 +85,15 @@ async fn restart_without_data_ends_leases_at_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restart_without_data_leaves_two_holders_for_one_trip() {
     let server = RedisServer::start();
-    let (is_shut, answers) =
+    let (is_shut, allowed) =
         (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(usize::MAX)));
-    let front = Front::start(server.port(), {
-        let (is_shut, answers) = (Arc::clone(&is_shut), Arc::clone(&answers));
+    let front = Proxy::with_rule(server.port(), {
+        let (is_shut, allowed) = (Arc::clone(&is_shut), Arc::clone(&allowed));
         move |parts, _| match parts.first().map(String::as_str) {
             None if is_shut.load(Ordering::SeqCst) => Verdict::Close(""),
             Some("EVAL" | "EVALSHA") if parts[2] != "0" => {
                 let left = |left: usize| left.checked_sub(1);
-                match answers.fetch_update(Ordering::SeqCst, Ordering::SeqCst, left) {
+                match allowed.fetch_update(Ordering::SeqCst, Ordering::SeqCst, left) {
                     Ok(_) => Verdict::Pass,
                     Err(_) => Verdict::Refuse("BUSY Redis is busy running a script."),
                 }
@@ -106,10 +104,10 @@ async fn restart_without_data_leaves_two_holders_for_one_trip() {
     let locks = connect(front.port()).await;
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
     is_shut.store(true, Ordering::SeqCst);
-    answers.store(1, Ordering::SeqCst);
+    allowed.store(1, Ordering::SeqCst);
     server.restart(Data::Lose);
     let next = connect(server.port()).await.acquire("room", &LONG).await.expect("it is free");
-    assert!(!guard.is_lost(), "its manager has asked nobody");
+    assert!(!guard.is_lost(), "its manager has sent no request");
     is_shut.store(false, Ordering::SeqCst);
     assert_eq!(guarded(guard.lost()).await, LostReason::Gone);
     assert_eq!(guarded(next.release()).await.ok(), Some(ReleaseOutcome::Released));
@@ -157,7 +155,7 @@ async fn replica_costs_tens_of_connections() {
     assert!(proxy.accepted() < 200, "{} connections", proxy.accepted());
     let before = proxy.accepted();
     let callers = callers(Duration::from_secs(50));
-    wait_until("they ask", || proxy.accepted() > before + 2);
+    wait_until("they retry", || proxy.accepted() > before + 2);
     server.cli(&["REPLICAOF", "NO", "ONE"]);
     for caller in callers {
         guarded(caller).await.expect("no panic").expect("it takes writes again");
@@ -202,7 +200,7 @@ async fn server_that_is_busy_is_listened_to_later() {
     ] {
         let server = RedisServer::start();
         let (busy, refused) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicUsize::new(0)));
-        let front = Front::start(server.port(), {
+        let front = Proxy::with_rule(server.port(), {
             let (busy, refused) = (Arc::clone(&busy), Arc::clone(&refused));
             move |parts, _| {
                 let judged = parts.first().is_some_and(|name| name == command);
@@ -222,8 +220,8 @@ async fn server_that_is_busy_is_listened_to_later() {
         wait_until("it is refused", || refused.load(Ordering::SeqCst) > 2);
         busy.store(false, Ordering::SeqCst);
         wait_until_listed(&server, 1);
-        guard.release().await.expect("the server answers");
-        guarded(waiter).await.expect("no panic").expect("it is told");
+        guard.release().await.expect("the server responds");
+        guarded(waiter).await.expect("no panic").expect("it is notified");
         assert_eq!(log.count(front.port(), "no push notifications"), 0, "{command}: {error}");
     }
 }
@@ -233,7 +231,7 @@ async fn server_that_is_busy_is_listened_to_later() {
 async fn manager_is_idle_while_full_server_refuses_to_subscribe() {
     let server = RedisServer::start();
     let is_full = Arc::new(AtomicBool::new(true));
-    let front = Front::start(server.port(), {
+    let front = Proxy::with_rule(server.port(), {
         let is_full = Arc::clone(&is_full);
         move |parts, _| match parts.first() {
             Some(name) if name == "SUBSCRIBE" && is_full.load(Ordering::SeqCst) => {
@@ -243,7 +241,7 @@ async fn manager_is_idle_while_full_server_refuses_to_subscribe() {
         }
     });
     let locks = connect(front.port()).await;
-    assert!(!locks.receives_pushes().await.expect("the server answers"));
+    assert!(!locks.receives_pushes().await.expect("the server responds"));
     // Several times in a row, as no timer is set during a retry.
     let mut idle = 0;
     wait_until("it stays idle", || {
@@ -259,7 +257,7 @@ async fn manager_is_idle_while_full_server_refuses_to_subscribe() {
 async fn pushes_have_a_connection_of_their_own() {
     let log = Log::record();
     let server = RedisServer::start();
-    let front = Front::start(server.port(), |parts, subscribed| match parts.first() {
+    let front = Proxy::with_rule(server.port(), |parts, subscribed| match parts.first() {
         Some(name) if subscribed && name != "SUBSCRIBE" => Verdict::Refuse(
             "ERR Can't execute 'publish': only (P)SUBSCRIBE / (P)UNSUBSCRIBE / PING / QUIT are \
              allowed in this context",
@@ -278,7 +276,7 @@ async fn pushes_have_a_connection_of_their_own() {
     wait_until("it is renewed", || guard.is_lost() || server.calls("pexpire") > renewals + 1);
     guard.extend(LONG_LEASE).await.expect("it is not lost");
     assert_eq!(guarded(guard.release()).await.ok(), Some(ReleaseOutcome::Released));
-    guarded(waiter).await.expect("no panic").expect("it is told");
+    guarded(waiter).await.expect("no panic").expect("it is notified");
     assert_eq!(log.count(front.port(), "no push notifications"), 0);
 }
 
@@ -288,7 +286,7 @@ async fn connection_that_breaks_while_it_is_set_up_is_opened_again() {
     let log = Log::record();
     let server = RedisServer::start();
     let broken = Arc::new(AtomicUsize::new(0));
-    let front = Front::start(server.port(), {
+    let front = Proxy::with_rule(server.port(), {
         let broken = Arc::clone(&broken);
         move |parts, _| match parts.first() {
             Some(name) if name == "SUBSCRIBE" && broken.fetch_add(1, Ordering::SeqCst) < 2 => {
@@ -301,8 +299,8 @@ async fn connection_that_breaks_while_it_is_set_up_is_opened_again() {
     let guard = holder.acquire("room", &LONG).await.expect("it is free");
     let waiter = tokio::spawn(async move { locks.run("room", &LONG, async |_| ()).await });
     wait_until_listed(&server, 1);
-    guard.release().await.expect("the server answers");
-    guarded(waiter).await.expect("no panic").expect("it is told");
+    guard.release().await.expect("the server responds");
+    guarded(waiter).await.expect("no panic").expect("it is notified");
     assert!(broken.load(Ordering::SeqCst) > 2);
     assert_eq!(log.count(front.port(), "no push notifications"), 0);
 }
@@ -316,9 +314,9 @@ async fn refusal(port: u16) -> (String, BackendErrorKind, bool) {
 
 /// The error includes the reason that a server gives before it closes a connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_server_says_before_it_closes_is_in_error() {
+async fn error_includes_what_server_sends_before_it_closes() {
     let server = RedisServer::start();
-    for (says, what, kind, retryable) in [
+    for (text, what, kind, retryable) in [
         (
             "-ERR max number of clients reached\r\n",
             "max number",
@@ -332,8 +330,8 @@ async fn what_server_says_before_it_closes_is_in_error() {
             false,
         ),
     ] {
-        let front = Front::start(server.port(), move |parts, _| match parts.is_empty() {
-            true => Verdict::Close(says),
+        let front = Proxy::with_rule(server.port(), move |parts, _| match parts.is_empty() {
+            true => Verdict::Close(text),
             false => Verdict::Pass,
         });
         // The two ends of the connection race, so repeat.
@@ -348,12 +346,12 @@ async fn what_server_says_before_it_closes_is_in_error() {
 /// The server's error message is lost if the client has already sent something. So after two connections were closed at HELLO, the
 /// manager reads the reason from a connection on which it sends nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn server_that_closes_at_hello_is_asked_why() {
+async fn server_that_closes_at_hello_is_probed_for_reason() {
     let server = RedisServer::start();
     // On a busy machine the reply may come after the manager has stopped waiting, so the test repeats.
     for _ in 0..20 {
         let accepted = AtomicUsize::new(0);
-        let front = Front::start(server.port(), move |parts, _| {
+        let front = Proxy::with_rule(server.port(), move |parts, _| {
             let is_third = parts.is_empty() && accepted.fetch_add(1, Ordering::SeqCst) == 2;
             match (is_third, parts.is_empty()) {
                 (true, _) => Verdict::Close("-ERR max number of clients reached\r\n"),
@@ -367,7 +365,7 @@ async fn server_that_closes_at_hello_is_asked_why() {
             return;
         }
     }
-    panic!("it was never asked");
+    panic!("it was never probed");
 }
 
 /// A proxy that does not know HELLO replies with its own error text, or with none.
@@ -381,7 +379,7 @@ async fn without_hello_older_protocol_is_spoken() {
         Verdict::Close(""),
     ] {
         let server = RedisServer::start();
-        let front = Front::start(server.port(), {
+        let front = Proxy::with_rule(server.port(), {
             let verdict = verdict.clone();
             move |parts, _| match parts.first() {
                 Some(name) if name == "HELLO" => verdict.clone(),
@@ -410,7 +408,7 @@ fn closes_at_unknown(parts: &[String], scripts: bool) -> Verdict {
 async fn proxy_that_runs_only_scripts_is_enough() {
     let log = Log::record();
     let server = RedisServer::start();
-    let front = Front::start(server.port(), |parts, _| closes_at_unknown(parts, true));
+    let front = Proxy::with_rule(server.port(), |parts, _| closes_at_unknown(parts, true));
     let locks = connect(front.port()).await;
     let waiter = locks.clone();
     let guard = guarded(locks.acquire("room", &LONG)).await.expect("it is free");
@@ -423,10 +421,11 @@ async fn proxy_that_runs_only_scripts_is_enough() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn proxy_that_closes_at_scripts_without_keys_is_enough() {
     let server = RedisServer::start();
-    let front = Front::start(server.port(), |parts, _| match parts.first().map(String::as_str) {
-        Some("EVAL") if parts[2] == "0" => Verdict::Close(""),
-        _ => Verdict::Pass,
-    });
+    let front =
+        Proxy::with_rule(server.port(), |parts, _| match parts.first().map(String::as_str) {
+            Some("EVAL") if parts[2] == "0" => Verdict::Close(""),
+            _ => Verdict::Pass,
+        });
     let locks = lazy(front.port());
     let waiter = locks.clone();
     let guard = guarded(locks.acquire("room", &LONG)).await.expect("it is free");
@@ -439,12 +438,13 @@ async fn proxy_that_closes_at_scripts_without_keys_is_enough() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn proxy_without_scripts_over_several_keys_is_refused() {
     let server = RedisServer::start();
-    let closes = Front::start(server.port(), |parts, _| closes_at_unknown(parts, false));
-    let refuses = Front::start(server.port(), |parts, _| match parts.first().map(String::as_str) {
-        Some("HELLO") => Verdict::Refuse("ERR unsupported command `hello`"),
-        Some("EVAL" | "EVALSHA") => Verdict::Refuse("ERR scripts take one key at most"),
-        _ => Verdict::Pass,
-    });
+    let closes = Proxy::with_rule(server.port(), |parts, _| closes_at_unknown(parts, false));
+    let refuses =
+        Proxy::with_rule(server.port(), |parts, _| match parts.first().map(String::as_str) {
+            Some("HELLO") => Verdict::Refuse("ERR unsupported command `hello`"),
+            Some("EVAL" | "EVALSHA") => Verdict::Refuse("ERR scripts take one key at most"),
+            _ => Verdict::Pass,
+        });
     for front in [closes, refuses] {
         let (message, kind, retryable) = refusal(front.port()).await;
         assert!(message.contains("does not run scripts with several keys"), "{message}");
@@ -453,14 +453,14 @@ async fn proxy_without_scripts_over_several_keys_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn full_server_says_so_and_is_waited_for() {
+async fn full_server_is_reported_and_waited_for() {
     let server = RedisServer::builder().config("maxclients", "1").start();
     let mut only = loop {
         let mut client = TcpStream::connect(("127.0.0.1", server.port())).expect("it listens");
-        let mut answer = [0; 5];
+        let mut reply = [0; 5];
         // The server closes the connections that exceed its limit.
-        if client.write_all(b"PING\r\n").and_then(|()| client.read_exact(&mut answer)).is_ok()
-            && answer == *b"+PONG"
+        if client.write_all(b"PING\r\n").and_then(|()| client.read_exact(&mut reply)).is_ok()
+            && reply == *b"+PONG"
         {
             break client;
         }
@@ -482,7 +482,7 @@ async fn full_server_says_so_and_is_waited_for() {
 async fn transient_refusal_of_hello_does_not_end_pushes() {
     let server = RedisServer::start();
     let is_first = AtomicBool::new(true);
-    let front = Front::start(server.port(), move |parts, _| match parts.first() {
+    let front = Proxy::with_rule(server.port(), move |parts, _| match parts.first() {
         Some(name) if name == "HELLO" && is_first.swap(false, Ordering::SeqCst) => {
             Verdict::Refuse("ERR IAM Authentication service is not available")
         }
@@ -501,7 +501,7 @@ async fn transient_refusal_of_hello_does_not_end_pushes() {
 async fn busy_server_is_not_reported_as_a_missing_database() {
     let server = RedisServer::start();
     let is_busy = Arc::new(AtomicBool::new(true));
-    let front = Front::start(server.port(), {
+    let front = Proxy::with_rule(server.port(), {
         let is_busy = Arc::clone(&is_busy);
         move |parts, _| match parts.first() {
             Some(name) if name == "SELECT" && is_busy.load(Ordering::SeqCst) => Verdict::Refuse(

@@ -12,9 +12,7 @@ use std::{
 use cache_lock::{
     BackendErrorKind, LockError, LockManager, LockOptions, LostReason, ReleaseOutcome,
 };
-use test_support::{
-    Data, Direction, Fault, Front, LONG_LEASE, Proxy, RedisServer, Verdict, wait_until,
-};
+use test_support::{Data, Direction, Fault, LONG_LEASE, Proxy, RedisServer, Verdict, wait_until};
 
 use crate::common::fleet::{ONCE, PATIENT};
 use crate::common::{cases::at_once, fleet::guarded};
@@ -187,7 +185,7 @@ async fn silent_network_is_timeout() {
     }
     let extended = guarded(held.extend(2 * LONG_LEASE)).await;
     assert_backend(&extended.expect_err("it is silent"), BackendErrorKind::Timeout);
-    assert!(!held.is_lost(), "no answer said so");
+    assert!(!held.is_lost(), "no reply reported a loss");
     let error = guarded(held.release()).await.expect_err("it is silent");
     assert_backend(&error, BackendErrorKind::Timeout);
     proxy.pass();
@@ -359,7 +357,7 @@ fn waiters_outlive_refusal_that_passes() {
     at_once(refusals, async |refusal| {
         let server = RedisServer::start();
         let (refuses, refused) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicUsize::new(0)));
-        let front = Front::start(server.port(), {
+        let front = Proxy::with_rule(server.port(), {
             let (refuses, refused) = (Arc::clone(&refuses), Arc::clone(&refused));
             move |parts, _| match parts.first().map(String::as_str) {
                 Some("EVAL" | "EVALSHA") if parts[2] != "0" && refuses.load(Ordering::SeqCst) => {
@@ -375,8 +373,8 @@ fn waiters_outlive_refusal_that_passes() {
         assert_backend(&error, BackendErrorKind::Unavailable);
         assert!(error.is_retryable(), "{error}");
         let waiters = Hammer::start(&locks, 10, 1, PATIENT);
-        let asked = refused.load(Ordering::SeqCst);
-        wait_until("they ask again", || refused.load(Ordering::SeqCst) > asked + 3);
+        let requests = refused.load(Ordering::SeqCst);
+        wait_until("they retry", || refused.load(Ordering::SeqCst) > requests + 3);
         assert!(waiters.tasks.iter().all(|waiter| !waiter.is_finished()), "{refusal}");
         refuses.store(false, Ordering::SeqCst);
         for outcome in waiters.outcomes().await {
@@ -410,13 +408,13 @@ async fn waiters_outlive_failed_save() {
         let options = LockOptions::new().timeout(Duration::from_secs(60));
         async move { locks.acquire("room", &options).await }
     });
-    let asked = server.calls("evalsha");
-    wait_until("it asks again", || {
+    let requests = server.calls("evalsha");
+    wait_until("it retries", || {
         assert!(!waiting.is_finished(), "it does not wait");
-        server.calls("evalsha") > asked + 2
+        server.calls("evalsha") > requests + 2
     });
     std::fs::remove_dir(&in_the_way).expect("it is empty");
     server.cli(&["BGSAVE"]);
     let guard = waiting.await.expect("no panic").expect("the save has succeeded");
-    guard.release().await.expect("the server answers");
+    guard.release().await.expect("the server responds");
 }

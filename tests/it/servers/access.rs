@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager, LockOptions, ReleaseOutcome};
-use test_support::{Data, Front, LONG_LEASE, RedisServer, Verdict, wait_until};
+use test_support::{Data, LONG_LEASE, Proxy, RedisServer, Verdict, wait_until};
 
 use crate::common::fleet::ONCE;
-use crate::common::{chain::says_nothing_twice, log::Log};
+use crate::common::{chain::assert_no_repeated_message, log::Log};
 
 /// All the rights that locking needs, on Redis 7.
 const RULES: &str = "~room:* +evalsha +eval +set +get +pttl +pexpire +del +time";
@@ -30,7 +30,7 @@ async fn connect_error(url: &str) -> (String, BackendErrorKind) {
     let error = LockManager::connect(url).await.expect_err("it cannot connect");
     let LockError::Connect { server, source, .. } = &error else { panic!("{error:?}") };
     assert!(error.to_string().contains(&**server), "{error}");
-    says_nothing_twice(&error);
+    assert_no_repeated_message(&error);
     (error.to_string(), source.kind())
 }
 
@@ -67,7 +67,7 @@ async fn each_right_is_needed() {
         assert_eq!(source.kind(), BackendErrorKind::Denied, "{rule}: {error}");
         assert!(!error.is_retryable(), "{rule}: {error}");
         assert!(error.to_string().contains("does not allow it"), "{rule}: {error}");
-        says_nothing_twice(&error);
+        assert_no_repeated_message(&error);
         wait_until("nothing is left", || server.cli(&["EXISTS", "room:42"]) == "0");
     }
 }
@@ -120,7 +120,7 @@ async fn password_without_its_colon_is_not_shown() {
         assert!(error.to_string().contains("requires a password"), "{error}");
         let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
         assert_eq!(source.kind(), BackendErrorKind::Denied, "{error}");
-        says_nothing_twice(&error);
+        assert_no_repeated_message(&error);
     }
     let (message, kind) = connect_error(&without_colon("hunter2")).await;
     assert!(!message.contains("hunter2"), "{message}");
@@ -150,7 +150,7 @@ async fn locks_are_kept_in_database_of_url() {
     let there = "redis.call('SELECT', 3) return redis.call('EXISTS', KEYS[1])";
     assert_eq!(server.cli(&["EVAL", there, "1", "room:42"]), "1");
     assert_eq!(server.cli(&["EXISTS", "room:42"]), "0");
-    guard.release().await.expect("it answers");
+    guard.release().await.expect("it responds");
     let (message, kind) = connect_error(&format!("{}99", server.url())).await;
     assert!(
         message.contains("99") && message.contains("does not have the selected database"),
@@ -168,7 +168,7 @@ async fn settings_of_builder_apply() {
     let there = "redis.call('SELECT', 3) return redis.call('EXISTS', KEYS[1])";
     assert_eq!(server.cli(&["EVAL", there, "1", "room:42"]), "1");
     assert!(server.cli(&["CLIENT", "LIST"]).contains(" name=the-app "));
-    guard.release().await.expect("it answers");
+    guard.release().await.expect("it responds");
     for builder in [
         LockManager::builder().connect_timeout(Duration::ZERO),
         LockManager::builder().keepalive(Duration::ZERO),
@@ -214,7 +214,7 @@ async fn server_without_evalsha_serves_locks() {
     let locks = LockManager::connect(&server.url()).await.expect("the server runs");
     cycle(&locks).await.expect("scripts are sent in full");
     assert!(server.calls("eval") >= 5);
-    assert_eq!(locks.try_acquire(key(), &ONCE).await.expect("it answers").map(drop), Some(()));
+    assert_eq!(locks.try_acquire(key(), &ONCE).await.expect("it responds").map(drop), Some(()));
 }
 
 /// The server's error quotes the unknown command, which includes the script's text.
@@ -230,7 +230,7 @@ async fn server_without_scripts_is_named_without_their_text() {
     let shown = format!("{error} {error:?}");
     // The quotation marks differ between server versions.
     assert!(shown.contains("unknown command") && shown.contains("EVAL"), "{shown}");
-    says_nothing_twice(&error);
+    assert_no_repeated_message(&error);
     let is_lua = |text: &str| text.contains("args beginning with") || text.contains("redis.call");
     assert!(!is_lua(&shown), "{shown}");
     let shown = log.matching(|record| is_lua(&format!("{record:?}")));
@@ -334,8 +334,11 @@ async fn without_time(server: &RedisServer, url: &str) {
         let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
         assert_eq!(source.kind(), BackendErrorKind::Denied, "{error}");
         assert!(!error.is_retryable(), "{error}");
-        let said = error.to_string();
-        assert!(said.contains("scripts may not call TIME") && said.contains("`+time`"), "{said}");
+        let message = error.to_string();
+        assert!(
+            message.contains("scripts may not call TIME") && message.contains("`+time`"),
+            "{message}"
+        );
         assert_eq!(server.cli(&["EXISTS", "room:42"]), "0", "nothing is left behind");
     }
     assert_eq!(warnings(), 1);
@@ -360,8 +363,8 @@ async fn lock_without_time_on_hosted_server_is_denied() {
     ] {
         let server = RedisServer::start();
         let refused = format!("{{err = '{words}'}}");
-        let front =
-            Front::start(server.port(), move |parts, _| match parts.first().map(String::as_str) {
+        let front = Proxy::with_rule(server.port(), move |parts, _| {
+            match parts.first().map(String::as_str) {
                 Some("EVAL") => {
                     let mut parts = parts.to_vec();
                     parts[1] = parts[1].replace("redis.pcall('TIME')", &refused);
@@ -369,7 +372,8 @@ async fn lock_without_time_on_hosted_server_is_denied() {
                 }
                 Some("EVALSHA") => Verdict::Refuse("NOSCRIPT No matching script."),
                 _ => Verdict::Pass,
-            });
+            }
+        });
         without_time(&server, &server.url_through(front.port())).await;
     }
 }
@@ -380,6 +384,6 @@ async fn each_keepalive_in_range_connects() {
     for milliseconds in [1000, 1999, 3_600_000] {
         let builder = LockManager::builder().keepalive(Duration::from_millis(milliseconds));
         let locks = builder.connect(&server.url()).await.expect("the server runs");
-        locks.ping().await.expect("it answers");
+        locks.ping().await.expect("it responds");
     }
 }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use cache_lock::{BackendErrorKind, Credentials, LockError, LockManager, LockOptions};
-use test_support::{Front, RedisServer, Verdict, wait_until};
+use test_support::{Proxy, RedisServer, Verdict, wait_until};
 
 use crate::common::fleet::{PATIENT, guarded, release};
 
@@ -48,7 +48,7 @@ async fn rotating_password_costs_no_lock() {
     };
     guarded(async {
         while !rotating.is_finished() {
-            let guard = locks.acquire("room", &PATIENT).await.expect("it is asked for again");
+            let guard = locks.acquire("room", &PATIENT).await.expect("they are requested again");
             release(guard).await;
         }
     })
@@ -62,8 +62,8 @@ async fn rotating_password_costs_no_lock() {
 async fn open_connections_get_new_credentials() {
     // The test's own commands are those of another user, who needs no password.
     let server = RedisServer::builder().user("app", "word", EVERYTHING).start();
-    let asked = Arc::new(AtomicUsize::new(0));
-    let count = Arc::clone(&asked);
+    let requests = Arc::new(AtomicUsize::new(0));
+    let count = Arc::clone(&requests);
     let locks = LockManager::builder()
         .credentials(move || {
             count.fetch_add(1, Ordering::Relaxed);
@@ -80,7 +80,7 @@ async fn open_connections_get_new_credentials() {
     wait_until("each connection is authenticated again", || {
         server.calls("auth") >= calls + 3 * connections as u64
     });
-    assert!(asked.load(Ordering::Relaxed) >= 4 * connections);
+    assert!(requests.load(Ordering::Relaxed) >= 4 * connections);
     assert_eq!(locks.in_hand().connections, connections);
 }
 
@@ -89,7 +89,7 @@ async fn open_connections_get_new_credentials() {
 async fn subscribed_connection_that_refuses_new_credentials_is_replaced() {
     let server = RedisServer::builder().user("app", "word", EVERYTHING).start();
     let refusals = Arc::new(AtomicUsize::new(0));
-    let front = Front::start(server.port(), {
+    let front = Proxy::with_rule(server.port(), {
         let refusals = Arc::clone(&refusals);
         move |parts, is_subscribed| match parts.first() {
             Some(name) if name == "AUTH" && is_subscribed => {

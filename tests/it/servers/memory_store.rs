@@ -19,7 +19,7 @@ async fn store_that_fails_costs_callers_their_timeouts() {
     let [here, there] = managers(&store);
     let held = here.acquire("held", &PATIENT).await.expect("free");
     store.fail();
-    let error = guarded(there.acquire("job", &SOON)).await.expect_err("nothing answers");
+    let error = guarded(there.acquire("job", &SOON)).await.expect_err("nothing responds");
     assert!(error.is_retryable() && !error.is_contended(), "{error}");
     let waits = tokio::spawn(async move { there.acquire("held", &PATIENT).await });
     assert!(held.release().await.is_err());
@@ -29,7 +29,7 @@ async fn store_that_fails_costs_callers_their_timeouts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn failure_that_lasts_costs_holder_its_lease() {
+async fn holder_loses_lease_in_long_failure() {
     let store = MemoryStore::new();
     let [here, _] = managers(&store);
     let guard = here.acquire("job", &PATIENT.expire(Duration::from_millis(300))).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cache_lock::{
     BackendErrorKind, LockError, LockManager, LockManagerBuilder, LockOptions, ReleaseOutcome,
 };
-use test_support::{Fault, Link, Proxy, RedisServer, ReplicatedRedis, wait_until};
+use test_support::{Fault, Proxy, RedisServer, ReplicatedRedis, wait_until};
 
 use crate::common::{
     fleet::{guarded, release},
@@ -124,9 +124,9 @@ async fn lock_counts_once_replicas_have_it() {
     let extended = held.extend(Duration::from_secs(1)).await;
     assert!(extended.is_err_and(|error| error.is_retryable()), "one has it at most");
     wait_until("the lock is given back", || redis.primary().cli(&["EXISTS", "hall"]) == "0");
-    release(one.acquire("hall", &LONG).await.expect("one replica answers")).await;
+    release(one.acquire("hall", &LONG).await.expect("one replica responds")).await;
     replica.cont();
-    release(both.acquire("hall", &LONG).await.expect("both answer again")).await;
+    release(both.acquire("hall", &LONG).await.expect("both respond again")).await;
 }
 
 /// The runtime of a caller may be blocked while its lock is being confirmed: other locks are renewed all the same.
@@ -201,7 +201,7 @@ impl SplitService {
 async fn new_process_does_not_trust_the_fastest_sentinel() {
     let service = SplitService::start();
     let [near, far @ ..] = &service.sentinels;
-    let far = far.each_ref().map(|far| Link::start(far.port(), Duration::from_millis(20)));
+    let far = far.each_ref().map(|far| Proxy::with_latency(far.port(), Duration::from_millis(20)));
     let url = SplitService::url([near.port(), far[0].port(), far[1].port()]);
     for process in 0..5 {
         let locks = match process % 2 {
@@ -257,28 +257,28 @@ fn kind(result: Result<LockManager, LockError>) -> (BackendErrorKind, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sentinels_that_name_no_primary_say_why() {
+async fn error_explains_why_sentinels_name_no_primary() {
     let server = RedisServer::start();
     let sentinel = RedisServer::builder().password("word").sentinel_of(&server, 1).start();
     let url = sentinel.sentinel_url(&format!("redis://127.0.0.1:{}/", server.port()));
 
-    let (denied, said) = kind(LockManager::connect(&url).await);
-    assert_eq!(denied, BackendErrorKind::Denied, "{said}");
-    assert!(said.contains("sentinelPassword"), "{said}");
+    let (denied, message) = kind(LockManager::connect(&url).await);
+    assert_eq!(denied, BackendErrorKind::Denied, "{message}");
+    assert!(message.contains("sentinelPassword"), "{message}");
 
     let url = format!("{url}&sentinelPassword=word");
     let locks = LockManager::connect(&url).await.expect("the sentinel lets it in");
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
     assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::Released));
 
-    let (unknown, said) = kind(LockManager::connect(&url.replace("=main", "=mian")).await);
-    assert_eq!(unknown, BackendErrorKind::Configuration, "{said}");
-    assert!(said.contains("`mian`"), "{said}");
+    let (unknown, message) = kind(LockManager::connect(&url.replace("=main", "=mian")).await);
+    assert_eq!(unknown, BackendErrorKind::Configuration, "{message}");
+    assert!(message.contains("`mian`"), "{message}");
 
     sentinel.kill();
-    let (unreachable, said) = kind(LockManager::connect(&url).await);
-    assert_eq!(unreachable, BackendErrorKind::Unreachable, "{said}");
-    assert!(said.contains("sentinel"), "{said}");
+    let (unreachable, message) = kind(LockManager::connect(&url).await);
+    assert_eq!(unreachable, BackendErrorKind::Unreachable, "{message}");
+    assert!(message.contains("sentinel"), "{message}");
     // A connected manager needs no sentinel.
     release(locks.acquire("room", &LONG).await.expect("the primary is there")).await;
 }

@@ -28,7 +28,7 @@ on_each_store!(
     set_with_taken_lock_leaves_others_free,
     set_that_is_dropped_while_it_waits_leaves_others_free,
     set_that_fails_keeps_no_lock,
-    set_that_loses_lock_while_it_waits_begins_anew,
+    set_that_loses_lock_while_it_waits_restarts,
     set_is_lost_with_one_of_its_locks,
     late_release_of_set_leaves_next_holder_alone,
     sets_have_limits,
@@ -121,7 +121,7 @@ async fn set_that_fails_keeps_no_lock(fleet: Fleet) {
     }
 }
 
-async fn set_that_loses_lock_while_it_waits_begins_anew(fleet: Fleet) {
+async fn set_that_loses_lock_while_it_waits_restarts(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let taken = there.acquire(account(2), &PATIENT).await.expect("free");
     let waits = tokio::spawn({
@@ -220,7 +220,7 @@ async fn set_that_is_granted_during_shutdown_is_given_back() {
         wait_until_idle(&locks);
     };
     // The driver completes the request, since the caller is not polled. Only the call itself remains.
-    wait_until("the driver has the answer", || locks.in_hand().tasks == 1);
+    wait_until("the driver has the reply", || locks.in_hand().tasks == 1);
     let mut shutdown = pin!(locks.shutdown());
     assert!(poll_once(shutdown.as_mut()).await.is_none());
     let error = set.await.expect_err("the manager has ended");
@@ -292,7 +292,7 @@ async fn tuples_name_the_same_locks_as_a_template() {
 async fn body_of_set_is_not_polled_after_end() {
     const LEASE: LockOptions = PATIENT.expire(Duration::from_secs(2)).renew(false);
     let locks = Fleet::memory().manager().await;
-    assert!(locks.scope(outlive(LEASE)).await.expect_err("the leases are over").is_lost());
+    assert!(locks.scope(outlive(LEASE)).await.expect_err("the leases have expired").is_lost());
 }
 
 #[cache_lock(prefix = "account", keys = [1, 2], options = options)]
@@ -381,7 +381,7 @@ async fn late_release_of_set_leaves_next_holder_alone(fleet: Fleet) {
 
 /// One fence is ahead of the server's clock, so the locks cannot share a fencing token.
 #[tokio::test]
-async fn each_lock_of_set_is_numbered_above_its_fence() {
+async fn each_lock_of_set_gets_token_above_its_fence() {
     let fleet = Fleet::redis();
     let (locks, server) = (fleet.manager().await, fleet.server().expect("it is on Redis"));
     let all = async || locks.acquire_all([1, 2, 3].map(account), &PATIENT).await;

@@ -1,17 +1,17 @@
-//! Locks that nothing will end, and the memory that fences take.
+//! Finds locks without an expiry, and estimates the memory that fences use.
 
 use cache_lock::private::records::ServerHandle;
 
 use super::{problem::Problem, report::Report};
 use crate::command::{
-    client::{ask, command},
+    client::{command, query},
     records::{Found, Search},
     text::Shown,
 };
 
-/// So many are named.
+/// The maximum number of locks that the report names.
 const NAMED: usize = 3;
-/// What a fence takes on a 64-bit server, apart from its name.
+/// The size of a fence on a 64-bit server, without its name.
 const FENCE_BYTES: u64 = 105;
 
 pub(super) async fn check(server: &ServerHandle, most: u64, report: &mut Report) {
@@ -53,7 +53,7 @@ pub(super) async fn check(server: &ServerHandle, most: u64, report: &mut Report)
 async fn fences(server: &ServerHandle, found: &Found, report: &mut Report) {
     let mut scale = 1.0;
     if !found.complete {
-        match ask::<u64>(server, command(&["DBSIZE"])).await {
+        match query::<u64>(server, command(&["DBSIZE"])).await {
             Ok(keys) => scale = (keys as f64 / found.keys as f64).max(1.0),
             Err(error) => return report.miss("the memory of fences, by DBSIZE", error),
         }

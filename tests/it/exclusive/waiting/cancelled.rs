@@ -15,7 +15,7 @@ use crate::common::fleet::{Fleet, guarded, on_each_store};
 
 on_each_store! {
     waiter_cancelled_in_middle_of_line_leaves_nothing,
-    waiter_cancelled_while_it_asks_leaves_nothing,
+    waiter_cancelled_during_its_request_leaves_nothing,
     waiter_cancelled_with_grant_leaves_nothing,
     waiter_cancelled_at_any_poll_of_hand_over_leaves_nothing,
     thousands_of_cancelled_waits_leave_nothing,
@@ -59,7 +59,7 @@ async fn waiter_cancelled_in_middle_of_line_leaves_nothing(fleet: Fleet) {
 }
 
 /// The next waiter takes over the request of the cancelled one.
-async fn waiter_cancelled_while_it_asks_leaves_nothing(fleet: Fleet) {
+async fn waiter_cancelled_during_its_request_leaves_nothing(fleet: Fleet) {
     let (locks, holder) = (fleet.manager().await, fleet.manager().await);
     for others in [0, 1, 5] {
         let guard = taken(&holder).await;
@@ -116,7 +116,7 @@ async fn waiter_cancelled_at_any_poll_of_hand_over_leaves_nothing(fleet: Fleet) 
             drop(waiting);
             let done = !matches!(acquired, Ok(None));
             drop(acquired);
-            let released = releasing.await.expect("no panic").expect("the store answers");
+            let released = releasing.await.expect("no panic").expect("the store responds");
             assert_eq!(released, ReleaseOutcome::Released);
             drop(guarded(behind).await.expect("no panic").expect("it gets its turn"));
             assert_clean(&fleet, &locks);

@@ -93,18 +93,18 @@ async fn caller_that_comes_again_at_once_leaves_turns_to_others() {
     let holders = Arc::new(Mutex::new(Vec::new()));
     let mut callers = Vec::new();
     for id in 0..2 {
-        let patient = LockManager::builder().attempt_timeout(10 * SECOND);
-        let locks = patient.connect(&server.url()).await.expect("the server runs");
+        let builder = LockManager::builder().attempt_timeout(10 * SECOND);
+        let locks = builder.connect(&server.url()).await.expect("the server runs");
         let holders = Arc::clone(&holders);
         callers.push(tokio::spawn(async move {
             loop {
                 let guard = locks.acquire("room", &LONG).await.expect("it gets its turn");
                 if lead(&holders.lock().expect("no panic")).abs() == LEAD {
-                    return guard.release().await.expect("the server answers");
+                    return guard.release().await.expect("the server responds");
                 }
                 holders.lock().expect("no panic").push(id);
                 tokio::time::sleep(SECOND * 3 / 10).await;
-                guard.release().await.expect("the server answers");
+                guard.release().await.expect("the server responds");
             }
         }));
     }

@@ -1,4 +1,4 @@
-//! What the run ran on.
+//! Describes the machine and the software of a run.
 
 use std::{fs, process::Command};
 
@@ -9,7 +9,7 @@ pub(super) fn description() -> String {
     let processor = processor
         .lines()
         .find_map(|line| line.strip_prefix("model name")?.split_once(':'))
-        .map_or("a processor that does not tell its name", |(_, name)| name.trim());
+        .map_or("an unknown processor", |(_, name)| name.trim());
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     format!(
         "{processor}, {cores} cores; Linux {}; {}; {}",
@@ -17,15 +17,15 @@ pub(super) fn description() -> String {
         output("redis-server", "--version")
             .split(' ')
             .find_map(|word| word.strip_prefix("v="))
-            .map_or("a Redis that does not tell its version".to_owned(), |version| {
+            .map_or("an unknown version of Redis".to_owned(), |version| {
                 format!("Redis {version}")
             }),
-        // Without the commit and the day.
+        // Omit the commit and the date.
         output("rustc", "--version").split(" (").next().unwrap_or_default()
     )
 }
 
-/// The versions of the crates that are compared, by the lock file that they were built with.
+/// Reads the versions of the compared crates from the lock file.
 pub(super) fn versions(names: &[&str]) -> Vec<String> {
     const LOCK_FILE: &str = include_str!("../../Cargo.lock");
     let version = |name: &str| {
@@ -47,7 +47,9 @@ fn output(program: &str, argument: &str) -> String {
 mod tests {
     #[test]
     fn versions_are_those_of_the_lock_file() {
-        let [version] = &super::versions(&["rslock"])[..] else { panic!("one was asked for") };
+        let [version] = &super::versions(&["rslock"])[..] else {
+            panic!("one version was requested")
+        };
         assert!(version.starts_with("rslock 0.10."), "{version}");
     }
 }

@@ -12,7 +12,7 @@ use crate::Error;
 /// A private replica set of one member, with its default write concern.
 pub(crate) struct Stock {
     pub(super) db: Database,
-    /// Of each item at the start of a run.
+    /// The stock of each item at the start of a run.
     pub(super) pieces: i64,
     server: MongoServer,
 }
