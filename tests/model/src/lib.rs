@@ -10,6 +10,7 @@ mod display;
 mod manager;
 mod message;
 mod model;
+pub mod permits;
 pub mod properties;
 mod scripts;
 pub mod shares;

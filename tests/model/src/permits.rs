@@ -1,0 +1,301 @@
+//! A model of the managers that queue their callers for the permits of one key.
+//!
+//! [`shares`](crate::shares) checks single owner tokens beside readers and writers. This model adds what a manager does with
+//! several: it requests them together, hands them over, renews them together and releases those that it does not need.
+//! Each connection keeps its order, any message may be arbitrarily late, and a push may be lost.
+
+mod manager;
+mod server;
+
+use rand::{SeedableRng, seq::IndexedRandom};
+use rand_chacha::ChaCha8Rng;
+use stateright::{Model, Property};
+
+pub use self::{
+    manager::{Manager, Permit, Phase},
+    server::{Push, Reply, Request, Server},
+};
+
+/// The name of a property.
+pub const BOUNDED: &str = "permits stay within the greatest limit";
+/// The name of a property.
+pub const SECTIONS_HAVE_ENTRIES: &str = "each section has an entry that outlasts it";
+/// The name of a property.
+pub const WAITERS_ARE_MOVED: &str = "a waiter has a request, a timer or all permits ahead of it";
+/// The name of a property.
+pub const NOTHING_IS_LEFT: &str = "a manager without messages has only the tokens that it uses";
+/// The name of a property.
+pub const RAISED_LIMIT_IS_USED: &str = "no manager waits under a limit that it has raised";
+
+/// An owner token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Token {
+    /// The manager that created it.
+    pub manager: usize,
+    /// Unique within that manager.
+    pub serial: u8,
+    /// The number of permits.
+    pub limit: u8,
+}
+
+/// How a manager takes part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// It joins the waiting list.
+    Listening,
+    /// It gets no pushes, and polls.
+    Polling,
+    /// Release c7af817: it requests one permit at a time, and neither hands over nor yields.
+    Earlier,
+}
+
+/// Who gets a permit after its section.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Succession {
+    /// The next local waiter.
+    HandOver,
+    /// The first manager on the waiting list.
+    Pass,
+    /// Whoever requests it first.
+    Yield,
+}
+
+/// A rule that is broken on purpose, to show that the checker notices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BrokenRule {
+    /// A request gets all of its permits if the first one fits.
+    FurtherTokensIgnoreTheBound,
+    /// A hand-over starts a full lease.
+    HandOverRestartsTheLease,
+    /// A renewal extends all leases if it finds one of their entries.
+    OneEntryRenewsAll,
+    /// Only the first token of an unanswered request is taken back.
+    FirstTokenIsTakenBack,
+    /// A permit that arrives without a waiter is not released.
+    SurplusIsKept,
+    /// A manager that held all permits sends no request after a release.
+    NoRequestAfterRelease,
+    /// A waiting token keeps its limit when the manager's is raised.
+    WaitingTokenKeepsItsLimit,
+}
+
+/// One step. Most have the number of a manager.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Time passes.
+    Tick,
+    /// A caller arrives with this limit.
+    Arrive(usize, u8),
+    /// The last waiter in the queue gives up.
+    Cancel(usize),
+    /// The server executes the oldest request of a connection.
+    Execute(usize),
+    /// The manager reads its oldest reply.
+    Read(usize),
+    /// The manager reads its oldest push.
+    Notify(usize),
+    /// The oldest push is lost.
+    LosePush(usize),
+    /// The reply to the pending acquisition is overdue, so the request is taken back.
+    TakeBack(usize),
+    /// The timer of a waiting manager fires.
+    Retry(usize),
+    /// The manager renews all of its permits.
+    Renew(usize),
+    /// The section under the permit at this position ends, or its expiry is noticed.
+    End(usize, usize, Succession),
+}
+
+/// The managers, and how often each thing may happen.
+#[derive(Clone, Debug)]
+pub struct PermitsModel {
+    /// Each manager, with the number of its callers.
+    pub managers: Vec<(Kind, u8)>,
+    /// The limits from which callers choose.
+    pub limits: Vec<u8>,
+    /// The length of a lease, in ticks.
+    pub expire: u8,
+    /// The most that the whole run uses.
+    pub budget: Budget,
+    /// The rule to break.
+    pub broken: Option<BrokenRule>,
+}
+
+/// The steps that could otherwise repeat for ever.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[expect(missing_docs, reason = "each counts the action of its name")]
+pub struct Budget {
+    pub ticks: u8,
+    pub cancels: u8,
+    pub retries: u8,
+    pub renewals: u8,
+    pub yields: u8,
+    /// Lost pushes and take-backs.
+    pub faults: u8,
+}
+
+/// The server and all managers.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct State {
+    /// The time in ticks.
+    pub now: u8,
+    /// The record and the waiting list.
+    pub server: Server,
+    /// By their numbers.
+    pub managers: Vec<Manager>,
+    left: Budget,
+}
+
+impl PermitsModel {
+    fn breaks(&self, rule: BrokenRule) -> bool {
+        self.broken == Some(rule)
+    }
+
+    /// The random walk of this seed: each action with the state after it. It ends when nothing more can happen.
+    pub fn walk(&self, seed: u64) -> impl Iterator<Item = (Action, State)> {
+        let (mut random, mut state) = (ChaCha8Rng::seed_from_u64(seed), self.init_states().pop());
+        // Messages and arrivals come first, so that queues form and leases are used before they expire.
+        let weight = |action: &Action| match action {
+            Action::Arrive(..) | Action::Execute(_) | Action::Read(_) | Action::Notify(_) => 12,
+            Action::End(.., Succession::HandOver | Succession::Pass) => 3,
+            _ => 1,
+        };
+        std::iter::from_fn(move || {
+            let mut actions = Vec::new();
+            self.actions(state.as_ref()?, &mut actions);
+            let action = *actions.choose_weighted(&mut random, weight).ok()?;
+            state = self.next_state(state.as_ref()?, action);
+            Some((action, state.clone()?))
+        })
+    }
+}
+
+impl Model for PermitsModel {
+    type State = State;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<State> {
+        let managers = self.managers.iter().enumerate();
+        let managers = managers.map(|(number, (_, callers))| Manager::new(number, *callers));
+        let (server, left) = (Server::default(), self.budget);
+        vec![State { now: 0, server, managers: managers.collect(), left }]
+    }
+
+    fn actions(&self, state: &State, actions: &mut Vec<Action>) {
+        let State { now, left, .. } = *state;
+        let mut allow = |is_possible: bool, action| actions.extend(is_possible.then_some(action));
+        allow(left.ticks > 0, Action::Tick);
+        for (at, manager) in state.managers.iter().enumerate() {
+            for limit in &self.limits {
+                allow(manager.callers > 0, Action::Arrive(at, *limit));
+            }
+            let is_requesting = matches!(manager.phase, Phase::Requesting { .. });
+            let is_waiting = matches!(manager.phase, Phase::Registered { .. });
+            allow(left.cancels > 0 && manager.waiters > 0, Action::Cancel(at));
+            allow(!manager.requests.is_empty(), Action::Execute(at));
+            allow(!manager.replies.is_empty(), Action::Read(at));
+            allow(!manager.pushes.is_empty(), Action::Notify(at));
+            allow(left.faults > 0 && !manager.pushes.is_empty(), Action::LosePush(at));
+            allow(left.faults > 0 && is_requesting, Action::TakeBack(at));
+            allow(left.retries > 0 && is_waiting, Action::Retry(at));
+            allow(left.renewals > 0 && manager.sections(now).next().is_some(), Action::Renew(at));
+            for (position, permit) in manager.permits.iter().enumerate() {
+                let has_choice = now < permit.valid_until && self.managers[at].0 != Kind::Earlier;
+                // A hand-over needs more than half of a lease.
+                let lasts = 2 * permit.valid_until.saturating_sub(now) > self.expire;
+                let suits = lasts && manager.waiters > 0 && permit.token.limit <= manager.limit;
+                allow(true, Action::End(at, position, Succession::Pass));
+                allow(has_choice && suits, Action::End(at, position, Succession::HandOver));
+                allow(has_choice && left.yields > 0, Action::End(at, position, Succession::Yield));
+            }
+        }
+    }
+
+    fn next_state(&self, state: &State, action: Action) -> Option<State> {
+        let mut state = state.clone();
+        let State { now, server, managers, left } = &mut state;
+        match action {
+            Action::Tick => {
+                (*now, left.ticks) = (*now + 1, left.ticks - 1);
+                server.expire(*now);
+            }
+            Action::Arrive(at, limit) => managers[at].arrive(self, *now, limit),
+            Action::Cancel(at) => {
+                left.cancels -= 1;
+                managers[at].cancel(self, *now);
+            }
+            Action::Execute(at) => {
+                let (request, sent_at) = managers[at].requests.pop_front()?;
+                let (reply, pushes) = server.execute(self, *now, &request);
+                managers[at].replies.push_back((request, sent_at, reply));
+                pushes
+                    .into_iter()
+                    .for_each(|push| managers[push.token().manager].pushes.push_back(push));
+            }
+            Action::Read(at) => managers[at].read(self, *now),
+            Action::Notify(at) => managers[at].notify(self, *now),
+            Action::LosePush(at) => {
+                left.faults -= 1;
+                managers[at].pushes.pop_front();
+            }
+            Action::TakeBack(at) => {
+                left.faults -= 1;
+                managers[at].take_back(self, *now);
+            }
+            Action::Retry(at) => {
+                left.retries -= 1;
+                managers[at].retry(self, *now);
+            }
+            Action::Renew(at) => {
+                left.renewals -= 1;
+                managers[at].renew(*now);
+            }
+            Action::End(at, position, succession) => {
+                left.yields -= u8::from(succession == Succession::Yield);
+                managers[at].end(self, *now, position, succession);
+            }
+        }
+        Some(state)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        fn sections(state: &State) -> impl Iterator<Item = &Permit> {
+            state.managers.iter().flat_map(|manager| manager.sections(state.now))
+        }
+        vec![
+            Property::always(BOUNDED, |model: &Self, state: &State| {
+                let most = sections(state).count().max(state.server.entries.len());
+                model.limits.iter().any(|limit| most <= usize::from(*limit))
+            }),
+            Property::always(SECTIONS_HAVE_ENTRIES, |_, state: &State| {
+                let end = |permit: &Permit| state.server.entries.get(&permit.token).copied();
+                sections(state).all(|permit| end(permit) >= Some(permit.valid_until))
+            }),
+            Property::always(WAITERS_ARE_MOVED, |_, state: &State| {
+                let is_stuck = |manager: &Manager| {
+                    let has_room = manager.permits.len() < usize::from(manager.limit);
+                    manager.waiters > 0 && manager.phase == Phase::Idle && has_room
+                };
+                !state.managers.iter().any(is_stuck)
+            }),
+            Property::always(NOTHING_IS_LEFT, |_, state: &State| {
+                state.server.entries.keys().chain(&state.server.waiting).all(|token| {
+                    let manager = &state.managers[token.manager];
+                    !manager.requests.is_empty()
+                        || !manager.replies.is_empty()
+                        || manager.uses(*token)
+                })
+            }),
+            Property::always(RAISED_LIMIT_IS_USED, |_, state: &State| {
+                state.managers.iter().all(|manager| match manager.phase {
+                    Phase::Registered { token, .. } => token.limit >= manager.limit,
+                    _ => true,
+                })
+            }),
+            Property::sometimes("one request gets two permits", |_, state: &State| {
+                let mut replies = state.managers.iter().flat_map(|manager| &manager.replies);
+                replies.any(|(.., reply)| matches!(reply, Reply::Share { granted: 2.., .. }))
+            }),
+        ]
+    }
+}

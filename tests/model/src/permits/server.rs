@@ -1,0 +1,175 @@
+//! The scripts, on a record of permits.
+
+use std::collections::BTreeMap;
+
+use super::{BrokenRule, Kind, PermitsModel, Token};
+
+/// How long a grant waits for its claim, in ticks.
+const CLAIM: u8 = 1;
+
+/// One script.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Request {
+    /// Requests a permit for each token. Only the first may be on the waiting list.
+    Share(Vec<Token>),
+    /// Extends each token's entry.
+    Extend(Vec<Token>),
+    /// Ends each token's entry or wait.
+    Release(Vec<Token>),
+    /// Ends an entry, and grants it to no manager.
+    Yield(Token),
+}
+
+/// The reply to a [`Request`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Reply {
+    /// The reply to a request for permits.
+    Share {
+        /// So many of the first tokens have a permit.
+        granted: usize,
+        /// The next token is on the waiting list.
+        listed: bool,
+    },
+    /// Whether each token had an entry.
+    Found(Vec<bool>),
+}
+
+/// A notification. The model has no demands, since it leaves open when hand-overs end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Push {
+    /// The token has an entry until its claim ends.
+    Grant(Token),
+    /// A permit was left free, and the token is first on the waiting list.
+    Yielded(Token),
+}
+
+impl Push {
+    /// The token that it names.
+    #[must_use]
+    pub fn token(self) -> Token {
+        let (Self::Grant(token) | Self::Yielded(token)) = self;
+        token
+    }
+}
+
+/// The records of the key.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Server {
+    /// The end of each entry.
+    pub entries: BTreeMap<Token, u8>,
+    /// The waiting list.
+    pub waiting: Vec<Token>,
+    /// The only entry is the grant of a free key, which has the form of an exclusive lock.
+    is_plain_grant: bool,
+}
+
+impl Server {
+    pub(super) fn expire(&mut self, now: u8) {
+        self.entries.retain(|_, end| now < *end);
+        self.is_plain_grant &= !self.entries.is_empty();
+    }
+
+    pub(super) fn execute(
+        &mut self,
+        model: &PermitsModel,
+        now: u8,
+        request: &Request,
+    ) -> (Reply, Vec<Push>) {
+        let mut script = Script { server: self, model, now, pushes: Vec::new() };
+        let reply = match request {
+            Request::Share(tokens) => script.share(tokens),
+            Request::Extend(tokens) => script.extend(tokens),
+            Request::Release(tokens) => Reply::Found(script.release(tokens, false)),
+            Request::Yield(token) => Reply::Found(script.release(&[*token], true)),
+        };
+        (reply, script.pushes)
+    }
+}
+
+struct Script<'a> {
+    server: &'a mut Server,
+    model: &'a PermitsModel,
+    now: u8,
+    pushes: Vec<Push>,
+}
+
+impl Script<'_> {
+    fn fits(&self, token: Token) -> bool {
+        self.server.entries.len() < usize::from(token.limit)
+    }
+
+    fn listens(&self, token: Token) -> bool {
+        self.model.managers[token.manager].0 != Kind::Polling
+    }
+
+    fn add(&mut self, token: Token, ticks: u8) {
+        self.server.waiting.retain(|other| *other != token);
+        self.server.entries.insert(token, self.now + ticks);
+    }
+
+    /// Grants permits to the first waiting tokens that fit. The requester needs no push.
+    fn admit(&mut self, requester: Option<Token>) {
+        while let Some(&first) = self.server.waiting.first().filter(|first| self.fits(**first)) {
+            self.add(first, CLAIM);
+            self.pushes.extend((requester != Some(first)).then_some(Push::Grant(first)));
+        }
+    }
+
+    fn share(&mut self, tokens: &[Token]) -> Reply {
+        let (first, expire) = (tokens[0], self.model.expire);
+        let has_entry = |script: &Self| script.server.entries.contains_key(&first);
+        self.server.is_plain_grant = false;
+        // A manager that polls takes a yielded permit ahead of the waiting list.
+        if !has_entry(self) && !self.server.entries.is_empty() && self.listens(first) {
+            self.admit(Some(first));
+        }
+        let mut granted = 0;
+        if has_entry(self) || self.fits(first) {
+            self.add(first, expire);
+            self.admit(None);
+            let is_unbounded = self.model.breaks(BrokenRule::FurtherTokensIgnoreTheBound);
+            granted = 1;
+            while let Some(&next) =
+                tokens.get(granted).filter(|next| is_unbounded || self.fits(**next))
+            {
+                self.add(next, expire);
+                granted += 1;
+            }
+        }
+        let next = tokens.get(granted).filter(|next| self.listens(**next));
+        self.server.waiting.extend(next.filter(|next| !self.server.waiting.contains(next)));
+        Reply::Share { granted, listed: next.is_some() }
+    }
+
+    fn extend(&mut self, tokens: &[Token]) -> Reply {
+        let end = self.now + self.model.expire;
+        let extend = |token| self.server.entries.get_mut(token).map(|ends| *ends = end).is_some();
+        Reply::Found(tokens.iter().map(extend).collect())
+    }
+
+    fn release(&mut self, tokens: &[Token], yields: bool) -> Vec<bool> {
+        let has_shares = !self.server.entries.is_empty() && !self.server.is_plain_grant;
+        // Only a record of shares is changed for several tokens at once.
+        if !has_shares && tokens.len() > 1 {
+            return tokens.iter().flat_map(|token| self.release(&[*token], yields)).collect();
+        }
+        self.server.waiting.retain(|token| !tokens.contains(token));
+        let found =
+            tokens.iter().map(|token| self.server.entries.remove(token).is_some()).collect();
+        let is_free = self.server.entries.is_empty();
+        self.server.is_plain_grant &= !is_free;
+        match self.server.waiting.first().copied() {
+            Some(first) if yields && (is_free || has_shares) => {
+                self.pushes.push(Push::Yielded(first))
+            }
+            Some(first) if is_free => {
+                self.add(first, CLAIM);
+                self.server.is_plain_grant = true;
+                self.pushes.push(Push::Grant(first));
+            }
+            _ if has_shares => self.admit(None),
+            _ => {}
+        }
+        found
+    }
+}
