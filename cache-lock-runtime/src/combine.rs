@@ -102,7 +102,7 @@ fn settings(
     if options.is_reentrant() {
         return Err(LockError::invalid_option("reentrant", Duration::ZERO, limit));
     }
-    acquire::check_keys(manager, slice::from_ref(key), settings.timeout)?;
+    acquire::check_keys(manager, slice::from_ref(key), settings.timeout, settings.lane)?;
     Ok(settings)
 }
 

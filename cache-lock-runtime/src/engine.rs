@@ -5,7 +5,6 @@ pub(crate) mod flights;
 pub(crate) mod key_queues;
 pub(crate) mod lock_order;
 pub(crate) mod manager_core;
-pub(crate) mod permit_queues;
 pub(crate) mod reentry;
 pub(crate) mod renewer;
 pub(crate) mod scope;

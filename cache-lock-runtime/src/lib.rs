@@ -48,7 +48,7 @@ pub use crate::{
         error::{BackendError, BackendErrorKind, LockError, LostReason},
         fence::{FencingToken, InvalidFencingToken},
         key::{KeyProblem, LockKey, LockKeyPart, PartWriter},
-        kind::LockKind,
+        kind::{Contention, LockKind},
         options::{LockOptions, OnLost},
     },
 };

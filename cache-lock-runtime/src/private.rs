@@ -99,9 +99,7 @@ pub async fn acquire_permit(
     permits: usize,
     options: &LockOptions,
 ) -> Result<SharedGuard, LockError> {
-    let manager = manager?;
-    let access = Access::permit(manager.core(), permits)?.for_body();
-    SharedGuard::acquire(manager.core(), key, options, access).await
+    SharedGuard::acquire(manager?.core(), key, options, Access::permit(permits)?.for_body()).await
 }
 
 /// The locks that `keys` names.

@@ -180,7 +180,7 @@ where
         scope::enclosing_on(manager.id, &id.key).is_some()
     };
     if nested {
-        return Err(LockError::Nested { key: id.key }.into());
+        return Err(LockError::Nested { key: id.key, is_upgrade: false }.into());
     }
     // The driver's thread times the wait.
     manager.start().map_err(|error| LockError::backend(&id.key, Duration::ZERO, error))?;
@@ -204,7 +204,7 @@ where
                 let waited = started.elapsed();
                 log::debug!(key = %id.key, ?waited, "single flight contended");
                 let key = id.key.clone();
-                let error = LockError::Contended { key, waited, no_expiry: false, holder: None };
+                let error = LockError::contended(key, waited);
                 return Err(error.into());
             }
         };

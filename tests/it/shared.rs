@@ -2,5 +2,6 @@
 
 mod exclusion;
 mod on_redis;
+mod permits;
 mod reentrant;
 mod reentrant_escapes;

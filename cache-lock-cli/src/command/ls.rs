@@ -11,7 +11,8 @@ use crate::{error::Error, server::Server};
 
 const AFTER_HELP: &str = "\
 With --json, each lock is one line: {\"key\", \"lease\": {\"holder\": {\"host\", \"process\"}, \
-\"remaining_ms\", \"kept\", \"retainable\", \"kind\", \"count\", \"shares\": [..]}, \"fence\", \
+\"remaining_ms\", \"kept\", \"retainable\", \"kind\", \"count\", \"shares\": [..], \"limit\", \
+\"waiting_writer\"}, \"fence\", \
 \"waiters\": [..]}. `kind` is exclusive, read or permit. `holder` is null for other libraries, and \
 `remaining_ms` is null if the key has no expiry.
 

@@ -48,6 +48,10 @@ pub(super) struct Lease {
     pub(super) count: usize,
     /// The holders of a shared lock.
     pub(super) shares: Vec<Share>,
+    /// The greatest number of permits that a holder has requested.
+    pub(super) limit: Option<u16>,
+    /// The writer that waits for the shares to end, and keeps new ones out.
+    pub(super) waiting_writer: Option<Process>,
     /// Distinguishes this lease from the next one.
     #[serde(skip)]
     pub(super) token: Vec<u8>,
@@ -136,9 +140,11 @@ impl Lease {
             kind: LockKind::Exclusive,
             count: 1,
             shares: Vec::new(),
+            limit: None,
+            waiting_writer: None,
             token: record.clone(),
         };
-        let Some(Shares { kind, holders }) =
+        let Some(Shares { kind, holders, limit, writer }) =
             Shares::read(text, exclusive.remaining().unwrap_or(Duration::MAX))
         else {
             return Some(exclusive);
@@ -157,6 +163,8 @@ impl Lease {
             kind,
             count: shares.len(),
             shares,
+            limit,
+            waiting_writer: writer.and_then(Owner::read).map(Process::from),
             ..exclusive
         })
     }

@@ -1,8 +1,8 @@
 //! `cache-lock show`.
 
-use std::{fmt::Write as _, process::ExitCode, time::Duration};
+use std::{collections::BTreeMap, fmt::Write as _, process::ExitCode, time::Duration};
 
-use cache_lock::LockKey;
+use cache_lock::{LockKey, LockKind};
 
 use super::{
     client::connect,
@@ -54,16 +54,13 @@ fn described(lock: &LockRecords) -> String {
         let _ = writeln!(lines, "  {name}\t{value}");
     };
     if let Some(lease) = &lock.lease {
-        line("holder", &lease.held_by());
-        for share in &lease.shares {
-            line(
-                "",
-                &format!(
-                    "{}, {:.1?} left",
-                    share.holder,
-                    Duration::from_millis(share.remaining_ms)
-                ),
-            );
+        match lease.limit {
+            Some(limit) => line("permits", &format!("{} of {limit} in use", lease.count)),
+            None => line("holder", &lease.held_by()),
+        }
+        by_process(lease).iter().for_each(|holder| line("", holder));
+        if let Some(writer) = &lease.waiting_writer {
+            line("writer", &format!("{writer} is waiting, so no new reader or permit is admitted"));
         }
         line("lease", &left(lease));
     }
@@ -85,6 +82,23 @@ fn described(lock: &LockRecords) -> String {
     let advice =
         lock.lease.as_ref().and_then(Lease::doubt).unwrap_or(if endless { ENDLESS } else { "" });
     format!("{key} is {state}\n{}{advice}", aligned(&lines))
+}
+
+/// One line for each process that has shares.
+fn by_process(lease: &Lease) -> Vec<String> {
+    let mut processes = BTreeMap::<_, Vec<_>>::new();
+    for share in &lease.shares {
+        processes.entry(share.holder.to_string()).or_default().push(share.remaining_ms);
+    }
+    let noun = if lease.kind == LockKind::Permit { "permits" } else { "managers" };
+    let describe = |(process, left): (String, Vec<u64>)| {
+        let longest = Duration::from_millis(left.iter().copied().max().unwrap_or_default());
+        match left.len() {
+            1 => format!("{process}, {longest:.1?} left"),
+            count => format!("{process}: {count} {noun}, up to {longest:.1?} left"),
+        }
+    };
+    processes.into_iter().map(describe).collect()
 }
 
 fn left(lease: &Lease) -> String {

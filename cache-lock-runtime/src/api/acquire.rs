@@ -11,7 +11,7 @@ use crate::{
     types::{
         error::{BackendError, BackendErrorKind, LockError},
         key::LockKey,
-        kind::{Lane, LockKind},
+        kind::{Lane, LockKind, MAX_PERMITS},
         options::{LockOptions, Settings},
         waiter::{Refusal, Waiter},
     },
@@ -25,6 +25,8 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Access {
     lane: Lane,
+    /// The number of permits, or 0 in another lane.
+    permits: u16,
     /// The caller needs a fencing token.
     fenced: bool,
     /// The guard ends with a body, so the call may be reentrant.
@@ -37,11 +39,13 @@ impl Access {
     pub(crate) const READ: Self = Self { lane: Lane::Read, ..Self::UNFENCED };
 
     pub(crate) const fn exclusive(fenced: bool) -> Self {
-        Self { lane: Lane::Exclusive, fenced, is_for_body: false }
+        Self { lane: Lane::Exclusive, permits: 0, fenced, is_for_body: false }
     }
 
-    pub(crate) fn permit(manager: &Core, permits: usize) -> Result<Self, LockError> {
-        Ok(Self { lane: manager.permits.lane(permits)?, ..Self::UNFENCED })
+    pub(crate) fn permit(permits: usize) -> Result<Self, LockError> {
+        let limit = u16::try_from(permits).ok().filter(|_| (1..=MAX_PERMITS).contains(&permits));
+        let permits = limit.ok_or(LockError::InvalidPermits { permits })?;
+        Ok(Self { lane: Lane::Permit, permits, ..Self::UNFENCED })
     }
 
     pub(crate) fn kind(self) -> LockKind {
@@ -63,7 +67,11 @@ pub(crate) async fn acquire(
     let started = Instant::now();
     let mut settings = match access.lane {
         Lane::Exclusive => resolve(manager, &key, options, access.fenced)?,
-        lane => Settings { lane, ..resolve(manager, &key, &options.for_share()?, false)? },
+        lane => Settings {
+            lane,
+            permits: access.permits,
+            ..resolve(manager, &key, &options.for_share()?, false)?
+        },
     };
     if settings.reentrant && access.is_for_body {
         if let Some(caller) = reentry::enclosing(manager, &key, settings.lane) {
@@ -74,14 +82,8 @@ pub(crate) async fn acquire(
         settings.fenced = settings.lane == Lane::Exclusive;
     }
     start(manager, &key)?;
-    check_keys(manager, slice::from_ref(&key), settings.timeout)?;
-    let guard = match settings.lane {
-        Lane::Permit { limit, .. } => {
-            let call = AcquireCall::new(manager, key, settings, started);
-            Box::pin(call.wait_for_permit(limit)).await?
-        }
-        Lane::Exclusive | Lane::Read => wait(manager, key, settings, started).await?,
-    };
+    check_keys(manager, slice::from_ref(&key), settings.timeout, settings.lane)?;
+    let guard = wait(manager, key, settings, started).await?;
     // The task may have yielded since the grant, long enough for a shutdown to release the lock.
     if manager.is_closed() {
         return Err(LockError::ShutDown);
@@ -123,13 +125,16 @@ pub(crate) fn check_keys(
     manager: &Core,
     keys: &[LockKey],
     timeout: Duration,
+    lane: Lane,
 ) -> Result<(), LockError> {
     for key in keys {
         key.validate().map_err(|problem| LockError::InvalidKey { key: key.clone(), problem })?;
     }
     let held = scope::enclosing_keys(manager.id);
     if let Some(key) = held.iter().find(|key| keys.binary_search(key).is_ok()) {
-        return Err(LockError::Nested { key: key.clone() });
+        let outer = scope::enclosing_on(manager.id, key).map(|body| body.lease.settings.lane);
+        let is_upgrade = outer == Some(Lane::Read) && lane == Lane::Exclusive;
+        return Err(LockError::Nested { key: key.clone(), is_upgrade });
     }
     // A caller that does not wait blocks no other.
     if !timeout.is_zero() && held.len() + keys.len() > 1 {
@@ -197,23 +202,6 @@ impl<'a> AcquireCall<'a> {
         self.manager.queues.acquire(&self.key, waiter, now)
     }
 
-    /// Queues in this process before it requests the permit. A caller that times out in that queue sends its own request, since
-    /// only the reply distinguishes contention from an outage.
-    async fn wait_for_permit(self, limit: u16) -> Result<UnfencedGuard, LockError> {
-        let Core { permits, driver, counts, .. } = &**self.manager;
-        let last_try = self
-            .wait_deadline()
-            .min(self.response_deadline() - self.manager.attempt(self.settings.expire) / 4);
-        let place = permits.join(&self.key, limit);
-        let _turn = {
-            let _waiter = counts.waiter(&self.key);
-            driver.within(last_try, place.turn()).await
-        };
-        tokio::task::coop::consume_budget().await;
-        let acquire = self.begin(Instant::now(), self.response_deadline(), 0);
-        self.wait(acquire).await
-    }
-
     async fn wait(self, acquire: Wait<'a>) -> Result<UnfencedGuard, LockError> {
         let key = &self.key;
         let _waiter = self.manager.counts.waiter(key);
@@ -238,10 +226,10 @@ impl<'a> AcquireCall<'a> {
             }
             // A retry would be useless, whatever the server's last response was.
             Err(_) if manager.is_closed() => Err(LockError::ShutDown),
-            Err(Refusal::Busy { no_expiry, holder }) => {
+            Err(Refusal::Busy { no_expiry, holder, cause }) => {
                 manager.counts.contended(key, self.settings.timeout);
                 log::debug!(%key, ?waited, "lock contended");
-                Err(LockError::Contended { key: key.clone(), waited, no_expiry, holder })
+                Err(LockError::Contended { key: key.clone(), waited, no_expiry, holder, cause })
             }
             Err(Refusal::Backend(error)) => {
                 let error = manager.store.locate(key, error);

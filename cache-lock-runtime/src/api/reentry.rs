@@ -45,7 +45,7 @@ pub(super) async fn reenter(
     }
     let turn = match lease.settings.lane {
         Lane::Read => None,
-        Lane::Exclusive | Lane::Permit { .. } => {
+        Lane::Exclusive | Lane::Permit => {
             wait_for_turn(manager, &caller, settings.timeout, started).await?
         }
     };
@@ -71,6 +71,6 @@ async fn wait_for_turn(
     turn.map(Result::ok).ok_or_else(|| {
         let (key, waited) = (caller.lease.key.clone(), started.elapsed());
         manager.counts.contended(&key, timeout);
-        LockError::Contended { key, waited, no_expiry: false, holder: None }
+        LockError::contended(key, waited)
     })
 }

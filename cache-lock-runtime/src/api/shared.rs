@@ -93,7 +93,7 @@ impl LockManager {
         permits: usize,
         options: &LockOptions,
     ) -> Result<SharedGuard, LockError> {
-        let access = Access::permit(self.core(), permits)?;
+        let access = Access::permit(permits)?;
         SharedGuard::acquire(self.core(), key.into(), options, access).await
     }
 

@@ -21,6 +21,7 @@ use crate::{
         error::{LockError, LostReason},
         fence::TokenRange,
         key::{LockKey, MAX_LEN},
+        kind::Lane,
         lease::Lease,
         options::LockOptions,
         owner::may_have_ticket,
@@ -231,7 +232,7 @@ impl LockManager {
         let core = self.core();
         let mut settings = acquire::settings(core, key, options, true)?;
         (settings.retain, settings.hold_at_least) = (Duration::ZERO, Duration::ZERO);
-        acquire::check_keys(core, slice::from_ref(key), Duration::ZERO)?;
+        acquire::check_keys(core, slice::from_ref(key), Duration::ZERO, Lane::Exclusive)?;
         // A shutdown waits for this call, and so for any release that its cancellation causes.
         let _running = core.driver.running();
         let (started, expire) = (Instant::now(), settings.expire);

@@ -31,7 +31,7 @@ use crate::{
         error::LostReason,
         fence::TokenRange,
         key::LockKey,
-        kind::{Lane, LockKind},
+        kind::{Lane, LockKind, PERMITS_PER_REQUEST},
         lease::Lease,
         owner::{OwnerToken, TokenSource},
         waiter::{Refusal, Waiter},
@@ -167,8 +167,11 @@ impl KeyQueues {
         self.apply_event(entry, entry.lock(), now, |machine| {
             let request = machine.end_adopted(lease, in_time).or_else(|| {
                 machine.end_section(lease, in_time);
-                let is_releasing = machine.queue.is_releasing();
-                if is_releasing { machine.effects.release.take() } else { None }
+                // A release that a waiter's request follows is sent at once, since the caller may not be polled.
+                let is_last = machine.queue.is_releasing();
+                let permit =
+                    (!machine.queue.has_waiters()).then(|| machine.effects.freed_permits.pop());
+                permit.flatten().or_else(|| machine.effects.release.take_if(|_| is_last))
             });
             let Some(request) = request else { return Ending::Done };
             match self.store.local().map(|store| store.release_now(&lease.key, &request)) {
@@ -220,14 +223,18 @@ impl KeyQueues {
 
     /// Whether a caller of this manager holds the lock.
     pub(crate) fn holds(&self, key: &LockKey, kind: LockKind) -> bool {
-        let entries = match kind {
-            LockKind::Exclusive => Vec::from_iter(self.keys.get(key, Lane::Exclusive)),
-            LockKind::Read => Vec::from_iter(self.keys.get(key, Lane::Read)),
-            // Each permit has a lane of its own.
-            LockKind::Permit => self.keys.all(),
+        let lane = match kind {
+            LockKind::Exclusive => Lane::Exclusive,
+            LockKind::Read => Lane::Read,
+            LockKind::Permit => Lane::Permit,
         };
-        let mut of_key = entries.iter().filter(|entry| entry.key == *key);
-        of_key.any(|entry| entry.lock().queue.has_section(Instant::now()))
+        self.leases(key, lane).iter().any(|lease| lease.is_valid(Instant::now()))
+    }
+
+    /// The leases of a lane's sections.
+    pub(crate) fn leases(&self, key: &LockKey, lane: Lane) -> Vec<Arc<Lease>> {
+        let leases = |entry: Arc<KeyEntry>| entry.lock().queue.leases().cloned().collect();
+        self.keys.get(key, lane).map(leases).unwrap_or_default()
     }
 
     /// Marks a lease as lost because its record is gone, along with any other leases that its tenure has by now.
@@ -390,12 +397,15 @@ impl KeyQueues {
         if let Some(request) = effects.release {
             self.release_in_background(entry, request);
         }
+        for permits in effects.freed_permits.chunks(PERMITS_PER_REQUEST) {
+            let release =
+                |request: &ReleaseRequest| self.new_release(entry, request.clone(), None, false);
+            self.store.release(&Vec::from_iter(permits.iter().map(release)));
+        }
         if let Some(check) = effects.check {
             self.check_share(entry, *check, env.now);
         }
-        if let Some(token) = effects.verify {
-            self.verify(&entry.key, token);
-        }
+        effects.verify.into_iter().for_each(|token| self.verify(&entry.key, token));
         wake_all(effects.wake);
         (result, acquisition.map(|acquisition| acquisition as _))
     }
@@ -404,7 +414,9 @@ impl KeyQueues {
     fn respond_locally(&self, machine: &mut Machine<'_>) {
         let Some(store) = self.store.local() else { return };
         loop {
-            if let Some(request) = machine.effects.release.take() {
+            while let Some(request) =
+                machine.effects.release.take().or_else(|| machine.effects.freed_permits.pop())
+            {
                 store.release_now(machine.env.key, &request);
                 machine.on_released(&request.token);
             }

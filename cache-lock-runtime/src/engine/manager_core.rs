@@ -13,7 +13,6 @@ use super::{
     flights::Flights,
     key_queues::{Acquired, Ending, KeyQueues},
     lock_order::LockOrder,
-    permit_queues::PermitQueues,
     renewer::Renewer,
 };
 use crate::{
@@ -37,7 +36,6 @@ pub(crate) struct Core {
     pub(crate) redis: Option<Arc<crate::redis::RedisStore>>,
     pub(crate) driver: Arc<Driver>,
     pub(crate) queues: Arc<KeyQueues>,
-    pub(crate) permits: PermitQueues,
     pub(crate) renewer: Arc<Renewer>,
     pub(crate) flights: Arc<Flights>,
     pub(crate) calls: CallLists,

@@ -1,8 +1,8 @@
 //! The renewer: it extends a manager's leases while they are held, and notices when one has expired.
 
 use std::{
-    collections::HashMap,
-    mem, slice,
+    collections::{HashMap, HashSet},
+    iter, mem, slice,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -147,10 +147,26 @@ impl Renewer {
     }
 
     fn send(self: &Arc<Self>, leases: &[Arc<Lease>]) {
-        let (readers, others): (Vec<_>, Vec<_>) =
-            leases.iter().cloned().partition(|lease| lease.settings.lane == Lane::Read);
-        let batches = others.chunks(self.store.leases_per_request()).map(<[_]>::to_vec);
-        batches.chain(by_share(readers)).for_each(|batch| self.spawn_extension(batch));
+        let of = |lane| leases.iter().filter(move |lease| lease.settings.lane == lane).cloned();
+        let exclusive: Vec<_> = of(Lane::Exclusive).collect();
+        let batches = exclusive.chunks(self.store.leases_per_request()).map(<[_]>::to_vec);
+        let batches = batches.chain(by_share(of(Lane::Read)));
+        let permits = by_key(of(Lane::Permit)).map(|due| self.with_other_permits(due));
+        batches.chain(permits).for_each(|batch| self.spawn_extension(batch));
+    }
+
+    /// Adds the permits of the same key that would become due before these are due again. Each request rewrites the record of
+    /// all permits, so they are renewed together.
+    fn with_other_permits(&self, mut due: Vec<Arc<Lease>>) -> Vec<Arc<Lease>> {
+        let (key, again) = (due[0].key.clone(), Instant::now() + due[0].settings.expire / 3);
+        let is_due: HashSet<_> = due.iter().map(Arc::as_ptr).collect();
+        due.extend(self.queues.leases(&key, Lane::Permit).into_iter().filter(|lease| {
+            // A lease without a timer has not reached its caller yet, or has left it.
+            let has_timer = lease.renewal.lock().timer.is_some();
+            let is_renewed = has_timer && lease.state().is_active() && is_renewed(lease);
+            is_renewed && next_due(lease) <= again && !is_due.contains(&Arc::as_ptr(lease))
+        }));
+        due
     }
 
     fn spawn_extension(self: &Arc<Self>, leases: Vec<Arc<Lease>>) {
@@ -183,7 +199,10 @@ impl Renewer {
                 }
             }
             // An ACL that forbids one key refuses the whole script. Halving finds that key in few requests.
-            Err(error) if !error.is_transient() && shared.is_none() && leases.len() > 1 => {
+            Err(error)
+                if !error.is_transient()
+                    && leases.iter().any(|lease| lease.key != leases[0].key) =>
+            {
                 let halves = leases.chunks(leases.len().div_ceil(2));
                 halves.for_each(|half| self.spawn_extension(half.to_vec()));
             }
@@ -306,23 +325,30 @@ impl Renewer {
     }
 }
 
-/// Groups the leases of readers by their share.
-fn by_share(readers: Vec<Arc<Lease>>) -> impl Iterator<Item = Vec<Arc<Lease>>> {
-    let mut by_key = HashMap::<LockKey, Vec<Vec<Arc<Lease>>>>::new();
-    for lease in readers {
-        let shares = by_key.entry(lease.key.clone()).or_default();
-        match shares.iter_mut().find(|share| share[0].owner == lease.owner) {
-            Some(share) => share.push(lease),
-            None => shares.push(vec![lease]),
-        }
-    }
-    by_key.into_values().flatten()
+fn by_key(leases: impl Iterator<Item = Arc<Lease>>) -> impl Iterator<Item = Vec<Arc<Lease>>> {
+    let mut by_key = HashMap::<LockKey, Vec<_>>::new();
+    leases.for_each(|lease| by_key.entry(lease.key.clone()).or_default().push(lease));
+    by_key.into_values()
+}
+
+/// Groups the leases of readers by their share. A key has several only while an old one is being replaced.
+fn by_share(readers: impl Iterator<Item = Arc<Lease>>) -> impl Iterator<Item = Vec<Arc<Lease>>> {
+    by_key(readers).flat_map(|mut rest| {
+        iter::from_fn(move || {
+            let owner = rest.first()?.owner.clone();
+            Some(rest.extract_if(.., |lease| lease.owner == owner).collect())
+        })
+    })
+}
+
+fn is_renewed(lease: &Lease) -> bool {
+    lease.settings.renew && !lease.reaches_hold_limit()
 }
 
 /// The time of a lease's next timer. Renewal starts after a third of the lease, which leaves time for several retries.
 fn next_due(lease: &Lease) -> Instant {
     let (deadline, expire) = (lease.deadline(), lease.settings.expire);
-    if !lease.settings.renew || lease.reaches_hold_limit() {
+    if !is_renewed(lease) {
         return deadline;
     }
     deadline - (expire / 3 * 2).saturating_sub(drift(expire))

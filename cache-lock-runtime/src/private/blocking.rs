@@ -46,12 +46,7 @@ pub fn acquire_permit(
     permits: usize,
     options: &LockOptions,
 ) -> Result<BlockingGuard<SharedGuard>, LockError> {
-    let manager = manager?;
-    manager.blocking().acquire_share(
-        key,
-        options,
-        Access::permit(manager.core(), permits)?.for_body(),
-    )
+    manager?.blocking().acquire_share(key, options, Access::permit(permits)?.for_body())
 }
 
 /// Makes rustc infer `FnOnce` for a body. Otherwise it infers `FnMut` for a body that returns `&mut self`, and rejects it.

@@ -51,7 +51,7 @@ impl Backoff {
         now + self.upper_half(pause).min(end)
     }
 
-    /// The pause after a failure, and that of a permit's waiters, several of which poll in one process.
+    /// The pause after a failure, and between polls that cost the server much.
     pub(crate) fn slowly(&mut self, now: Instant) -> Instant {
         let pause = (self.waited(now) / SLOW_WAIT_DIVISOR).clamp(SLOW_SHORTEST, LONGEST);
         now + self.upper_half(pause)

@@ -62,10 +62,12 @@ pub(crate) struct Effects {
     pub(crate) acquire: Option<AcquireRequest>,
     /// A release to be sent.
     pub(crate) release: Option<ReleaseRequest>,
+    /// Permits to be released. One event may end several.
+    pub(crate) freed_permits: Vec<ReleaseRequest>,
     /// An extension whose reply decides whether more readers may join the share.
     pub(crate) check: Option<Box<Extension>>,
-    /// A held token whose record may be gone.
-    pub(crate) verify: Option<OwnerToken>,
+    /// Held tokens whose record may be gone.
+    pub(crate) verify: Vec<OwnerToken>,
     /// The wakers of waiters that were handed a lease or refused.
     pub(crate) wake: Vec<Waker>,
     pub(crate) lease_event: Option<LeaseEvent>,
@@ -76,7 +78,10 @@ pub(crate) struct Effects {
 impl Effects {
     /// Whether the event leaves a request to handle or a waiter to wake. Most events of an uncontended lock do not.
     pub(crate) fn has_work(&self) -> bool {
-        self.acquire.is_some() || self.release.is_some() || !self.wake.is_empty()
+        self.acquire.is_some()
+            || self.release.is_some()
+            || !self.freed_permits.is_empty()
+            || !self.wake.is_empty()
     }
 }
 

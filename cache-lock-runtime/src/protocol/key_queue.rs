@@ -1,7 +1,14 @@
 //! The state of one key in one manager: the phase and the local waiters.
 
-use super::{backoff::Backoff, phase::Phase, tenure::Tenure, waiter_queue::WaiterQueue};
-use crate::{types::waiter::Refusal, util::clock::Instant};
+use std::sync::Arc;
+
+use super::{
+    backoff::Backoff, permits::Permits, phase::Phase, tenure::Tenure, waiter_queue::WaiterQueue,
+};
+use crate::{
+    types::{lease::Lease, waiter::Refusal},
+    util::clock::Instant,
+};
 
 #[derive(Debug)]
 pub(crate) struct KeyQueue {
@@ -20,6 +27,8 @@ pub(crate) struct KeyQueue {
     pub(super) expires_by: Instant,
     /// The tenure of a lock that was adopted with a ticket. The waiters treat it as another process's.
     pub(super) adopted: Option<Box<Tenure>>,
+    /// Used only in the lane of permits, where `phase` is just that of the acquisition.
+    pub(super) permits: Permits,
 }
 
 impl KeyQueue {
@@ -35,6 +44,7 @@ impl KeyQueue {
             has_reported_outage: false,
             expires_by,
             adopted: None,
+            permits: Permits::new(),
         }
     }
 
@@ -43,12 +53,13 @@ impl KeyQueue {
         debug_assert!(self.is_idle() && !self.has_waiters());
         (self.refusal, self.has_reported_outage) = (None, false);
         self.backoff.reset();
+        self.permits = Permits::new();
         self.expires_by = Instant::from_nanos(0);
     }
 
     /// No caller waits or holds the lock, and no request is pending.
     pub(crate) fn is_idle(&self) -> bool {
-        matches!(self.phase, Phase::Idle) && self.adopted.is_none()
+        matches!(self.phase, Phase::Idle) && self.adopted.is_none() && self.permits.held.is_empty()
     }
 
     /// A request for the lock is queued or in flight.
@@ -60,13 +71,13 @@ impl KeyQueue {
         !self.waiters.is_empty()
     }
 
-    /// A section runs, and its lease is not lost.
-    pub(crate) fn has_section(&self, now: Instant) -> bool {
+    /// The leases of all sections.
+    pub(crate) fn leases(&self) -> impl Iterator<Item = &Arc<Lease>> {
         let held = match &self.phase {
             Phase::Holding(tenure) => Some(tenure),
             _ => self.adopted.as_deref(),
         };
-        held.is_some_and(|tenure| tenure.leases().any(|lease| lease.is_valid(now)))
+        held.into_iter().chain(&self.permits.held).flat_map(Tenure::leases)
     }
 
     /// A release or a keep is pending.

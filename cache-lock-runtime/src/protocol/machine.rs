@@ -35,7 +35,7 @@ use super::{
 use crate::{
     types::{
         error::{BackendError, BackendErrorKind},
-        kind::Lane,
+        kind::{Contention, Lane},
         options::MIN_EXPIRE,
         owner::OwnerToken,
         waiter::{Refusal, Waiter},
@@ -46,12 +46,16 @@ use crate::{
 mod adopt;
 mod hold;
 mod keep;
+mod permits;
 mod pushes;
 mod readers;
 mod retain;
 #[cfg(test)]
 mod tests;
 mod timeout;
+
+/// With more permits than this, each request costs the server so much that a manager without pushes polls slowly.
+const SLOW_POLLING_ABOVE: u16 = 100;
 
 /// A view of one key for the duration of one event.
 #[derive(Debug)]
@@ -72,6 +76,7 @@ impl Machine<'_> {
         }
         self.queue.waiters.push(waiter);
         match &mut self.queue.phase {
+            _ if self.env.lane == Lane::Permit => self.join_permits(waiter, is_first),
             Phase::Idle => self.request_first(None),
             Phase::Releasing(Releasing { token, yields, .. }) => {
                 let due = self.queue.backoff.after_yield(now);
@@ -176,6 +181,9 @@ impl Machine<'_> {
                     self.on_revoke(token.clone());
                 }
             }
+            Ok(AcquireResponse::Permitted { count, sent_at, others, next }) => {
+                self.on_permitted(pending, count, sent_at, others, next);
+            }
             Ok(AcquireResponse::Taken) => {
                 self.refuse_timed_out(Some(Refusal::BUSY));
                 // The token is not on the waiting list, so there is nothing to clean up if no waiter is left.
@@ -183,7 +191,7 @@ impl Machine<'_> {
                     self.request(pending.token, RequestKind::New);
                 }
             }
-            Ok(AcquireResponse::Busy { remaining, holder, listed, retains, kept }) => {
+            Ok(AcquireResponse::Busy { remaining, holder, listed, retains, kept, cause }) => {
                 if retains && !listed && self.retry_after_demand(&pending) {
                     return;
                 }
@@ -191,10 +199,16 @@ impl Machine<'_> {
                 self.refuse_timed_out(Some(Refusal::Busy {
                     no_expiry: remaining.is_none(),
                     holder,
+                    cause: match (cause, self.env.lane) {
+                        (Contention::PermitHolders, Lane::Permit) => {
+                            Contention::AllPermits(self.queue.permits.limit)
+                        }
+                        _ => cause,
+                    },
                 }));
                 let due = if kept || listed && hands_over {
                     self.queue.backoff.listed(now, remaining)
-                } else if matches!(self.env.lane, Lane::Permit { .. }) {
+                } else if self.queue.permits.limit > SLOW_POLLING_ABOVE {
                     self.queue.backoff.slowly(now)
                 } else {
                     self.queue.backoff.polling(now, remaining)
@@ -207,6 +221,9 @@ impl Machine<'_> {
                 self.register(pending, listed, due);
             }
             Err(failed) => self.on_failure(pending, failed),
+        }
+        if self.env.lane == Lane::Permit {
+            self.request_permits();
         }
     }
 
@@ -295,10 +312,10 @@ impl Machine<'_> {
     fn new_cohort(&self, requested_at: Instant, others: bool, was_free: bool) -> Cohort {
         let Env { may_receive_pushes, yield_times, .. } = *self.env;
         let from = match self.env.lane {
-            Lane::Exclusive => {
+            Lane::Exclusive | Lane::Permit => {
                 Cohort::yields_from(requested_at, may_receive_pushes, was_free, yield_times)
             }
-            Lane::Read | Lane::Permit { .. } => Instant::FAR,
+            Lane::Read => Instant::FAR,
         };
         Cohort::new(requested_at, others, from)
     }
@@ -323,14 +340,14 @@ impl Machine<'_> {
                 self.on_kept(*until);
                 true
             }
-            _ => false,
+            _ => self.env.lane == Lane::Permit,
         }
     }
 
     /// Waits for a push, or until `due`, after a response that found the lock taken.
     fn register(&mut self, pending: Pending, listed: bool, due: Instant) {
         let Pending { token, kind, expire, granted, .. } = pending;
-        if granted && !self.queue.waiters.is_empty() {
+        if granted.as_ref() == Some(&token) && !self.queue.waiters.is_empty() {
             return self.request(token, RequestKind::Claim);
         }
         // A request that does not join the waiting list leaves an earlier entry of its token there.
@@ -368,6 +385,11 @@ impl Machine<'_> {
 
     /// The next time at which [`on_timer`](Self::on_timer) has work.
     pub(crate) fn due(&self) -> Option<Instant> {
+        let of_permits = self.queue.permits.due(!self.queue.waiters.is_empty());
+        self.phase_due().into_iter().chain(of_permits).min()
+    }
+
+    fn phase_due(&self) -> Option<Instant> {
         match &self.queue.phase {
             Phase::Registered(registered) => Some(registered.due),
             Phase::Yielded(until) => Some(*until),
@@ -389,7 +411,8 @@ impl Machine<'_> {
     /// Handles the key's timer: it retries a request, skips a waiter that was not polled, or ends a yield or a retention.
     pub(crate) fn on_timer(&mut self) {
         let now = self.env.now;
-        if self.due().is_none_or(|due| now < due) {
+        self.skip_unpolled_permits();
+        if self.phase_due().is_none_or(|due| now < due) {
             return;
         }
         match &mut self.queue.phase {
@@ -426,6 +449,28 @@ impl Machine<'_> {
             Phase::Yielded(_) => self.queue.phase = Phase::Idle,
             Phase::Retaining(_) => self.stop_retaining(),
             _ => {}
+        }
+    }
+
+    /// The refusal for a waiter that other callers of this manager keep from the lock.
+    fn busy(&self) -> Refusal {
+        Refusal::because(match self.env.lane {
+            Lane::Exclusive => Contention::Holder,
+            Lane::Read => Contention::WaitingWriter,
+            Lane::Permit => Contention::AllPermits(self.queue.permits.limit),
+        })
+    }
+
+    /// Refuses the first waiters if it is too late to hand them a lease.
+    fn refuse_overdue(&mut self) {
+        while self
+            .queue
+            .waiters
+            .front()
+            .is_some_and(|front| self.env.now >= front.response_deadline)
+            && let Some(overdue) = self.queue.waiters.pop_front()
+        {
+            self.effects.wake.extend(overdue.resolve(Err(self.busy())));
         }
     }
 
@@ -491,7 +536,7 @@ impl Machine<'_> {
     }
 
     fn request(&mut self, token: OwnerToken, mut kind: RequestKind) {
-        let block = self.tokens_to_reserve();
+        let (block, further) = (self.tokens_to_reserve(), self.further_tokens());
         let (now, queue) = (self.env.now, &mut *self.queue);
         let expire = queue.waiters.front().map_or(MIN_EXPIRE, |leader| leader.settings.expire);
         if let RequestKind::Pass(old) = &mut kind {
@@ -501,6 +546,7 @@ impl Machine<'_> {
         self.effects.acquire = Some(AcquireRequest {
             key: self.env.key.clone(),
             token: token.clone(),
+            further: further.clone(),
             kind: kind.clone(),
             expire,
             block,
@@ -511,11 +557,12 @@ impl Machine<'_> {
             if matches!(kind, RequestKind::Pass(_)) { Phase::Passing } else { Phase::Requesting };
         queue.phase = phase(Pending {
             token,
+            further,
             kind,
             expire,
             repeated: false,
             is_last_try: false,
-            granted: false,
+            granted: None,
             others: false,
             is_revoked: false,
         });

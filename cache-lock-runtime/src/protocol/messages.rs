@@ -1,9 +1,11 @@
 //! The requests, responses and pushes between a manager and its store.
 
-use std::{sync::Arc, time::Duration};
+use std::{iter, sync::Arc, time::Duration};
 
 use crate::{
-    types::{error::BackendError, fence::TokenRange, key::LockKey, owner::OwnerToken},
+    types::{
+        error::BackendError, fence::TokenRange, key::LockKey, kind::Contention, owner::OwnerToken,
+    },
     util::clock::Instant,
 };
 
@@ -12,6 +14,8 @@ use crate::{
 pub(crate) struct AcquireRequest {
     pub(crate) key: LockKey,
     pub(crate) token: OwnerToken,
+    /// New tokens for further permits.
+    pub(crate) further: Vec<OwnerToken>,
     pub(crate) kind: RequestKind,
     pub(crate) expire: Duration,
     /// How many fencing tokens to reserve; 0 if no caller needs one.
@@ -20,9 +24,13 @@ pub(crate) struct AcquireRequest {
     pub(crate) wait: bool,
 }
 
-#[cfg(feature = "redis")]
 impl AcquireRequest {
+    pub(crate) fn tokens(&self) -> impl Iterator<Item = &OwnerToken> {
+        iter::once(&self.token).chain(&self.further)
+    }
+
     /// Whether the token should join the waiting list, provided that pushes arrive.
+    #[cfg(feature = "redis")]
     pub(crate) fn may_join(&self) -> bool {
         self.wait && self.token.can_be_granted()
     }
@@ -79,6 +87,16 @@ pub(crate) enum AcquireResponse {
         /// Other managers wait for the lock.
         others: bool,
     },
+    /// The first tokens of a request have permits.
+    Permitted {
+        /// How many: at least one.
+        count: usize,
+        sent_at: Instant,
+        /// Other managers or a writer wait.
+        others: bool,
+        /// The `Busy` response for the next token, if there is one.
+        next: Option<Box<Self>>,
+    },
     Busy {
         /// The rest of the holder's lease; `None` if the record has no expiry.
         remaining: Option<Duration>,
@@ -90,6 +108,7 @@ pub(crate) enum AcquireResponse {
         retains: bool,
         /// The lock is kept without a holder, so nothing frees it early.
         kept: bool,
+        cause: Contention,
     },
     /// `SET NX` or the request of a set has found the lock taken. Nothing is known about the holder.
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has plain commands"))]

@@ -57,14 +57,16 @@ impl Phase {
 #[derive(Debug)]
 pub(super) struct Pending {
     pub(super) token: OwnerToken,
+    /// The tokens for further permits.
+    pub(super) further: Vec<OwnerToken>,
     pub(super) kind: RequestKind,
     pub(super) expire: Duration,
     /// This is the retry of a request whose connection broke.
     pub(super) repeated: bool,
     /// Waiters whose timeouts end get its response instead of an older one.
     pub(super) is_last_try: bool,
-    /// A push reported a grant to this token. The response may be older than that grant.
-    pub(super) granted: bool,
+    /// The last of its tokens for which a push reported a grant. The response may be older than that grant.
+    pub(super) granted: Option<OwnerToken>,
     /// A push reported that another manager waits. The response may be older than that push.
     pub(super) others: bool,
     /// A push reported a forced release, which may have been executed after the request.
@@ -72,9 +74,13 @@ pub(super) struct Pending {
 }
 
 impl Pending {
+    pub(super) fn has_token(&self, token: &OwnerToken) -> bool {
+        self.token == *token || self.further.contains(token)
+    }
+
     /// Whether success means that the lock was free, and was not handed on by a holder.
     pub(super) fn would_find_it_free(&self) -> bool {
-        !self.granted && !matches!(self.kind, RequestKind::Claim | RequestKind::Pass(_))
+        self.granted.is_none() && !matches!(self.kind, RequestKind::Claim | RequestKind::Pass(_))
     }
 }
 

@@ -119,7 +119,7 @@ impl Tenure {
         let valid_until = match env.lane {
             // Another reader may have requested a longer lease.
             Lane::Read => self.valid_until.min(valid_until(env.now, waiter.settings.expire)),
-            Lane::Exclusive | Lane::Permit { .. } => self.valid_until,
+            Lane::Exclusive | Lane::Permit => self.valid_until,
         };
         let terms = LeaseTerms {
             key: env.key.clone(),

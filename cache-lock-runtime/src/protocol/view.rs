@@ -63,7 +63,7 @@ impl KeyQueue {
             Phase::Requesting(pending) | Phase::Passing(pending) => {
                 let Pending { token, kind, granted, .. } = pending;
                 let (token, old) = (token.clone(), kind.old().cloned());
-                Seen::Requesting { token, old, granted: *granted }
+                Seen::Requesting { token, old, granted: granted.is_some() }
             }
             Phase::Registered(Registered { token, kind, due, .. }) => {
                 let (token, old) = (token.clone(), kind.old().cloned());
@@ -103,5 +103,34 @@ impl KeyQueue {
         let suited = Arc::new(Waiter::new(settings, front.wait_deadline, front.response_deadline));
         self.waiters.replace_front(&suited);
         Some(suited)
+    }
+}
+
+impl KeyQueue {
+    /// The token that waits for a permit or comes first in the pending request, and whether it may be on the waiting list.
+    pub(crate) fn waiting_token(&self) -> Option<(&OwnerToken, bool)> {
+        match &self.phase {
+            Phase::Requesting(Pending { token, kind, .. })
+            | Phase::Registered(Registered { token, kind, .. }) => {
+                Some((token, kind.may_be_listed()))
+            }
+            _ => None,
+        }
+    }
+
+    /// Makes the cohort of a permit choose `succession` at `now`.
+    pub(crate) fn decide_permit(
+        &mut self,
+        token: &OwnerToken,
+        succession: Succession,
+        now: Instant,
+    ) {
+        for tenure in self.permits.held.iter_mut().filter(|tenure| tenure.token == *token) {
+            tenure.cohort = match succession {
+                Succession::HandOver => Cohort::new(now, false, Instant::FAR),
+                Succession::Pass => Cohort::new(now - Duration::from_secs(1), false, Instant::FAR),
+                Succession::Yield => Cohort::new(now, false, now),
+            };
+        }
     }
 }

@@ -40,6 +40,11 @@ impl WaiterQueue {
         self.front.as_ref()
     }
 
+    /// In the order in which they are served.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<Waiter>> {
+        self.front.iter().chain(self.others.values())
+    }
+
     /// A new waiter joins at the back. One that has lost its turn arrived earlier, so it goes before all new ones.
     pub(super) fn push(&mut self, waiter: &Arc<Waiter>) {
         self.joined += 1;

@@ -53,7 +53,15 @@ impl Setup {
 
     fn acquire(&self, key: &str) -> (Arc<Submitted>, mpsc::Receiver<AcquireResult>) {
         let (key, token, kind) = (LockKey::from(key), self.tokens.next(), RequestKind::New);
-        let request = AcquireRequest { key, token, kind, expire: EXPIRE, block: 1, wait: false };
+        let request = AcquireRequest {
+            further: Vec::new(),
+            key,
+            token,
+            kind,
+            expire: EXPIRE,
+            block: 1,
+            wait: false,
+        };
         let (results, result) = mpsc::channel();
         let submitted = Arc::new(Submitted { request, progress: Progress::default(), results });
         self.store.acquire(&[Arc::clone(&submitted) as _]);

@@ -8,7 +8,7 @@
 //! left.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{
         Arc,
         mpsc::{Receiver, channel},
@@ -32,6 +32,7 @@ use crate::{
         fence::TokenRange,
         key::LockKey,
         owner::{OwnerToken, TokenSource, is_kept},
+        shares::Shares,
     },
     util::clock::Instant,
 };
@@ -50,9 +51,9 @@ const TICK_MILLISECONDS: i64 = 500;
 /// The token of a holder that knows nothing of the protocol.
 const FOREIGN: &str = "another library";
 /// The test's Redis user has all rights.
-const ALL: Rights = Rights { counts: true, reads: true };
+pub(crate) const ALL: Rights = Rights { counts: true, reads: true };
 
-const FENCE_LIFETIME: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const FENCE_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// A manager's request to the server.
 #[derive(Clone, Debug)]
@@ -212,8 +213,12 @@ impl ReplayServer {
         &mut self,
         store_request: &StoreRequest,
     ) -> Result<(Value, Vec<Vec<Push>>), String> {
+        self.execute(&self.call(store_request))
+            .map_err(|error| format!("{store_request:?} {error}"))
+    }
+
+    pub(crate) fn execute(&mut self, call: &Call) -> Result<(Value, Vec<Vec<Push>>), String> {
         let (lock, waiting) = (self.key.as_str().to_owned(), self.key.waiting_key().to_string());
-        let call = self.call(store_request);
         let call = call.in_full().unwrap_or_else(|| call.command.clone());
         let mut transaction = redis::pipe();
         transaction.atomic();
@@ -240,25 +245,23 @@ impl ReplayServer {
         transaction.cmd("PERSIST").arg(&lock).ignore();
         transaction.cmd("PERSIST").arg(&waiting).ignore();
         type Found = (Value, (i64, i64), Option<String>, i64, Vec<String>, i64, Option<i64>, i64);
-        let found: Found = transaction
-            .query(&mut self.connection)
-            .map_err(|error| format!("{store_request:?} failed: {error}"))?;
+        let found: Found =
+            transaction.query(&mut self.connection).map_err(|error| format!("failed: {error}"))?;
         let (response, time, lock, lock_left, waiting, waiting_left, fence, fence_left) = found;
         let has_end = |exists: bool, left: i64| exists == (left > 0);
         if !has_end(lock.is_some(), lock_left)
             || !has_end(!waiting.is_empty(), waiting_left)
             || !has_end(fence.is_some(), fence_left)
         {
-            return Err(format!("{store_request:?} leaves a record without an end"));
+            return Err("leaves a record without an end".to_owned());
         }
         if fence > Some(time.0 * 1_000_000 + time.1) {
-            return Err(format!(
-                "{store_request:?} reserves fencing tokens that lie ahead of the time"
-            ));
+            return Err("reserves fencing tokens that lie ahead of the time".to_owned());
         }
         // Rounds away the microseconds that have passed since the transaction began.
         let whole =
             |left: i64| (left + TICK_MILLISECONDS - 1) / TICK_MILLISECONDS * TICK_MILLISECONDS;
+        let lock = lock.map(|record| self.round_shares(record));
         self.records = Records {
             lock: lock.map(|token| {
                 (if is_kept(&token) { FOREIGN.to_owned() } else { token }, whole(lock_left))
@@ -268,6 +271,34 @@ impl ReplayServer {
             waiting_left: whole(waiting_left.max(0)),
         };
         Ok((response, self.pushes()))
+    }
+
+    /// Rounds the ends in a record of shares to whole ticks, since its clock has run on during the transaction.
+    fn round_shares(&mut self, record: String) -> String {
+        if !record.starts_with("cl3:") {
+            return record;
+        }
+        let round = |part: &str| match part.split_once('=') {
+            Some((token, end)) => {
+                let end: i64 = end.parse().expect("an end is a number");
+                let ticks = (end + TICK_MILLISECONDS / 2) / TICK_MILLISECONDS;
+                format!("{token}={}", ticks * TICK_MILLISECONDS)
+            }
+            None => part.to_owned(),
+        };
+        let record = Vec::from_iter(record.split(' ').map(round)).join(" ");
+        self.do_now(redis::cmd("SET").arg(self.key.as_str()).arg(&record));
+        record
+    }
+
+    /// The remaining time of each share or grant, and the waiting list.
+    pub(crate) fn shares(&self) -> (BTreeMap<&str, Duration>, &[String]) {
+        let entries = self.records.lock.iter().flat_map(|(record, left)| {
+            let left = Duration::from_millis(left.unsigned_abs());
+            let grant = || vec![(record.trim_end_matches('+'), left)];
+            Shares::read(record, left).map_or_else(grant, |shares| shares.holders)
+        });
+        (entries.collect(), &self.records.waiting)
     }
 
     fn call(&self, store_request: &StoreRequest) -> Call {

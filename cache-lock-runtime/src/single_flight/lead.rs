@@ -178,8 +178,8 @@ where
     pub(super) fn since_the_start(&self, error: LockError) -> LockError {
         let waited = self.started.elapsed();
         match error {
-            LockError::Contended { key, no_expiry, holder, .. } => {
-                LockError::Contended { key, waited, no_expiry, holder }
+            LockError::Contended { key, no_expiry, holder, cause, .. } => {
+                LockError::Contended { key, waited, no_expiry, holder, cause }
             }
             LockError::Backend { key, source, .. } => LockError::Backend { key, waited, source },
             other => other,

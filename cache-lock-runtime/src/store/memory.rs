@@ -19,7 +19,7 @@ use crate::{
     types::{
         fence::{FencingToken, TokenRange},
         key::LockKey,
-        kind::LockKind,
+        kind::{Contention, LockKind},
         owner::{OwnerToken, kept_in_memory},
     },
     util::{clock::Instant, mutex::Mutex},
@@ -116,6 +116,7 @@ impl MemoryStore {
                 listed: false,
                 retains: false,
                 kept: record.token.is_none(),
+                cause: Contention::Holder,
             };
         }
         if matches!(kind, RequestKind::Pass(old) if old.yields) {
@@ -126,10 +127,9 @@ impl MemoryStore {
         }
         if token.lane().is_shared() {
             records.by_key.remove(key);
-            records.shared.entry(key.clone()).or_default().acquire(token, now + *expire);
-        } else {
-            entry.insert_entry(LockRecord { token: Some(token.clone()), ends: now + *expire });
+            return records.shared.entry(key.clone()).or_default().acquire(request, now);
         }
+        entry.insert_entry(LockRecord { token: Some(token.clone()), ends: now + *expire });
         AcquireResponse::Acquired {
             fencing_tokens: records.reserve(*block),
             sent_at: now,
@@ -264,32 +264,15 @@ impl Records {
         request: &AcquireRequest,
         now: Instant,
     ) -> Option<AcquireResponse> {
-        let AcquireRequest { key, token, expire, wait, .. } = request;
-        // A writer counts as listed, so that it lifts its bar when it gives up.
-        let busy = |listed| AcquireResponse::Busy {
-            remaining: Some(*expire),
-            holder: None,
-            listed,
-            retains: false,
-            kept: false,
-        };
-        self.with_shares(key, now, |shares| {
-            if token.lane().is_shared() {
-                let got = AcquireResponse::Acquired {
-                    fencing_tokens: TokenRange::NONE,
-                    sent_at: now,
-                    others: false,
-                };
-                return Some(if shares.acquire(token, now + *expire) { got } else { busy(false) });
+        self.with_shares(&request.key, now, |shares| {
+            if request.token.lane().is_shared() {
+                return Some(shares.acquire(request, now));
             }
             if !shares.is_held() {
                 *shares = Shares::default();
                 return None;
             }
-            if *wait {
-                shares.bar(token, now);
-            }
-            Some(busy(*wait))
+            Some(shares.refuse_writer(request, now))
         })?
     }
 

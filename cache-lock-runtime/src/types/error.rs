@@ -8,7 +8,10 @@ use std::{fmt, sync::Arc, time::Duration};
 pub use self::backend::{BackendError, BackendErrorKind};
 #[cfg(all(test, feature = "redis"))]
 pub(crate) use self::shown::tests::says_nothing_twice;
-use super::key::{KeyProblem, LockKey};
+use super::{
+    key::{KeyProblem, LockKey},
+    kind::Contention,
+};
 
 /// The reason why a lock was not acquired, or was lost.
 ///
@@ -58,6 +61,8 @@ pub enum LockError {
         /// The host and process ID of the holder, such as `app-7.4242`. `None` if the holder uses
         /// this manager or another library.
         holder: Option<Arc<str>>,
+        /// What the caller was waiting for.
+        cause: Contention,
     },
 
     /// A request to the server failed or timed out.
@@ -94,6 +99,8 @@ pub enum LockError {
     Nested {
         /// The key of the lock.
         key: LockKey,
+        /// The enclosing body holds a read lock, and the inner call needs the exclusive lock.
+        is_upgrade: bool,
     },
 
     /// A reentrant call needs a fencing token, but the enclosing body has acquired the lock without
@@ -212,6 +219,11 @@ impl LockError {
         Self::Connect { server: server.into(), source: source.into() }
     }
 
+    /// Another caller of this manager holds the lock.
+    pub(crate) fn contended(key: LockKey, waited: Duration) -> Self {
+        Self::Contended { key, waited, no_expiry: false, holder: None, cause: Contention::Holder }
+    }
+
     pub(crate) fn ping(server: &str, source: BackendError) -> Self {
         Self::Ping { server: server.into(), source: source.into() }
     }
@@ -251,7 +263,7 @@ impl LockError {
             | Self::Backend { key, .. }
             | Self::Lost { key, .. }
             | Self::GroupFailed { key, .. }
-            | Self::Nested { key }
+            | Self::Nested { key, .. }
             | Self::NestedWithoutToken { key }
             | Self::InvalidKey { key, .. } => Some(key),
             _ => None,
@@ -310,8 +322,7 @@ mod tests {
     fn reactions_are_told_apart() {
         let key = LockKey::new("room").part(1);
         let waited = Duration::from_secs(2);
-        let contended =
-            LockError::Contended { key: key.clone(), waited, no_expiry: false, holder: None };
+        let contended = LockError::contended(key.clone(), waited);
         assert!(contended.is_contended() && contended.is_retryable() && !contended.is_lost());
         let backend = |kind| LockError::Backend {
             key: key.clone(),

@@ -5,6 +5,9 @@ use std::fmt;
 /// The most permits of a key. Each request for one costs the server time in proportion to their number.
 pub(crate) const MAX_PERMITS: usize = 1000;
 
+/// The most permits that one request acquires or releases, which keeps its script short.
+pub(crate) const PERMITS_PER_REQUEST: usize = 128;
+
 /// How a lock is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -33,11 +36,8 @@ pub(crate) enum Lane {
     Exclusive,
     /// All readers of the manager, which share one tenure.
     Read,
-    /// One caller's permit, out of `limit`.
-    Permit {
-        limit: u16,
-        caller: u32,
-    },
+    /// All callers of the manager that need a permit. Each permit is a tenure of its own.
+    Permit,
 }
 
 impl Lane {
@@ -45,20 +45,27 @@ impl Lane {
         match self {
             Self::Exclusive => LockKind::Exclusive,
             Self::Read => LockKind::Read,
-            Self::Permit { .. } => LockKind::Permit,
+            Self::Permit => LockKind::Permit,
         }
     }
 
     pub(crate) fn is_shared(self) -> bool {
         self != Self::Exclusive
     }
+}
 
-    /// The number that ends the owner token of a share: 0 for a reader, or the number of permits.
-    pub(crate) fn limit(self) -> Option<u16> {
-        match self {
-            Self::Exclusive => None,
-            Self::Read => Some(0),
-            Self::Permit { limit, .. } => Some(limit),
-        }
-    }
+/// What has kept a caller from a lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Contention {
+    /// One caller holds the lock.
+    Holder,
+    /// Readers hold the lock.
+    Readers,
+    /// Callers with permits hold the lock, and the caller needs another kind.
+    PermitHolders,
+    /// All permits are in use. The number is the caller's `permits`.
+    AllPermits(u16),
+    /// A writer waits for the lock, so no further reader or permit is admitted.
+    WaitingWriter,
 }

@@ -262,6 +262,7 @@ impl LockOptions {
             hold_at_least,
             fenced,
             lane: Lane::Exclusive,
+            permits: 0,
             reentrant: self.reentrant.unwrap_or(false),
         };
         check_lease("expire", settings.expire)?;
@@ -410,6 +411,8 @@ pub(crate) struct Settings {
     /// The caller needs a fencing token.
     pub(crate) fenced: bool,
     pub(crate) lane: Lane,
+    /// The number of permits, or 0 in another lane.
+    pub(crate) permits: u16,
     pub(crate) reentrant: bool,
 }
 

@@ -25,7 +25,7 @@ const NOTIFYING: &str = "cl2";
 const SILENT: &str = "cl0";
 /// Ends the token of a lock that may be retained; `busy.lua` looks for it. It must not be a hexadecimal digit.
 const RETAINABLE: &str = "r";
-/// Precedes the [limit](Lane::limit) that ends the token of a share; `shares.lua` looks for it.
+/// Precedes the number that ends the token of a share: 0 for a reader, or the number of permits. `shares.lua` looks for it.
 const SHARE: char = 's';
 /// Prefix of the record that keeps a lock in a store of this process.
 const KEPT_IN_MEMORY: &str = "kept:";
@@ -59,11 +59,15 @@ pub(crate) enum SilenceReason {
     Lists = 2,
 }
 
-/// Whether a token's lease may be retained.
+/// What a token is for. Scripts and other managers read this from the end of its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Retention {
-    Never,
-    Allowed,
+pub(crate) enum Purpose {
+    Exclusive,
+    /// An exclusive lock that may be retained.
+    Retainable,
+    Read,
+    /// One of this many permits.
+    Permit(u16),
 }
 
 #[derive(Debug, Default)]
@@ -169,42 +173,31 @@ impl TokenSource {
 
     #[cfg(test)]
     pub(crate) fn next(self: &Arc<Self>) -> OwnerToken {
-        self.next_with(Lane::Exclusive, Retention::Never)
+        self.next_with(Purpose::Exclusive)
     }
 
     /// Creates a token for which no other manager joins the waiting list.
     pub(crate) fn next_silent(self: &Arc<Self>) -> OwnerToken {
-        self.next_with_prefix(SILENT, Lane::Exclusive, Retention::Never)
+        self.next_with_prefix(SILENT, Purpose::Exclusive)
     }
 
     /// Creates a token that has never been used.
-    pub(crate) fn next_with(self: &Arc<Self>, lane: Lane, retention: Retention) -> OwnerToken {
+    pub(crate) fn next_with(self: &Arc<Self>, purpose: Purpose) -> OwnerToken {
         let is_silent = self.silent.load(Ordering::Relaxed) != 0;
-        self.next_with_prefix(if is_silent { SILENT } else { NOTIFYING }, lane, retention)
+        self.next_with_prefix(if is_silent { SILENT } else { NOTIFYING }, purpose)
     }
 
-    fn next_with_prefix(
-        self: &Arc<Self>,
-        prefix: &str,
-        lane: Lane,
-        retention: Retention,
-    ) -> OwnerToken {
+    fn next_with_prefix(self: &Arc<Self>, prefix: &str, purpose: Purpose) -> OwnerToken {
         /// Shared by all managers, since two of them may use one store.
         static LOCAL: AtomicU64 = AtomicU64::new(0);
         if !self.shared {
-            return OwnerToken(TokenForm::Local(LOCAL.fetch_add(1, Ordering::Relaxed), lane));
+            return OwnerToken(TokenForm::Local(LOCAL.fetch_add(1, Ordering::Relaxed), purpose));
         }
         let serial = self.serial.fetch_add(1, Ordering::Relaxed);
-        OwnerToken(TokenForm::Written(self.write(serial, prefix, lane, retention)))
+        OwnerToken(TokenForm::Written(self.write(serial, prefix, purpose)))
     }
 
-    fn write(
-        self: &Arc<Self>,
-        serial: u64,
-        prefix: &str,
-        lane: Lane,
-        retention: Retention,
-    ) -> Arc<Written> {
+    fn write(self: &Arc<Self>, serial: u64, prefix: &str, purpose: Purpose) -> Arc<Written> {
         // This makes a system call, so it comes before the mutex.
         let entropy = Entropy::new();
         let mut issued = self.issued.lock();
@@ -216,12 +209,13 @@ impl TokenSource {
         let random = identity.fresh(&entropy, serial);
         let mut text = String::with_capacity(prefix.len() + identity.manager.len() + 36);
         let _ = write!(text, "{prefix}:{}:{random:016x}{serial:x}", identity.manager);
-        if let Some(limit) = lane.limit() {
-            let _ = write!(text, "{SHARE}{limit}");
-        } else if retention == Retention::Allowed {
-            text.push_str(RETAINABLE);
-        }
-        let written = Arc::new(Written { source: Arc::clone(self), serial, random, lane, text });
+        let _ = match purpose {
+            Purpose::Exclusive => Ok(()),
+            Purpose::Retainable => text.write_str(RETAINABLE),
+            Purpose::Read => write!(text, "{SHARE}0"),
+            Purpose::Permit(limit) => write!(text, "{SHARE}{limit}"),
+        };
+        let written = Arc::new(Written { source: Arc::clone(self), serial, random, purpose, text });
         issued.alive.insert(serial, Arc::downgrade(&written));
         written
     }
@@ -286,8 +280,8 @@ impl TokenSource {
                 }
                 let (source, text) = (Arc::clone(self), token.to_owned());
                 // The token is no longer in use, so it is only released. Any lane can do that.
-                let lane = Lane::Exclusive;
-                let written = Arc::new(Written { source, serial, random, lane, text });
+                let purpose = Purpose::Exclusive;
+                let written = Arc::new(Written { source, serial, random, purpose, text });
                 issued.alive.insert(serial, Arc::downgrade(&written));
                 written
             }
@@ -317,7 +311,7 @@ pub(crate) struct OwnerToken(TokenForm);
 #[derive(Clone, PartialEq)]
 enum TokenForm {
     /// The in-memory store needs only a number.
-    Local(u64, Lane),
+    Local(u64, Purpose),
     Written(Arc<Written>),
 }
 
@@ -325,7 +319,7 @@ struct Written {
     source: Arc<TokenSource>,
     serial: u64,
     random: u64,
-    lane: Lane,
+    purpose: Purpose,
     text: String,
 }
 
@@ -355,12 +349,25 @@ impl OwnerToken {
         }
     }
 
+    fn purpose(&self) -> Purpose {
+        match &self.0 {
+            TokenForm::Local(_, purpose) => *purpose,
+            TokenForm::Written(written) => written.purpose,
+        }
+    }
+
     /// The lane whose queue knows the token.
     pub(crate) fn lane(&self) -> Lane {
-        match &self.0 {
-            TokenForm::Local(_, lane) => *lane,
-            TokenForm::Written(written) => written.lane,
+        match self.purpose() {
+            Purpose::Exclusive | Purpose::Retainable => Lane::Exclusive,
+            Purpose::Read => Lane::Read,
+            Purpose::Permit(_) => Lane::Permit,
         }
+    }
+
+    /// The number of permits, or 0 in another lane.
+    pub(crate) fn permits(&self) -> u16 {
+        if let Purpose::Permit(limit) = self.purpose() { limit } else { 0 }
     }
 
     /// The token's text; empty with the in-memory store.

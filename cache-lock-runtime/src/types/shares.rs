@@ -11,6 +11,10 @@ pub struct Shares<'a> {
     pub kind: LockKind,
     /// The owner token and the remaining time of each share, in the order of their ends.
     pub holders: Vec<(&'a str, Duration)>,
+    /// The greatest number of permits that a holder has requested. `None` for readers.
+    pub limit: Option<u16>,
+    /// The owner token of the writer that keeps new shares out.
+    pub writer: Option<&'a str>,
 }
 
 impl<'a> Shares<'a> {
@@ -28,6 +32,10 @@ impl<'a> Shares<'a> {
         let bar = time(header.split(',').nth(1)?)?;
         let now = entries.last().map_or(bar, |(_, end)| bar.max(*end)).saturating_sub(remaining);
         let live = entries.into_iter().filter(|(_, end)| now < *end);
-        Some(Self { kind, holders: live.map(|(token, end)| (token, end - now)).collect() })
+        let holders: Vec<_> = live.map(|(token, end)| (token, end - now)).collect();
+        let limits = holders.iter().filter_map(|(token, _)| token.rsplit_once('s')?.1.parse().ok());
+        let limit = limits.max().filter(|_| kind == LockKind::Permit);
+        let writer = header.splitn(3, ',').nth(2).filter(|_| now < bar);
+        Some(Self { kind, holders, limit, writer })
     }
 }

@@ -92,7 +92,8 @@ async fn reader_cannot_become_a_writer(fleet: Fleet) {
     let locks = fleet.manager().await;
     let error =
         read(&locks, write(&locks, async { Ok(()) })).await.expect_err("there is no upgrade");
-    assert!(matches!(error, LockError::Nested { .. }), "{error}");
+    assert!(matches!(error, LockError::Nested { is_upgrade: true, .. }), "{error}");
+    assert!(error.to_string().contains("a read lock cannot be upgraded"), "{error}");
     let error = limited(&locks, 2, token(&locks)).await.expect_err("nor from a permit");
     assert!(matches!(error, LockError::Nested { .. }), "{error}");
 }

@@ -75,6 +75,8 @@ pub(crate) enum Role {
     /// Pauses before each section, so that the readers hold the lock again.
     Writer,
     Permit,
+    /// Gives up on its permit after 2 s. That counts as a section without work.
+    PermitWithTimeout,
 }
 
 const PERMITS: usize = 8;

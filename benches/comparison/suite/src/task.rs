@@ -269,7 +269,7 @@ fn share(lock: &Implementation, run: u64, sharing: Sharing) -> Ready {
     for caller in 0..sharing.callers {
         let (lock, doors) = (lock.clone(), Arc::clone(&doors));
         // Sections may overlap here, so each caller reports a key of its own.
-        let reported = std::process::id().wrapping_mul(1000).wrapping_add(caller);
+        let reported = std::process::id().wrapping_mul(10_000).wrapping_add(caller);
         callers.spawn(async move {
             doors.wait().await;
             let mut outcomes = Vec::new();

@@ -45,7 +45,7 @@ impl BlockingLockManager {
         permits: usize,
         options: &LockOptions,
     ) -> Result<BlockingGuard<SharedGuard>, LockError> {
-        self.acquire_share(key.into(), options, Access::permit(self.manager.core(), permits)?)
+        self.acquire_share(key.into(), options, Access::permit(permits)?)
     }
 
     /// Acquires a permit without waiting, or returns `None` if none is free.

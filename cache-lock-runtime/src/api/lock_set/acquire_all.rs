@@ -37,7 +37,7 @@ pub(crate) async fn acquire_all(
     };
     // All leases have the same length, so the options of the first key apply to all.
     let settings = acquire::settings(manager, first, options, true)?;
-    acquire::check_keys(manager, &keys, settings.timeout)?;
+    acquire::check_keys(manager, &keys, settings.timeout, settings.lane)?;
     let attempt = manager.attempt(settings.expire);
     let end = started + settings.timeout.max(attempt);
     // Free locks are still requested for one attempt after the wait has ended.

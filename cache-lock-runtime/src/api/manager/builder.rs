@@ -15,7 +15,7 @@ use crate::{
     driver::Driver,
     engine::{
         call_lists::CallLists, key_queues::KeyQueues, lock_order::LockOrder, manager_core::Core,
-        permit_queues::PermitQueues, renewer::Renewer,
+        renewer::Renewer,
     },
     store::{Store, memory::MemoryStore},
     telemetry::counts::Counts,
@@ -394,7 +394,6 @@ impl LockManagerBuilder {
             store,
             driver,
             queues,
-            permits: PermitQueues::default(),
             calls: CallLists::default(),
             renewer: Arc::new(renewer),
             flights: Arc::default(),

@@ -28,6 +28,7 @@ fn waiter() -> Waiter {
         hold_at_least: Duration::ZERO,
         fenced: true,
         lane: Lane::Exclusive,
+        permits: 0,
         reentrant: false,
     };
     let end = Instant::now() + settings.timeout;

@@ -19,11 +19,16 @@ impl Machine<'_> {
     pub(crate) fn on_poll(&mut self, waiter: &Arc<Waiter>) {
         if let Phase::Holding(tenure) = &mut self.queue.phase {
             tenure.polled(waiter);
+        } else if let Some(last) = self.queue.permits.held.last_mut() {
+            last.polled(waiter);
         }
     }
 
     /// Ends a section. The lock is then kept, retained, handed over, passed or released. `in_time`: the lease was still valid.
     pub(crate) fn end_section(&mut self, lease: &Arc<Lease>, in_time: bool) {
+        if self.env.lane == Lane::Permit {
+            return self.end_permit(lease, in_time);
+        }
         let Phase::Holding(tenure) = &mut self.queue.phase else { return };
         if !tenure.remove_lease(lease) {
             return;
@@ -54,8 +59,8 @@ impl Machine<'_> {
 
     /// Handles the loss of a lease whose section may still be running.
     pub(crate) fn on_lease_lost(&mut self, lease: &Arc<Lease>) {
-        // Otherwise the share would outlast the other readers' sections.
-        if self.env.lane == Lane::Read {
+        // Otherwise the share would outlast the other readers' sections, or the permit would count as held.
+        if self.env.lane.is_shared() {
             self.end_section(lease, false);
         }
         self.replace_lost_tenure();
@@ -63,7 +68,9 @@ impl Machine<'_> {
 
     /// Requests the lock again if all leases of the tenure are lost, so that the waiters need not wait for those sections to end.
     pub(crate) fn replace_lost_tenure(&mut self) {
-        if let Phase::Holding(tenure) = &self.queue.phase
+        if self.env.lane == Lane::Permit {
+            self.request_permits();
+        } else if let Phase::Holding(tenure) = &self.queue.phase
             && tenure.leases().all(|lease| is_lost(lease, self.env.now))
             && !self.queue.waiters.is_empty()
         {
@@ -76,6 +83,9 @@ impl Machine<'_> {
 
     /// Marks a token's tenure as gone from the server, so that it serves no further section. Returns the leases that are lost.
     pub(crate) fn on_record_gone(&mut self, token: &OwnerToken) -> Vec<Arc<Lease>> {
+        if let Some(permit) = self.queue.permits.take(token) {
+            return permit.leases().cloned().collect();
+        }
         match &mut self.queue.phase {
             Phase::Holding(tenure) if tenure.token == *token => {
                 tenure.is_gone = true;
@@ -93,11 +103,7 @@ impl Machine<'_> {
     /// Decides who gets a tenure that is still valid: the next local waiter, the waiting list, or nobody.
     pub(super) fn pass_on(&mut self, tenure: Tenure) {
         let now = self.env.now;
-        while self.queue.waiters.front().is_some_and(|front| now >= front.response_deadline)
-            && let Some(timed_out) = self.queue.waiters.pop_front()
-        {
-            self.effects.wake.extend(timed_out.resolve(Err(Refusal::BUSY)));
-        }
+        self.refuse_overdue();
         let Some(front) = self.queue.waiters.front() else {
             let yields = tenure.cohort.yields(now);
             return self.release(tenure, yields);

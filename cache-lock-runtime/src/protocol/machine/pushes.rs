@@ -17,9 +17,10 @@ impl Machine<'_> {
             Phase::Registered(registered) if registered.token == token => {
                 self.request(token, RequestKind::Claim);
             }
-            Phase::Requesting(pending) | Phase::Passing(pending) if pending.token == token => {
-                pending.granted = true;
+            Phase::Requesting(pending) | Phase::Passing(pending) if pending.has_token(&token) => {
+                pending.granted = Some(token);
             }
+            _ if self.queue.permits.has(&token) => {}
             Phase::Holding(tenure) if tenure.token == token => {}
             Phase::Retaining(retained) if retained.tenure.token == token => {}
             Phase::Keeping(kept, _) if *kept == token => {}
@@ -44,6 +45,11 @@ impl Machine<'_> {
     /// Another manager waits for the lock that this token holds.
     pub(crate) fn on_demand(&mut self, token: OwnerToken) {
         match &mut self.queue.phase {
+            // It counts for all permits of the manager, including those of the pending request.
+            phase if self.env.lane == Lane::Permit => {
+                self.queue.permits.others = true;
+                phase.pending_mut().into_iter().for_each(|pending| pending.others = true);
+            }
             Phase::Holding(tenure) if tenure.token == token && self.env.lane == Lane::Read => {
                 self.on_bar();
             }
@@ -69,7 +75,7 @@ impl Machine<'_> {
     /// A push reports a forced release. It may concern an earlier grant to the same token, so an extension verifies it.
     pub(crate) fn on_revoke(&mut self, token: OwnerToken) {
         if let Some(pending) =
-            self.queue.phase.pending_mut().filter(|pending| pending.token == token)
+            self.queue.phase.pending_mut().filter(|pending| pending.has_token(&token))
         {
             pending.is_revoked = true;
             return;
@@ -78,14 +84,15 @@ impl Machine<'_> {
             Phase::Holding(tenure) => Some(tenure),
             _ => None,
         };
-        if held.into_iter().chain(self.queue.adopted.as_deref()).any(|tenure| tenure.token == token)
-        {
-            self.effects.verify = Some(token);
+        let mut held = held.into_iter().chain(self.queue.adopted.as_deref());
+        if held.any(|tenure| tenure.token == token) || self.queue.permits.has(&token) {
+            self.effects.verify.push(token);
         }
     }
 
     /// Assumes the worst after the inbox was disconnected: a grant or a demand may have been lost.
     pub(crate) fn on_missed_pushes(&mut self) {
+        self.queue.permits.others = true;
         match &mut self.queue.phase {
             Phase::Registered(Registered {
                 kind: RequestKind::Again | RequestKind::Claim,

@@ -61,7 +61,7 @@ impl Machine<'_> {
         if let Phase::Holding(tenure) = &mut self.queue.phase {
             tenure.cohort.others = true;
             tenure.check = Check::Due(self.env.now + TRUSTED_FOR);
-            self.refuse_timed_out(Some(Refusal::BUSY));
+            self.refuse_timed_out(Some(self.busy()));
         }
     }
 

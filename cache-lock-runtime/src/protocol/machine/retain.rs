@@ -15,8 +15,9 @@ use crate::{
         tenure::Tenure,
     },
     types::{
+        kind::Lane,
         lease::Lease,
-        owner::{OwnerToken, Retention},
+        owner::{OwnerToken, Purpose},
         waiter::Waiter,
     },
 };
@@ -100,8 +101,12 @@ impl Machine<'_> {
 
     /// Creates an owner token, which tells other managers whether its lock may be retained.
     pub(super) fn new_token(&self) -> OwnerToken {
-        let retention = if self.leader_retains() { Retention::Allowed } else { Retention::Never };
-        self.env.tokens.next_with(self.env.lane, retention)
+        self.env.tokens.next_with(match self.env.lane {
+            Lane::Exclusive if self.leader_retains() => Purpose::Retainable,
+            Lane::Exclusive => Purpose::Exclusive,
+            Lane::Read => Purpose::Read,
+            Lane::Permit => Purpose::Permit(self.queue.permits.limit),
+        })
     }
 
     /// How many fencing tokens to reserve: one for each fenced waiter, or the maximum if later callers may reuse the tenure.

@@ -36,6 +36,7 @@ fn waiter_with(expire: Duration, wait_deadline: Duration, fenced: bool) -> Arc<W
         hold_at_least: Duration::ZERO,
         fenced,
         lane: Lane::Exclusive,
+        permits: 0,
         reentrant: false,
     };
     Arc::new(Waiter::new(settings, START + wait_deadline, START + EXPIRE))
@@ -98,6 +99,7 @@ fn busy(listed: bool) -> Result<AcquireResponse, AcquireError> {
         listed,
         retains: false,
         kept: false,
+        cause: Contention::Holder,
     })
 }
 
@@ -353,7 +355,14 @@ fn holder_that_may_retain_the_lock_is_asked_twice() {
     let token = key.request().token;
     let busy = || {
         let (remaining, holder) = (Some(EXPIRE), Some("host.1".into()));
-        Ok(AcquireResponse::Busy { remaining, holder, listed: false, retains: true, kept: false })
+        Ok(AcquireResponse::Busy {
+            remaining,
+            holder,
+            listed: false,
+            retains: true,
+            kept: false,
+            cause: Contention::Holder,
+        })
     };
     let later = START + EXPIRE / 1000;
     key.at(later, |machine| machine.on_response(&token, busy()));
@@ -401,8 +410,14 @@ fn caller_whose_time_ends_on_the_way_leaves_the_list() {
     let request = key.request();
     assert!(request.wait, "{request:?}");
     let (remaining, holder) = (Some(EXPIRE), Some("host.1".into()));
-    let busy =
-        AcquireResponse::Busy { remaining, holder, listed: true, retains: true, kept: false };
+    let busy = AcquireResponse::Busy {
+        remaining,
+        holder,
+        listed: true,
+        retains: true,
+        kept: false,
+        cause: Contention::Holder,
+    };
     key.at(START + EXPIRE / 500, |machine| machine.on_response(&request.token, Ok(busy)));
     assert_eq!(key.effects.release.map(|release| release.token), Some(request.token));
 }
@@ -415,8 +430,14 @@ fn caller_that_does_not_wait_is_told_that_the_lock_is_taken() {
     key.at(START, |machine| machine.join(&once));
     let token = key.request().token;
     let (remaining, holder) = (Some(EXPIRE), Some("host.1".into()));
-    let busy =
-        AcquireResponse::Busy { remaining, holder, listed: false, retains: true, kept: false };
+    let busy = AcquireResponse::Busy {
+        remaining,
+        holder,
+        listed: false,
+        retains: true,
+        kept: false,
+        cause: Contention::Holder,
+    };
     key.at(START, |machine| machine.on_response(&token, Ok(busy)));
     let due = key.due();
     key.at(due, |machine| machine.on_timer());
@@ -580,13 +601,13 @@ fn forced_release_that_overtakes_the_reply_is_verified_after_it() {
     key.at(START, |machine| machine.join(&caller));
     let token = key.request().token;
     key.at(START, |machine| machine.on_revoke(token.clone()));
-    assert_eq!(key.effects.verify, None);
+    assert_eq!(key.effects.verify, []);
     let got = AcquireResponse::Acquired {
         fencing_tokens: TokenRange::new(1, 1),
         sent_at: START,
         others: false,
     };
     key.at(START, |machine| machine.on_response(&token, Ok(got)));
-    assert_eq!(key.effects.verify, Some(token));
+    assert_eq!(key.effects.verify, [token]);
     assert!(caller.take_handed().is_some_and(|lease| lease.is_valid(START)), "a push is a hint");
 }

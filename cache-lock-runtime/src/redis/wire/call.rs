@@ -131,6 +131,10 @@ impl Call {
             let mut call = Self::new(&script::SHARE, 2);
             call.arg(key.as_str()).record_names([key.waiting_key()]).arg(token.as_str());
             call.arg(milliseconds(*expire)).arg(joins).arg(!rights.counts);
+            request
+                .further
+                .iter()
+                .for_each(|token| call.command.write_arg(token.as_str().as_bytes()));
             return call;
         }
         if matches!(kind, RequestKind::Plain) && rights.reads {

@@ -12,7 +12,7 @@ use crate::{
     types::{
         fence::TokenRange,
         key::LockKey,
-        kind::LockKind,
+        kind::{Contention, LockKind},
         owner::{is_kept, is_retainable, process_in, process_of},
         shares::Shares,
     },
@@ -23,6 +23,10 @@ use crate::{
 const BUSY: i64 = 0;
 const ACQUIRED: i64 = 1;
 const LEFT_FREE: i64 = 2;
+const PERMITTED: i64 = 3;
+const READERS_HOLD: i64 = 1;
+const PERMITS_HOLD: i64 = 2;
+const WRITER_WAITS: i64 = 3;
 const LIST_DENIED: i64 = -1;
 const NOT_HELD: i64 = 0;
 const RELEASED: i64 = 1;
@@ -49,7 +53,14 @@ pub(crate) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
         [Value::Int(ACQUIRED), Value::BulkString(high), Value::Int(count), Value::Int(others)] => {
             acquired(read_token_range(high, *count)?, *others > 0)
         }
-        [Value::Int(BUSY), Value::Int(remaining), holder, Value::Int(listed)] => {
+        [Value::Int(BUSY), Value::Int(remaining), holder, Value::Int(listed), cause @ ..] => {
+            let cause = match cause {
+                [] => Contention::Holder,
+                [Value::Int(READERS_HOLD)] => Contention::Readers,
+                [Value::Int(PERMITS_HOLD)] => Contention::PermitHolders,
+                [Value::Int(WRITER_WAITS)] => Contention::WaitingWriter,
+                _ => return None,
+            };
             let remaining = u64::try_from(*remaining).ok().map(Duration::from_millis);
             let token = match holder {
                 // Any client may have written the record.
@@ -59,7 +70,26 @@ pub(crate) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
             let token = token.as_deref();
             let (retains, kept) = (token.is_some_and(is_retainable), token.is_some_and(is_kept));
             let holder = token.map(|token| process_of(token).into());
-            Some(AcquireResponse::Busy { remaining, holder, listed: *listed == 1, retains, kept })
+            Some(AcquireResponse::Busy {
+                remaining,
+                holder,
+                listed: *listed == 1,
+                retains,
+                kept,
+                cause,
+            })
+        }
+        [Value::Int(PERMITTED), Value::Int(count @ 1..), Value::Int(others), next @ ..] => {
+            let next = match next {
+                [] => None,
+                [next] => match read_acquired(next, sent_at)? {
+                    busy @ AcquireResponse::Busy { .. } => Some(Box::new(busy)),
+                    _ => return None,
+                },
+                _ => return None,
+            };
+            let count = usize::try_from(*count).ok()?;
+            Some(AcquireResponse::Permitted { count, sent_at, others: *others > 0, next })
         }
         [Value::Int(LEFT_FREE), Value::Int(listed), Value::Int(_)] => {
             Some(AcquireResponse::Free { listed: *listed == 1 })
@@ -132,7 +162,7 @@ pub(crate) fn read_record(value: &Value) -> Option<FoundRecord> {
     let text = str::from_utf8(&token).unwrap_or_default();
     let (kind, count, (holder, remaining)) =
         match Shares::read(text, remaining.unwrap_or(Duration::MAX)) {
-            Some(Shares { kind, holders }) => (
+            Some(Shares { kind, holders, .. }) => (
                 kind,
                 holders.len(),
                 holders.last().map_or(("", None), |(last, left)| (*last, Some(*left))),

@@ -159,7 +159,15 @@ fn batch_is_equivalent_to_single_requests() {
             // The script must not rely on distinct keys.
             for _ in 0..if block == 1 && seed % 7 == 0 { 2 } else { 1 } {
                 let (key, token, kind) = (key.clone(), tokens.next(), RequestKind::New);
-                requests.push(AcquireRequest { key, token, kind, expire: EXPIRE, block, wait });
+                requests.push(AcquireRequest {
+                    further: Vec::new(),
+                    key,
+                    token,
+                    kind,
+                    expire: EXPIRE,
+                    block,
+                    wait,
+                });
             }
         }
 

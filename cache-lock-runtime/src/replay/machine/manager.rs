@@ -141,6 +141,7 @@ impl ReplayedManager {
             hold_at_least,
             fenced,
             lane: crate::types::kind::Lane::Exclusive,
+            permits: 0,
             reentrant: false,
         };
         let waiter = Arc::new(Waiter::new(settings, Instant::FAR, Instant::FAR));

@@ -3,7 +3,7 @@
 use lock_model::{Action, Config, Kinds, Request, Step, trace};
 
 use super::*;
-use crate::{protocol::messages::RequestKind, types::owner::Retention};
+use crate::{protocol::messages::RequestKind, types::owner::Purpose};
 
 #[test]
 fn the_scripts_do_what_the_model_does() {
@@ -71,19 +71,15 @@ fn replay(
         let many = |block: u16| u32::from(if block > 1 { block * scale } else { block });
         let mut real = |token: Token| {
             let sources = &sources[usize::from(token.manager)];
-            let retention = if config.retains > 0 { Retention::Allowed } else { Retention::Never };
-            tokens
-                .entry(token)
-                .or_insert_with(|| {
-                    sources.next_with(crate::types::kind::Lane::Exclusive, retention)
-                })
-                .clone()
+            let purpose = if config.retains > 0 { Purpose::Retainable } else { Purpose::Exclusive };
+            tokens.entry(token).or_insert_with(|| sources.next_with(purpose)).clone()
         };
         let store_request = match served.request {
             Request::Set { token, expire, block } => {
                 let request = AcquireRequest {
                     key: server.key.clone(),
                     token: real(token),
+                    further: Vec::new(),
                     kind: RequestKind::Plain,
                     expire: TICK * u32::from(expire),
                     block: many(block),
@@ -100,6 +96,7 @@ fn replay(
                 let request = AcquireRequest {
                     key: server.key.clone(),
                     token: real(token),
+                    further: Vec::new(),
                     kind: if listed { RequestKind::Again } else { RequestKind::New },
                     expire: TICK * u32::from(expire),
                     block: many(block),
@@ -114,6 +111,7 @@ fn replay(
                 let request = AcquireRequest {
                     key: server.key.clone(),
                     token: new,
+                    further: Vec::new(),
                     kind: RequestKind::Pass(old),
                     expire,
                     block: many(block),

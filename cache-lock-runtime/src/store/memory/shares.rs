@@ -3,9 +3,13 @@
 use std::time::Duration;
 
 use crate::{
-    protocol::messages::Extended,
+    protocol::messages::{AcquireRequest, AcquireResponse, Extended},
     store::FoundRecord,
-    types::{kind::Lane, owner::OwnerToken},
+    types::{
+        fence::TokenRange,
+        kind::{Contention, Lane},
+        owner::OwnerToken,
+    },
     util::clock::Instant,
 };
 
@@ -36,12 +40,34 @@ impl Shares {
         !self.is_held() && self.bar.is_none()
     }
 
+    /// Grants shares to as many tokens of the request as fit.
+    pub(super) fn acquire(
+        &mut self,
+        request: &AcquireRequest,
+        sent_at: Instant,
+    ) -> AcquireResponse {
+        let ends = sent_at + request.expire;
+        let count = request.tokens().take_while(|token| self.add(token, ends)).count();
+        let cause = if self.bar.is_some() { Contention::WaitingWriter } else { self.cause() };
+        let busy = busy(request, false, cause);
+        match (count, request.token.lane()) {
+            (0, _) => busy,
+            (count, Lane::Permit) => {
+                let next = (count <= request.further.len()).then(|| Box::new(busy));
+                AcquireResponse::Permitted { count, sent_at, others: false, next }
+            }
+            _ => AcquireResponse::Acquired {
+                fencing_tokens: TokenRange::NONE,
+                sent_at,
+                others: false,
+            },
+        }
+    }
+
     /// Returns whether the token has a share now.
-    pub(super) fn acquire(&mut self, token: &OwnerToken, ends: Instant) -> bool {
-        let lane = token.lane();
-        let is_alike = self.holders.iter().all(|(other, _)| other.lane().kind() == lane.kind());
-        let is_full =
-            matches!(lane, Lane::Permit { limit, .. } if self.holders.len() >= limit.into());
+    fn add(&mut self, token: &OwnerToken, ends: Instant) -> bool {
+        let is_alike = self.holders.first().is_none_or(|(other, _)| other.lane() == token.lane());
+        let is_full = token.lane() == Lane::Permit && self.holders.len() >= token.permits().into();
         let fits = self.remove(token) || self.bar.is_none() && is_alike && !is_full;
         if fits {
             self.holders.push((token.clone(), ends));
@@ -49,8 +75,21 @@ impl Shares {
         fits
     }
 
-    pub(super) fn bar(&mut self, writer: &OwnerToken, now: Instant) {
-        self.bar = Some((writer.clone(), now + BAR));
+    fn cause(&self) -> Contention {
+        let has_readers = self.holders.first().is_some_and(|(first, _)| first.lane() == Lane::Read);
+        if has_readers { Contention::Readers } else { Contention::PermitHolders }
+    }
+
+    /// Refuses a writer. One that waits bars new shares, and counts as listed, so that it lifts its bar when it gives up.
+    pub(super) fn refuse_writer(
+        &mut self,
+        request: &AcquireRequest,
+        now: Instant,
+    ) -> AcquireResponse {
+        if request.wait {
+            self.bar = Some((request.token.clone(), now + BAR));
+        }
+        busy(request, request.wait, self.cause())
     }
 
     pub(super) fn extend(&mut self, token: &OwnerToken, until: Instant) -> Extended {
@@ -82,4 +121,9 @@ impl Shares {
             count: self.holders.len(),
         })
     }
+}
+
+fn busy(request: &AcquireRequest, listed: bool, cause: Contention) -> AcquireResponse {
+    let remaining = Some(request.expire);
+    AcquireResponse::Busy { remaining, holder: None, listed, retains: false, kept: false, cause }
 }

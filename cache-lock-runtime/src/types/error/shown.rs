@@ -3,6 +3,7 @@
 use std::{error::Error, fmt, time::Duration};
 
 use super::LockError;
+use crate::types::kind::Contention;
 
 const NO_EXPIRY: &str =
     "; its key has no expiry, so it is either other data or a lock that was never released";
@@ -10,6 +11,10 @@ const NO_EXPIRY: &str =
 const NESTED: &str = "is already held by an enclosing body of this task, so waiting would \
                       deadlock; the inner call must be `reentrant`, and the outer body must hold the \
                       lock either exclusively or as the same kind";
+
+const UPGRADE: &str = "is held for reading by an enclosing body of this task, and a read lock cannot \
+                       be upgraded; make the outer lock exclusive, or write after the outer body has \
+                       ended";
 
 const WITHOUT_TOKEN: &str = "is held by an enclosing body without a fencing token, but the inner \
                              call needs one; add `bind` or `reentrant` to the outer attribute (with \
@@ -43,17 +48,26 @@ const SHUT_DOWN: &str = "the lock manager was shut down and cannot be restarted;
 impl fmt::Display for LockError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Contended { key, waited, no_expiry, holder } => {
+            Self::Contended { key, waited, no_expiry, holder, cause } => {
+                let holder = holder.as_deref().unwrap_or("another caller");
+                write!(f, "lock `{key}`")?;
+                match cause {
+                    Contention::Holder => write!(f, " is held by {holder}"),
+                    Contention::Readers => f.write_str(" is held by readers"),
+                    Contention::PermitHolders => f.write_str(" is held by callers with permits"),
+                    Contention::AllPermits(1) => f.write_str(": its only permit is in use"),
+                    Contention::AllPermits(limit) => write!(f, ": all {limit} permits are in use"),
+                    Contention::WaitingWriter => f.write_str(": a writer is waiting"),
+                }?;
                 let hint = if *no_expiry { NO_EXPIRY } else { "" };
-                let (holder, waited) =
-                    (holder.as_deref().unwrap_or("another caller"), Rounded(*waited));
-                write!(f, "lock `{key}` is held by {holder}; gave up after {waited}{hint}")
+                write!(f, "; gave up after {}{hint}", Rounded(*waited))
             }
             Self::Backend { key, waited, source } => {
                 write!(f, "lock `{key}`: {source} (tried for {})", Rounded(*waited))
             }
             Self::Lost { key, reason } => write!(f, "lock `{key}` was lost: {reason}"),
-            Self::Nested { key } => write!(f, "lock `{key}` {NESTED}"),
+            Self::Nested { key, is_upgrade: true } => write!(f, "lock `{key}` {UPGRADE}"),
+            Self::Nested { key, .. } => write!(f, "lock `{key}` {NESTED}"),
             Self::NestedWithoutToken { key } => write!(f, "lock `{key}` {WITHOUT_TOKEN}"),
             Self::GroupFailed { key, reason } => {
                 write!(
@@ -97,12 +111,13 @@ impl fmt::Debug for LockError {
             f.debug_tuple(name).field(&format_args!("{self}")).finish()
         };
         match self {
-            Self::Contended { key, waited, no_expiry, holder } => f
+            Self::Contended { key, waited, no_expiry, holder, cause } => f
                 .debug_struct("Contended")
                 .field("key", key)
                 .field("waited", waited)
                 .field("no_expiry", no_expiry)
                 .field("holder", holder)
+                .field("cause", cause)
                 .finish(),
             Self::Backend { key, waited, source } => f
                 .debug_struct("Backend")
@@ -194,10 +209,17 @@ pub(crate) mod tests {
         let key = LockKey::new("room").part(42);
         let waited = Duration::from_secs(2);
         vec![
-            LockError::Contended { key: key.clone(), waited, no_expiry: true, holder: None },
+            LockError::Contended {
+                key: key.clone(),
+                waited,
+                no_expiry: true,
+                holder: None,
+                cause: Contention::Holder,
+            },
             LockError::backend(&key, waited, backend()),
             LockError::Lost { key: key.clone(), reason: LostReason::Expired },
-            LockError::Nested { key: key.clone() },
+            LockError::Nested { key: key.clone(), is_upgrade: false },
+            LockError::Nested { key: key.clone(), is_upgrade: true },
             LockError::InAsyncCode,
             LockError::invalid_option("expire", waited, "it must be more"),
             LockError::InvalidKey { key, problem: KeyProblem::Braces },

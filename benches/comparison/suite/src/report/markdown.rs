@@ -134,7 +134,9 @@ fn about(workload: Workload) -> &'static str {
         Workload::Sets => "As (a), with eight fenced locks at once.",
         Workload::Shared => {
             "1,000 readers in one process each run 20 sections of 1 ms. Four processes share eight \
-             permits for 1,000 sections of 5 ms. The writer's time is its median wait while four \
+             permits for 1,000 sections of 5 ms, or 4,000 of 1 ms. Overloaded, 5,000 callers have \
+             sections of 50 ms and a timeout of 2 s: the time ends with the last section or \
+             refusal, and only a refusal other than `Contended` is an error. The writer's time is its median wait while four \
              processes each have eight readers with sections of 5 ms; its commands and CPU include \
              theirs. tokio's timer adds about 1 ms to each section."
         }

@@ -31,7 +31,7 @@ const ON_CLUSTER: Kind = Kind::OnCluster(Clustered::CacheLock);
 const RAW: Option<Kind> = Some(Kind::Raw { retry_ms: RETRY });
 
 #[rustfmt::skip]
-const TARGETS: [Target; 20] = {
+const TARGETS: [Target; 21] = {
     use {Kind::*, Workload::*};
     [
         Target { measure: TIME, what: "1,000 callers on two keys", workload: Seckill, variant: "", ours: FENCED, other: None, limit: 0.05 },
@@ -54,6 +54,7 @@ const TARGETS: [Target; 20] = {
         Target { measure: TIME, what: "256 callers on a cluster, unfenced", workload: Cluster, variant: "256 callers", ours: OnCluster(Clustered::Unfenced), other: Some(OnCluster(Clustered::Raw)), limit: 1.43 },
         Target { measure: TIME, what: "1,000 overlapping readers", workload: Shared, variant: "1000 readers", ours: FENCED, other: None, limit: 0.1 },
         Target { measure: TIME, what: "8 permits among 4 processes", workload: Shared, variant: "8 permits", ours: FENCED, other: Some(LocalSemaphore), limit: 1.18 },
+        Target { measure: TIME, what: "the same with sections of 1 ms", workload: Shared, variant: "8 permits, 1 ms", ours: FENCED, other: Some(LocalSemaphore), limit: 1.18 },
     ]
 };
 

@@ -31,6 +31,11 @@ pub(super) fn shared(options: &Options) -> Plan {
         let tasks = vec![task(Role::Permit, 1000 / processes, 1, 5); processes as usize];
         case(kind, "8 permits", Figure::Wall, tasks)
     };
+    let short_permits = |kind, processes: u32| {
+        let tasks = vec![task(Role::Permit, 4000 / processes, 1, 1); processes as usize];
+        case(kind, "8 permits, 1 ms", Figure::Wall, tasks)
+    };
+    let overload = vec![task(Role::PermitWithTimeout, 1250, 1, 50); 4];
     let mut among_readers = vec![task(Role::SteadyReader, 8, 300, 5); 4];
     among_readers.push(task(Role::Writer, 1, 40, 0));
     Plan {
@@ -43,6 +48,9 @@ pub(super) fn shared(options: &Options) -> Plan {
             readers(OURS),
             permits(Kind::LocalSemaphore, 1),
             permits(OURS, 4),
+            short_permits(Kind::LocalSemaphore, 1),
+            short_permits(OURS, 4),
+            case(OURS, "8 permits, overloaded", Figure::Wall, overload),
             case(OURS, "a writer among readers", Figure::Wait, among_readers),
         ],
     }

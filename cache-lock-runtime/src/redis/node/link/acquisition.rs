@@ -29,6 +29,7 @@ use crate::{
         error::{BackendError, BackendErrorKind},
         key::LockKey,
         lease::attempt,
+        owner::OwnerToken,
     },
     util::clock::Instant,
 };
@@ -137,7 +138,10 @@ impl Link {
         }
         let response =
             read_acquired(&value, sent_at).ok_or_else(|| self.out_of_step(&value, connection))?;
-        if !matches!(response, AcquireResponse::Acquired { .. }) {
+        if !matches!(
+            response,
+            AcquireResponse::Acquired { .. } | AcquireResponse::Permitted { next: None, .. }
+        ) {
             self.watch();
         }
         Ok(response)
@@ -150,9 +154,9 @@ impl Link {
         }
         let link = Arc::clone(self);
         self.driver.spawn(async move {
-            let granted = responses.iter().filter(|(_, response)| is_grant(response));
-            let leases: Vec<_> =
-                granted.map(|(acquisition, _)| lease_of(acquisition.request())).collect();
+            let leases =
+                responses.iter().flat_map(|(one, response)| leases_of(one.request(), response));
+            let leases: Vec<_> = leases.collect();
             if let Err(error) = link.confirm_or_release(&leases, sent_at).await {
                 responses
                     .iter_mut()
@@ -230,22 +234,37 @@ impl Link {
     }
 }
 
-fn is_grant(response: &Response) -> bool {
-    matches!(response, Ok(AcquireResponse::Acquired { .. }))
+/// How many of the request's tokens hold the lock.
+fn granted(response: &Response) -> usize {
+    match response {
+        Ok(AcquireResponse::Acquired { .. }) => 1,
+        Ok(AcquireResponse::Permitted { count, .. }) => *count,
+        _ => 0,
+    }
 }
 
-fn lease_of(request: &AcquireRequest) -> Extension {
-    Extension { key: request.key.clone(), token: request.token.clone(), expire: request.expire }
+fn is_grant(response: &Response) -> bool {
+    granted(response) > 0
+}
+
+fn leases_of(request: &AcquireRequest, response: &Response) -> impl Iterator<Item = Extension> {
+    let lease = |token: &OwnerToken| Extension {
+        key: request.key.clone(),
+        token: token.clone(),
+        expire: request.expire,
+    };
+    request.tokens().take(granted(response)).map(lease)
 }
 
 /// The tokens that may hold the lock after a request: its own, and for a pass also the old one.
 fn tokens_of(request: &AcquireRequest) -> impl Iterator<Item = Ended> {
-    let AcquireRequest { key, token, kind, expire, .. } = request;
-    let new = ReleaseRequest::new(token.clone(), *expire, Instant::now() + *expire);
+    let AcquireRequest { key, kind, expire, .. } = request;
+    let new =
+        |token: &OwnerToken| ReleaseRequest::new(token.clone(), *expire, Instant::now() + *expire);
     let old = match kind {
         // A failed yield is not repeated.
         RequestKind::Pass(old) => Some(ReleaseRequest { yields: false, ..old.clone() }),
         _ => None,
     };
-    iter::once(new).chain(old).map(|release| (key.clone(), release))
+    request.tokens().map(new).chain(old).map(|release| (key.clone(), release))
 }

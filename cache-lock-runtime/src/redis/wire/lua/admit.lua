@@ -6,7 +6,7 @@ local function admit(lock, list, shares, requester, no_numsub)
   while shares.barred_for() == 0 do
     local token = redis.pcall('ZRANGE', list, '0', '0')[1]
     local is_writer = token and not token:find('s%d+$')
-    if not token or not is_writer and not shares.fits(token) then
+    if not token or not is_writer and shares.room(token) == 0 then
       return
     end
     local listeners = 1

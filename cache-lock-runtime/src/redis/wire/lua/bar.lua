@@ -1,10 +1,16 @@
 
 -- Keeps new shares out for `time` milliseconds, so that a writer gets its turn. A waiting writer retries about once a second,
--- which renews the bar. The readers' managers are notified, since they admit their own callers without a request.
+-- which renews the bar. The holders' managers are notified, since they admit their own callers without a request.
 local function bar(lock, shares, writer, time)
-  if shares.barred_for() == 0 and shares.kind == 'r' then
+  if shares.barred_for() == 0 then
+    local is_notified = {}
     for token in shares.tokens() do
-      notify('demand', token, lock, true)
+      -- A demand for one permit counts for all that its manager holds.
+      local holder = shares.kind == 'p' and token:match('^.+:') or token
+      if not is_notified[holder] then
+        notify('demand', token, lock, true)
+      end
+      is_notified[holder] = true
     end
   end
   if shares.barred_for() < 1500 then

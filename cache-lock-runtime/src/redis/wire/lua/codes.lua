@@ -1,7 +1,9 @@
 -- The codes in replies. reply.rs has the same names.
 
 -- The first element of an acquisition's reply.
-local BUSY, ACQUIRED, LEFT_FREE = 0, 1, 2
+local BUSY, ACQUIRED, LEFT_FREE, PERMITTED = 0, 1, 2, 3
+-- The last element of a BUSY reply from a record of shares: why the requester has to wait.
+local READERS_HOLD, PERMITS_HOLD, WRITER_WAITS = 1, 2, 3
 -- In place of the number of other waiters: the user may not use the waiting list.
 local LIST_DENIED = -1
 -- The reply to a release. GRANT_DENIED: the lock was released, but the user may not grant it to the next manager.

@@ -9,29 +9,53 @@
 -- is never recreated.
 
 local kept = {}
-for i, lock in ipairs(KEYS) do
+
+-- Extends the consecutive shares of one lock, from position `first` on, with one read and one write. Returns an error if the
+-- server refuses.
+local function extend_shares(lock, shares, first)
+  local tokens = {}
+  while KEYS[first + #tokens] == lock do
+    tokens[#tokens + 1] = ARGV[2 * (first + #tokens) - 1]
+  end
+  local remaining, times, held, is_sorted = shares.remove_all(tokens), {}, {}, true
+  local extended = shares.barred_for() > 0 and BARRED or EXTENDED
+  for _, token in ipairs(tokens) do
+    local i = #kept + 1
+    kept[i] = remaining[token] and extended or NOT_HELD
+    if remaining[token] then
+      local time = math.max(times[token] or remaining[token], tonumber(ARGV[2 * i]))
+      is_sorted = is_sorted and not times[token] and time >= (times[held[#held]] or 0)
+      held[#held + 1], times[token] = not times[token] and token or nil, time
+    end
+  end
+  if not held[1] then
+    return
+  elseif not is_sorted then
+    table.sort(held, function(one, other) return times[one] < times[other] end)
+  end
+  shares.add_all(held, function(token) return times[token] end)
+  shares.allow_writes()
+  return shares.save()
+end
+
+while #kept < #KEYS do
+  local i = #kept + 1
+  local lock, token = KEYS[i], ARGV[2 * i - 1]
   local holder = redis.pcall('GET', lock)
   if type(holder) == 'table' and not holder.err:find('WRONGTYPE', 1, true) then
     return holder
   end
-  kept[i] = NOT_HELD
-  local token = ARGV[2 * i - 1]
   if holder == token or holder == token .. '+' then
     kept[i] = EXTENDED
     -- Always a write, since WAIT confirms only writes.
     redis.call('PEXPIRE', lock, math.max(redis.call('PTTL', lock), tonumber(ARGV[2 * i])))
   else
     local shares = read_shares(lock, holder)
-    local remaining = shares and shares.remove(token)
-    if remaining then
-      shares.add(token, math.max(remaining, tonumber(ARGV[2 * i])))
-      shares.allow_writes()
-      local refused = shares.save()
-      if refused then
-        return refused
-      end
-      kept[i] = shares.barred_for() > 0 and BARRED or EXTENDED
+    local refused = shares and extend_shares(lock, shares, i)
+    if refused then
+      return refused
     end
+    kept[i] = kept[i] or NOT_HELD
   end
 end
 return kept

@@ -24,7 +24,7 @@ if record == ARGV[1] or record == ARGV[1] .. '+' then
 end
 local shares = read_shares(KEYS[1], record)
 if shares then
-  return leave(KEYS[1], KEYS[2], shares, ARGV[1], claim, ARGV[3])
+  return leave(KEYS[1], KEYS[2], shares, {ARGV[1]}, claim, ARGV[3])[1]
 end
 redis.pcall('ZREM', KEYS[2], ARGV[1])
 -- This token may have been notified of a yield, so the next manager must get that turn.

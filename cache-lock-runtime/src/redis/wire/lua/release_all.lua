@@ -9,16 +9,26 @@
 -- Returns for each lock what release.lua does.
 
 local locks, replies, no_numsub = #KEYS / 2, {}, ARGV[2] == '1'
-for position = 1, locks do
+while #replies < locks do
+  local position = #replies + 1
   local lock, list, token = KEYS[position], KEYS[locks + position], ARGV[position + 2] or ARGV[3]
   local record = redis.pcall('GET', lock)
-  if record == token and redis.pcall('DEL', lock) == 1 then
+  local shares = read_shares(lock, record)
+  if shares then
+    -- Consecutive permits of a key need one read and one write.
+    local tokens = {}
+    while position + #tokens <= locks and KEYS[position + #tokens] == lock do
+      tokens[#tokens + 1] = ARGV[position + #tokens + 2] or ARGV[3]
+    end
+    for _, reply in ipairs(leave(lock, list, shares, tokens, ARGV[1], no_numsub)) do
+      replies[#replies + 1] = reply
+    end
+  elseif record == token and redis.pcall('DEL', lock) == 1 then
     replies[position] = RELEASED
   elseif record == token or record == token .. '+' then
     replies[position] = grant(lock, list, ARGV[1], no_numsub)
   else
-    local shares = read_shares(lock, record)
-    replies[position] = shares and leave(lock, list, shares, token, ARGV[1], no_numsub) or NOT_HELD
+    replies[position] = NOT_HELD
     redis.pcall('ZREM', list, token)
     if not record then
       grant(lock, list, ARGV[1], no_numsub)

@@ -66,10 +66,10 @@ local function request(lock, fence, list, token, expire, range_size, wait_mode, 
   local first, remaining = shares.first()
   local holder = first:sub(1, 4) == 'cl2:' and first
   if wait_mode == '0' then
-    return {BUSY, remaining, holder, 0}
+    return {BUSY, remaining, holder, 0, shares.cause()}
   end
   bar(lock, shares, token, 2000)
   local refused = shares.changed and shares.save()
   -- A writer that polls is given no holder. It counts as listed all the same, so that it lifts its bar when it gives up.
-  return refused or {BUSY, remaining, wait_mode == '1' and holder and wait(list, token, listed) == 1 and holder, 1}
+  return refused or {BUSY, remaining, wait_mode == '1' and holder and wait(list, token, listed) == 1 and holder, 1, shares.cause()}
 end

@@ -1,15 +1,18 @@
 
--- Takes a share of the lock for a reader or a permit, or claims one that was granted. Otherwise the token joins the waiting
--- list.
+-- Takes a share of the lock for a reader, or permits for as many of the owner tokens as fit. The first token may also claim a
+-- share that was granted. The first token that gets none joins the waiting list.
 --
 -- KEYS[1]  the lock
 -- KEYS[2]  the waiting list
--- ARGV[1]  the owner token of the requester
+-- ARGV[1]  the first owner token
 -- ARGV[2]  how long the lease lasts, in milliseconds
 -- ARGV[3]  1 to join the waiting list if no share is available
 -- ARGV[4]  1 if the user may not count the subscribers of a channel
+-- ARGV     from the fifth on, further owner tokens for permits, which no request has named before
 --
--- Returns {ACQUIRED, nil, 0, 1 if a writer has barred the record, else 0} if the requester has a share, and otherwise what `busy` does.
+-- Returns what `busy` does if the first token gets no share. Otherwise returns for a reader {ACQUIRED, nil, 0, 1 if a writer
+-- has barred the record, else 0}, and for permits {PERMITTED, their number, 1 if others wait, else 0}, followed by what `busy`
+-- returns for the next token if there is one.
 
 local lock, list, token, waits, no_numsub = KEYS[1], KEYS[2], ARGV[1], ARGV[3] == '1', ARGV[4] == '1'
 local record = redis.pcall('GET', lock)
@@ -27,29 +30,52 @@ if not shares then
   shares.add(holder, math.max(redis.call('PTTL', lock), 1))
 end
 
+local is_permit = token:sub(-2) ~= 's0'
+
+-- Has a token wait for a share, and returns the reply for it.
+local function refuse(token)
+  local holder, remaining = shares.first()
+  local cause = shares.cause()
+  if shares.barred_for() > 0 then
+    holder, remaining, cause = holder or shares.writer, shares.barred_for(), WRITER_WAITS
+  end
+  local hands_over = holder:sub(1, 4) == 'cl2:'
+  local listed = waits and hands_over and wait(list, token, true) or 0
+  -- One demand is enough to end the hand-overs of a permit. The other holders find the list at their next request.
+  if listed == 1 and is_permit and cause == PERMITS_HOLD and holder:match('^.+:') ~= token:match('^.+:') then
+    notify('demand', holder, lock, true)
+  end
+  return {BUSY, remaining, hands_over and holder, listed, cause}
+end
+
 local is_granted = shares.remove(token)
-if not is_granted and shares.count > 0 then
-  -- Shares may have ended, and the waiters come first.
+-- Shares may have ended, and the waiting list comes first. But a yielded permit is left free for the managers that poll.
+if not is_granted and shares.count > 0 and (waits or not is_permit) then
   admit(lock, list, shares, token, no_numsub)
   is_granted = shares.remove(token)
 end
-if is_granted or shares.fits(token) then
-  shares.add(token, tonumber(ARGV[2]))
-  -- A full server refuses a new share here, before any other write.
-  local refused = shares.save()
-  if refused then
-    return refused
-  end
-  shares.changed = false
-  redis.pcall('ZREM', list, token)
-  admit(lock, list, shares, nil, no_numsub)
-  return shares.changed and shares.save() or {ACQUIRED, false, 0, math.min(shares.barred_for(), 1)}
+if not is_granted and shares.room(token) == 0 then
+  return shares.changed and shares.save() or refuse(token)
 end
 
-local refused = shares.changed and shares.save()
-local holder, remaining = shares.first()
-if shares.barred_for() > 0 then
-  holder, remaining = holder or shares.writer, shares.barred_for()
+local expire = tonumber(ARGV[2])
+shares.add(token, expire)
+-- A full server refuses a new share here, before any other write.
+local refused = shares.save()
+if refused then
+  return refused
 end
-local hands_over = holder:sub(1, 4) == 'cl2:'
-return refused or {BUSY, remaining, hands_over and holder, waits and hands_over and wait(list, token, true) or 0}
+shares.changed = false
+redis.pcall('ZREM', list, token)
+admit(lock, list, shares, nil, no_numsub)
+local further = {unpack(ARGV, 5, ARGV[5] and math.min(#ARGV, 4 + shares.room(ARGV[5])) or 4)}
+if further[1] then
+  shares.add_all(further, function() return expire end)
+end
+refused = shares.changed and shares.save()
+local barred = math.min(shares.barred_for(), 1)
+if refused or not is_permit then
+  return refused or {ACQUIRED, false, 0, barred}
+end
+local listed, next_token = redis.pcall('ZCARD', list), ARGV[5 + #further]
+return {PERMITTED, 1 + #further, type(listed) == 'number' and listed > 0 and 1 or barred, next_token and refuse(next_token)}

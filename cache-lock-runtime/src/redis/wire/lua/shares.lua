@@ -48,11 +48,17 @@ local function read_shares(lock, record)
     return entries:gmatch(' ([^=]+)')
   end
 
-  -- Whether a token may have a new share. It ends in `s0` for a reader, or in `s8` for one of eight permits.
-  function shares.fits(token)
+  -- How many new shares of this token's kind fit. A token ends in `s0` for a reader, or in `s8` for one of eight permits.
+  function shares.room(token)
     local limit = tonumber(token:match('s(%d+)$'))
-    local has_room = shares.kind == 'r' and limit == 0 or shares.kind == 'p' and shares.count < limit
-    return shares.bar <= now and (shares.count == 0 or has_room)
+    if shares.bar > now or shares.count > 0 and (shares.kind == 'r') ~= (limit == 0) then
+      return 0
+    end
+    return limit == 0 and math.huge or math.max(limit - shares.count, 0)
+  end
+
+  function shares.cause()
+    return shares.kind == 'r' and READERS_HOLD or PERMITS_HOLD
   end
 
   -- Returns the remaining milliseconds of the share, if the token had one.
@@ -65,18 +71,45 @@ local function read_shares(lock, record)
     end
   end
 
-  function shares.add(token, time)
-    local ends, position = now + time, #entries + 1
-    if ends < last_end() then
-      for start, other in entries:gmatch('() [^=]+=(%d+)') do
+  -- Removes several shares in one pass. Returns their remaining milliseconds by token.
+  function shares.remove_all(tokens)
+    if #tokens == 1 then
+      return {[tokens[1]] = shares.remove(tokens[1])}
+    end
+    local is_named, removed = {}, {}
+    for _, token in ipairs(tokens) do
+      is_named[token] = true
+    end
+    entries = entries:gsub(' ([^=]+)=(%d+)', function(token, ends)
+      if is_named[token] then
+        removed[token], shares.count = ends - now, shares.count - 1
+        return ''
+      end
+    end)
+    return removed
+  end
+
+  -- Adds several shares in one pass. `time_of` returns a token's milliseconds, by which `tokens` must be sorted.
+  function shares.add_all(tokens, time_of)
+    local parts, from, last = {}, 1, last_end()
+    for _, token in ipairs(tokens) do
+      local ends = now + time_of(token)
+      local to = ends < last and from or #entries + 1
+      while ends < last do
+        local other, after = entries:match('^ [^=]+=(%d+)()', to)
         if tonumber(other) > ends then
-          position = start
           break
         end
+        to = after
       end
+      parts[#parts + 1], from = entries:sub(from, to - 1) .. ' ' .. token .. '=' .. ends, to
+      shares.kind, shares.count, shares.changed = token:sub(-2) == 's0' and 'r' or 'p', shares.count + 1, true
     end
-    entries = entries:sub(1, position - 1) .. ' ' .. token .. '=' .. ends .. entries:sub(position)
-    shares.kind, shares.count, shares.changed = token:sub(-2) == 's0' and 'r' or 'p', shares.count + 1, true
+    entries = table.concat(parts) .. entries:sub(from)
+  end
+
+  function shares.add(token, time)
+    shares.add_all({token}, function() return time end)
   end
 
   -- A server out of memory refuses SET only as the first write of a script.

@@ -1,0 +1,171 @@
+//! The permits of one manager. Each is a tenure with its own owner token, and all waiters share one acquisition.
+//!
+//! Unlike an exclusive lock, the manager may hold some permits while it waits for more. So the tenures are kept apart from the
+//! phase, which is only ever `Idle`, `Requesting` or `Registered`. A request names a token for each waiter. The server grants as
+//! many as fit, and puts the next token on the waiting list, so the managers get the free permits in turn.
+
+use std::{iter, mem, sync::Arc};
+
+use super::Machine;
+use crate::{
+    protocol::{
+        cohort::Succession,
+        effects::LeaseEvent,
+        messages::{AcquireResponse, ReleaseRequest, RequestKind},
+        phase::{Pending, Phase, Registered},
+        tenure::Tenure,
+    },
+    types::{
+        fence::TokenRange, kind::PERMITS_PER_REQUEST, lease::Lease, owner::OwnerToken,
+        waiter::Waiter,
+    },
+    util::clock::Instant,
+};
+
+impl Machine<'_> {
+    /// A waiter has joined the queue. Its limit applies to all waiters from now on.
+    pub(super) fn join_permits(&mut self, waiter: &Waiter, is_first: bool) {
+        self.queue.permits.limit = waiter.settings.permits;
+        if is_first {
+            self.queue.refusal = None;
+        }
+        self.request_permits();
+    }
+
+    /// Makes sure that the waiters have a request or a timer, unless the manager holds all permits.
+    pub(super) fn request_permits(&mut self) {
+        let (now, queue) = (self.env.now, &*self.queue);
+        let Some(front) = queue.waiters.front() else { return self.stop_waiting() };
+        let (expire, due) = (front.settings.expire, queue.permits.yields_until);
+        // A lower limit leaves the waiting token alone. Otherwise callers that disagree would keep losing its position.
+        if matches!(&queue.phase, Phase::Registered(waiting) if waiting.token.permits() < queue.permits.limit)
+        {
+            self.drop_request();
+            self.queue.refusal = None;
+        }
+        if !matches!(self.queue.phase, Phase::Idle) {
+            return;
+        }
+        if self.queue.permits.room() == 0 {
+            self.refuse_timed_out(Some(self.busy()));
+        } else if now < due && self.queue.waiters.can_wait(due) {
+            self.queue.refusal = Some(self.busy());
+            let (token, kind) = (self.new_token(), RequestKind::New);
+            self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
+        } else {
+            self.request(self.new_token(), RequestKind::New);
+        }
+    }
+
+    /// The tokens that follow the first one in a request: one for each further waiter that wants the same lease length.
+    pub(super) fn further_tokens(&self) -> Vec<OwnerToken> {
+        let mut expires = self.queue.waiters.iter().map(|waiter| waiter.settings.expire);
+        let (first, most) = (expires.next(), self.queue.permits.room().min(PERMITS_PER_REQUEST));
+        let alike =
+            expires.take(most.saturating_sub(1)).take_while(|expire| Some(*expire) == first);
+        alike.map(|_| self.new_token()).collect()
+    }
+
+    /// The server has granted permits to the first `count` tokens. `next` is its response for the token after them.
+    pub(super) fn on_permitted(
+        &mut self,
+        pending: Pending,
+        count: usize,
+        sent_at: Instant,
+        others: bool,
+        next: Option<Box<AcquireResponse>>,
+    ) {
+        let has_passed = mem::take(&mut self.queue.permits.has_passed);
+        let cohort = self.new_cohort(sent_at, false, pending.would_find_it_free() && !has_passed);
+        self.queue.permits.others = others || pending.others;
+        self.queue.expires_by = self.queue.expires_by.max(self.env.now + pending.expire);
+        self.queue.backoff.reset();
+        let mut tokens = iter::once(pending.token).chain(pending.further);
+        for token in tokens.by_ref().take(count) {
+            self.effects.verify.extend(pending.is_revoked.then(|| token.clone()));
+            let tenure = Tenure::new(token, pending.expire, TokenRange::NONE, cohort);
+            let front = self.queue.waiters.front();
+            if self.env.now < tenure.valid_until
+                && front.is_some_and(|front| front.settings.expire == tenure.expire)
+            {
+                self.lend_permit(tenure, sent_at);
+            } else {
+                self.release_permit(tenure, false);
+            }
+        }
+        if let Some((token, busy)) = tokens.next().zip(next) {
+            let (further, kind) = (Vec::new(), RequestKind::New);
+            let waiting = Pending { token: token.clone(), further, kind, ..pending };
+            self.queue.phase = Phase::Requesting(waiting);
+            self.on_response(&token, Ok(*busy));
+        }
+    }
+
+    /// Ends a section. Its permit is handed over, or released for the waiting list.
+    pub(super) fn end_permit(&mut self, lease: &Arc<Lease>, in_time: bool) {
+        let Some(mut tenure) = self.queue.permits.end(lease) else { return };
+        self.queue.expires_by = self.queue.expires_by.max(lease.expires_by());
+        self.refuse_overdue();
+        let (now, permits) = (self.env.now, &self.queue.permits);
+        tenure.cohort.others = permits.others;
+        let suits = |front: &Arc<Waiter>| {
+            tenure.token.permits() <= permits.limit && tenure.suits(&front.settings, now)
+        };
+        match tenure.cohort.succession(now) {
+            Succession::HandOver if in_time && self.queue.waiters.front().is_some_and(suits) => {
+                self.lend_permit(tenure, now);
+                self.effects.lease_event = Some(LeaseEvent::HandedOver);
+            }
+            succession => {
+                let yields = in_time && succession == Succession::Yield;
+                self.release_permit(tenure, yields);
+                self.follow_release(yields);
+            }
+        }
+        self.request_permits();
+    }
+
+    /// Lets the waiters request the permit that was just released, after a pause if it was yielded.
+    fn follow_release(&mut self, yields: bool) {
+        let (now, queue) = (self.env.now, &mut *self.queue);
+        queue.permits.has_passed = !queue.waiters.is_empty();
+        // A stream of yields must not postpone the request for ever.
+        if yields && queue.permits.yields_until <= now {
+            queue.permits.yields_until = queue.backoff.after_yield(now);
+        }
+        // A token that is not on the waiting list gets no push.
+        if let Phase::Registered(waiting) = &mut queue.phase
+            && !waiting.kind.may_be_listed()
+        {
+            waiting.due = queue.permits.yields_until;
+            if waiting.due <= now {
+                self.end_pause();
+            }
+        }
+    }
+
+    /// Takes the permits from the waiters that were not polled in time.
+    pub(super) fn skip_unpolled_permits(&mut self) {
+        let (now, queue) = (self.env.now, &mut *self.queue);
+        let others_wait = !queue.waiters.is_empty() || queue.permits.others;
+        let held = queue.permits.held.iter_mut();
+        let unpolled: Vec<_> =
+            held.filter_map(|tenure| tenure.take_unpolled(now, others_wait)).collect();
+        for lease in unpolled {
+            self.end_permit(&lease, lease.release(now));
+        }
+    }
+
+    /// Gives a permit to the first waiter, whose hold time counts from `acquired`.
+    fn lend_permit(&mut self, mut tenure: Tenure, acquired: Instant) {
+        let Some(waiter) = self.queue.waiters.pop_front() else { return };
+        let lease = tenure.lend(&waiter, acquired, self.env);
+        self.effects.wake.extend(waiter.resolve(Ok(lease)));
+        self.queue.permits.held.push(tenure);
+    }
+
+    fn release_permit(&mut self, tenure: Tenure, yields: bool) {
+        let request = ReleaseRequest::new(tenure.token, tenure.expire, self.queue.expires_by);
+        self.effects.freed_permits.push(ReleaseRequest { yields, ..request });
+    }
+}

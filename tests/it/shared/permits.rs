@@ -1,0 +1,340 @@
+//! The callers of a key's permits share one queue in their manager.
+
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use cache_lock::{Contention, LockError, LockManager, LockOptions, LostReason, SharedGuard};
+use futures_util::{FutureExt as _, future::join_all};
+use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
+use tokio::{task::JoinSet, time::sleep};
+
+use crate::common::{
+    fleet::{Fleet, ONCE, PATIENT, guarded, on_each_store},
+    waiters::{assert_released, listed, wait_until_idle, wait_until_listed},
+};
+
+on_each_store!(
+    parked_callers_lose_their_turns,
+    callers_are_served_in_order,
+    raised_limit_applies_to_earlier_waiters,
+    lowered_limit_ends_hand_overs,
+    writer_gets_in_between_hand_overs,
+    expired_permit_is_replaced_while_its_guard_lives,
+    forced_release_ends_all_permits,
+    refusals_name_their_cause,
+    shutdown_refuses_the_queue_and_leaves_nothing,
+);
+
+const KEY: &str = "room";
+const TICK: Duration = Duration::from_millis(2);
+
+async fn permit(locks: &LockManager, permits: usize) -> SharedGuard {
+    guarded(locks.acquire_permit(KEY, permits, &PATIENT)).await.expect("a permit becomes free")
+}
+
+async fn all_permits(locks: &LockManager, permits: usize) -> Vec<SharedGuard> {
+    join_all((0..permits).map(|_| permit(locks, permits))).await
+}
+
+/// A manager whose pushes arrive from its first request on.
+async fn listening(url: &str) -> LockManager {
+    let locks = LockManager::connect(url).await.expect("the server runs");
+    assert!(locks.receives_pushes().await.expect("the server runs"));
+    locks
+}
+
+fn scripts(server: &RedisServer) -> u64 {
+    server.calls("evalsha") + server.calls("eval")
+}
+
+/// Callers that run short sections in a loop.
+#[derive(Default)]
+struct Load {
+    callers: JoinSet<()>,
+    sections: Arc<AtomicUsize>,
+    has_ended: Arc<AtomicBool>,
+}
+
+impl Load {
+    fn add(&mut self, locks: &LockManager, callers: usize, permits: usize) {
+        for locks in vec![locks.clone(); callers] {
+            let (sections, has_ended) = (Arc::clone(&self.sections), Arc::clone(&self.has_ended));
+            self.callers.spawn(async move {
+                while !has_ended.load(SeqCst) {
+                    let _permit = permit(&locks, permits).await;
+                    sections.fetch_add(1, SeqCst);
+                    sleep(TICK).await;
+                }
+            });
+        }
+    }
+
+    async fn wait_for(&self, more: usize) {
+        let sections = self.sections.load(SeqCst) + more;
+        while self.sections.load(SeqCst) < sections {
+            sleep(TICK).await;
+        }
+    }
+
+    async fn end(self) {
+        self.has_ended.store(true, SeqCst);
+        self.callers.join_all().await;
+    }
+}
+
+async fn parked_callers_lose_their_turns(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let held = all_permits(&locks, 3).await;
+    let mut parked = [(); 3].map(|()| Box::pin(locks.acquire_permit(KEY, 3, &PATIENT)));
+    assert!(parked.iter_mut().all(|call| call.now_or_never().is_none()));
+    drop(held);
+    drop(all_permits(&locks, 3).await);
+    for call in parked {
+        drop(call.await.expect("it queues again"));
+    }
+}
+
+async fn callers_are_served_in_order(fleet: Fleet) {
+    let (locks, served) = (fleet.manager().await, AtomicUsize::new(0));
+    let mut held = all_permits(&locks, 2).await;
+    let call = async |number| {
+        let _permit = permit(&locks, 2).await;
+        assert_eq!(served.fetch_add(1, SeqCst), number);
+    };
+    let mut calls = pin!(join_all((0..25).map(call)));
+    assert!(calls.as_mut().now_or_never().is_none());
+    held.pop();
+    calls.await;
+}
+
+async fn raised_limit_applies_to_earlier_waiters(fleet: Fleet) {
+    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let _held = all_permits(&there, 2).await;
+    let mut earlier = pin!(join_all((0..5).map(|_| permit(&here, 2))));
+    assert!(earlier.as_mut().now_or_never().is_none());
+    sleep(Duration::from_millis(50)).await;
+    let _all = tokio::join!(earlier, permit(&here, 8));
+    assert_eq!(here.holder(KEY).await.expect("it responds").map(|holder| holder.count), Some(8));
+}
+
+async fn lowered_limit_ends_hand_overs(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let mut held = all_permits(&locks, 4).await;
+    let mut waiter = pin!(permit(&locks, 2));
+    assert!(waiter.as_mut().now_or_never().is_none());
+    held.truncate(2);
+    assert!(tokio::time::timeout(Duration::from_millis(50), &mut waiter).await.is_err());
+    held.pop();
+    drop(waiter.await);
+}
+
+async fn writer_gets_in_between_hand_overs(fleet: Fleet) {
+    let (locks, mut load) = (fleet.manager().await, Load::default());
+    load.add(&locks, 12, 3);
+    for writer in [&locks, &fleet.manager().await] {
+        load.wait_for(20).await;
+        let _writing = writer.acquire(KEY, &PATIENT).await.expect("the permits make way");
+        let sections = load.sections.load(SeqCst);
+        sleep(10 * TICK).await;
+        assert_eq!(load.sections.load(SeqCst), sections);
+    }
+    load.end().await;
+}
+
+async fn expired_permit_is_replaced_while_its_guard_lives(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let short = PATIENT.expire(Duration::from_millis(500)).renew(false);
+    let expired = locks.acquire_permit(KEY, 1, &short).await.expect("it is free");
+    let next = permit(&locks, 1).await;
+    assert!(expired.is_lost());
+    drop(expired);
+    assert!(locks.try_acquire_permit(KEY, 1, &PATIENT).await.expect("it responds").is_none());
+    assert!(!next.is_lost());
+}
+
+async fn forced_release_ends_all_permits(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    locks.receives_pushes().await.expect("it responds");
+    let held = all_permits(&locks, 3).await;
+    let mut waiters = pin!(all_permits(&locks, 3));
+    assert!(waiters.as_mut().now_or_never().is_none());
+    assert!(fleet.manager().await.force_release(KEY).await.expect("it responds").is_some());
+    assert_eq!(join_all(held.iter().map(SharedGuard::lost)).await, [LostReason::Gone; 3]);
+    assert!(!waiters.await.iter().any(SharedGuard::is_lost));
+}
+
+async fn refusals_name_their_cause(fleet: Fleet) {
+    #[track_caller]
+    fn assert_cause<T>(refused: Result<T, LockError>, expected: Contention, text: &str) {
+        let error = refused.map(drop).expect_err("the lock is taken");
+        assert!(
+            matches!(error, LockError::Contended { cause, .. } if cause == expected),
+            "{error:?}"
+        );
+        assert!(error.to_string().contains(text), "{error}");
+    }
+    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let held = all_permits(&here, 8).await;
+    for locks in [&here, &there] {
+        let refused = locks.acquire_permit(KEY, 8, &ONCE).await;
+        assert_cause(refused, Contention::AllPermits(8), "`room`: all 8 permits are in use");
+        assert_cause(locks.acquire(KEY, &ONCE).await, Contention::PermitHolders, "with permits");
+    }
+    join_all(held.into_iter().map(SharedGuard::release)).await;
+
+    let _reading = here.acquire_read(KEY, &PATIENT).await.expect("it is free");
+    assert_cause(there.acquire(KEY, &ONCE).await, Contention::Readers, "is held by readers");
+    let mut writer = pin!(there.acquire(KEY, &PATIENT));
+    assert!(writer.as_mut().now_or_never().is_none());
+    for locks in [&there, &here] {
+        while locks.acquire_read(KEY, &ONCE).await.is_ok() {
+            sleep(TICK).await;
+        }
+        let refused = locks.acquire_read(KEY, &ONCE).await;
+        assert_cause(refused, Contention::WaitingWriter, "a writer is waiting");
+    }
+}
+
+async fn shutdown_refuses_the_queue_and_leaves_nothing(fleet: Fleet) {
+    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let (ours, theirs) = (permit(&here, 2).await, permit(&there, 2).await);
+    let mut waiters = pin!(join_all((0..20).map(|_| here.acquire_permit(KEY, 2, &PATIENT))));
+    assert!(waiters.as_mut().now_or_never().is_none());
+    let holder = async { assert_eq!({ ours }.lost().await, LostReason::ShutDown) };
+    let (refused, (), ()) = tokio::join!(waiters, here.shutdown(), holder);
+    assert!(refused.iter().all(|waiter| matches!(waiter, Err(LockError::ShutDown))));
+    theirs.release().await.expect("it responds");
+    assert_eq!(fleet.records(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn overload_is_contention_and_costs_no_script_per_caller() {
+    let server = RedisServer::start();
+    let (holder, mut callers) = (listening(&server.url()).await, JoinSet::new());
+    let _held = all_permits(&holder, 8).await;
+    let before = scripts(&server);
+    for _ in 0..4 {
+        for locks in vec![listening(&server.url()).await; 1250] {
+            let options = LockOptions::new().timeout(Duration::from_secs(2));
+            callers.spawn(async move { locks.acquire_permit(KEY, 8, &options).await.map(drop) });
+        }
+    }
+    for refused in callers.join_all().await {
+        assert!(refused.as_ref().is_err_and(LockError::is_contended), "{refused:?}");
+    }
+    assert!(scripts(&server) - before < 250, "{}", scripts(&server) - before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn permits_are_handed_over_without_requests() {
+    let server = RedisServer::start();
+    let locks = listening(&server.url()).await;
+    let held = all_permits(&locks, 4).await;
+    let mut callers = pin!(join_all((0..2000).map(async |_| drop(permit(&locks, 4).await))));
+    assert!(callers.as_mut().now_or_never().is_none());
+    drop(held);
+    callers.await;
+    assert_released(&locks, &server);
+    assert!(scripts(&server) < 500, "{}", scripts(&server));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_manager_waits_once_and_freed_permits_go_round() {
+    let server = RedisServer::start();
+    let holder = listening(&server.url()).await;
+    let (mut held, mut callers) = (all_permits(&holder, 4).await, JoinSet::new());
+    for manager in 0..2 {
+        for locks in vec![listening(&server.url()).await; 10] {
+            callers.spawn(async move { (manager, permit(&locks, 4).await) });
+        }
+        wait_until_listed(&server, manager + 1);
+    }
+    let mut served = Vec::new();
+    for expected in [0, 1, 0, 1] {
+        held.pop();
+        let (manager, permit) = callers.join_next().await.expect("one waits").expect("no panic");
+        assert_eq!((manager, listed(&server).len()), (expected, 2));
+        served.push(permit);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn thousand_permits_are_acquired_and_renewed_together() {
+    let server = RedisServer::start();
+    let (locks, options) = (listening(&server.url()).await, PATIENT.expire(Duration::from_secs(4)));
+    let mut held = Vec::new();
+    // At different times, so that their renewals are not due together.
+    for _ in 0..10 {
+        held.extend(join_all((0..100).map(|_| locks.acquire_permit(KEY, 1000, &options))).await);
+        sleep(10 * TICK).await;
+    }
+    let acquisitions = scripts(&server);
+    assert!(acquisitions <= 100, "{acquisitions}");
+    let (reads, started) = (server.calls("get"), std::time::Instant::now());
+    sleep(Duration::from_millis(4500)).await;
+    // A renewal is due every 1.3 s.
+    let reads = server.calls("get") - reads;
+    assert!(reads <= 1 + started.elapsed().as_secs(), "{reads}");
+    assert!(held.iter().all(|permit| permit.as_ref().is_ok_and(|permit| !permit.is_lost())));
+    drop(held);
+    assert_released(&locks, &server);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn renewal_keeps_leases_of_different_lengths_in_order() {
+    let server = RedisServer::start();
+    let locks = listening(&server.url()).await;
+    let of = |millis| PATIENT.expire(Duration::from_millis(millis));
+    let mut held = Vec::new();
+    for options in [of(3400), of(60_000), of(3000), of(3200), of(40_000)] {
+        held.push(locks.acquire_permit(KEY, 8, &options).await.expect("one is free"));
+    }
+    let reads = server.calls("get");
+    wait_until("the short leases are renewed twice", || server.calls("get") >= reads + 2);
+    let record = server.cli(&["GET", KEY]);
+    let ends = record.split(' ').filter_map(|entry| entry.split_once('=')?.1.parse::<u64>().ok());
+    let ends: Vec<_> = ends.collect();
+    assert!(record.starts_with("cl3:p5,") && ends.len() == 5 && ends.is_sorted(), "{record}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn manager_without_channels_gets_turns() {
+    let server = RedisServer::builder().user("silent", "silent", "~* +@all").start();
+    let mut load = Load::default();
+    for _ in 0..3 {
+        load.add(&listening(&server.url()).await, 24, 8);
+    }
+    let silent = LockManager::connect(&server.url_of_user("silent")).await.expect("it runs");
+    for _ in 0..5 {
+        load.wait_for(100).await;
+        drop(permit(&silent, 8).await);
+    }
+    load.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unanswered_request_for_several_permits_is_taken_back() {
+    let server = RedisServer::start();
+    let (proxy, holder) = (Proxy::start(server.port()), listening(&server.url()).await);
+    let locks = listening(&server.url_through(proxy.port())).await;
+    let writing = holder.acquire(KEY, &PATIENT).await.expect("it is free");
+    let mut callers = JoinSet::new();
+    for locks in vec![locks.clone(); 5] {
+        callers.spawn(async move { permit(&locks, 8).await });
+    }
+    wait_until_listed(&server, 1);
+    // The manager's timer sends the next request, since the push is held up too.
+    proxy.set(Direction::Replies, Fault::Hold);
+    drop(writing);
+    wait_until("it has five permits", || server.cli(&["GET", KEY]).starts_with("cl3:p5,"));
+    callers.shutdown().await;
+    wait_until("they are taken back", || server.cli(&["EXISTS", KEY]) == "0");
+    proxy.pass();
+    wait_until_idle(&locks);
+}
