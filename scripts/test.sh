@@ -5,7 +5,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 usage() {
     echo "usage: scripts/test.sh        tests the library, the attribute, the command and seckill"
-    echo "       scripts/test.sh --all  adds lints, docs, the other applications, the fault lab and the release checks"
+    echo "       scripts/test.sh --all  adds the cluster tests, lints, docs, the other applications, the fault lab and the release checks"
 }
 case "$*" in
 "") all=false ;;
@@ -48,7 +48,11 @@ served() { # PROGRAM ARGUMENT...
 
 product() {
     step "Build" tests --lib --bins --tests --examples --no-run
-    step "Unit and integration tests" tests --lib --bins --tests --examples
+    step "Unit tests" tests --lib --bins --examples
+    # Each of these tests starts its own cluster, and together they take half of the time of tests/it.
+    local skipped=(--skip ::cluster::)
+    if $all; then skipped=(); fi
+    step "Integration tests" tests --test '*' -- ${skipped[@]+"${skipped[@]}"}
     # The expected messages are those of the default features.
     step "Compile errors" cargo test -p cache-lock --test ui
     step "Quickstart" env -u REDIS_URL cargo run --quiet --example quickstart
