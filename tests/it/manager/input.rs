@@ -1,6 +1,13 @@
 //! Input as people type it gives the result of the clean form, or a message that names the cause.
 
-use std::{ops::ControlFlow, time::Duration};
+use std::{
+    ops::ControlFlow,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    time::Duration,
+};
 
 use cache_lock::{
     FencingToken, LockError, LockKey, LockManager, LockOptions, LockTicket, LostReason, MemoryStore,
@@ -200,11 +207,15 @@ async fn candidate_warns_once_for_each_outage_and_learns_of_a_shutdown() {
     );
     server.cli(&["SET", key.as_str(), "another library"]);
     let locks = LockManager::connect(&server.url()).await.expect("it runs");
+    let has_led = Arc::new(AtomicBool::new(false));
     let campaign = |key: LockKey| {
-        let locks = locks.clone();
+        let (locks, has_led) = (locks.clone(), Arc::clone(&has_led));
         tokio::spawn(async move {
             locks
-                .lead(key, &PATIENT, async |_| std::future::pending::<ControlFlow<()>>().await)
+                .lead(key, &PATIENT, async move |_| {
+                    has_led.store(true, SeqCst);
+                    std::future::pending::<ControlFlow<()>>().await
+                })
                 .await
         })
     };
@@ -229,7 +240,7 @@ async fn candidate_warns_once_for_each_outage_and_learns_of_a_shutdown() {
         assert_eq!(warnings(), outage);
     }
     let leader = campaign("free-chair".into());
-    wait_until("it leads", || locks.in_hand().leases == 1);
+    wait_until("it leads", || has_led.load(SeqCst) && locks.in_hand().leases == 1);
     guarded(locks.shutdown()).await;
     assert!(matches!(candidate.await.expect("no panic"), Err(LockError::ShutDown)));
     assert!(matches!(leader.await.expect("no panic"), Err(LockError::Lost { .. })));
