@@ -2,7 +2,7 @@
 
 use std::{pin::Pin, sync::Arc, task::Poll};
 
-use super::{LockSet, check};
+use super::LockSet;
 use crate::{
     api::{
         acquire,
@@ -69,7 +69,7 @@ pub(crate) async fn acquire_all(
         }
         let now = Instant::now();
         let aligned = aligned.map_err(|error| LockError::backend(first, now - started, error));
-        match aligned.and_then(|()| check(&guards, now)) {
+        match aligned.and_then(|()| guards.iter().try_for_each(|guard| guard.lease().check(now))) {
             Ok(()) => break,
             Err(error) if now >= end => return Err(error),
             // A lock was lost while the caller waited for another, or could not be extended.
@@ -122,10 +122,10 @@ async fn acquire_free(
 ) -> Result<(), LockError> {
     let _running = manager.driver.running();
     // These waiters time out at once: each gets its lock or a refusal with the response.
-    let asked = Instant::now();
-    let reply_by = end.max(asked + manager.attempt(settings.expire));
-    let waiter = || Waiter::new(settings, asked, reply_by);
-    let mut waits = manager.queues.acquire_all(keys, asked, waiter);
+    let requested_at = Instant::now();
+    let reply_by = end.max(requested_at + manager.attempt(settings.expire));
+    let waiter = || Waiter::new(settings, requested_at, reply_by);
+    let mut waits = manager.queues.acquire_all(keys, requested_at, waiter);
     let mut now = Instant::now();
     for (wait, key) in waits.iter_mut().zip(keys) {
         let mut outcome = wait.at_once().map(Ok);

@@ -10,7 +10,7 @@ use super::{
     Link,
     pipeline::Finished,
     queue::Queued,
-    request::{Detour, Request},
+    request::{Detour, ReleaseForm, Request},
 };
 use crate::{
     redis::{
@@ -137,12 +137,14 @@ impl Link {
         };
         match finished.request {
             // The locks of a set may be on both nodes.
-            Request::ReleaseSet(releases, _) if detour.is_migrating => {
-                self.release_singly(releases)
+            Request::Release(releases, ReleaseForm::Short | ReleaseForm::Full)
+                if detour.is_migrating =>
+            {
+                self.release_singly(releases, ReleaseForm::Single)
             }
             request => {
                 if let Request::Call(call) = &request {
-                    *call.asked.lock() = detour.is_asking.then(|| Arc::clone(&target));
+                    *call.ask_target.lock() = detour.is_asking.then(|| Arc::clone(&target));
                 }
                 request.requeue();
                 target.submit_queued(Queued::redirected(request, detour, &target.server));
@@ -199,6 +201,6 @@ impl Link {
 fn names_lists(request: &Request) -> bool {
     match request {
         Request::Call(pending) => pending.call.names_lists(),
-        request => matches!(request, Request::Release(_) | Request::ReleaseSet(..)),
+        request => matches!(request, Request::Release(..)),
     }
 }
