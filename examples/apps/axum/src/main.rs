@@ -114,14 +114,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_of_two_has_the_room() {
+    async fn only_one_of_two_requests_gets_the_room() {
         let router = router(LockManager::in_memory());
         let both = tokio::join!(post(&router, "/rooms/42/ann"), post(&router, "/rooms/42/bob"));
         assert_eq!((both.0.status(), both.1.status()), (StatusCode::OK, StatusCode::CONFLICT));
     }
 
     #[tokio::test]
-    async fn a_busy_room_is_a_conflict_that_passes() {
+    async fn a_busy_room_is_a_temporary_conflict() {
         let locks = LockManager::in_memory();
         let router = router(locks.clone());
         let room = LockKey::new("room").part(42);

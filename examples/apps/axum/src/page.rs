@@ -35,7 +35,7 @@ fn the_listings_are_the_program_and_its_tests() {
 
 /// The service starts first, and serves as soon as its server is up.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_that_starts_before_redis_says_when_to_ask_again() {
+async fn a_service_that_starts_before_redis_sends_retry_after() {
     let server = RedisServer::start();
     server.kill();
     let locks = LockManager::builder().connect_lazy(&server.url()).expect("the URL is one");

@@ -49,15 +49,15 @@ pub async fn register(
 async fn opened_before(
     state: &AppState,
     address: IpAddr,
-    asked: User,
+    requested: User,
     password: Password,
 ) -> Result<User, ApiError> {
-    let found = state.repository.user_by_email(&asked.email).await?;
-    let Some(found) = found.filter(|found| found.id == asked.id) else {
+    let found = state.repository.user_by_email(&requested.email).await?;
+    let Some(found) = found.filter(|found| found.id == requested.id) else {
         return Err(ApiError::Conflict(Conflict::UserExists));
     };
     // A person who knows the key can try passwords here, so it counts as a login.
-    let login = Login { address, email: &asked.email, known: false };
+    let login = Login { address, email: &requested.email, known: false };
     let right = is_right(state, login, password, Some(found.password_hash.clone())).await?;
     if right { Ok(found) } else { Err(ApiError::KeyReused) }
 }

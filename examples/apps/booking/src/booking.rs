@@ -17,7 +17,7 @@ use crate::repository::{Repository, RepositoryError};
 use crate::turns::Turns;
 
 /// How long a booking waits for another of the same slot before it fails with 423. Users perceive this as immediate.
-const PATIENCE: Duration = Duration::from_millis(250);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// How long a crashed replica keeps a slot from being booked.
 const LEASE: Duration = Duration::from_secs(5);
@@ -98,7 +98,7 @@ impl Bookings {
     /// # Cancel safety
     /// A dropped call may have booked the slot. It leaves no lock behind.
     pub async fn book(&self, slot: SlotId, user: UserId) -> Result<Booked, ApiError> {
-        let Some(_turn) = self.turns.take(user, PATIENCE).await else {
+        let Some(_turn) = self.turns.take(user, LOCK_TIMEOUT).await else {
             metrics::booking(Outcome::Locked);
             return Err(ApiError::Busy);
         };
@@ -129,7 +129,7 @@ impl Bookings {
         if let Ok(Booked::Now(slot)) = &outcome {
             self.days.changed(slot.day);
         }
-        outcome.map_err(|error| error.answer(Write::Booking))
+        outcome.map_err(|error| error.response(Write::Booking))
     }
 
     /// Cancels a user's booking.
@@ -177,7 +177,7 @@ impl Bookings {
     /// A dropped call may have deleted the slot. It leaves no lock behind.
     pub async fn delete(&self, id: SlotId) -> Result<(), ApiError> {
         let deleted = delete_slot(self, id).await;
-        let slot = deleted.map_err(|error| error.answer(Write::Deletion))?;
+        let slot = deleted.map_err(|error| error.response(Write::Deletion))?;
         self.days.changed(slot.day);
         Ok(())
     }
@@ -225,7 +225,7 @@ impl Bookings {
 #[cache_lock(
     prefix = "booking:user",
     key = "{user}",
-    timeout = PATIENCE,
+    timeout = LOCK_TIMEOUT,
     expire = LEASE,
     or_else = without_users_lock,
     with = bookings.locks
@@ -247,7 +247,7 @@ fn without_users_lock(error: LockError) -> Result<Booked, BookingError> {
 #[cache_lock(
     prefix = "booking:slot",
     key = "{slot}",
-    timeout = PATIENCE,
+    timeout = LOCK_TIMEOUT,
     expire = LEASE,
     bind = lock,
     with = bookings.locks
@@ -266,7 +266,7 @@ async fn book_slot(
 #[cache_lock(
     prefix = "booking:slot",
     key = "{slot}",
-    timeout = PATIENCE,
+    timeout = LOCK_TIMEOUT,
     expire = LEASE,
     bind = lock,
     with = bookings.locks
@@ -294,7 +294,7 @@ fn outcome_open(write: Write, error: &RepositoryError) -> ApiError {
 
 impl BookingError {
     /// The API error for a request that attempted `write`.
-    fn answer(self, write: Write) -> ApiError {
+    fn response(self, write: Write) -> ApiError {
         match self {
             Self::Lock(error) if error.is_contended() => ApiError::Locked,
             // The section may already have sent its write to the database.

@@ -21,7 +21,7 @@ pub struct Client {
 
 /// A response.
 #[derive(Debug, Clone)]
-pub struct Answer {
+pub struct Response {
     /// Its status.
     pub status: StatusCode,
     /// Its headers.
@@ -69,7 +69,7 @@ impl Client {
         path: &str,
         token: Option<&str>,
         body: Option<&Value>,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<Response, ClientError> {
         let mut request = Request::builder().method(method).uri(path);
         if let Some(token) = token {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
@@ -86,17 +86,20 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn send(&mut self, mut request: Request<Full<Bytes>>) -> Result<Answer, ClientError> {
+    pub async fn send(
+        &mut self,
+        mut request: Request<Full<Bytes>>,
+    ) -> Result<Response, ClientError> {
         let host = self.host.parse().map_err(hyper::http::Error::from)?;
         request.headers_mut().insert(HOST, host);
         self.sender.ready().await?;
         let (head, body) = self.sender.send_request(request).await?.into_parts();
         let body = body.collect().await?.to_bytes();
-        Ok(Answer { status: head.status, headers: head.headers, body })
+        Ok(Response { status: head.status, headers: head.headers, body })
     }
 }
 
-impl Answer {
+impl Response {
     /// The body, if it is JSON; else null.
     #[must_use]
     pub fn json(&self) -> Value {

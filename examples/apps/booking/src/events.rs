@@ -123,9 +123,9 @@ impl Days {
         all.insert(page, Arc::downgrade(&watched));
         drop(all);
         if self.0.period(page).is_some() {
-            let looking = look(self.0.clone(), page, Arc::downgrade(&watched));
+            let polling = poll_page(self.0.clone(), page, Arc::downgrade(&watched));
             let ended = self.0.ended.clone();
-            self.0.tasks.spawn(async move { ended.run_until_cancelled(looking).await });
+            self.0.tasks.spawn(async move { ended.run_until_cancelled(polling).await });
         }
         watch(watched)
     }
@@ -187,7 +187,7 @@ pub async fn slots_of(
 }
 
 /// Keeps a page up to date while a stream watches it and a slot of it may change.
-async fn look(days: Arc<Inner>, page: DayPage, watched: Weak<Watched>) {
+async fn poll_page(days: Arc<Inner>, page: DayPage, watched: Weak<Watched>) {
     while let Some(period) = days.period(page) {
         {
             let Some(watched) = watched.upgrade() else { return };
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_day_is_told_as_it_is_and_whenever_anybody_changes_it() {
+    async fn a_watcher_receives_the_current_day_and_every_change() {
         let repository = Arc::new(LocalRepository::new());
         let slot = slot();
         repository.insert_slots(std::slice::from_ref(&slot)).await.expect("it writes");
@@ -293,11 +293,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_day_that_nobody_can_book_is_never_asked_for() {
+    async fn an_unbookable_day_is_never_polled() {
         let days = days(Arc::new(LocalRepository::new()), CancellationToken::new());
         let mut watches = Vec::new();
-        for over in [-20_000, -2, -1, 367, 5000] {
-            watches.push(days.watch(page(over), HERE).await.expect("it can be seen"));
+        for offset in [-20_000, -2, -1, 367, 5000] {
+            watches.push(days.watch(page(offset), HERE).await.expect("it can be seen"));
         }
         assert!(days.0.tasks.is_empty());
         assert_eq!(next(&mut watches[0]).await.as_deref(), Some(&[][..]));
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn however_many_far_days_are_watched_the_near_ones_are_as_live_as_before() {
+    async fn watching_many_far_days_does_not_delay_near_days() {
         let days = days(Arc::new(LocalRepository::new()), CancellationToken::new());
         let mut watches = Vec::new();
         for number in 0..=366 {

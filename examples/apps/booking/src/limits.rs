@@ -175,13 +175,13 @@ impl Limits {
     }
 
     /// Removes the keys whose budgets are full. Call it periodically, or the tables grow without bound.
-    pub fn tidy(&self) {
+    pub fn prune(&self) {
         let now = Instant::now();
-        self.failures_by_address.tidy(now);
-        self.failures_by_both.tidy(now);
-        self.failures_by_account.tidy(now);
-        self.logins.tidy(now);
-        self.register.tidy(now);
+        self.failures_by_address.prune(now);
+        self.failures_by_both.prune(now);
+        self.failures_by_account.prune(now);
+        self.logins.prune(now);
+        self.register.prune(now);
     }
 }
 
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn each_limit_is_one_of_its_own() {
+    fn limits_are_independent() {
         let limits = limits();
         let [ann, bob] = emails();
         let fails = |number, email| fails(&limits, from(number, email));
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn right_logins_use_up_nothing_but_the_bound_of_the_work() {
+    fn successful_logins_count_only_against_the_work_limit() {
         let limits = limits();
         let [ann, _] = emails();
         for _ in 0..8 {
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_at_once_overdraw_a_budget_and_later_ones_wait_for_them() {
+    fn concurrent_failures_overdraw_a_budget_and_delay_later_attempts() {
         let limits = limits();
         let [ann, _] = emails();
         let login = from(1, &ann);
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_known_network_is_kept_out_by_its_own_failures_alone() {
+    fn a_known_network_is_blocked_only_by_its_own_failures() {
         let limits = limits();
         let [ann, bob] = emails();
         assert!((1..=3).all(|number| fails(&limits, from(number, &ann))));
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_one_however_many_addresses_it_has() {
+    fn addresses_of_one_network_share_a_limit() {
         let limits = limits();
         let [a, b, c] = ["2001:db8::1", "2001:db8::ffff:2", "2001:db8:0:1::1"]
             .map(|text| text.parse::<IpAddr>().expect("an address"));

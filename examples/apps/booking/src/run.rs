@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cache_lock::LockManager;
-use example_support::{ServerUrl, Signal, Unusable, asked_to_end, mongodb_at, print};
+use example_support::{ServerUrl, Signal, Unusable, mongodb_at, print, shutdown_signal};
 use metrics_exporter_prometheus::BuildError;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -59,7 +59,7 @@ pub enum Error {
     Io(#[from] io::Error),
     /// Ctrl-C or SIGTERM interrupted the command.
     #[error("{0}")]
-    Told(#[from] Signal),
+    Signal(#[from] Signal),
 }
 
 /// Serves until a shutdown is requested.
@@ -90,7 +90,7 @@ pub async fn serve(options: &Options) -> Result<(), Error> {
     }
     let end = async {
         tokio::select! {
-            _ = asked_to_end() => {}
+            _ = shutdown_signal() => {}
             () = stdin_ended(), if options.end_with_stdin => {}
         }
     };

@@ -59,15 +59,15 @@ pub async fn serve(
     let places = Places::new(limits.connections);
     let graceful = GracefulShutdown::new();
     let mut end = pin!(end);
-    let mut tidying = tokio::time::interval(Duration::from_secs(60));
+    let mut prune_timer = tokio::time::interval(Duration::from_secs(60));
     loop {
         tokio::select! {
             // Poll `end` before the first connection, so that its signal handler is installed. Otherwise a SIGTERM could kill the
             // process in the middle of a request.
             biased;
             () = &mut end => break,
-            _ = tidying.tick() => {
-                state.limits.tidy();
+            _ = prune_timer.tick() => {
+                state.limits.prune();
                 // Without upkeep, samples would accumulate while the metrics are not scraped.
                 state.metrics.run_upkeep();
             }
@@ -121,13 +121,13 @@ fn spawn(
     stream.set_write_timeout(Some(limits.write));
     let Place { reserved, permit } = place;
     let in_reserve = reserved.is_some();
-    let asked = Arc::new(Notify::new());
-    let asking = asked.clone();
+    let request_received = Arc::new(Notify::new());
+    let on_request = request_received.clone();
     let service = service_fn(move |request: Request<Incoming>| {
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(peer);
         if in_reserve {
-            asking.notify_one();
+            on_request.notify_one();
             request.extensions_mut().insert(Reserved);
         }
         app.clone().oneshot(request)
@@ -144,8 +144,8 @@ fn spawn(
         // An error of a connection concerns its client alone.
         match reserved {
             None => drop(connection.await),
-            Some(told) => {
-                let connection = unless_told(told, &asked, connection);
+            Some(eviction) => {
+                let connection = unless_evicted(eviction, &request_received, connection);
                 let _ = tokio::time::timeout(RESERVE_LIFE, connection).await;
             }
         }
@@ -155,17 +155,17 @@ fn spawn(
 }
 
 /// Serves a connection, unless it is evicted before it has sent a request.
-async fn unless_told(
-    told: oneshot::Receiver<()>,
-    asked: &Notify,
+async fn unless_evicted(
+    eviction: oneshot::Receiver<()>,
+    request_received: &Notify,
     connection: impl Future<Output = hyper::Result<()>>,
 ) {
     let mut connection = pin!(connection);
     tokio::select! {
         biased;
         _ = &mut connection => return,
-        () = asked.notified() => {}
-        _ = told => return,
+        () = request_received.notified() => {}
+        _ = eviction => return,
     }
     let _ = connection.await;
 }

@@ -12,7 +12,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use example_support::asked_to_end;
+use example_support::shutdown_signal;
 use hyper::Method;
 use serde_json::json;
 use time::format_description::well_known::Rfc3339;
@@ -54,8 +54,8 @@ pub async fn run(options: &Options, storm: &StormOptions) -> Result<Report, Erro
     };
     // On a signal, the running replicas are dropped, which kills them.
     let outcome = tokio::select! {
-        outcome = blow(options, storm, &database, repository.as_ref()) => outcome,
-        signal = asked_to_end() => Err(signal.into()),
+        outcome = run_storm(options, storm, &database, repository.as_ref()) => outcome,
+        signal = shutdown_signal() => Err(signal.into()),
     };
     if let Some(repository) = &repository {
         repository.discard().await?;
@@ -63,7 +63,7 @@ pub async fn run(options: &Options, storm: &StormOptions) -> Result<Report, Erro
     outcome
 }
 
-async fn blow(
+async fn run_storm(
     options: &Options,
     storm: &StormOptions,
     database: &str,
@@ -86,18 +86,18 @@ async fn blow(
 
     let mut tasks = JoinSet::new();
     let count = usize::from(storm.clients) * replicas.len();
-    let doors = Arc::new(Barrier::new(count + 1));
+    let barrier = Arc::new(Barrier::new(count + 1));
     for number in 0..count {
         let address = addresses[number % addresses.len()];
         let user = UserId::random();
         let booker = Booker::new(number, user, token(&tokens, user, Role::Guest)?, address);
-        let work = booker.work(slots.clone(), doors.clone(), storm.seconds);
+        let work = booker.work(slots.clone(), barrier.clone(), storm.seconds);
         tasks.spawn(work);
     }
     // The barrier opens when all clients are connected, and again when the race has finished.
-    doors.wait().await;
+    barrier.wait().await;
     let began = Instant::now();
-    doors.wait().await;
+    barrier.wait().await;
     let race = began.elapsed();
     let mut report = Report::new(storm, race);
     let mut users = Vec::new();

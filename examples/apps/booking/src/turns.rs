@@ -31,17 +31,17 @@ impl<K: Hash + Eq> Default for Turns<K> {
 }
 
 impl<K: Hash + Eq + Copy> Turns<K> {
-    /// Waits for the turn of `key`. Returns `None` after the timeout `patience`.
+    /// Waits for the turn of `key`. Returns `None` after the timeout `timeout`.
     ///
     /// # Cancel safety
     /// A dropped call just leaves the queue.
-    pub(crate) async fn take(&self, key: K, patience: Duration) -> Option<Turn<'_, K>> {
+    pub(crate) async fn take(&self, key: K, timeout: Duration) -> Option<Turn<'_, K>> {
         let new = || Arc::new(Semaphore::new(1));
         let line = self.lines().entry(key).or_insert_with(new).clone();
         let mut turn = Turn { turns: self, key, line: Some(line), begun: false };
         // This clone is dropped before `turn`, whose destructor counts the references.
         let line = turn.line.clone()?;
-        let begun = tokio::time::timeout(patience, line.acquire()).await;
+        let begun = tokio::time::timeout(timeout, line.acquire()).await;
         begun.ok()?.ok()?.forget();
         turn.begun = true;
         Some(turn)
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_is_kept_of_those_who_left() {
+    async fn unused_keys_are_removed() {
         let turns = Turns::default();
         let ann = UserId::random();
         let first = turns.take(ann, MINUTE).await;

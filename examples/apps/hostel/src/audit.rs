@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sound_is_counted() {
+    fn a_consistent_hostel_is_counted() {
         let expected = Audit {
             rooms: 2,
             beds: 4,

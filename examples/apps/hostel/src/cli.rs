@@ -180,13 +180,13 @@ mod tests {
     }
 
     #[test]
-    fn processes_have_time_to_live() {
+    fn the_kill_interval_has_a_minimum() {
         assert_eq!(parse_pause("1s"), Ok(Duration::from_secs(1)));
         assert!(parse_pause("0s").is_err());
     }
 
     #[test]
-    fn a_share_is_between_nothing_and_all() {
+    fn a_share_is_between_zero_and_one() {
         for (text, share) in [("0", 0.0), ("0.2", 0.2), ("1", 1.0)] {
             assert_eq!(parse_share(text), Ok(share));
         }

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use crate::Error;
 use crate::settle::Settled;
-use crate::visits::{Answer, Visit};
+use crate::visits::{Response, Visit};
 use crate::worker::{Job, Message};
 
 /// Totals over the worker processes.
@@ -31,26 +31,26 @@ pub(crate) async fn race(
     job: &Job,
     processes: u32,
     kill_every: Option<Duration>,
-    answers: &mpsc::UnboundedSender<Answer>,
+    responses: &mpsc::UnboundedSender<Response>,
 ) -> Result<Fleet, Error> {
-    let mut places = JoinSet::new();
+    let mut workers = JoinSet::new();
     let mut triggers = Vec::new();
     for index in 0..processes as usize {
         let visits = job.visits.iter().skip(index).step_by(processes as usize).cloned().collect();
-        let (trigger, shot) = mpsc::channel(1);
+        let (trigger, kill_requests) = mpsc::channel(1);
         triggers.push(trigger);
-        let seed = job.mood_seed.wrapping_add(index as u64);
+        let seed = job.fault_seed.wrapping_add(index as u64);
         let crash_after = job.crash_after.filter(|_| index == 0);
-        let job = Job { visits, mood_seed: seed, crash_after, ..job.clone() };
-        places.spawn(keep_alive(job, shot, answers.clone()));
+        let job = Job { visits, fault_seed: seed, crash_after, ..job.clone() };
+        workers.spawn(keep_alive(job, kill_requests, responses.clone()));
     }
     let killing = async {
         let Some(pause) = kill_every else { return std::future::pending().await };
-        let mut dice = job.plan.dice(u64::MAX);
+        let mut rng = job.plan.rng(u64::MAX);
         loop {
             tokio::time::sleep(pause).await;
             triggers.retain(|trigger| !trigger.is_closed());
-            if let Some(trigger) = triggers.choose(&mut dice) {
+            if let Some(trigger) = triggers.choose(&mut rng) {
                 // If the channel is full, this process is already about to be killed.
                 let _ = trigger.try_send(());
             }
@@ -58,9 +58,9 @@ pub(crate) async fn race(
     };
     let serving = async {
         let mut fleet = Fleet::default();
-        while let Some(place) = places.join_next().await {
+        while let Some(finished) = workers.join_next().await {
             let Fleet { killed, begun_again, recovered } =
-                place.map_err(|error| Error::Worker(error.into()))??;
+                finished.map_err(|error| Error::Worker(error.into()))??;
             fleet.killed += killed;
             fleet.begun_again += begun_again;
             fleet.recovered += recovered;
@@ -76,8 +76,8 @@ pub(crate) async fn race(
 /// Runs a worker, and replaces it whenever it dies, until all of `job` is done.
 async fn keep_alive(
     mut job: Job,
-    mut shot: mpsc::Receiver<()>,
-    answers: mpsc::UnboundedSender<Answer>,
+    mut kill_requests: mpsc::Receiver<()>,
+    responses: mpsc::UnboundedSender<Response>,
 ) -> Result<Fleet, Error> {
     let mut fleet = Fleet::default();
     let mut left: BTreeMap<u32, Visit> =
@@ -89,16 +89,16 @@ async fn keep_alive(
         loop {
             tokio::select! {
                 message = worker.next() => match message? {
-                    Some(Message::Answer(answer)) => {
-                        left.remove(&answer.number);
-                        let _ = answers.send(answer);
+                    Some(Message::Response(response)) => {
+                        left.remove(&response.number);
+                        let _ = responses.send(response);
                     }
                     Some(Message::Recovered { captured, refunded }) => {
                         fleet.recovered += Settled { captured, refunded };
                     }
                     None => break,
                 },
-                Some(()) = shot.recv(), if !is_killed => {
+                Some(()) = kill_requests.recv(), if !is_killed => {
                     worker.process.kill()?;
                     is_killed = true;
                     fleet.killed += 1;
@@ -118,6 +118,6 @@ async fn keep_alive(
             // The killed process may have made calls for this student, and their responses are lost.
             visit.alone = false;
         }
-        job.mood_seed = job.plan.dice(job.mood_seed).random();
+        job.fault_seed = job.plan.rng(job.fault_seed).random();
     }
 }

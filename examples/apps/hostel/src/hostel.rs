@@ -43,7 +43,7 @@ pub struct Reached {
     /// The student of the call.
     pub student: String,
     /// The call waits until this sender is used or dropped.
-    pub go_on: oneshot::Sender<()>,
+    pub resume: oneshot::Sender<()>,
 }
 
 /// The steps of a call, in order. A process may be killed after any of them.
@@ -93,7 +93,7 @@ pub struct Receipt {
 }
 
 /// Calls wait for each other rather than fail. A killed process blocks a student or a room until its lease expires.
-pub(crate) const PATIENT: LockOptions =
+pub(crate) const LOCK_OPTIONS: LockOptions =
     LockOptions::new().timeout(Duration::from_secs(10)).expire(Duration::from_secs(2));
 
 /// A student, and the guard of that student's lock.
@@ -116,7 +116,7 @@ impl<S: Store, P: Provider> Hostel<S, P> {
     #[cache_lock(
         prefix = "hostel:student",
         key = "{self.name}:{student}",
-        options = PATIENT,
+        options = LOCK_OPTIONS,
         bind = lock,
         with = self.locks
     )]
@@ -144,7 +144,7 @@ impl<S: Store, P: Provider> Hostel<S, P> {
     #[cache_lock(
         prefix = "hostel:student",
         key = "{self.name}:{student}",
-        options = PATIENT,
+        options = LOCK_OPTIONS,
         bind = lock,
         with = self.locks
     )]
@@ -172,7 +172,7 @@ impl<S: Store, P: Provider> Hostel<S, P> {
     #[cache_lock(
         prefix = "hostel:student",
         key = "{self.name}:{student}",
-        options = PATIENT,
+        options = LOCK_OPTIONS,
         bind = lock,
         with = self.locks
     )]
@@ -293,7 +293,7 @@ impl<S: Store, P: Provider> Hostel<S, P> {
     #[cache_lock(
         prefix = "hostel:room",
         key = "{self.name}:{room}",
-        options = PATIENT,
+        options = LOCK_OPTIONS,
         bind = lock,
         with = self.locks
     )]
@@ -317,7 +317,7 @@ impl<S: Store, P: Provider> Hostel<S, P> {
     #[cache_lock(
         prefix = "hostel:room",
         key = "{self.name}:{room}",
-        options = PATIENT,
+        options = LOCK_OPTIONS,
         bind = lock,
         with = self.locks
     )]
@@ -336,8 +336,8 @@ impl<S: Store, P: Provider> Hostel<S, P> {
 
     pub(crate) async fn reached(&self, hold: &Hold<'_>, step: Step) {
         if let Some(steps) = &self.steps {
-            let (go_on, wait) = oneshot::channel();
-            if steps.send(Reached { step, student: hold.student.to_owned(), go_on }).is_ok() {
+            let (resume, wait) = oneshot::channel();
+            if steps.send(Reached { step, student: hold.student.to_owned(), resume }).is_ok() {
                 let _ = wait.await;
             }
         }

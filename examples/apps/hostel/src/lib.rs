@@ -83,5 +83,5 @@ pub enum Error {
     Json(#[from] serde_json::Error),
     /// Ctrl-C or SIGTERM.
     #[error("{0}")]
-    Told(#[from] Signal),
+    Signal(#[from] Signal),
 }

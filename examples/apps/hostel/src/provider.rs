@@ -7,13 +7,13 @@ use std::future::Future;
 
 use serde::{Deserialize, Serialize};
 
+mod faulty;
 mod local;
 mod mongo;
-mod moody;
 
+pub use faulty::{Faults, FaultyProvider};
 pub use local::LocalProvider;
 pub use mongo::MongoProvider;
-pub use moody::{Mood, MoodyProvider};
 
 /// Why a call to the provider failed, or may have failed.
 #[derive(Debug, Clone, thiserror::Error)]

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sound_reads_well() {
+    fn a_passing_report_is_formatted() {
         let expected = "\
 visits     3 in 1.23 s
 calls           2  reserved
@@ -198,7 +198,7 @@ OK: rooms, students, payments and the provider's books agree.
     }
 
     #[test]
-    fn what_is_not_is_named() {
+    fn a_failing_report_lists_its_violations() {
         let text = report(22).text();
         assert_eq!(text.matches("- something\n").count(), SHOWN, "{text}");
         assert!(text.ends_with("- and 2 more\nFAILED: 22 rules do not hold.\n"), "{text}");

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use cache_lock::LockManager;
-use example_support::{Mongo, asked_to_end, mongodb_at};
+use example_support::{Mongo, mongodb_at, shutdown_signal};
 use indicatif::{ProgressBar, ProgressStyle};
 use mongodb::Database;
 use mongodb::bson::oid::ObjectId;
@@ -16,15 +16,15 @@ use crate::cli::Options;
 use crate::fleet::{self, Fleet};
 use crate::hostel::Hostel;
 use crate::model::Room;
-use crate::provider::{LocalProvider, MongoProvider, MoodyProvider, Provider};
+use crate::provider::{FaultyProvider, LocalProvider, MongoProvider, Provider};
 use crate::report::Report;
 use crate::settle::{Recovery, Settled};
 use crate::store::{LocalStore, MongoStore, Store};
-use crate::visits::{self, Answer, Cast, Knowledge, Plan};
+use crate::visits::{self, Knowledge, Plan, Population, Response};
 use crate::worker::Job;
 
 /// The timeout for dropping the database, so that a failed run does not hang on the server.
-const CLEAN_UP: Duration = Duration::from_secs(10);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The maximum number of recovery passes over students that could not be settled.
 const PASSES: u32 = 20;
@@ -95,18 +95,19 @@ impl Runs {
     pub async fn run(&self, number: u32) -> Result<Report, Error> {
         let Some(mongodb) = &self.mongodb else {
             return self
-                .until_told(self.run_in(number, LocalStore::default(), LocalProvider::default()))
+                .until_signal(self.run_in(number, LocalStore::default(), LocalProvider::default()))
                 .await;
         };
         let database = mongodb.database(&self.database(number));
         let report = self
-            .until_told(async {
+            .until_signal(async {
                 let store = MongoStore::open(&database).await?;
                 self.run_in(number, store, MongoProvider::new(&database)).await
             })
             .await;
         if self.options.database.is_none() {
-            let dropped = tokio::time::timeout(CLEAN_UP, drop_for_good(&database, report.is_ok()));
+            let dropped =
+                tokio::time::timeout(CLEANUP_TIMEOUT, drop_permanently(&database, report.is_ok()));
             // An error of the run takes precedence over an error of the cleanup.
             if let (Ok(_), Ok(Err(error))) = (&report, dropped.await) {
                 return Err(error.into());
@@ -124,7 +125,7 @@ impl Runs {
             return Err(Error::Usage("recover needs a database".to_owned()));
         };
         let database = mongodb.database(&self.database(1));
-        self.until_told(async {
+        self.until_signal(async {
             let store = MongoStore::open(&database).await?;
             self.expect_hostel(&store).await?;
             recover_all(&self.hostel(1, store, MongoProvider::new(&database))).await
@@ -141,7 +142,7 @@ impl Runs {
             return Err(Error::Usage("check needs a database".to_owned()));
         };
         let database = mongodb.database(&self.database(1));
-        self.until_told(async {
+        self.until_signal(async {
             let store = MongoStore::open(&database).await?;
             self.expect_hostel(&store).await?;
             Ok(Snapshot::read(&store, &MongoProvider::new(&database)).await?.audit())
@@ -163,13 +164,13 @@ impl Runs {
         self.locks.shutdown().await;
     }
 
-    async fn until_told<T>(
+    async fn until_signal<T>(
         &self,
         work: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         tokio::select! {
             outcome = work => outcome,
-            signal = asked_to_end() => Err(signal.into()),
+            signal = shutdown_signal() => Err(signal.into()),
         }
     }
 
@@ -192,36 +193,36 @@ impl Runs {
         let Options { students, rooms, capacity, chaos, payment_time, .. } = self.options;
         let seed = self.options.seed.wrapping_add(u64::from(number - 1));
         let plan = Plan { rooms, chaos, seed, payment_time };
-        let provider = MoodyProvider::new(provider, plan.mood(), seed);
+        let provider = FaultyProvider::new(provider, plan.faults(), seed);
         let hostel = self.hostel(number, store, provider);
 
         let before = recover_all(&hostel).await?;
-        let mut cast = Cast::new(students, &plan);
+        let mut population = Population::new(students, &plan);
         if self.options.database.is_some() {
             // These students may have beds from an earlier run.
-            cast.visits.iter_mut().for_each(|visit| visit.alone = false);
+            population.visits.iter_mut().for_each(|visit| visit.alone = false);
         }
         let documents: Vec<Room> =
             (1..=rooms).map(|number| Room::new(number, capacity, price(number))).collect();
         hostel.store.add_rooms(&documents).await?;
-        if !cast.enrolled.is_empty() {
-            hostel.store.enrol(&cast.enrolled).await?;
+        if !population.enrolled.is_empty() {
+            hostel.store.enrol(&population.enrolled).await?;
         }
 
-        let Raced { answers, fleet, expelled, wall } =
-            self.race(number, &hostel, plan, &cast).await?;
+        let Raced { responses, fleet, expelled, wall } =
+            self.race(number, &hostel, plan, &population).await?;
         let after = recover_all(&hostel).await?;
         let snapshot = Snapshot::read(&hostel.store, &hostel.provider).await?;
         let mut audit = snapshot.audit();
         for (student, why) in before.left.into_iter().chain(after.left) {
             audit.violations.push(format!("{student} cannot be settled: {why}"));
         }
-        audit.violations.extend(broken_promises(&snapshot, &answers));
+        audit.violations.extend(contradicted_responses(&snapshot, &responses));
 
         let mut report = Report {
             seed,
             wall_ms: wall.as_millis().try_into().unwrap_or(u64::MAX),
-            visits: answers.len() as u64,
+            visits: responses.len() as u64,
             expelled,
             killed: fleet.killed,
             begun_again: fleet.begun_again,
@@ -231,7 +232,7 @@ impl Runs {
             audit,
             ..Report::default()
         };
-        for label in answers.into_iter().flat_map(|answer| answer.calls) {
+        for label in responses.into_iter().flat_map(|response| response.calls) {
             *report.calls.entry(label).or_default() += 1;
         }
         Ok(report)
@@ -243,11 +244,11 @@ impl Runs {
         number: u32,
         hostel: &Hostel<S, P>,
         plan: Plan,
-        cast: &Cast,
+        population: &Population,
     ) -> Result<Raced, Error> {
         let (sender, mut receiver) = mpsc::unbounded_channel();
         let Options { processes, kill_every, servers, .. } = &self.options;
-        let visits = cast.visits.clone();
+        let visits = population.visits.clone();
         let started = Instant::now();
         let serving = async {
             let fleet = match (processes, servers.redis(), servers.mongodb()) {
@@ -265,7 +266,7 @@ impl Runs {
                         redis,
                         mongodb,
                         database,
-                        mood_seed: plan.seed,
+                        fault_seed: plan.seed,
                         crash_after,
                     };
                     fleet::race(&job, *processes, *kill_every, &sender).await?
@@ -278,27 +279,29 @@ impl Runs {
             Ok::<_, Error>((fleet, started.elapsed()))
         };
         let collecting = async {
-            let bar = progress_bar(cast.visits.len() as u64, number, self.options.runs);
-            let mut answers = Vec::with_capacity(cast.visits.len());
-            while let Some(answer) = receiver.recv().await {
+            let bar = progress_bar(population.visits.len() as u64, number, self.options.runs);
+            let mut responses = Vec::with_capacity(population.visits.len());
+            while let Some(response) = receiver.recv().await {
                 bar.inc(1);
-                answers.push(answer);
+                responses.push(response);
             }
             bar.finish_and_clear();
-            Ok(answers)
+            Ok(responses)
         };
-        let expelling = async { Ok(visits::expel(&hostel.store, &plan, &cast.expelled).await?) };
-        let ((fleet, wall), answers, expelled) = tokio::try_join!(serving, collecting, expelling)?;
-        Ok(Raced { answers, fleet, expelled, wall })
+        let expelling =
+            async { Ok(visits::expel(&hostel.store, &plan, &population.expelled).await?) };
+        let ((fleet, wall), responses, expelled) =
+            tokio::try_join!(serving, collecting, expelling)?;
+        Ok(Raced { responses, fleet, expelled, wall })
     }
 }
 
 /// Drops the database. After an aborted run it repeats the drop until the database stays gone, since a late write from a killed
 /// process would recreate it.
-async fn drop_for_good(database: &Database, is_over: bool) -> mongodb::error::Result<()> {
+async fn drop_permanently(database: &Database, is_finished: bool) -> mongodb::error::Result<()> {
     loop {
         database.drop().await?;
-        if is_over {
+        if is_finished {
             return Ok(());
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
@@ -310,7 +313,7 @@ async fn drop_for_good(database: &Database, is_over: bool) -> mongodb::error::Re
 }
 
 struct Raced {
-    answers: Vec<Answer>,
+    responses: Vec<Response>,
     fleet: Fleet,
     expelled: u64,
     wall: Duration,
@@ -331,21 +334,21 @@ async fn recover_all<S: Store, P: Provider>(hostel: &Hostel<S, P>) -> Result<Rec
 }
 
 /// Describes the responses that contradict the final state. Only students with a single visit are checked.
-fn broken_promises(snapshot: &Snapshot, answers: &[Answer]) -> Vec<String> {
+fn contradicted_responses(snapshot: &Snapshot, responses: &[Response]) -> Vec<String> {
     let rooms: HashMap<&str, Option<u32>> =
         snapshot.students.iter().map(|student| (student.id.as_str(), student.room)).collect();
     let mut broken = Vec::new();
-    for Answer { student, knows, .. } in answers {
-        let told = match knows {
+    for Response { student, knows, .. } in responses {
+        let reported = match knows {
             Knowledge::Bed(room) => Some(*room),
             Knowledge::NoBed => None,
             Knowledge::Nothing => continue,
         };
         let found = rooms.get(student.as_str()).copied().flatten();
-        if told != found {
+        if reported != found {
             let of =
                 |room: Option<u32>| room.map_or("no bed".to_owned(), |room| format!("room {room}"));
-            broken.push(format!("{student} was told {}, and has {}", of(told), of(found)));
+            broken.push(format!("{student} was told {}, and has {}", of(reported), of(found)));
         }
     }
     broken
@@ -372,19 +375,19 @@ mod tests {
     use crate::model::Student;
 
     #[test]
-    fn a_promise_that_is_not_kept_is_found() {
+    fn a_response_that_contradicts_the_final_state_is_found() {
         let student = Student { room: Some(2), ..Student::new("ann".to_owned()) };
         let snapshot = Snapshot { students: vec![student], ..Snapshot::default() };
-        let told = |student: &str, knows| {
-            let answer =
-                Answer { number: 1, student: student.to_owned(), calls: Vec::new(), knows };
-            broken_promises(&snapshot, &[answer])
+        let reported = |student: &str, knows| {
+            let response =
+                Response { number: 1, student: student.to_owned(), calls: Vec::new(), knows };
+            contradicted_responses(&snapshot, &[response])
         };
-        assert_eq!(told("ann", Knowledge::Bed(2)), [""; 0]);
-        assert_eq!(told("ann", Knowledge::Nothing), [""; 0]);
-        assert_eq!(told("gone", Knowledge::NoBed), [""; 0]);
-        assert_eq!(told("ann", Knowledge::Bed(1)), ["ann was told room 1, and has room 2"]);
-        assert_eq!(told("ann", Knowledge::NoBed), ["ann was told no bed, and has room 2"]);
-        assert_eq!(told("gone", Knowledge::Bed(2)), ["gone was told room 2, and has no bed"]);
+        assert_eq!(reported("ann", Knowledge::Bed(2)), [""; 0]);
+        assert_eq!(reported("ann", Knowledge::Nothing), [""; 0]);
+        assert_eq!(reported("gone", Knowledge::NoBed), [""; 0]);
+        assert_eq!(reported("ann", Knowledge::Bed(1)), ["ann was told room 1, and has room 2"]);
+        assert_eq!(reported("ann", Knowledge::NoBed), ["ann was told no bed, and has room 2"]);
+        assert_eq!(reported("gone", Knowledge::Bed(2)), ["gone was told room 2, and has no bed"]);
     }
 }

@@ -6,7 +6,7 @@ use cache_lock::cache_lock;
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use crate::hostel::{Hold, Hostel, PATIENT, Result, Step};
+use crate::hostel::{Hold, Hostel, LOCK_OPTIONS, Result, Step};
 use crate::model::{Payment, PaymentState, Student};
 use crate::provider::{Provider, ProviderError};
 use crate::store::Store;
@@ -59,17 +59,17 @@ impl<S: Store, P: Provider> Hostel<S, P> {
         let students: BTreeSet<String> = open.into_iter().map(|payment| payment.student).collect();
         let mut students = students.into_iter();
         let mut recovery = Recovery::default();
-        let mut at_work = JoinSet::new();
+        let mut running = JoinSet::new();
         loop {
-            while at_work.len() < AT_ONCE {
+            while running.len() < AT_ONCE {
                 let Some(student) = students.next() else { break };
                 let hostel = self.clone();
-                at_work.spawn(async move {
+                running.spawn(async move {
                     let settled = hostel.settle(&student).await;
                     (student, settled)
                 });
             }
-            match at_work.join_next().await {
+            match running.join_next().await {
                 None => return Ok(recovery),
                 Some(Ok((_, Ok(settled)))) => recovery.settled += settled,
                 Some(Ok((student, Err(error)))) => {
@@ -87,7 +87,7 @@ impl<S: Store, P: Provider> Hostel<S, P> {
     #[cache_lock(
         prefix = "hostel:student",
         key = "{self.name}:{student}",
-        options = PATIENT,
+        options = LOCK_OPTIONS,
         bind = lock,
         with = self.locks
     )]
@@ -128,7 +128,7 @@ impl<S: Store, P: Provider> Hostel<S, P> {
         let key = payment.key.as_str();
         let is_for_the_bed = student.is_some_and(|student| student.payment.as_deref() == Some(key));
         let state = if is_for_the_bed {
-            self.ask(key, PaymentState::Captured).await?;
+            self.settle_at_provider(key, PaymentState::Captured).await?;
             self.reached(hold, Step::Captured).await;
             PaymentState::Captured
         } else {
@@ -138,7 +138,7 @@ impl<S: Store, P: Provider> Hostel<S, P> {
                 self.free_bed(hold, payment.room).await?;
                 self.reached(hold, Step::BedFreed).await;
             }
-            self.ask(key, PaymentState::Refunded).await?;
+            self.settle_at_provider(key, PaymentState::Refunded).await?;
             self.reached(hold, Step::Refunded).await;
             PaymentState::Refunded
         };
@@ -148,7 +148,7 @@ impl<S: Store, P: Provider> Hostel<S, P> {
     }
 
     /// Captures or refunds a payment at the provider, and retries on a timeout.
-    async fn ask(&self, key: &str, state: PaymentState) -> Result<()> {
+    async fn settle_at_provider(&self, key: &str, state: PaymentState) -> Result<()> {
         let mut tries = 1;
         loop {
             let outcome = match state {

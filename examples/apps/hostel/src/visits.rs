@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use crate::error::HostelError;
 use crate::hostel::{self, Hostel};
 use crate::model::Student;
-use crate::provider::{Mood, Provider};
+use crate::provider::{Faults, Provider};
 use crate::store::{Store, StoreError};
 
 /// The maximum number of rooms that a student tries.
@@ -40,17 +40,17 @@ pub struct Plan {
 impl Plan {
     /// The provider's faults at this level of chaos.
     #[must_use]
-    pub fn mood(&self) -> Mood {
+    pub fn faults(&self) -> Faults {
         let Self { chaos, payment_time, .. } = *self;
-        Mood { declines: chaos / 4.0, timeouts: chaos / 2.0, latency: payment_time }
+        Faults { declines: chaos / 4.0, timeouts: chaos / 2.0, latency: payment_time }
     }
 
     /// Returns an independent random number stream for each `purpose`.
     #[must_use]
-    pub fn dice(&self, purpose: u64) -> ChaCha8Rng {
-        let mut dice = ChaCha8Rng::seed_from_u64(self.seed);
-        dice.set_stream(purpose);
-        dice
+    pub fn rng(&self, purpose: u64) -> ChaCha8Rng {
+        let mut rng = ChaCha8Rng::seed_from_u64(self.seed);
+        rng.set_stream(purpose);
+        rng
     }
 }
 
@@ -67,7 +67,7 @@ pub struct Visit {
 
 /// All students of a run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Cast {
+pub struct Population {
     /// The students that are in the collection `students` at first.
     pub enrolled: Vec<Student>,
     /// The visits, in any order. Some students come twice, from two places.
@@ -76,38 +76,38 @@ pub struct Cast {
     pub expelled: Vec<String>,
 }
 
-impl Cast {
+impl Population {
     /// Generates the students and their visits from `plan`.
     #[must_use]
     pub fn new(students: u32, plan: &Plan) -> Self {
-        let mut dice = plan.dice(0);
-        let mut cast = Self::default();
+        let mut rng = plan.rng(0);
+        let mut population = Self::default();
         for number in 0..students {
             let student = format!("student-{number}");
-            let is_missing = dice.random::<f64>() < plan.chaos / 4.0;
-            let comes_twice = dice.random::<f64>() < plan.chaos / 2.0;
-            let is_expelled = dice.random::<f64>() < plan.chaos / 4.0;
+            let is_missing = rng.random::<f64>() < plan.chaos / 4.0;
+            let comes_twice = rng.random::<f64>() < plan.chaos / 2.0;
+            let is_expelled = rng.random::<f64>() < plan.chaos / 4.0;
             if !is_missing {
-                cast.enrolled.push(Student::new(student.clone()));
+                population.enrolled.push(Student::new(student.clone()));
             }
             if is_expelled {
-                cast.expelled.push(student.clone());
+                population.expelled.push(student.clone());
             }
             let visit = Visit { number, student, alone: !comes_twice };
             if comes_twice {
-                cast.visits.push(Visit { number: students + number, ..visit.clone() });
+                population.visits.push(Visit { number: students + number, ..visit.clone() });
             }
-            cast.visits.push(visit);
+            population.visits.push(visit);
         }
-        cast.visits.shuffle(&mut dice);
-        cast.expelled.shuffle(&mut dice);
-        cast
+        population.visits.shuffle(&mut rng);
+        population.expelled.shuffle(&mut rng);
+        population
     }
 }
 
 /// The responses that one visit received.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct Response {
     /// The visit's number.
     pub number: u32,
     /// The student's name, as in the visit.
@@ -135,17 +135,17 @@ pub async fn serve<S: Store, P: Provider>(
     hostel: &Hostel<S, P>,
     plan: Plan,
     visits: impl IntoIterator<Item = Visit>,
-    answers: &mpsc::UnboundedSender<Answer>,
+    responses: &mpsc::UnboundedSender<Response>,
 ) {
-    let mut at_work = JoinSet::new();
+    let mut running = JoinSet::new();
     for visit in visits {
-        let (hostel, answers) = (hostel.clone(), answers.clone());
-        at_work.spawn(async move {
+        let (hostel, responses) = (hostel.clone(), responses.clone());
+        running.spawn(async move {
             // The receiver is dropped if the run is aborted.
-            let _ = answers.send(Call::new(&hostel, plan, &visit).make_all().await);
+            let _ = responses.send(Call::new(&hostel, plan, &visit).make_all().await);
         });
     }
-    while let Some(done) = at_work.join_next().await {
+    while let Some(done) = running.join_next().await {
         if let Err(panic) = done {
             std::panic::resume_unwind(panic.into_panic());
         }
@@ -161,10 +161,10 @@ pub async fn expel(
     plan: &Plan,
     students: &[String],
 ) -> Result<u64, StoreError> {
-    let mut dice = plan.dice(1);
+    let mut rng = plan.rng(1);
     let mut gone = 0;
     for student in students {
-        tokio::time::sleep(Duration::from_millis(dice.random_range(0..20))).await;
+        tokio::time::sleep(Duration::from_millis(rng.random_range(0..20))).await;
         gone += u64::from(store.expel(student).await?);
     }
     Ok(gone)
@@ -175,19 +175,19 @@ struct Call<'a, S, P> {
     hostel: &'a Hostel<S, P>,
     plan: Plan,
     visit: &'a Visit,
-    dice: ChaCha8Rng,
+    rng: ChaCha8Rng,
     calls: Vec<String>,
     knows: Knowledge,
 }
 
 impl<'a, S: Store, P: Provider> Call<'a, S, P> {
     fn new(hostel: &'a Hostel<S, P>, plan: Plan, visit: &'a Visit) -> Self {
-        let dice = plan.dice(2 + u64::from(visit.number));
+        let rng = plan.rng(2 + u64::from(visit.number));
         let knows = if visit.alone { Knowledge::NoBed } else { Knowledge::Nothing };
-        Self { hostel, plan, visit, dice, calls: Vec::new(), knows }
+        Self { hostel, plan, visit, rng, calls: Vec::new(), knows }
     }
 
-    async fn make_all(mut self) -> Answer {
+    async fn make_all(mut self) -> Response {
         let (mut attempt, mut left) = (0, ATTEMPTS);
         while left > 0 {
             attempt += 1;
@@ -197,13 +197,13 @@ impl<'a, S: Store, P: Provider> Call<'a, S, P> {
                 Next::TakeNewKey => left,
             };
         }
-        let (changes_mind, moves) = (self.dice.random_bool(0.3), self.dice.random_bool(0.5));
+        let (changes_mind, moves) = (self.rng.random_bool(0.3), self.rng.random_bool(0.5));
         if let (Knowledge::Bed(room), true) = (self.knows, changes_mind) {
             if moves { self.move_room(room).await } else { self.cancel().await }
         }
         let Self { visit, calls, knows, .. } = self;
         let knows = if visit.alone { knows } else { Knowledge::Nothing };
-        Answer { number: visit.number, student: visit.student.clone(), calls, knows }
+        Response { number: visit.number, student: visit.student.clone(), calls, knows }
     }
 
     async fn reserve(&mut self, attempt: u32) -> Next {
@@ -248,15 +248,15 @@ impl<'a, S: Store, P: Provider> Call<'a, S, P> {
     /// Picks a room and a payment key deterministically, so that a visit that restarts after a kill repeats the same call.
     fn choose(&self, attempt: u32) -> (u32, String) {
         let Visit { number, student, .. } = self.visit;
-        let mut dice = self.plan.dice(1 << 32 | u64::from(*number));
-        dice.set_word_pos(u128::from(attempt) * 16);
-        (dice.random_range(1..=self.plan.rooms), format!("{student}-{number}-{attempt}"))
+        let mut rng = self.plan.rng(1 << 32 | u64::from(*number));
+        rng.set_word_pos(u128::from(attempt) * 16);
+        (rng.random_range(1..=self.plan.rooms), format!("{student}-{number}-{attempt}"))
     }
 
     /// Makes a call. With chaos it may drop the call half way, as a server does when its client disconnects.
     async fn or_drop<T>(&mut self, call: impl Future<Output = T>) -> Option<T> {
-        let is_dropped = self.dice.random::<f64>() < self.plan.chaos / 2.0;
-        let polls = self.dice.random_range(1..=POLLS);
+        let is_dropped = self.rng.random::<f64>() < self.plan.chaos / 2.0;
+        let polls = self.rng.random_range(1..=POLLS);
         let polls = if is_dropped { Some(polls) } else { None };
         DropAfter { polls, future: Box::pin(call) }.await
     }
@@ -316,15 +316,15 @@ mod tests {
     }
 
     #[test]
-    fn without_chaos_everybody_comes_once() {
-        let Cast { enrolled, visits, expelled } = Cast::new(100, &plan(0.0, 1));
+    fn without_chaos_each_student_visits_once() {
+        let Population { enrolled, visits, expelled } = Population::new(100, &plan(0.0, 1));
         assert_eq!((enrolled.len(), visits.len(), expelled.len()), (100, 100, 0));
         assert!(visits.iter().all(|visit| visit.alone));
     }
 
     #[test]
-    fn chaos_has_its_way_with_some_and_numbers_are_unique() {
-        let Cast { enrolled, mut visits, expelled } = Cast::new(1000, &plan(0.4, 1));
+    fn chaos_affects_some_students_and_visit_numbers_are_unique() {
+        let Population { enrolled, mut visits, expelled } = Population::new(1000, &plan(0.4, 1));
         assert!((850..950).contains(&enrolled.len()), "{}", enrolled.len());
         assert!((1150..1250).contains(&visits.len()), "{}", visits.len());
         assert!((50..150).contains(&expelled.len()), "{}", expelled.len());
@@ -335,8 +335,8 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_decides_who_comes() {
-        assert_eq!(Cast::new(50, &plan(0.5, 7)), Cast::new(50, &plan(0.5, 7)));
-        assert_ne!(Cast::new(50, &plan(0.5, 7)), Cast::new(50, &plan(0.5, 8)));
+    fn the_seed_determines_the_visits() {
+        assert_eq!(Population::new(50, &plan(0.5, 7)), Population::new(50, &plan(0.5, 7)));
+        assert_ne!(Population::new(50, &plan(0.5, 7)), Population::new(50, &plan(0.5, 8)));
     }
 }

@@ -6,10 +6,10 @@ use tokio::sync::mpsc;
 
 use crate::Error;
 use crate::hostel::{Hostel, Reached, Step};
-use crate::provider::{MongoProvider, MoodyProvider};
+use crate::provider::{FaultyProvider, MongoProvider};
 use crate::settle::Settled;
 use crate::store::MongoStore;
-use crate::visits::{self, Answer, Plan, Visit};
+use crate::visits::{self, Plan, Response, Visit};
 
 /// The job that the parent sends to a worker.
 #[derive(Clone, Serialize, Deserialize)]
@@ -20,7 +20,7 @@ pub(crate) struct Job {
     pub(crate) mongodb: ServerUrl,
     pub(crate) database: String,
     /// Differs for each process, so that they do not all draw the same faults.
-    pub(crate) mood_seed: u64,
+    pub(crate) fault_seed: u64,
     /// Aborts the process as soon as a call completes this step.
     pub(crate) crash_after: Option<Step>,
 }
@@ -29,7 +29,7 @@ pub(crate) struct Job {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Message {
     /// A visit has finished.
-    Answer(Answer),
+    Response(Response),
     /// The payments that the worker settled at startup.
     Recovered { captured: u64, refunded: u64 },
 }
@@ -47,7 +47,7 @@ pub async fn work() -> Result<(), Error> {
         name: job.database,
         locks: locks.clone(),
         store: MongoStore::open(&database).await?,
-        provider: MoodyProvider::new(provider, job.plan.mood(), job.mood_seed),
+        provider: FaultyProvider::new(provider, job.plan.faults(), job.fault_seed),
         steps: job.crash_after.map(crash_after),
     };
     // Visits need not wait for the recovery: each call settles the open payments of its own student.
@@ -56,15 +56,15 @@ pub async fn work() -> Result<(), Error> {
         child_process::report(&Message::Recovered { captured, refunded })?;
         Ok::<_, Error>(())
     };
-    let (answers, mut answered) = mpsc::unbounded_channel();
+    let (responses, mut receiver) = mpsc::unbounded_channel();
     let serving = async {
-        visits::serve(&hostel, job.plan, job.visits, &answers).await;
-        drop(answers);
+        visits::serve(&hostel, job.plan, job.visits, &responses).await;
+        drop(responses);
         Ok(())
     };
     let reporting = async {
-        while let Some(answer) = answered.recv().await {
-            child_process::report(&Message::Answer(answer))?;
+        while let Some(response) = receiver.recv().await {
+            child_process::report(&Message::Response(response))?;
         }
         Ok(())
     };
@@ -82,7 +82,7 @@ fn crash_after(step: Step) -> mpsc::UnboundedSender<Reached> {
                 // No destructor runs and nothing is flushed, as with kill -9.
                 std::process::abort();
             }
-            let _ = done.go_on.send(());
+            let _ = done.resume.send(());
         }
     });
     steps

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::buyers::{Answer, Crowd, Outcome};
+use crate::buyers::{Crowd, Outcome, Response};
 use crate::inventory::{Inventory, InventoryError};
 use crate::model::Order;
 
@@ -28,12 +28,12 @@ impl Audit {
         inventory: &I,
         crowd: &Crowd,
         stock: u32,
-        answers: &[Answer],
+        responses: &[Response],
     ) -> Result<Self, InventoryError> {
         let mut sum = Self::default();
         let mut promised: HashMap<&str, Vec<u32>> = HashMap::new();
-        for answer in answers.iter().filter(|answer| answer.outcome == Outcome::Bought) {
-            promised.entry(crowd.item_for(answer.buyer)).or_default().push(answer.buyer);
+        for response in responses.iter().filter(|response| response.outcome == Outcome::Bought) {
+            promised.entry(crowd.item_for(response.buyer)).or_default().push(response.buyer);
         }
         for item in &crowd.items {
             let left = inventory.item(item).await?.stock;

@@ -44,7 +44,7 @@ impl Crowd {
 
 /// The response that a buyer received.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Answer {
+pub struct Response {
     /// The buyer's number.
     pub buyer: u32,
     /// Microseconds from the start of the sale to the response.
@@ -80,37 +80,37 @@ impl From<Result<Purchase, PurchaseError>> for Outcome {
     }
 }
 
-/// Spawns the buyers, starts the sale when `doors` completes, and returns when the last buyer has been served. `doors` is first
+/// Spawns the buyers, starts the sale when `start_signal` completes, and returns when the last buyer has been served. `start_signal` is first
 /// polled once all buyers are spawned and the stalled buyer, if any, is asleep in its critical section.
 ///
 /// # Errors
-/// Returns the error of `doors`, in which case the sale does not start.
+/// Returns the error of `start_signal`, in which case the sale does not start.
 pub async fn serve<I: Inventory>(
     shop: &Shop<I>,
     crowd: &Crowd,
-    doors: impl Future<Output = Result<(), Error>>,
-    answers: mpsc::UnboundedSender<Answer>,
+    start_signal: impl Future<Output = Result<(), Error>>,
+    responses: mpsc::UnboundedSender<Response>,
 ) -> Result<(), Error> {
     let shop = Arc::new(shop.clone());
-    let opening = Arc::new(OnceLock::new());
+    let start_time = Arc::new(OnceLock::new());
     let stalled = crowd.buyers.clone().find(|&buyer| crowd.stalls(buyer));
-    let in_line = crowd.buyers.len() - usize::from(stalled.is_some());
-    let barrier = Arc::new(Barrier::new(in_line + 1));
-    let mut at_work = JoinSet::new();
+    let waiting = crowd.buyers.len() - usize::from(stalled.is_some());
+    let barrier = Arc::new(Barrier::new(waiting + 1));
+    let mut running = JoinSet::new();
 
     let mut join = |buyer: u32, pause: Pause, barrier: Option<Arc<Barrier>>| {
         let (mode, item) = (crowd.mode, crowd.item_for(buyer).to_owned());
-        let (shop, opening, answers) = (shop.clone(), opening.clone(), answers.clone());
-        at_work.spawn(async move {
+        let (shop, start_time, responses) = (shop.clone(), start_time.clone(), responses.clone());
+        running.spawn(async move {
             if let Some(barrier) = barrier {
                 barrier.wait().await;
             }
             let outcome = shop.buy(mode, &item, buyer, pause).await.into();
             // The wait counts from the start of the sale, not from the first poll of this buyer.
-            let opened: &Instant = opening.get_or_init(Instant::now);
-            let wait_us = opened.elapsed().as_micros().try_into().unwrap_or(u64::MAX);
+            let started: &Instant = start_time.get_or_init(Instant::now);
+            let wait_us = started.elapsed().as_micros().try_into().unwrap_or(u64::MAX);
             // The receiver is dropped if the run is aborted.
-            let _ = answers.send(Answer { buyer, wait_us, outcome });
+            let _ = responses.send(Response { buyer, wait_us, outcome });
         });
     };
 
@@ -123,9 +123,9 @@ pub async fn serve<I: Inventory>(
         // An error means that the buyer finished without freezing. Its response shows why.
         let _ = falls_asleep.wait_for(|asleep| *asleep).await;
     }
-    doors.await?;
-    opening.get_or_init(Instant::now);
+    start_signal.await?;
+    start_time.get_or_init(Instant::now);
     barrier.wait().await;
-    while at_work.join_next().await.is_some() {}
+    while running.join_next().await.is_some() {}
     Ok(())
 }

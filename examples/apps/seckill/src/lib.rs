@@ -22,7 +22,7 @@ pub mod worker;
 /// MongoDB, or stubs if the `mongodb` feature is off.
 mod server {
     /// The hint on how to use a database instead of the in-memory inventory.
-    pub(crate) const FOR_ONE: &str = if cfg!(feature = "mongodb") {
+    pub(crate) const DATABASE_HINT: &str = if cfg!(feature = "mongodb") {
         "--mongodb URL for a database"
     } else {
         "for a database build with --features mongodb, and give --mongodb URL"
@@ -78,5 +78,5 @@ pub enum Error {
     },
     /// Ctrl-C or SIGTERM.
     #[error("{0}")]
-    Told(#[from] Signal),
+    Signal(#[from] Signal),
 }

@@ -3,7 +3,7 @@
 use cache_lock::LockStats;
 use serde::{Deserialize, Serialize};
 
-use crate::buyers::{Answer, Outcome};
+use crate::buyers::{Outcome, Response};
 
 /// How the buyers of a process acquired their locks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,12 +70,14 @@ impl Process {
     #[must_use]
     pub fn new(
         buyers: &std::ops::Range<u32>,
-        answers: &[Answer],
+        responses: &[Response],
         locks: Option<LockCounts>,
     ) -> Self {
-        let bought = answers
+        let bought = responses
             .iter()
-            .filter(|answer| buyers.contains(&answer.buyer) && answer.outcome == Outcome::Bought)
+            .filter(|response| {
+                buyers.contains(&response.buyer) && response.outcome == Outcome::Bought
+            })
             .count();
         Self { buyers: buyers.end - buyers.start, bought: bought as u64, locks }
     }
@@ -92,18 +94,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_has_what_its_own_buyers_bought() {
+    fn a_process_counts_only_its_own_buyers() {
         let outcomes = [Outcome::Bought, Outcome::SoldOut, Outcome::Bought, Outcome::Bought];
-        let answers: Vec<Answer> = (0..)
+        let responses: Vec<Response> = (0..)
             .zip(outcomes)
-            .map(|(buyer, outcome)| Answer { buyer, wait_us: 1, outcome })
+            .map(|(buyer, outcome)| Response { buyer, wait_us: 1, outcome })
             .collect();
-        let bought = |buyers| Process::new(&buyers, &answers, None).bought;
+        let bought = |buyers| Process::new(&buyers, &responses, None).bought;
         assert_eq!([bought(0..2), bought(2..4), bought(4..6)], [1, 2, 0]);
     }
 
     #[test]
-    fn of_nothing_there_is_no_share() {
+    fn the_share_of_zero_acquisitions_is_none() {
         let shares = [(0, 0), (0, 4), (3, 4)];
         let shares = shares.map(|(handed_over, acquired)| LockCounts {
             acquired,

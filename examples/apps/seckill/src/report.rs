@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::audit::Audit;
-use crate::buyers::{Answer, Outcome, STALLED_BUYER};
+use crate::buyers::{Outcome, Response, STALLED_BUYER};
 use crate::cli::Mode;
 use crate::latency::{Waits, human};
 use crate::processes::{LockCounts, Process, share};
@@ -30,7 +30,7 @@ const REASONS_SHOWN: usize = 5;
 #[derive(Debug, Clone)]
 pub struct Sale {
     /// The buyers' responses.
-    pub answers: Vec<Answer>,
+    pub responses: Vec<Response>,
     /// The time from the start of the sale to the last response.
     pub wall: Duration,
     /// The number of commands sent to Redis.
@@ -74,11 +74,11 @@ impl ModeReport {
     /// Combines the responses of `buyers` buyers with the audit.
     #[must_use]
     pub fn new(mode: Mode, buyers: u32, stall: bool, sale: &Sale, audit: Audit) -> Self {
-        let Sale { answers, wall, commands, processes } = sale;
+        let Sale { responses, wall, commands, processes } = sale;
         let (mut bought, mut turned_away) = (0, 0);
         let mut reasons = BTreeMap::new();
-        for answer in answers {
-            match &answer.outcome {
+        for response in responses {
+            match &response.outcome {
                 Outcome::Bought => bought += 1,
                 Outcome::SoldOut => turned_away += 1,
                 Outcome::Refused(reason) | Outcome::Failed(reason) => {
@@ -86,11 +86,11 @@ impl ModeReport {
                 }
             }
         }
-        let unanswered = buyers as usize - answers.len();
-        if unanswered > 0 {
-            reasons.insert("the buyer's process died".to_owned(), unanswered);
+        let missing = buyers as usize - responses.len();
+        if missing > 0 {
+            reasons.insert("the buyer's process died".to_owned(), missing);
         }
-        let frozen = answers.iter().find(|answer| answer.buyer == STALLED_BUYER);
+        let frozen = responses.iter().find(|response| response.buyer == STALLED_BUYER);
         Self {
             mode,
             buyers,
@@ -99,8 +99,8 @@ impl ModeReport {
             errors: buyers as usize - bought - turned_away,
             reasons,
             wall: *wall,
-            throughput: answers.len() as f64 / wall.as_secs_f64().max(1e-6),
-            waits: Waits::new(answers.iter().map(|answer| answer.wait_us)),
+            throughput: responses.len() as f64 / wall.as_secs_f64().max(1e-6),
+            waits: Waits::new(responses.iter().map(|response| response.wait_us)),
             redis_commands: commands.map(|commands| commands as f64 / f64::from(buyers)),
             processes: match processes.len() {
                 2.. if mode.takes_lock() => processes.clone(),
@@ -128,7 +128,7 @@ impl ModeReport {
     }
 
     /// The buyers' errors with their counts, most frequent first. Omits the refusal that `--stall` provokes.
-    fn unanswered(&self) -> Vec<(&str, usize)> {
+    fn unexpected_errors(&self) -> Vec<(&str, usize)> {
         let expected = |reason: &str| {
             usize::from(matches!(&self.stall, Some(Stall::Refused(refusal)) if refusal == reason))
         };
@@ -143,8 +143,8 @@ impl ModeReport {
     }
 
     /// Describes how many buyers were not served, and the most frequent error.
-    fn gap(&self) -> Option<String> {
-        let reasons = self.unanswered();
+    fn unserved_summary(&self) -> Option<String> {
+        let reasons = self.unexpected_errors();
         let (reason, times) = *reasons.first()?;
         let all: usize = reasons.iter().map(|(_, times)| times).sum();
         let mostly = if times < all { format!("{times} of them: ") } else { String::new() };
@@ -348,7 +348,7 @@ impl Report {
             for note in mode.note().into_iter().chain(mode.note_on_groups()) {
                 text += &format!("{note}.\n");
             }
-            let (name, reasons) = (mode.mode.name(), mode.unanswered());
+            let (name, reasons) = (mode.mode.name(), mode.unexpected_errors());
             let (shown, others) = reasons.split_at(reasons.len().min(REASONS_SHOWN));
             for (reason, times) in shown {
                 text += &format!("{name}: {times} x {reason}.\n");
@@ -431,12 +431,12 @@ impl Report {
 
     fn verdict(&self) -> String {
         let failures: Vec<_> = self.modes.iter().filter_map(ModeReport::failure).collect();
-        let gaps: Vec<_> = self.modes.iter().filter_map(ModeReport::gap).collect();
+        let unserved: Vec<_> = self.modes.iter().filter_map(ModeReport::unserved_summary).collect();
         if !failures.is_empty() {
-            return format!("FAILED: {}.", [failures, gaps].concat().join("; "));
+            return format!("FAILED: {}.", [failures, unserved].concat().join("; "));
         }
-        if !gaps.is_empty() {
-            return format!("INCOMPLETE: {}; {}.", gaps.join("; "), self.findings());
+        if !unserved.is_empty() {
+            return format!("INCOMPLETE: {}; {}.", unserved.join("; "), self.findings());
         }
         format!("OK: {}.", self.findings())
     }

@@ -6,24 +6,24 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cache_lock::LockManager;
-use example_support::{RedisStats, SENT_FOR_LOCKS, asked_to_end};
+use example_support::{RedisStats, SENT_FOR_LOCKS, shutdown_signal};
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::sync::mpsc;
 
 use crate::Error;
 use crate::audit::Audit;
-use crate::buyers::{self, Answer, Crowd};
+use crate::buyers::{self, Crowd, Response};
 use crate::cli::{Mode, Options};
 use crate::inventory::{Inventory, LocalInventory};
 use crate::model::Item;
 use crate::processes::{LockCounts, Process};
 use crate::report::{ModeReport, Report, Sale};
-use crate::server::{FOR_ONE, Mongo, MongoInventory, mongodb_at};
+use crate::server::{DATABASE_HINT, Mongo, MongoInventory, mongodb_at};
 use crate::shop::{self, Shop};
 use crate::worker::{self, Job};
 
 /// The timeout for dropping the database, so that a failed run does not hang on the server.
-const CLEAN_UP: Duration = Duration::from_secs(10);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A run that is about to start.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl Run {
             (Some(url), Some(mongodb)) => {
                 format!("MongoDB {} at {url}, database {}", mongodb.version(), self.database())
             }
-            _ => format!("in the memory of this process; {FOR_ONE}"),
+            _ => format!("in the memory of this process; {DATABASE_HINT}"),
         };
         let where_from = match processes {
             1 => "this process".to_owned(),
@@ -113,10 +113,10 @@ impl Run {
     async fn run_and_discard<I: Inventory>(&self, inventory: I) -> Result<Report, Error> {
         let report = tokio::select! {
             report = self.run_modes(&inventory) => report,
-            signal = asked_to_end() => Err(signal.into()),
+            signal = shutdown_signal() => Err(signal.into()),
         };
         if !self.options.keep {
-            let discarded = tokio::time::timeout(CLEAN_UP, inventory.discard()).await;
+            let discarded = tokio::time::timeout(CLEANUP_TIMEOUT, inventory.discard()).await;
             // An error of the run takes precedence over an error of the cleanup.
             if let (Ok(_), Ok(Err(error))) = (&report, discarded) {
                 return Err(error.into());
@@ -144,7 +144,7 @@ impl Run {
 
         let crowd = Crowd { mode, items, buyers: 0..buyers, stall };
         let commands_before = self.redis_commands().await;
-        let Served { answers, wall, locks } = self.serve(&shop, &crowd).await?;
+        let Served { responses, wall, locks } = self.serve(&shop, &crowd).await?;
         let commands_after = self.redis_commands().await;
         // The counter goes backwards if the server was restarted.
         let commands = commands_after
@@ -156,12 +156,12 @@ impl Run {
                 shop::settle(&shop, item).await?;
             }
         }
-        let audit = Audit::of(inventory, &crowd, stock, &answers).await?;
+        let audit = Audit::of(inventory, &crowd, stock, &responses).await?;
         let processes = locks
             .into_iter()
-            .map(|(buyers, locks)| Process::new(&buyers, &answers, locks))
+            .map(|(buyers, locks)| Process::new(&buyers, &responses, locks))
             .collect();
-        let sale = Sale { answers, wall, commands, processes };
+        let sale = Sale { responses, wall, commands, processes };
         Ok(ModeReport::new(mode, buyers, stall, &sale, audit))
     }
 
@@ -172,43 +172,43 @@ impl Run {
     /// Starts all buyers at once and collects their responses.
     async fn serve<I: Inventory>(&self, shop: &Shop<I>, crowd: &Crowd) -> Result<Served, Error> {
         let (sender, mut receiver) = mpsc::unbounded_channel();
-        let opened = OnceLock::new();
+        let started = OnceLock::new();
         let serving = async {
             if self.options.processes > 1 {
-                self.serve_by_workers(crowd, &opened, sender).await
+                self.serve_by_workers(crowd, &started, sender).await
             } else {
-                let doors = async {
-                    opened.get_or_init(Instant::now);
+                let start_signal = async {
+                    started.get_or_init(Instant::now);
                     Ok(())
                 };
                 let before = self.locks.stats();
-                buyers::serve(shop, crowd, doors, sender).await?;
+                buyers::serve(shop, crowd, start_signal, sender).await?;
                 let counts = LockCounts::between(before, self.locks.stats());
                 Ok(vec![(crowd.buyers.clone(), Some(counts))])
             }
         };
         let collecting = async {
             let bar = progress_bar(crowd);
-            let mut answers = Vec::with_capacity(crowd.buyers.len());
-            let mut last_answer = None;
-            while let Some(answer) = receiver.recv().await {
+            let mut responses = Vec::with_capacity(crowd.buyers.len());
+            let mut last_response = None;
+            while let Some(response) = receiver.recv().await {
                 bar.inc(1);
-                last_answer = Some(Instant::now());
-                answers.push(answer);
+                last_response = Some(Instant::now());
+                responses.push(response);
             }
             bar.finish_and_clear();
-            Ok((answers, last_answer))
+            Ok((responses, last_response))
         };
-        let (locks, (answers, last_answer)) = tokio::try_join!(serving, collecting)?;
-        let wall = opened.get().zip(last_answer).map(|(from, to)| to.duration_since(*from));
-        Ok(Served { answers, wall: wall.unwrap_or_default(), locks })
+        let (locks, (responses, last_response)) = tokio::try_join!(serving, collecting)?;
+        let wall = started.get().zip(last_response).map(|(from, to)| to.duration_since(*from));
+        Ok(Served { responses, wall: wall.unwrap_or_default(), locks })
     }
 
     async fn serve_by_workers(
         &self,
         crowd: &Crowd,
-        opened: &OnceLock<Instant>,
-        answers: mpsc::UnboundedSender<Answer>,
+        started: &OnceLock<Instant>,
+        responses: mpsc::UnboundedSender<Response>,
     ) -> Result<Vec<LocksOf>, Error> {
         let Options { servers, processes, .. } = &self.options;
         let (Some(redis), Some(mongodb)) = (servers.redis(), servers.mongodb()) else {
@@ -232,18 +232,18 @@ impl Run {
             let started: Result<_, Error> = started.map_err(|error| Error::Worker(error.into()))?;
             workers.push(started?);
         }
-        opened.get_or_init(Instant::now);
+        started.get_or_init(Instant::now);
         for (_, worker) in &workers {
             // If the worker has died, the report shows its buyers as not served.
             let _ = worker.tell(&());
         }
-        let mut at_work = tokio::task::JoinSet::new();
+        let mut running = tokio::task::JoinSet::new();
         for (buyers, worker) in workers {
-            let answers = answers.clone();
-            at_work.spawn(async move { Ok((buyers, worker::finish(worker, answers).await?)) });
+            let responses = responses.clone();
+            running.spawn(async move { Ok((buyers, worker::finish(worker, responses).await?)) });
         }
         let mut locks = Vec::new();
-        while let Some(finished) = at_work.join_next().await {
+        while let Some(finished) = running.join_next().await {
             let finished: Result<_, Error> =
                 finished.map_err(|error| Error::Worker(error.into()))?;
             locks.push(finished?);
@@ -255,7 +255,7 @@ impl Run {
 
 /// The buyers' responses and the lock counts.
 struct Served {
-    answers: Vec<Answer>,
+    responses: Vec<Response>,
     /// The time from the start of the sale to the last response.
     wall: Duration,
     /// In the order of the buyers.

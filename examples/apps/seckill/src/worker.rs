@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use crate::Error;
-use crate::buyers::{self, Answer, Crowd};
+use crate::buyers::{self, Crowd, Response};
 use crate::cli::Step;
 use crate::processes::LockCounts;
 use crate::server::{MongoInventory, mongodb_at};
@@ -30,7 +30,7 @@ pub(crate) struct Job {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Message {
     Ready,
-    Answer(Answer),
+    Response(Response),
     /// The worker's last message.
     Served(LockCounts),
 }
@@ -48,12 +48,12 @@ pub(crate) async fn start(job: &Job) -> Result<Child<Message>, Error> {
 /// buyers get no response and the counts are `None`.
 pub(crate) async fn finish(
     mut worker: Child<Message>,
-    answers: mpsc::UnboundedSender<Answer>,
+    responses: mpsc::UnboundedSender<Response>,
 ) -> Result<Option<LockCounts>, Error> {
     let mut locks = None;
     while let Some(message) = worker.next().await? {
         match message {
-            Message::Answer(answer) => drop(answers.send(answer)),
+            Message::Response(response) => drop(responses.send(response)),
             Message::Served(counts) => locks = Some(counts),
             Message::Ready => {}
         }
@@ -66,7 +66,7 @@ pub(crate) async fn finish(
 /// # Errors
 /// When communication with a server or the parent fails.
 pub async fn work() -> Result<(), Error> {
-    let (job, mut doors) = child_process::accept::<Job, ()>()?;
+    let (job, mut start_signal) = child_process::accept::<Job, ()>()?;
     let (locks, mongodb) = tokio::try_join!(locks_on(&job.redis), mongodb_at(&job.mongodb))?;
     locks.install()?;
     let before = locks.stats();
@@ -75,16 +75,16 @@ pub async fn work() -> Result<(), Error> {
         think: job.think,
         crash_after: job.crash_after,
     };
-    let opened = async {
+    let started = async {
         child_process::report(&Message::Ready)?;
-        doors.recv().await;
+        start_signal.recv().await;
         Ok(())
     };
-    let (answers, mut answered) = mpsc::unbounded_channel();
-    let serving = buyers::serve(&shop, &job.crowd, opened, answers);
+    let (responses, mut receiver) = mpsc::unbounded_channel();
+    let serving = buyers::serve(&shop, &job.crowd, started, responses);
     let reporting = async {
-        while let Some(answer) = answered.recv().await {
-            child_process::report(&Message::Answer(answer))?;
+        while let Some(response) = receiver.recv().await {
+            child_process::report(&Message::Response(response))?;
         }
         Ok(())
     };

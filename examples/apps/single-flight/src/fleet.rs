@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use cache_lock::{LockManager, MemoryStore};
-use example_support::{RedisStats, SCRIPTS, ServerUrl, asked_to_end, locks_on, mongodb_at};
+use example_support::{RedisStats, SCRIPTS, ServerUrl, locks_on, mongodb_at, shutdown_signal};
 use mongodb::bson::oid::ObjectId;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -17,7 +17,7 @@ use crate::tasks::{self, Served};
 use crate::worker::{self, Job};
 
 /// The timeout for dropping the database, so that a failed run does not hang on the server.
-const CLEAN_UP: Duration = Duration::from_secs(10);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A fleet that is about to start.
 #[derive(Debug)]
@@ -124,10 +124,10 @@ impl Fleet {
         };
         let report = tokio::select! {
             report = observed => report,
-            signal = asked_to_end() => Err(signal.into()),
+            signal = shutdown_signal() => Err(signal.into()),
         };
         if !self.options.keep {
-            let discarded = tokio::time::timeout(CLEAN_UP, database.discard()).await;
+            let discarded = tokio::time::timeout(CLEANUP_TIMEOUT, database.discard()).await;
             // An error of the run takes precedence over an error of the cleanup.
             if let (Ok(_), Ok(Err(error))) = (&report, discarded) {
                 return Err(error.into());
@@ -151,7 +151,7 @@ impl Fleet {
         database: &LocalDatabase,
     ) -> Result<(ByProcess, Duration), Error> {
         let store = MemoryStore::new();
-        let opened = Instant::now();
+        let started = Instant::now();
         let mut starting = JoinSet::new();
         for number in 1..=self.options.processes {
             let process = Process {
@@ -169,7 +169,7 @@ impl Fleet {
                 (number, Some(served))
             });
         }
-        Ok((in_order(starting.join_all().await), opened.elapsed()))
+        Ok((in_order(starting.join_all().await), started.elapsed()))
     }
 
     async fn by_workers(&self, servers: &Servers) -> Result<(ByProcess, Duration), Error> {
@@ -188,18 +188,18 @@ impl Fleet {
                 .spawn(async move { worker::start(&job).await.map(|worker| (job.number, worker)) });
         }
         let workers = starting.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
-        let opened = Instant::now();
+        let started = Instant::now();
         for (_, worker) in &workers {
             // If the worker has died, it just reports no results.
             let _ = worker.tell(&());
         }
-        let mut at_work = JoinSet::new();
+        let mut running = JoinSet::new();
         for (number, worker) in workers {
-            at_work
+            running
                 .spawn(async move { worker::finish(worker).await.map(|served| (number, served)) });
         }
-        let served = at_work.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
-        Ok((in_order(served), opened.elapsed()))
+        let served = running.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
+        Ok((in_order(served), started.elapsed()))
     }
 
     /// The tasks of a process, by their numbers in the fleet.

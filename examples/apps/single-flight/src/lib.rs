@@ -41,5 +41,5 @@ pub enum Error {
     Json(#[from] serde_json::Error),
     /// Ctrl-C or SIGTERM.
     #[error("{0}")]
-    Ended(#[from] Signal),
+    Signal(#[from] Signal),
 }

@@ -246,9 +246,9 @@ mod tests {
     }
 
     #[test]
-    fn all_that_can_be_wrong_is_noticed() {
+    fn every_violation_is_detected() {
         assert_eq!(wrong(|_, _| {}, &[]), [""; 0]);
-        for (said, change) in [
+        for (message, change) in [
             ("pools of process 2: 2", (|_, tally| tally.pools.push(2)) as fn(&mut _, &mut Tally)),
             ("pools of process 1: 0", |_, tally| tally.pools.truncate(1)),
             ("migrations: 2", |_, tally| tally.attempts.push(attempt(3, 1, Outcome::Migrated))),
@@ -272,12 +272,12 @@ mod tests {
             }),
         ] {
             let wrong = wrong(change, &[]);
-            assert!(wrong.iter().any(|one| one.contains(said)), "{said}: {wrong:?}");
+            assert!(wrong.iter().any(|one| one.contains(message)), "{message}: {wrong:?}");
         }
     }
 
     #[test]
-    fn a_process_that_was_killed_tells_nothing() {
+    fn a_killed_process_reports_nothing() {
         let killed = |by_process: &mut ByProcess, tally: &mut Tally| {
             by_process[0] = None;
             tally.attempts.insert(1, attempt(3, 1, Outcome::Begun));

@@ -12,15 +12,16 @@ use tokio::sync::watch;
 use crate::database::{Database, DatabaseError, Outcome, Pool, TARGET};
 
 /// Each process opens its pool, and keeps it: no other process could use it.
-const POOL: SingleFlight<Local> = SingleFlight::new().local().keep(Duration::MAX).lock(PATIENT);
+const POOL: SingleFlight<Local> =
+    SingleFlight::new().local().keep(Duration::MAX).lock(LOCK_OPTIONS);
 
 /// One process migrates, and the others read the recorded result. So would a process that starts up to a minute later, though this
 /// example has none.
 const SCHEMA: SingleFlight<Recorded> =
-    SingleFlight::new().record(Duration::from_secs(60)).lock(PATIENT);
+    SingleFlight::new().record(Duration::from_secs(60)).lock(LOCK_OPTIONS);
 
 /// A process that dies while it holds the lock blocks the others for 2 seconds.
-const PATIENT: LockOptions =
+const LOCK_OPTIONS: LockOptions =
     LockOptions::new().timeout(Duration::from_secs(60)).expire(Duration::from_secs(2));
 
 /// Why a task could not start.

@@ -25,13 +25,13 @@ pub struct Served {
 
 /// Starts all tasks of a process at once, and waits for them.
 pub async fn run<D: Database>(process: &Process<D>, tasks: Range<u32>) -> Vec<Served> {
-    let opened = Instant::now();
+    let started = Instant::now();
     let mut running = JoinSet::new();
     for task in tasks {
         let process = process.clone();
         running.spawn(async move {
             let (errors, ok) = serve(&process, task).await;
-            let wait_us = opened.elapsed().as_micros().try_into().unwrap_or(u64::MAX);
+            let wait_us = started.elapsed().as_micros().try_into().unwrap_or(u64::MAX);
             let errors = errors.iter().map(StartError::to_string).collect();
             Served { wait_us, errors, ok }
         });

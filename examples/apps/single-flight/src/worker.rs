@@ -61,7 +61,7 @@ pub(crate) async fn finish(mut worker: Child<Message>) -> Result<Option<Vec<Serv
 /// # Errors
 /// When communication with a server or the parent fails.
 pub async fn work() -> Result<(), Error> {
-    let (job, mut opening) = child_process::accept::<Job, ()>()?;
+    let (job, mut start_signal) = child_process::accept::<Job, ()>()?;
     let (locks, mongo) = tokio::try_join!(locks_on(&job.redis), mongodb_at(&job.mongodb))?;
     let (half_way, mut is_half_way) = watch::channel(false);
     let database = MongoDatabase::new(mongo, &job.database);
@@ -69,7 +69,7 @@ pub async fn work() -> Result<(), Error> {
     let process = Process { number, locks, database, run, faults, half_way };
 
     child_process::report(&Message::Ready)?;
-    opening.recv().await;
+    start_signal.recv().await;
     // The tasks keep running until the parent reads this message and kills the process.
     tokio::spawn(async move {
         if is_half_way.wait_for(|half_way| *half_way).await.is_ok() {

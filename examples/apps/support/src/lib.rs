@@ -13,5 +13,5 @@ pub use crate::command::{Servers, duration, end, print};
 pub use crate::mongo::{Mongo, mongodb_at, reason};
 pub use crate::redis_stats::{Counted, RedisStats, SCRIPTS, SENT_FOR_LOCKS};
 pub use crate::services::{Unusable, locks_on, unusable};
-pub use crate::signals::{Signal, asked_to_end};
+pub use crate::signals::{Signal, shutdown_signal};
 pub use crate::url::ServerUrl;

@@ -9,7 +9,7 @@ use mongodb::options::{
 };
 use mongodb::{Client, Database};
 
-use crate::services::{PATIENCE, Unusable, no_answer, unusable};
+use crate::services::{CONNECT_TIMEOUT, Unusable, timeout_message, unusable};
 use crate::url::ServerUrl;
 
 /// A connected MongoDB server.
@@ -74,30 +74,30 @@ pub async fn mongodb_at(url: &ServerUrl) -> Result<Mongo, Unusable> {
         let why = "this build finds no `mongodb+srv://` in the DNS; add `--features srv` to cargo";
         return Err(unusable("MongoDB", url, why));
     }
-    let why = match tokio::time::timeout(PATIENCE, connect(url.secret())).await {
+    let why = match tokio::time::timeout(CONNECT_TIMEOUT, connect(url.secret())).await {
         Ok(Ok(mongo)) => return Ok(mongo),
         Ok(Err(error)) => reason(&error),
-        Err(_) => no_answer(),
+        Err(_) => timeout_message(),
     };
     Err(unusable("MongoDB", url, &why))
 }
 
 async fn connect(url: &str) -> mongodb::error::Result<Mongo> {
     let mut options = ClientOptions::parse(url).await?;
-    options.server_selection_timeout = Some(PATIENCE - Duration::from_secs(1));
+    options.server_selection_timeout = Some(CONNECT_TIMEOUT - Duration::from_secs(1));
     let client = Client::with_options(options.clone())?;
-    let about = client.database("admin").run_command(doc! { "buildInfo": 1 }).await?;
+    let build_info = client.database("admin").run_command(doc! { "buildInfo": 1 }).await?;
     // The server is reachable, so later requests may wait long enough for a failover.
     options.server_selection_timeout = None;
     let client = Client::with_options(options.clone())?;
-    Ok(Mongo { options, client, version: version(&about) })
+    Ok(Mongo { options, client, version: version(&build_info) })
 }
 
 /// Extracts the server's version and kind from a `buildInfo` response.
-fn version(about: &Document) -> String {
-    let version = about.get_str("version").unwrap_or("(version not told)");
+fn version(build_info: &Document) -> String {
+    let version = build_info.get_str("version").unwrap_or("(version not told)");
     // Every mongod names the commit that it was built from.
-    if about.contains_key("gitVersion") {
+    if build_info.contains_key("gitVersion") {
         version.to_owned()
     } else {
         format!("{version} (a stand-in, not MongoDB's own server)")

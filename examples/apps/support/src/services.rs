@@ -7,7 +7,7 @@ use cache_lock::{LockError, LockManager};
 use crate::url::ServerUrl;
 
 /// A server that does not respond within this timeout counts as unreachable.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(4);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A configured server cannot be used.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -19,7 +19,8 @@ pub struct Unusable(String);
 /// # Errors
 /// [`Unusable`] within five seconds.
 pub async fn locks_on(url: &ServerUrl) -> Result<LockManager, Unusable> {
-    let why = match tokio::time::timeout(PATIENCE, LockManager::connect(url.secret())).await {
+    let why = match tokio::time::timeout(CONNECT_TIMEOUT, LockManager::connect(url.secret())).await
+    {
         Ok(Ok(locks)) => return Ok(locks),
         // The error for an invalid URL already includes the URL.
         Ok(Err(LockError::Connect { server, source, .. }))
@@ -30,13 +31,13 @@ pub async fn locks_on(url: &ServerUrl) -> Result<LockManager, Unusable> {
         // The outer error names the server too. Use only its source, and show the URL as the user wrote it.
         Ok(Err(LockError::Connect { source, .. })) => source.to_string(),
         Ok(Err(error)) => error.to_string(),
-        Err(_) => no_answer(),
+        Err(_) => timeout_message(),
     };
     Err(unusable("Redis", url, &why))
 }
 
-pub(crate) fn no_answer() -> String {
-    format!("no answer within {PATIENCE:?}")
+pub(crate) fn timeout_message() -> String {
+    format!("no answer within {CONNECT_TIMEOUT:?}")
 }
 
 /// Builds the error for an unusable server. `what` is the kind of server, such as "Redis".

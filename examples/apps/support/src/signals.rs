@@ -25,7 +25,7 @@ impl Signal {
 }
 
 /// Waits for Ctrl-C or SIGTERM. The caller must then exit promptly.
-pub async fn asked_to_end() -> Signal {
+pub async fn shutdown_signal() -> Signal {
     tokio::select! {
         _ = tokio::signal::ctrl_c() => Signal::Interrupt,
         Ok(()) = terminated() => Signal::Terminate,

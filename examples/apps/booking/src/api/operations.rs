@@ -11,7 +11,7 @@ use crate::deprecated::render_with_old_metrics;
 use crate::error::{ApiError, Problem};
 
 /// The timeout of each readiness check.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The status of a service that is alive, or ready.
 #[derive(Debug, Serialize, ToSchema)]
@@ -43,8 +43,8 @@ pub(super) async fn readyz(State(state): State<AppState>) -> Result<Json<Health>
         return Err(ApiError::Unavailable);
     }
     let both = async { tokio::join!(state.locks.ping(), state.repository.ping()) };
-    let Ok((locks, database)) = tokio::time::timeout(PATIENCE, both).await else {
-        tracing::warn!("not ready: no answer within {PATIENCE:?}");
+    let Ok((locks, database)) = tokio::time::timeout(CHECK_TIMEOUT, both).await else {
+        tracing::warn!("not ready: no answer within {CHECK_TIMEOUT:?}");
         return Err(ApiError::Unavailable);
     };
     locks.map_err(|error| {

@@ -88,7 +88,7 @@ mod tests {
     use super::Hasher;
 
     #[test]
-    fn a_hash_is_the_one_that_argon2_itself_makes_and_accepts() {
+    fn hashes_are_compatible_with_the_argon2_crate() {
         let hasher = Hasher::default();
         for text in ["correct horse battery", "", "zwölf Zeichen"] {
             let ours = hasher.hash(text.as_bytes()).expect("it hashes");
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_with_other_parameters_is_verified_by_its_own() {
+    fn a_hash_is_verified_with_its_own_parameters() {
         let hasher = Hasher::default();
         for (memory, passes) in [(64, 1), (32 * 1024, 1), (8, 3)] {
             let params = argon2::Params::new(memory, passes, 1, Some(20)).expect("they are valid");
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn hashes_one_after_another_use_one_buffer() {
+    fn sequential_hashes_reuse_one_buffer() {
         let hasher = Hasher::default();
         for _ in 0..3 {
             hasher.hash(b"correct horse").expect("it hashes");
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_hash_is_an_error() {
+    fn a_malformed_hash_is_an_error() {
         let hasher = Hasher::default();
         for text in ["", "$argon2id$", "$bcrypt$v=19$m=8,t=1,p=1$c2FsdHNhbHQ$aGFzaGhhc2g", "plain"]
         {

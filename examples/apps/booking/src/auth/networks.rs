@@ -49,7 +49,7 @@ mod tests {
     use super::{NetworkMark, Networks, Secret, UserId};
 
     #[test]
-    fn a_mark_is_of_one_user_in_one_network() {
+    fn a_mark_is_specific_to_a_user_and_a_network() {
         let networks = Networks::new(&Secret::random()).expect("any length will do");
         let [ann, bob] = [UserId::random(), UserId::random()];
         let mark = |user, address: &str| networks.mark(user, address.parse().expect("an address"));

@@ -13,7 +13,7 @@ use crate::metrics;
 use crate::turns::{self, Turns};
 
 /// A request that has waited this long for a turn fails with [`HashError::Busy`].
-const PATIENCE: Duration = Duration::from_secs(5);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The limit on concurrent hashes, regardless of the number of cores, since each retains a 19 MiB buffer.
 const MOST_AT_ONCE: usize = 16;
@@ -34,7 +34,7 @@ pub struct Passwords {
     strangers: Arc<Mutex<()>>,
     hasher: Arc<Hasher>,
     /// A dummy hash to verify against for an unknown user, so that the login takes just as long.
-    nobody: Arc<str>,
+    dummy: Arc<str>,
 }
 
 /// The right to hash one password now.
@@ -76,11 +76,11 @@ impl Passwords {
     /// # Errors
     /// [`HashError`], in theory.
     pub async fn new(at_once: usize) -> Result<Self, HashError> {
-        let mut nobody = [0; 32];
-        rand::rng().fill_bytes(&mut nobody);
+        let mut dummy = [0; 32];
+        rand::rng().fill_bytes(&mut dummy);
         let hasher = Arc::new(Hasher::default());
         let first = hasher.clone();
-        let nobody = tokio::task::spawn_blocking(move || first.hash(&nobody)).await??;
+        let dummy = tokio::task::spawn_blocking(move || first.hash(&dummy)).await??;
         let turns = Arc::new(Semaphore::new(at_once.clamp(1, MOST_AT_ONCE)));
         Ok(Self {
             turns,
@@ -88,7 +88,7 @@ impl Passwords {
             known: Arc::default(),
             strangers: Arc::default(),
             hasher,
-            nobody: nobody.into(),
+            dummy: dummy.into(),
         })
     }
 
@@ -105,12 +105,12 @@ impl Passwords {
             Lane::Strangers => &self.strangers,
         };
         let turn = async {
-            let network = self.networks.take(network(address), PATIENCE).await?;
+            let network = self.networks.take(network(address), QUEUE_TIMEOUT).await?;
             let _first = lane.lock().await;
             let permit = self.turns.clone().acquire_owned().await.ok()?;
             Some(Turn { passwords: self, network, permit })
         };
-        tokio::time::timeout(PATIENCE, turn).await.ok().flatten().ok_or(HashError::Busy)
+        tokio::time::timeout(QUEUE_TIMEOUT, turn).await.ok().flatten().ok_or(HashError::Busy)
     }
 
     /// Hashes a password for storage, in PHC format with its salt and parameters. The call queues in [`Lane::Strangers`].
@@ -137,7 +137,7 @@ impl Turn<'_> {
     /// That of [`Passwords::hash`].
     pub async fn verify(self, password: Password, hash: Option<String>) -> Result<bool, HashError> {
         let known = hash.is_some();
-        let hash: Arc<str> = hash.map_or_else(|| self.passwords.nobody.clone(), Arc::from);
+        let hash: Arc<str> = hash.map_or_else(|| self.passwords.dummy.clone(), Arc::from);
         password.spellings().for_each(|_| metrics::password_hashed());
         // All spellings are hashed, so that the time depends on the request alone.
         let any_matches = move |hasher: &Hasher| {
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_password_is_told_from_others_and_a_stranger_costs_the_same() {
+    async fn only_the_right_password_verifies_and_an_unknown_user_costs_the_same() {
         let recorder = PrometheusBuilder::new().build_recorder();
         let _recorded = ::metrics::set_default_local_recorder(&recorder);
         let numbers = recorder.handle();

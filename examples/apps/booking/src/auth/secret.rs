@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_random_one_is_right_and_does_not_show_itself() {
+    fn a_random_secret_is_accepted_and_redacted() {
         let text = "b0a1f3c29d8e47566a7b8c9d0e1f2a3b4c5d6e7f";
         let secret = Secret::new(text).expect("it is strong");
         assert_eq!(format!("{secret:?}"), "Secret(..)");

@@ -76,7 +76,7 @@ mod tests {
     use super::Day;
 
     #[test]
-    fn a_day_is_written_as_it_is_read_and_nothing_else_is_one() {
+    fn a_day_round_trips_and_other_formats_are_rejected() {
         for text in ["2027-01-31", "2028-02-29", "1970-01-01"] {
             assert_eq!(Day::parse(text).map(|day| day.to_string()), Ok(text.to_owned()));
         }

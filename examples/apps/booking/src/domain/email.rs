@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_refused() {
+    fn a_malformed_address_is_rejected() {
         let long = format!("{}@example.org", "a".repeat(250));
         for text in [
             "",

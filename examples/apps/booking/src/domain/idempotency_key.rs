@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_key_names_depends_on_its_owner_and_on_nothing_that_changes() {
+    fn the_id_derived_from_a_key_is_stable_and_depends_on_its_owner() {
         let [ann, bob] = [UserId::random(), UserId::random()];
         let [one, two] = ["1", "2"].map(|text| IdempotencyKey::parse(text).expect("it is a key"));
         assert_eq!(one.slot(ann), one.slot(ann));

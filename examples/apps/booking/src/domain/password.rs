@@ -105,14 +105,14 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_the_same_from_each_keyboard() {
+    fn a_password_is_unicode_normalised() {
         let [composed, combined] =
             ["twelve caf\u{e9}s", "twelve cafe\u{301}s"].map(Password::attempt);
         assert_eq!(composed.as_bytes(), combined.as_bytes());
     }
 
     #[test]
-    fn a_password_does_not_show_itself() {
+    fn a_password_is_redacted() {
         let shown = format!("{:?}", Password::attempt("correct horse battery"));
         assert!(!shown.contains("horse"), "{shown}");
     }

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_clocks_skip_is_later_and_one_that_they_show_twice_is_the_first() {
+    fn a_skipped_time_moves_later_and_an_ambiguous_time_is_the_earlier_one() {
         let night = |day: &str| Series {
             day: day.to_owned(),
             from: "02:30".to_owned(),
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn each_field_that_is_wrong_is_named() {
+    fn each_invalid_field_is_reported() {
         let fields = |series: &Series, window| {
             let errors = series.slots(window).expect_err("it is wrong");
             errors.into_iter().map(|error| error.field).collect::<Vec<_>>()

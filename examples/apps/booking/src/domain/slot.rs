@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn all_fields_that_are_wrong_are_named() {
+    fn all_invalid_fields_are_reported() {
         let errors =
             NewSlot::parse("", "tomorrow", "2999-01-01", ahead()).expect_err("nothing is right");
         let fields: Vec<_> = errors.iter().map(|error| error.field).collect();
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_lies_ahead_and_ends_after_it_starts() {
+    fn a_slot_is_in_the_future_and_ends_after_it_starts() {
         for (starts, ends, field) in [
             ("2027-12-31T23:59:59Z", "2028-01-01T10:00:00Z", "starts"),
             ("2028-01-01T09:00:00Z", "2028-01-01T09:00:00Z", "ends"),

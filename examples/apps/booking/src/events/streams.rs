@@ -64,7 +64,7 @@ mod tests {
     use super::{IpAddr, MOST_STREAMS, Streams};
 
     #[test]
-    fn a_network_has_so_many_streams_and_keeps_no_other_one_out() {
+    fn streams_are_limited_per_network() {
         let streams = Streams::default();
         let [here, neighbour, there] = ["2001:db8::1", "2001:db8::2", "10.0.0.1"]
             .map(|text| text.parse::<IpAddr>().expect("an address"));

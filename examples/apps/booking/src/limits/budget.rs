@@ -61,7 +61,7 @@ impl<K: Hash + Eq + Clone> Budget<K> {
     }
 
     /// Forgets keys whose budget is full.
-    pub(super) fn tidy(&self, now: Instant) {
+    pub(super) fn prune(&self, now: Instant) {
         self.full_at().retain(|_, at| *at > now);
     }
 
@@ -84,7 +84,7 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
 
     #[test]
-    fn a_budget_is_used_up_and_comes_back_evenly() {
+    fn a_budget_is_spent_and_refills_evenly() {
         let budget = Budget::new(Rate::new(3, MINUTE));
         let began = Instant::now();
         for _ in 0..3 {
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_look_takes_nothing_and_what_is_overdrawn_is_waited_for() {
+    fn a_check_spends_nothing_and_an_overdraft_extends_the_wait() {
         let budget = Budget::new(Rate::new(2, MINUTE));
         let now = Instant::now();
         assert!((0..100).all(|_| budget.room(&"ann", now).is_ok()));
@@ -113,13 +113,13 @@ mod tests {
     }
 
     #[test]
-    fn whoever_has_a_full_budget_is_forgotten() {
+    fn full_budgets_are_pruned() {
         let budget = Budget::new(Rate::new(2, MINUTE));
         let now = Instant::now();
         assert_eq!(budget.take(&"ann", now), Ok(()));
-        budget.tidy(now + MINUTE / 4);
+        budget.prune(now + MINUTE / 4);
         assert_eq!(budget.full_at().len(), 1);
-        budget.tidy(now + MINUTE / 2);
+        budget.prune(now + MINUTE / 2);
         assert!(budget.full_at().is_empty());
     }
 }

@@ -197,7 +197,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_is_text_stays_text() {
+    fn text_is_escaped() {
         let evil = "<script>alert('x')</script>";
         let api = json!({
             "info": { "title": evil },
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_are_told_in_a_few_words() {
+    fn types_have_short_descriptions() {
         let slot = json!({ "$ref": "#/components/schemas/Slot" });
         for (schema, words) in [
             (json!({ "type": "string", "format": "uuid" }), "string (uuid)"),

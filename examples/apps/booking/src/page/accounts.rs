@@ -9,7 +9,7 @@ use maud::{Markup, html};
 
 use super::destination::Destination;
 use super::flash::Flash;
-use super::form::{Field, mistakes};
+use super::form::{Field, error_summary};
 use super::layout::{self, Page, alert, form_fields, notice};
 use super::posted::{Posted, Refused};
 use super::visitor::Visitor;
@@ -239,7 +239,7 @@ fn summary(error: &ApiError, next: Destination) -> Markup {
     };
     let more = html! {
         @if let ApiError::Invalid(fields) = error {
-            (mistakes(&[EMAIL, PASSWORD], fields))
+            (error_summary(&[EMAIL, PASSWORD], fields))
         } @else if let ApiError::Conflict(Conflict::UserExists) = error {
             p { "There is an account with this email address. " a href=(next.login()) { "Log in" } }
         } @else {

@@ -65,7 +65,7 @@ mod tests {
     use super::{HeaderMap, HeaderValue, get, header};
 
     #[test]
-    fn cookies_of_others_hide_none_of_ours() {
+    fn foreign_cookies_do_not_hide_ours() {
         let mut headers = HeaderMap::new();
         for value in [b"a=\xe9; b=\xe4\xb8\xad; ; =; c; ours=1; ours=2".as_slice(), b"theirs=3"] {
             headers.append(header::COOKIE, HeaderValue::from_bytes(value).expect("a header"));

@@ -58,7 +58,7 @@ mod tests {
     use super::{is_from_here, is_right, token};
 
     #[test]
-    fn a_token_is_of_one_session() {
+    fn a_token_is_bound_to_one_session() {
         let right = token("a");
         assert!(is_right(&right, "a"));
         for (wrong, session) in [
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_site_asks_for_is_told_apart() {
+    fn cross_site_requests_are_detected() {
         for (headers, right) in [
             (vec![], true),
             (vec![("origin", "https://us.example:444")], true),

@@ -186,7 +186,7 @@ async fn content(
     let organises = visitor.identity.is_some_and(|identity| identity.organiser().is_ok());
     let html = html! {
         @if let Some(alert) = alert { (alert) }
-        @else if let Some(flash) = visitor.flash { (told(flash, &slots.slots)) }
+        @else if let Some(flash) = visitor.flash { (flash_message(flash, &slots.slots)) }
         h1 { time datetime=(day) { (title) } }
         (navigation(days, day == today))
         @if organises { p.call { a href=(Destination::Organise(page)) { "Organise this day" } } }
@@ -246,7 +246,7 @@ pub(super) fn navigation([previous, today, next]: [Destination; 3], is_today: bo
 }
 
 /// Renders the result of the last form.
-fn told(flash: Flash, slots: &[Slot]) -> Markup {
+fn flash_message(flash: Flash, slots: &[Slot]) -> Markup {
     let slot = flash.slot().and_then(|id| slots.iter().find(|slot| slot.id == id));
     match (flash, slot) {
         (Flash::Booked(_), Some(slot)) => {

@@ -78,7 +78,7 @@ mod tests {
     use super::Destination;
 
     #[test]
-    fn only_pages_of_ours_are_gone_to() {
+    fn only_local_pages_are_redirect_targets() {
         for ours in [
             "/page/days/2027-01-31",
             "/page/days/2027-01-31?page=2",

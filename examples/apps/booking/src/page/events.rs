@@ -76,14 +76,14 @@ pub(super) async fn stream(
     let clock = state.settings.clock;
     let end = visitor.identity.map(|identity| Instant::now() + until(identity.expires, clock));
     let watch = state.days.watch(shown, address).await?;
-    let told = Told { watch, page: shown, viewer, clock, end, last: None };
+    let stream = StreamState { watch, page: shown, viewer, clock, end, last: None };
     // This header makes nginx forward each event at once.
     let unbuffered = [("x-accel-buffering", "no")];
-    Ok((unbuffered, Sse::new(told.events())).into_response())
+    Ok((unbuffered, Sse::new(stream.events())).into_response())
 }
 
 /// The state of one browser's stream.
-struct Told {
+struct StreamState {
     watch: DayWatch,
     page: DayPage,
     viewer: Option<UserId>,
@@ -94,32 +94,32 @@ struct Told {
     last: Option<(DaySlots, OffsetDateTime)>,
 }
 
-impl Told {
+impl StreamState {
     /// The events, which end at shutdown or when the viewer's login expires.
     fn events(self) -> impl Stream<Item = Result<Event, Infallible>> {
-        stream::unfold(self, async |mut told| {
-            let event = match told.last {
+        stream::unfold(self, async |mut state| {
+            let event = match state.last {
                 // Randomize the reconnection delay, so that the readers of a replica that shuts down do not all reconnect at once.
                 None => {
                     let retry = Duration::from_millis(rand::rng().random_range(1000..3000));
-                    told.next().await?.retry(retry)
+                    state.next().await?.retry(retry)
                 }
                 Some(_) => {
                     tokio::time::sleep(PAUSE).await;
-                    told.next().await?
+                    state.next().await?
                 }
             };
-            Some((Ok(event), told))
+            Some((Ok(event), state))
         })
     }
 
     async fn next(&mut self) -> Option<Event> {
-        let look = Instant::now() + self.quiet();
-        let look = self.end.map_or(look, |end| end.min(look));
-        match tokio::time::timeout_at(look, self.watch.next()).await {
+        let deadline = Instant::now() + self.quiet();
+        let deadline = self.end.map_or(deadline, |end| end.min(deadline));
+        match tokio::time::timeout_at(deadline, self.watch.next()).await {
             Ok(slots) => Some(self.slots(slots?)),
             Err(_) if self.end.is_some_and(|end| end <= Instant::now()) => None,
-            Err(_) => Some(self.look_again()),
+            Err(_) => Some(self.refresh()),
         }
     }
 
@@ -132,7 +132,7 @@ impl Told {
 
     /// The event after a quiet period. A slot looks different once it has started, even without a request, and the clock may have
     /// been set.
-    fn look_again(&mut self) -> Event {
+    fn refresh(&mut self) -> Event {
         let now = self.clock.now();
         match &self.last {
             Some((slots, shown))

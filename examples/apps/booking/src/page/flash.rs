@@ -94,7 +94,7 @@ mod tests {
     use super::{Flash, SlotId};
 
     #[test]
-    fn a_message_is_read_as_it_was_written_and_no_other_is() {
+    fn a_message_round_trips_and_unknown_messages_are_rejected() {
         let slot = SlotId::random();
         for flash in [
             Flash::Booked(slot),

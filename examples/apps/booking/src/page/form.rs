@@ -53,7 +53,7 @@ impl Field {
 }
 
 /// A list of all errors, each linked to its field.
-pub(super) fn mistakes(fields: &[Field], errors: &[FieldError]) -> Markup {
+pub(super) fn error_summary(fields: &[Field], errors: &[FieldError]) -> Markup {
     let field = |error: &FieldError| fields.iter().find(|field| field.name == error.field);
     html! {
         ul {

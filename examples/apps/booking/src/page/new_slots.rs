@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::destination::Destination;
 use super::flash::Flash;
-use super::form::{Field, mistakes};
+use super::form::{Field, error_summary};
 use super::layout::{Page, alert, form_fields, redirect};
 use super::posted::Posted;
 use super::visitor::Visitor;
@@ -140,7 +140,7 @@ fn summary(error: &ApiError) -> Markup {
     let (title, text) = problem::words(error);
     let fields = [TITLE, DAY, FROM, TO, ZONE, REPEAT, UNTIL];
     let more = match error {
-        ApiError::Invalid(errors) => mistakes(&fields, errors),
+        ApiError::Invalid(errors) => error_summary(&fields, errors),
         _ => html! { p { (text) } },
     };
     alert(title, &more)

@@ -85,10 +85,10 @@ pub(crate) async fn show_problems(
         return next.run(request).await;
     }
     let (parts, body) = request.into_parts();
-    let mut asked = parts.clone();
+    let mut request_parts = parts.clone();
     let mut response = next.run(Request::from_parts(parts, body)).await;
     let Some(error) = response.extensions_mut().remove::<ApiError>() else { return response };
-    let Ok(mut visitor) = Visitor::from_request_parts(&mut asked, &state).await;
+    let Ok(mut visitor) = Visitor::from_request_parts(&mut request_parts, &state).await;
     // The flash message is meant for a redirect's target, so leave it.
     visitor.flash = None;
     let (shown, body) = layout::secure(page(&visitor, &error)).await.into_parts();
@@ -136,7 +136,7 @@ mod tests {
     use super::{Duration, from_now};
 
     #[test]
-    fn a_time_is_told_as_people_tell_it() {
+    fn a_wait_is_formatted_for_people() {
         for (wait, text) in [
             (Duration::from_millis(1), "in a second"),
             (Duration::from_millis(1500), "in 2 seconds"),

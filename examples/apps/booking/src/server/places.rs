@@ -67,11 +67,11 @@ impl Places {
         if let Ok(usual) = self.usual.clone().try_acquire_owned() {
             return Place { reserved: None, permit: usual };
         }
-        let (tell, told) = oneshot::channel();
+        let (evict, eviction) = oneshot::channel();
         let mut silent = self.silent();
         silent.retain(|other| !other.is_closed());
-        silent.push_back(tell);
-        Place { reserved: Some(told), permit: reserve }
+        silent.push_back(evict);
+        Place { reserved: Some(eviction), permit: reserve }
     }
 
     fn silent(&self) -> MutexGuard<'_, VecDeque<oneshot::Sender<()>>> {
@@ -105,24 +105,27 @@ mod tests {
     use super::{Place, Places, RESERVE};
 
     #[tokio::test]
-    async fn the_oldest_in_the_reserve_that_has_asked_nothing_makes_room() {
+    async fn the_oldest_reserve_connection_without_a_request_is_evicted() {
         let places = Places::with_usual(0);
         let mut reserved = Vec::new();
         for _ in 0..RESERVE {
-            let Place { reserved: told, permit } = places.take(places.ready().await);
-            reserved.push((told.expect("all others are taken"), permit));
+            let Place { reserved: eviction, permit } = places.take(places.ready().await);
+            reserved.push((eviction.expect("all others are taken"), permit));
         }
         // This connection has sent its request, and is being served.
-        let (told, _answered) = reserved.remove(0);
-        drop(told);
-        let (told, permit) = reserved.remove(0);
+        let (eviction, _served) = reserved.remove(0);
+        drop(eviction);
+        let (eviction, permit) = reserved.remove(0);
         let oldest = tokio::spawn(async move {
-            told.await.expect("it has to go");
+            eviction.await.expect("it has to go");
             drop(permit);
         });
         let ready = tokio::time::timeout(Duration::from_secs(60), places.ready()).await;
         drop(ready.expect("there is room for the next one"));
         oldest.await.expect("it was told");
-        assert!(reserved.iter_mut().all(|(told, _)| told.try_recv().is_err()), "no other was");
+        assert!(
+            reserved.iter_mut().all(|(eviction, _)| eviction.try_recv().is_err()),
+            "no other was"
+        );
     }
 }

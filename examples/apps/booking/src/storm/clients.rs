@@ -6,7 +6,7 @@ use hyper::Method;
 use rand::Rng;
 use tokio::sync::Barrier;
 
-use crate::client::{Answer, Client, ClientError};
+use crate::client::{Client, ClientError, Response};
 use crate::domain::UserId;
 
 /// What a client can do.
@@ -68,7 +68,7 @@ impl Slots {
     }
 
     /// Each slot, the last client whose booking was confirmed, and whether the owner is uncertain.
-    pub(super) fn told(&self) -> Vec<(String, Option<UserId>, bool)> {
+    pub(super) fn confirmed_owners(&self) -> Vec<(String, Option<UserId>, bool)> {
         let state = self.state();
         let all = self.ids.iter().zip(&state.owners).zip(&state.open);
         all.map(|((id, owner), open)| (id.clone(), *owner, *open)).collect()
@@ -90,24 +90,24 @@ pub(super) struct Booker {
     /// The slot that it got in the race.
     pub(super) won: Option<usize>,
     /// The operation, status (0 for no response) and latency in microseconds of each request.
-    pub(super) answers: Vec<(Operation, u16, u64)>,
+    pub(super) responses: Vec<(Operation, u16, u64)>,
 }
 
 impl Booker {
     pub(super) fn new(number: usize, user: UserId, token: String, address: SocketAddr) -> Self {
-        Self { number, user, token, address, connection: None, won: None, answers: Vec::new() }
+        Self { number, user, token, address, connection: None, won: None, responses: Vec::new() }
     }
 
     pub(super) async fn work(
         mut self,
         slots: Arc<Slots>,
-        doors: Arc<Barrier>,
+        barrier: Arc<Barrier>,
         seconds: u16,
     ) -> Self {
         self.connection = Client::connect(self.address).await.ok();
-        doors.wait().await;
+        barrier.wait().await;
         self.race(&slots).await;
-        doors.wait().await;
+        barrier.wait().await;
         let end = Instant::now() + Duration::from_secs(seconds.into());
         if let Some(slot) = self.won.filter(|_| seconds > 0) {
             self.cancel(&slots, slot).await;
@@ -168,18 +168,18 @@ impl Booker {
     async fn call(&mut self, operation: Operation, method: Method, path: &str) -> u16 {
         let began = Instant::now();
         let status = match self.try_call(method, path).await {
-            Ok(answer) => answer.status.as_u16(),
+            Ok(response) => response.status.as_u16(),
             Err(_) => {
                 self.connection = None;
                 0
             }
         };
         let took = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
-        self.answers.push((operation, status, took));
+        self.responses.push((operation, status, took));
         status
     }
 
-    async fn try_call(&mut self, method: Method, path: &str) -> Result<Answer, ClientError> {
+    async fn try_call(&mut self, method: Method, path: &str) -> Result<Response, ClientError> {
         let connection = match &mut self.connection {
             Some(connection) => connection,
             none => none.insert(Client::connect(self.address).await?),

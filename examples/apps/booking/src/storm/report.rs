@@ -18,7 +18,7 @@ pub struct Report {
     race: Duration,
     /// Slots that were booked in the race.
     won: BTreeSet<usize>,
-    answers: BTreeMap<(Operation, u16), Histogram<u64>>,
+    responses: BTreeMap<(Operation, u16), Histogram<u64>>,
     /// The violations that the audit found.
     pub faults: Vec<String>,
 }
@@ -26,14 +26,14 @@ pub struct Report {
 impl Report {
     pub(super) fn new(storm: &StormOptions, race: Duration) -> Self {
         let StormOptions { replicas, clients, slots, seconds, .. } = *storm;
-        let (answers, faults) = (BTreeMap::new(), Vec::new());
-        Self { replicas, clients, slots, seconds, race, won: BTreeSet::new(), answers, faults }
+        let (responses, faults) = (BTreeMap::new(), Vec::new());
+        Self { replicas, clients, slots, seconds, race, won: BTreeSet::new(), responses, faults }
     }
 
     pub(super) fn add(&mut self, booker: &Booker) {
         self.won.extend(booker.won);
-        for (operation, status, took) in &booker.answers {
-            let all = self.answers.entry((*operation, *status)).or_insert_with(microseconds);
+        for (operation, status, took) in &booker.responses {
+            let all = self.responses.entry((*operation, *status)).or_insert_with(microseconds);
             all.saturating_record(*took);
         }
     }
@@ -47,14 +47,14 @@ impl Report {
             let left = wanted - self.won.len();
             self.faults.push(format!("{left} slots were left, though somebody wanted each"));
         }
-        for (id, told, open) in slots.told() {
+        for (id, confirmed, open) in slots.confirmed_owners() {
             let owners = found.get(&id).map_or(&[][..], Vec::as_slice);
             if owners.len() > 1 {
                 self.faults.push(format!("{id} has {} owners", owners.len()));
-            } else if owners.first().copied() != told && !open {
-                let told = told.map_or("nobody".to_owned(), |user| user.to_string());
+            } else if owners.first().copied() != confirmed && !open {
+                let confirmed = confirmed.map_or("nobody".to_owned(), |user| user.to_string());
                 let owner = owners.first().map_or("nobody".to_owned(), ToString::to_string);
-                self.faults.push(format!("{id}: {told} was told to have it, and {owner} has"));
+                self.faults.push(format!("{id}: {confirmed} was told to have it, and {owner} has"));
             }
         }
     }
@@ -62,7 +62,7 @@ impl Report {
     /// The number of responses with `status` during the race.
     #[must_use]
     pub fn race_answers(&self, status: u16) -> u64 {
-        self.answers.get(&(Operation::Race, status)).map_or(0, Histogram::len)
+        self.responses.get(&(Operation::Race, status)).map_or(0, Histogram::len)
     }
 
     /// The report as a table, and the verdict.
@@ -76,7 +76,7 @@ impl Report {
             self.replicas, self.clients, self.slots, self.race
         );
         if self.seconds > 0 {
-            let steady = self.answers.iter().filter(|((of, _), _)| *of != Operation::Race);
+            let steady = self.responses.iter().filter(|((of, _), _)| *of != Operation::Race);
             let count: u64 = steady.map(|(_, all)| all.len()).sum();
             let each = count / u64::from(self.seconds);
             let _ =
@@ -87,7 +87,7 @@ impl Report {
             "\n{:8} {:>6} {:>8} {:>10} {:>10} {:>10}",
             "", "status", "answers", "p50", "p99", "max"
         );
-        for ((operation, status), took) in &self.answers {
+        for ((operation, status), took) in &self.responses {
             let operation = format!("{operation:?}").to_lowercase();
             let status = if *status == 0 { "none".to_owned() } else { status.to_string() };
             let [p50, p99, max] =

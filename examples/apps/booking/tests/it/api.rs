@@ -36,7 +36,7 @@ async fn an_account_is_opened_once_and_logs_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registration_says_which_fields_are_wrong_and_why() {
+async fn a_registration_reports_each_invalid_field_with_a_reason() {
     let service = Service::embedded(&[]).await;
     for (body, wrong) in [
         (json!({}), vec!["email", "password"]),
@@ -50,7 +50,7 @@ async fn a_registration_says_which_fields_are_wrong_and_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn organisers_create_slots_and_nobody_else() {
+async fn only_organisers_create_slots() {
     let service = Service::embedded(&[]).await;
     let organiser = token(Role::Organiser);
     let created = service.post("/slots", Some(&organiser), &slot_in(24)).await;
@@ -111,7 +111,7 @@ async fn slots_come_in_pages_and_by_day() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_there_is_a_problem_too() {
+async fn not_found_is_a_problem_response_too() {
     let service = Service::embedded(&[]).await;
     problem(&service.get("/nothing", None).await, 404);
     for path in ["/slots/%ff", "/slots/%C3%28", "/slots/%00"] {
@@ -131,7 +131,7 @@ async fn what_is_not_there_is_a_problem_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn operators_see_that_it_lives_is_ready_and_what_it_did() {
+async fn liveness_readiness_and_metrics_are_served() {
     let service = Service::embedded(&[]).await;
     assert_eq!(service.get("/healthz", None).await.status, 200);
     assert_eq!(service.get("/readyz", None).await.status, 200);
@@ -153,7 +153,7 @@ async fn operators_see_that_it_lives_is_ready_and_what_it_did() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_description_is_of_the_api_and_is_shown_without_outside_help() {
+async fn the_openapi_document_matches_the_api_and_its_page_is_self_contained() {
     let service = Service::embedded(&[]).await;
     let api = service.get("/openapi.json", None).await.json();
     assert!(api["openapi"].as_str().is_some_and(|version| version.starts_with("3.1")), "{api}");
@@ -203,14 +203,14 @@ async fn each_problem_is_explained_where_its_type_points_to() {
     let service = Service::embedded(&[]).await;
     let page = service.get("/docs", None).await;
     let text = String::from_utf8_lossy(&page.body).into_owned();
-    let answers = [
+    let responses = [
         service.get("/nothing", None).await,
         service.get("/me/bookings", None).await,
         service.post("/register", None, &json!({})).await,
         service.post("/login", None, &credentials("ann@example.org", PASSWORD)).await,
     ];
-    for answer in answers {
-        let kind = answer.json()["type"].as_str().unwrap_or_default().to_owned();
+    for response in responses {
+        let kind = response.json()["type"].as_str().unwrap_or_default().to_owned();
         let anchor = kind.strip_prefix("/docs#").expect("it points to the page");
         assert!(text.contains(&format!("id=\"{anchor}\"")), "{anchor}");
     }

@@ -49,7 +49,7 @@ fn signed(header: &Value, claims: &Value, secret: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tokens_that_are_not_ours_or_not_any_more_are_refused() {
+async fn foreign_and_expired_tokens_are_rejected() {
     let service = Service::embedded(&[]).await;
     let hs256 = json!({ "alg": "HS256", "typ": "JWT" });
     let ours = signed(&hs256, &claims("guest", 600), SECRET);
@@ -100,7 +100,7 @@ async fn tokens_that_are_not_ours_or_not_any_more_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cookie_is_no_way_into_the_api() {
+async fn a_cookie_does_not_authenticate_to_the_api() {
     let service = Service::embedded(&[]).await;
     let token = token(Role::Guest);
     for (name, value) in [
@@ -109,19 +109,19 @@ async fn a_cookie_is_no_way_into_the_api() {
         ("authorization", token.clone()),
     ] {
         let request = Request::get("/me/bookings").header(name, value).body(Default::default());
-        let answer = service.client().await.send(request.expect("a request")).await;
-        problem(&answer.expect("it answers"), 401);
+        let response = service.client().await.send(request.expect("a request")).await;
+        problem(&response.expect("it answers"), 401);
     }
     let twice = Request::get("/me/bookings")
         .header("authorization", format!("Bearer {token}"))
         .header("authorization", "Bearer x")
         .body(Default::default());
-    let answer = service.client().await.send(twice.expect("a request")).await;
-    problem(&answer.expect("it answers"), 401);
+    let response = service.client().await.send(twice.expect("a request")).await;
+    problem(&response.expect("it answers"), 401);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn operators_of_a_database_are_no_strings() {
+async fn database_operators_are_not_accepted_as_strings() {
     let service = Service::embedded(&["--dev"]).await;
     let organiser = token(Role::Organiser);
     for operator in
@@ -171,32 +171,32 @@ async fn bodies_that_are_too_large_or_not_json_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_login_does_not_tell_whether_there_is_an_account() {
+async fn a_login_does_not_reveal_whether_an_account_exists() {
     let service = Service::embedded(&["--dev"]).await;
     let hashed = "booking_passwords_hashed_total";
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for email in ["ann@example.org", "nobody@example.org"] {
         let before = service.metric(hashed).await;
-        let answer = service.post("/login", None, &credentials(email, "a wrong password")).await;
-        problem(&answer, 401);
+        let response = service.post("/login", None, &credentials(email, "a wrong password")).await;
+        problem(&response, 401);
         let work = service.metric(hashed).await - before;
-        let mut headers: Vec<_> = answer.headers.keys().map(ToString::to_string).collect();
+        let mut headers: Vec<_> = response.headers.keys().map(ToString::to_string).collect();
         headers.sort();
-        answers.push((answer.status, headers, answer.body, work));
+        responses.push((response.status, headers, response.body, work));
     }
-    assert_eq!(answers[0], answers[1], "the same text, and the same work");
-    assert_eq!(answers[0].3, 1.0, "one password is hashed");
+    assert_eq!(responses[0], responses[1], "the same text, and the same work");
+    assert_eq!(responses[0].3, 1.0, "one password is hashed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn guessing_passwords_and_opening_accounts_ends_soon() {
+async fn password_guesses_and_registrations_are_rate_limited() {
     let service = Service::embedded(&["--dev"]).await;
     let guess = credentials("ann@example.org", "a wrong password");
     let mut wrong = 0;
     let limited = loop {
-        let answer = service.post("/login", None, &guess).await;
-        if answer.status != 401 {
-            break answer;
+        let response = service.post("/login", None, &guess).await;
+        if response.status != 401 {
+            break response;
         }
         wrong += 1;
         assert!(wrong < 20, "nobody stops it");
@@ -217,10 +217,10 @@ async fn guessing_passwords_and_opening_accounts_ends_soon() {
             .header("content-type", "application/json")
             .header("x-forwarded-for", format!("10.0.0.{opened}"))
             .body(body.into());
-        let answer = service.client().await.send(request.expect("a request")).await;
-        let answer = answer.expect("it answers");
-        if answer.status != 201 {
-            break answer;
+        let response = service.client().await.send(request.expect("a request")).await;
+        let response = response.expect("it answers");
+        if response.status != 201 {
+            break response;
         }
         opened += 1;
         assert!(opened < 20, "nobody stops it");
@@ -229,7 +229,7 @@ async fn guessing_passwords_and_opening_accounts_ends_soon() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proxy_that_is_trusted_tells_clients_apart() {
+async fn clients_behind_a_trusted_proxy_are_distinguished() {
     let service = Service::embedded(&["--dev", "--trust-proxy"]).await;
     for number in 0..30 {
         let body = credentials(&format!("user{number}@example.org"), PASSWORD).to_string();
@@ -237,13 +237,13 @@ async fn a_proxy_that_is_trusted_tells_clients_apart() {
             .header("content-type", "application/json")
             .header("x-forwarded-for", format!("1.2.3.4, 10.0.0.{number}"))
             .body(body.into());
-        let answer = service.client().await.send(request.expect("a request")).await;
-        assert_eq!(answer.expect("it answers").status, 201);
+        let response = service.client().await.send(request.expect("a request")).await;
+        assert_eq!(response.expect("it answers").status, 201);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_that_a_client_sends_makes_a_line_of_the_log_or_a_header() {
+async fn a_client_cannot_inject_log_lines_or_headers() {
     let path = std::env::temp_dir().join(format!("booking-log-{}", Uuid::new_v4()));
     let mut file = std::fs::File::options().create_new(true).read(true).write(true).open(&path);
     let file = file.as_mut().expect("there is room");
@@ -260,11 +260,12 @@ async fn nothing_that_a_client_sends_makes_a_line_of_the_log_or_a_header() {
     problem(&service.post("/login", None, &credentials(evil, evil)).await, 401);
     let request =
         Request::get("/healthz").header("x-request-id", "mine").header("user-agent", "evil");
-    let answer = service.client().await.send(request.body(Default::default()).expect("one")).await;
-    let answer = answer.expect("it answers");
-    let id = answer.header("x-request-id").expect("it has a name").to_owned();
+    let response =
+        service.client().await.send(request.body(Default::default()).expect("one")).await;
+    let response = response.expect("it answers");
+    let id = response.header("x-request-id").expect("it has a name").to_owned();
     assert!(Uuid::try_parse(&id).is_ok(), "the service's own, not the client's: {id}");
-    assert!(answer.header("set-cookie").is_none());
+    assert!(response.header("set-cookie").is_none());
     service.replica.terminate().expect("it runs");
     service.replica.wait().await.expect("it ends");
 
@@ -282,24 +283,24 @@ async fn nothing_that_a_client_sends_makes_a_line_of_the_log_or_a_header() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn browsers_are_told_what_they_may_do() {
+async fn responses_have_security_headers() {
     let service = Service::embedded(&[]).await;
     for path in ["/healthz", "/slots", "/nothing", "/openapi.json", "/docs"] {
-        let answer = service.get(path, None).await;
-        let policy = answer.header("content-security-policy").unwrap_or_default();
+        let response = service.get(path, None).await;
+        let policy = response.header("content-security-policy").unwrap_or_default();
         assert!(policy.contains("default-src 'none'"), "{path}: {policy}");
         assert!(policy.contains("frame-ancestors 'none'"), "{path}: {policy}");
         assert!(!policy.contains("unsafe-inline"), "{path}: {policy}");
-        assert_eq!(answer.header("x-content-type-options"), Some("nosniff"), "{path}");
-        assert!(answer.header("access-control-allow-origin").is_none(), "{path}");
-        assert!(answer.header("server").is_none(), "{path}");
+        assert_eq!(response.header("x-content-type-options"), Some("nosniff"), "{path}");
+        assert!(response.header("access-control-allow-origin").is_none(), "{path}");
+        assert!(response.header("server").is_none(), "{path}");
     }
     let preflight = service.call(Method::OPTIONS, "/slots", None, None).await;
     assert!(preflight.header("access-control-allow-origin").is_none(), "{preflight:?}");
 }
 
 #[test]
-fn a_token_of_the_service_is_what_this_test_takes_it_for() {
+fn issued_tokens_have_the_format_that_these_tests_assume() {
     let tokens = tokens(std::time::Duration::from_secs(600));
     let ours = signed(&json!({ "alg": "HS256" }), &claims("organiser", 600), SECRET);
     let identity = tokens.verify(&ours).expect("it is valid");

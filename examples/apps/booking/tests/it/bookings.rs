@@ -17,7 +17,7 @@ fn bookings(outcome: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slot_is_booked_by_one_and_given_back_by_the_same() {
+async fn a_slot_has_one_owner_and_only_the_owner_cancels() {
     let service = Service::embedded(&[]).await;
     let [ann, bob] = [token(Role::Guest), token(Role::Guest)];
     let slot = service.slot(24).await;
@@ -47,7 +47,7 @@ async fn a_slot_is_booked_by_one_and_given_back_by_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_has_more_slots_of_a_day_than_one_may_have() {
+async fn no_user_exceeds_the_daily_limit() {
     let service = Service::embedded(&["--dev", "--per-day", "2", "--think-ms", "50"]).await;
     let ann = token(Role::Guest);
     let mut slots = Vec::new();
@@ -61,24 +61,24 @@ async fn nobody_has_more_slots_of_a_day_than_one_may_have() {
         let (service, ann) = (service.clone(), ann.clone());
         tasks.spawn(async move {
             loop {
-                let answer = service.book(&slot, &ann).await;
-                if answer.status != 423 {
-                    return answer;
+                let response = service.book(&slot, &ann).await;
+                if response.status != 423 {
+                    return response;
                 }
             }
         });
     }
     let all = tasks.join_all().await;
-    let booked = all.iter().filter(|answer| answer.status == 201).count();
+    let booked = all.iter().filter(|response| response.status == 201).count();
     assert_eq!(booked, 2, "{all:?}");
-    let refused = all.iter().find(|answer| answer.status == 409).expect("four of them");
+    let refused = all.iter().find(|response| response.status == 409).expect("four of them");
     assert_eq!(problem(refused, 409)["type"], "/docs#limit-reached");
     let other_day = service.slot(24 * 10).await;
     assert_eq!(service.book(&other_day, &ann).await.status, 201);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_comes_while_another_is_booking_is_told_to_come_again() {
+async fn a_concurrent_booking_gets_retry_after() {
     let redis = RedisServer::start();
     let database = database();
     let think = ["--dev", "--think-ms", "3000"];
@@ -104,12 +104,12 @@ async fn whoever_comes_while_another_is_booking_is_told_to_come_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_more_than_a_replica_works_on_at_once_is_refused_and_counted_apart() {
+async fn requests_beyond_the_concurrency_limit_are_rejected_and_counted_separately() {
     let service = Arc::new(Service::embedded(&["--dev", "--think-ms", "60000"]).await);
-    let mut under_way = JoinSet::new();
+    let mut in_flight = JoinSet::new();
     for _ in 0..128 {
         let (service, slot) = (service.clone(), service.slot(24).await);
-        under_way.spawn(async move { service.book(&slot, &token(Role::Guest)).await });
+        in_flight.spawn(async move { service.book(&slot, &token(Role::Guest)).await });
     }
     service.wait_for_metric(SECTIONS, 128.0).await;
     let refused = service.book(&service.slot(24).await, &token(Role::Guest)).await;
@@ -119,7 +119,7 @@ async fn what_is_more_than_a_replica_works_on_at_once_is_refused_and_counted_apa
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_booking_whose_lock_is_lost_has_an_open_outcome_and_can_be_repeated() {
+async fn a_booking_whose_lock_is_lost_has_an_unknown_outcome_and_can_be_retried() {
     let redis = RedisServer::start();
     let database = database();
     let service = Service::served(&redis.url(), &database, &["--dev", "--think-ms", "4000"]).await;
@@ -219,7 +219,7 @@ async fn a_database_that_is_silent_or_gone_is_a_503_within_bounds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_that_ends_answers_what_is_under_way_and_leaves_no_lock() {
+async fn shutdown_completes_requests_in_flight_and_leaves_no_lock() {
     let redis = RedisServer::start();
     let database = database();
     let mut service =
@@ -245,7 +245,7 @@ async fn a_service_that_ends_answers_what_is_under_way_and_leaves_no_lock() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_that_must_end_sooner_gives_its_locks_back_all_the_same() {
+async fn shutdown_releases_locks_even_if_draining_times_out() {
     let redis = RedisServer::start();
     let database = database();
     let arguments = ["--dev", "--think-ms", "60000", "--drain-seconds", "1"];
@@ -264,14 +264,14 @@ async fn a_service_that_must_end_sooner_gives_its_locks_back_all_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_goes_away_leaves_no_lock_and_no_booking() {
+async fn a_client_that_disconnects_leaves_no_lock_and_no_booking() {
     let redis = RedisServer::start();
     let database = database();
     let service = Service::served(&redis.url(), &database, &["--dev", "--think-ms", "60000"]).await;
     let slot = service.slot(24).await;
     let ann = token(Role::Guest);
     tokio::select! {
-        answer = service.book(&slot, &ann) => panic!("it thinks for a minute: {answer:?}"),
+        response = service.book(&slot, &ann) => panic!("it thinks for a minute: {response:?}"),
         () = service.wait_for_metric(SECTIONS, 1.0) => {}
     }
     // The connection is closed now.
@@ -288,11 +288,11 @@ async fn a_client_that_goes_away_leaves_no_lock_and_no_booking() {
 }
 
 /// Retries a booking while another request holds the lock.
-async fn book_in_the_end(service: &Service, slot: &str, token: &str) -> u16 {
+async fn book_with_retries(service: &Service, slot: &str, token: &str) -> u16 {
     for _ in 0..600 {
-        let answer = service.book(slot, token).await;
-        if answer.status != 423 {
-            return answer.status.as_u16();
+        let response = service.book(slot, token).await;
+        if response.status != 423 {
+            return response.status.as_u16();
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -314,8 +314,8 @@ async fn a_replica_that_is_killed_while_it_books_frees_the_slot_with_its_lease()
         one.replica.signal(Signal::KILL).expect("it runs");
     });
     assert!(died.is_err(), "nobody answers");
-    assert_eq!(book_in_the_end(&other, &slot, &bob).await, 201);
-    assert_eq!(book_in_the_end(&other, &slot, &ann).await, 409);
+    assert_eq!(book_with_retries(&other, &slot, &bob).await, 201);
+    assert_eq!(book_with_retries(&other, &slot, &ann).await, 409);
     discard(&database).await;
 }
 
@@ -330,7 +330,7 @@ async fn a_replica_that_sleeps_through_its_lease_takes_nothing_from_the_next() {
     let (late, ()) = tokio::join!(one.book(&slot, &ann), async {
         one.wait_for_metric(SECTIONS, 1.0).await;
         one.replica.signal(Signal::STOP).expect("it runs");
-        assert_eq!(book_in_the_end(&other, &slot, &bob).await, 201);
+        assert_eq!(book_with_retries(&other, &slot, &bob).await, 201);
         one.replica.signal(Signal::CONT).expect("it runs");
     });
     let late = late.status.as_u16();

@@ -53,7 +53,7 @@ fn it_does_not_start_without_a_secret_or_with_a_weak_one() {
 }
 
 #[test]
-fn a_server_that_was_asked_for_and_is_not_there_is_an_error() {
+fn an_unreachable_configured_server_is_an_error() {
     let secret = ("BOOKING_JWT_SECRET", SECRET);
     let text = refusal(&booking(&["--redis", "redis://ann:hunter2@127.0.0.1:1/"], &[secret]));
     assert!(text.contains("redis://ann@127.0.0.1:1") && !text.contains("hunter2"), "{text}");
@@ -62,7 +62,7 @@ fn a_server_that_was_asked_for_and_is_not_there_is_an_error() {
 }
 
 #[test]
-fn what_makes_it_easier_to_attack_is_for_development() {
+fn insecure_options_require_development_mode() {
     for argument in [&["--unlimited"][..], &["--think-ms", "1"]] {
         let output = booking(argument, &[("BOOKING_JWT_SECRET", SECRET)]);
         assert!(refusal(&output).contains("--dev"), "{output:?}");
@@ -70,7 +70,7 @@ fn what_makes_it_easier_to_attack_is_for_development() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_organiser_is_made_by_whoever_has_the_database() {
+async fn creating_an_organiser_requires_the_database() {
     let (uri, database) = (MongoServer::start().uri(), database());
     let create = |password: &'static str| {
         let arguments = ["create-organiser", "Olga@example.org", "--database", &database];

@@ -30,8 +30,8 @@ async fn post(service: &Service, path: &str, address: &str, body: &Value) -> u16
         .header("content-type", "application/json")
         .header("x-forwarded-for", address)
         .body(body.to_string().into());
-    let answer = service.client().await.send(request.expect("a request")).await;
-    answer.expect("it answers").status.as_u16()
+    let response = service.client().await.send(request.expect("a request")).await;
+    response.expect("it answers").status.as_u16()
 }
 
 /// Fails to log in to an account from many addresses, until it is closed to strangers.
@@ -80,7 +80,7 @@ async fn strangers_do_not_keep_a_new_owner_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn right_logins_at_once_do_not_keep_each_other_out() {
+async fn concurrent_valid_logins_do_not_block_each_other() {
     let service = Arc::new(Service::embedded(&["--dev", "--trust-proxy"]).await);
     let mut logins = JoinSet::new();
     for email in ["ann@example.org", "bob@example.org"].repeat(10) {
@@ -92,7 +92,7 @@ async fn right_logins_at_once_do_not_keep_each_other_out() {
 }
 
 #[tokio::test]
-async fn logins_whose_clients_are_gone_do_not_keep_the_next_one_out() {
+async fn abandoned_logins_do_not_block_the_next_login() {
     let (state, home) = with_ann().await;
     let login = || accounts::login(&state, home, "ann@example.org", Password::attempt(PASSWORD));
     for _ in 0..20 {
@@ -119,7 +119,7 @@ async fn with_ann() -> (AppState, IpAddr) {
 
 // On one thread, so that each login waits for its turn before the next one begins.
 #[tokio::test]
-async fn an_owner_at_home_queues_behind_no_flood() {
+async fn a_login_from_a_known_network_does_not_queue_behind_a_flood() {
     const FLOOD: u8 = 80;
     let (state, home) = with_ann().await;
     let bobs = IpAddr::from([10, 2, 0, 1]);
@@ -150,7 +150,7 @@ async fn an_owner_at_home_queues_behind_no_flood() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_password_for_many_accounts_is_stopped_and_a_right_one_uses_up_nothing() {
+async fn password_spraying_is_stopped_and_valid_logins_spend_no_budget() {
     let service = Service::embedded(&["--dev", "--trust-proxy"]).await;
     let right = credentials("ann@example.org", PASSWORD);
     for _ in 0..40 {
@@ -194,8 +194,9 @@ async fn an_account_with_many_connections_leaves_the_places_to_others() {
         requests.spawn(async move { service.book(&slot, &ann).await });
     }
     let all = requests.join_all().await;
-    let booked = all.iter().filter(|answer| [200, 201].contains(&answer.status.as_u16())).count();
-    let busy: Vec<_> = all.iter().filter(|answer| answer.status == 423).collect();
+    let booked =
+        all.iter().filter(|response| [200, 201].contains(&response.status.as_u16())).count();
+    let busy: Vec<_> = all.iter().filter(|response| response.status == 423).collect();
     assert!(booked >= 1 && booked + busy.len() == all.len(), "{all:?}");
     assert_eq!(problem(busy[0], 423)["type"], "/docs#busy");
     // The booking that requests the user's lock holds a place.
@@ -208,13 +209,13 @@ async fn stream(service: &Service, day: &str) -> (TcpStream, String) {
     let mut stream = TcpStream::connect(service.replica.address()).await.expect("it listens");
     let head = format!("GET /page/days/{day}/events HTTP/1.1\r\nhost: x\r\n\r\n");
     stream.write_all(head.as_bytes()).await.expect("it reads");
-    let mut answer = vec![0; 4096];
-    let count = stream.read(&mut answer).await.expect("it answers");
-    (stream, String::from_utf8_lossy(&answer[..count]).into_owned())
+    let mut response = vec![0; 4096];
+    let count = stream.read(&mut response).await.expect("it answers");
+    (stream, String::from_utf8_lossy(&response[..count]).into_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn streams_of_far_days_switch_no_updates_off() {
+async fn streams_of_far_days_do_not_disable_updates() {
     let service = Service::embedded(&[]).await;
     let mut open = Vec::new();
     for number in 0..200 {

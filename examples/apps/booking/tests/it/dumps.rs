@@ -51,23 +51,24 @@ impl Opened {
     }
 
     async fn login(&self, email: &str) -> String {
-        let answer = self.service.post("/login", None, &credentials(email, &password(email))).await;
-        assert_eq!(answer.status, 200, "{email}: {answer:?}");
-        answer.json()["token"].as_str().expect("it has a token").to_owned()
+        let response =
+            self.service.post("/login", None, &credentials(email, &password(email))).await;
+        assert_eq!(response.status, 200, "{email}: {response:?}");
+        response.json()["token"].as_str().expect("it has a token").to_owned()
     }
 
     async fn json(&self, path: &str, token: &str) -> Value {
-        let answer = self.service.get(path, Some(token)).await;
-        assert_eq!(answer.status, 200, "{path}: {answer:?}");
-        answer.json()
+        let response = self.service.get(path, Some(token)).await;
+        assert_eq!(response.status, 200, "{path}: {response:?}");
+        response.json()
     }
 
     async fn page(&self, path: &str, token: &str) -> String {
         let request = Request::get(path).header("cookie", format!("__Host-session={token}"));
         let request = request.body(Default::default()).expect("it is a request");
-        let answer = self.service.client().await.send(request).await.expect("it answers");
-        assert_eq!(answer.status, 200, "{path}: {answer:?}");
-        String::from_utf8_lossy(&answer.body).into_owned()
+        let response = self.service.client().await.send(request).await.expect("it answers");
+        assert_eq!(response.status, 200, "{path}: {response:?}");
+        String::from_utf8_lossy(&response.body).into_owned()
     }
 
     async fn fence(&self, slot: &str) -> i64 {
@@ -125,8 +126,8 @@ async fn each_route_shows_each_stored_slot_as_it_is_stored() {
                 assert!(page.contains(id) && page.contains(title), "{title:?} is missing: {page}");
             }
             for redirect in [format!("/page/slots/{id}"), format!("/page/days/{day}/next-free")] {
-                let answer = opened.service.get(&redirect, None).await;
-                assert_eq!(answer.status, 303, "{redirect}: {answer:?}");
+                let response = opened.service.get(&redirect, None).await;
+                assert_eq!(response.status, 303, "{redirect}: {response:?}");
             }
         }
         opened.restored.discard().await;
@@ -200,8 +201,8 @@ async fn a_stored_idempotency_key_creates_no_second_slot() {
             .header("content-type", "application/json")
             .header("idempotency-key", key)
             .body(body.to_string().into());
-        let answer = opened.service.client().await.send(request.expect("it is a request")).await;
-        assert_eq!(answer.expect("it answers").status, 201, "{path}");
+        let response = opened.service.client().await.send(request.expect("it is a request")).await;
+        assert_eq!(response.expect("it answers").status, 201, "{path}");
     }
     assert_eq!(opened.restored.documents("slots").await, before);
     opened.restored.discard().await;

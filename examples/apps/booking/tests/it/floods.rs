@@ -22,19 +22,19 @@ async fn rest(stream: &mut TcpStream) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_that_does_not_come_is_not_waited_for() {
+async fn a_missing_body_times_out() {
     let service = Service::embedded(&["--body-seconds", "1"]).await;
     let mut stream = dial(&service).await;
     let head = "POST /login HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\n\
                 content-length: 100\r\nconnection: close\r\n\r\n{";
     stream.write_all(head.as_bytes()).await.expect("it reads");
-    let answer = rest(&mut stream).await;
-    assert!(answer.starts_with("HTTP/1.1 408 "), "{answer}");
-    assert!(answer.contains("application/problem+json"), "{answer}");
+    let response = rest(&mut stream).await;
+    assert!(response.starts_with("HTTP/1.1 408 "), "{response}");
+    assert!(response.contains("application/problem+json"), "{response}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_that_trickles_is_not_waited_for_either() {
+async fn a_slow_body_times_out() {
     let service = Service::embedded(&["--body-seconds", "1"]).await;
     let mut stream = dial(&service).await;
     let head = "POST /login HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\n\
@@ -46,36 +46,36 @@ async fn a_body_that_trickles_is_not_waited_for_either() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     });
-    let mut answer = [0; 12];
-    reading.read_exact(&mut answer).await.expect("it answers before the body has ended");
-    assert_eq!(&answer, b"HTTP/1.1 408");
+    let mut response = [0; 12];
+    reading.read_exact(&mut response).await.expect("it answers before the body has ended");
+    assert_eq!(&response, b"HTTP/1.1 408");
     trickle.abort();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn heads_that_do_not_come_or_do_not_end_are_given_up() {
-    let patient = Service::embedded(&["--head-seconds", "600"]).await;
+async fn missing_or_endless_headers_close_the_connection() {
+    let long_timeout = Service::embedded(&["--head-seconds", "600"]).await;
     let service = Service::embedded(&["--head-seconds", "1"]).await;
-    // The argument sets the timeout: this connection to the patient service opens first, and must stay open to the end.
-    let mut first = patient.client().await;
+    // The argument sets the timeout: this connection has the long one, so it opens first and must stay open to the end.
+    let mut first = long_timeout.client().await;
     for begun in ["", "GET /healthz HTTP/1.1\r\nhost: x\r\n"] {
         let mut stream = dial(&service).await;
         stream.write_all(begun.as_bytes()).await.expect("it reads");
-        let answer = rest(&mut stream).await;
-        assert!(!answer.contains("200 OK"), "{answer}");
+        let response = rest(&mut stream).await;
+        assert!(!response.contains("200 OK"), "{response}");
     }
-    let answer = first.call(hyper::Method::GET, "/healthz", None, None).await;
-    assert_eq!(answer.expect("it is still open").status, 200);
+    let response = first.call(hyper::Method::GET, "/healthz", None, None).await;
+    assert_eq!(response.expect("it is still open").status, 200);
     let mut stream = dial(&service).await;
     let long = format!("GET /healthz HTTP/1.1\r\nhost: x\r\nx: {}\r\n\r\n", "a".repeat(40_000));
     // It may close before all of it is written.
     let _ = stream.write_all(long.as_bytes()).await;
-    let answer = rest(&mut stream).await;
-    assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 431"), "{answer}");
+    let response = rest(&mut stream).await;
+    assert!(response.is_empty() || response.starts_with("HTTP/1.1 431"), "{response}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_idle_connections_keep_nobody_out() {
+async fn ten_thousand_idle_connections_block_no_client() {
     let service = Service::embedded(&["--head-seconds", "600"]).await;
     // Use fewer connections if the machine's limit of open files is too low.
     let count = usize::try_from(raise_file_limit().saturating_sub(1000)).unwrap_or(usize::MAX);
@@ -127,26 +127,26 @@ async fn a_client_that_reads_slowly_gets_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_service_still_says_how_it_does() {
+async fn a_full_service_still_reports_its_health() {
     let service = Service::embedded(&["--connections", "4", "--head-seconds", "600"]).await;
     let mut taken = Vec::new();
     for _ in 0..4 {
         let mut client = service.client().await;
-        let answer = client.call(hyper::Method::GET, "/slots", None, None).await;
-        assert_eq!(answer.expect("it has a place").status, 200);
+        let response = client.call(hyper::Method::GET, "/slots", None, None).await;
+        assert_eq!(response.expect("it has a place").status, 200);
         taken.push(client);
     }
     for path in ["/healthz", "/readyz", "/metrics"] {
-        let answer = service.get(path, None).await;
-        assert_eq!(answer.status, 200, "{path}");
-        assert_eq!(answer.header("connection"), Some("close"), "the reserve is not held");
+        let response = service.get(path, None).await;
+        assert_eq!(response.status, 200, "{path}");
+        assert_eq!(response.header("connection"), Some("close"), "the reserve is not held");
     }
     let refused = service.get("/slots", None).await;
     assert_eq!(problem(&refused, 503)["type"], "/docs#unavailable");
     assert!(refused.header("retry-after").is_some());
     // Connections that have a place are served as before.
-    let answer = taken[3].call(hyper::Method::GET, "/slots", None, None).await;
-    assert_eq!(answer.expect("it has a place").status, 200);
+    let response = taken[3].call(hyper::Method::GET, "/slots", None, None).await;
+    assert_eq!(response.expect("it has a place").status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -156,19 +156,19 @@ async fn a_full_service_waits_for_no_body() {
     let mut stream = dial(&service).await;
     let head = "GET /healthz HTTP/1.1\r\nhost: x\r\ncontent-length: 5\r\n\r\n";
     stream.write_all(head.as_bytes()).await.expect("it reads");
-    let answer = rest(&mut stream).await;
-    assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+    let response = rest(&mut stream).await;
+    assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_that_says_it_is_too_large_is_refused_at_once() {
+async fn an_excessive_content_length_is_rejected_immediately() {
     let service = Service::embedded(&["--body-seconds", "600"]).await;
     let mut stream = dial(&service).await;
     let head = "POST /login HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\n\
                 content-length: 10000000000\r\n\r\n";
     stream.write_all(head.as_bytes()).await.expect("it reads");
-    let answer = rest(&mut stream).await;
-    assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
+    let response = rest(&mut stream).await;
+    assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -185,13 +185,13 @@ async fn a_request_has_one_host_at_most() {
         let mut stream = dial(&service).await;
         let head = format!("GET /healthz HTTP/{version}\r\n{hosts}connection: close\r\n\r\n");
         stream.write_all(head.as_bytes()).await.expect("it reads");
-        let answer = rest(&mut stream).await;
-        assert_eq!(answer.split(' ').nth(1), Some(&*status.to_string()), "{head}{answer}");
+        let response = rest(&mut stream).await;
+        assert_eq!(response.split(' ').nth(1), Some(&*status.to_string()), "{head}{response}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_finds_no_place_is_served_when_there_is_one() {
+async fn a_waiting_connection_is_served_when_a_place_is_free() {
     let service = Service::embedded(&["--connections", "4", "--head-seconds", "1"]).await;
     let mut idle = Vec::new();
     for _ in 0..8 {
@@ -199,18 +199,18 @@ async fn whoever_finds_no_place_is_served_when_there_is_one() {
     }
     // The idle connections time out.
     for _ in 0..6000 {
-        let answer = service.get("/slots", None).await;
-        if answer.status == 200 {
+        let response = service.get("/slots", None).await;
+        if response.status == 200 {
             return;
         }
-        problem(&answer, 503);
+        problem(&response, 503);
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     panic!("the idle ones keep their places");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_nobody_reads_stops_no_request() {
+async fn an_unread_log_blocks_no_request() {
     for reads_later in [true, false] {
         let (reader, writer) = std::io::pipe().expect("there is a pipe");
         let reader = reads_later.then_some(reader);
@@ -218,9 +218,9 @@ async fn a_log_that_nobody_reads_stops_no_request() {
         let mut client = service.client().await;
         // More lines than a pipe holds.
         for _ in 0..1000 {
-            let answer = client.call(hyper::Method::GET, "/healthz", None, None);
-            let answer = tokio::time::timeout(Duration::from_secs(60), answer).await;
-            assert_eq!(answer.expect("it is not held up").expect("it answers").status, 200);
+            let response = client.call(hyper::Method::GET, "/healthz", None, None);
+            let response = tokio::time::timeout(Duration::from_secs(60), response).await;
+            assert_eq!(response.expect("it is not held up").expect("it answers").status, 200);
         }
         drop(reader);
     }

@@ -15,7 +15,7 @@ fn resident(service: &Service) -> u64 {
 
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
-async fn logins_one_after_another_take_the_memory_of_one() {
+async fn sequential_logins_use_the_memory_of_one() {
     let service = Service::embedded(&["--dev", "--unlimited"]).await;
     let ann = credentials("ann@example.org", PASSWORD);
     let wrong = credentials("ann@example.org", "another long password");

@@ -54,7 +54,7 @@ impl Storm {
 }
 
 #[test]
-fn alerts_are_as_their_tests_say() {
+fn alerts_pass_their_rule_tests() {
     for (what, file) in [("check", "alerts.yml"), ("test", "alerts.test.yml")] {
         let output = Command::new("promtool")
             .args([what, "rules"])
@@ -66,12 +66,12 @@ fn alerts_are_as_their_tests_say() {
 }
 
 #[test]
-fn dashboard_is_one_that_grafana_can_show() {
+fn dashboard_is_valid_for_grafana() {
     Dashboard::read().check();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn prometheus_reads_a_storm_and_answers_each_query_of_the_dashboard() {
+async fn prometheus_scrapes_a_storm_and_has_data_for_each_dashboard_query() {
     let storm = Storm::start().await;
     let monitor = &storm.monitor;
     for query in Dashboard::read().queries() {

@@ -50,9 +50,10 @@ async fn only_organisers_create_and_delete_slots_and_see_who_has_them() {
         (Method::GET, format!("/slots/{taken}/booking"), None),
         (Method::GET, "/slots/none/booking".to_owned(), None),
     ] {
-        let ask = async |token| service.call(method.clone(), &path, token, body.as_ref()).await;
-        problem(&ask(None).await, 401);
-        problem(&ask(Some(&ann)).await, 403);
+        let call_with =
+            async |token| service.call(method.clone(), &path, token, body.as_ref()).await;
+        problem(&call_with(None).await, 401);
+        problem(&call_with(Some(&ann)).await, 403);
     }
     let slots = service.get("/slots", None).await.json()["slots"].as_array().map(Vec::len);
     assert_eq!(slots, Some(2), "nothing was created or deleted");
@@ -81,10 +82,10 @@ async fn the_same_key_creates_no_slot_of_a_series_twice() {
             .header("authorization", format!("Bearer {olga}"))
             .header("idempotency-key", "s-1")
             .body(series(&day(2), "daily", until).to_string().into());
-        let answer = service.client().await.send(request.expect("a request")).await;
-        let answer = answer.expect("it answers");
-        assert_eq!(answer.status, 201, "{answer:?}");
-        answer.json()["slots"].as_array().expect("it has slots").clone()
+        let response = service.client().await.send(request.expect("a request")).await;
+        let response = response.expect("it answers");
+        assert_eq!(response.status, 201, "{response:?}");
+        response.json()["slots"].as_array().expect("it has slots").clone()
     };
     let first = create(&day(4)).await;
     assert_eq!(first.len(), 3);

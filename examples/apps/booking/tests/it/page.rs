@@ -1,12 +1,12 @@
 //! The page, over HTTP and in a browser.
 
+mod accessibility;
 mod begin;
 mod browser;
 mod expiry;
 mod flows;
 mod live;
 mod local_time;
-mod looks;
 mod narrow;
 mod organise;
 mod pages;

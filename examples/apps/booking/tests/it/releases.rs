@@ -75,7 +75,7 @@ async fn a_new_password_meets_the_rules_as_typed_or_in_nfc() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_spelling_does_not_tell_whether_there_is_an_account() {
+async fn a_second_spelling_does_not_reveal_whether_an_account_exists() {
     let service = Service::embedded(&["--dev"]).await;
     let hashed = "booking_passwords_hashed_total";
     for email in ["ann@example.org", "nobody@example.org"] {

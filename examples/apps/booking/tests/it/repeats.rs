@@ -3,7 +3,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use booking::client::Answer;
+use booking::client::Response;
 use booking::domain::Role;
 use hyper::Request;
 use serde_json::{Value, json};
@@ -19,7 +19,7 @@ async fn keyed(
     token: Option<&str>,
     key: &str,
     body: &Value,
-) -> Answer {
+) -> Response {
     let mut request = Request::post(path)
         .header("content-type", "application/json")
         .header("idempotency-key", key);
@@ -62,23 +62,27 @@ async fn ready(service: &Service, proxy: &Proxy) {
 }
 
 /// Sends a request while the database executes commands but its responses are lost.
-async fn lost(service: &Service, proxy: &Proxy, request: impl Future<Output = Answer>) -> Answer {
+async fn lost(
+    service: &Service,
+    proxy: &Proxy,
+    request: impl Future<Output = Response>,
+) -> Response {
     ready(service, proxy).await;
     proxy.set(Direction::Replies, Fault::Swallow);
-    let answer = request.await;
+    let response = request.await;
     ready(service, proxy).await;
-    answer
+    response
 }
 
 /// The advice in an `outcome-open` problem.
-fn advice(answer: &Answer) -> String {
-    let problem = problem(answer, 503);
+fn advice(response: &Response) -> String {
+    let problem = problem(response, 503);
     assert_eq!(problem["type"], "/docs#outcome-open", "{problem}");
     problem["detail"].as_str().unwrap_or_default().to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_whose_answer_is_lost_is_done_once_if_its_advice_is_followed() {
+async fn a_request_whose_response_is_lost_executes_once_if_retried_as_advised() {
     let redis = RedisServer::start();
     let database = database();
     let Some((service, proxy)) = behind_proxy(&redis, &database).await else { return };
@@ -165,17 +169,17 @@ async fn the_same_key_at_the_same_time_creates_one_slot() {
         requests.spawn(async move { keyed(&service, "/slots", Some(&olga), "s-1", &body).await });
     }
     let all = requests.join_all().await;
-    let created = all.iter().filter(|answer| answer.status == 201);
+    let created = all.iter().filter(|response| response.status == 201);
     assert_eq!(created.count(), 10, "those of the first one's fields: {all:?}");
-    for answer in all.iter().filter(|answer| answer.status != 201) {
-        problem(answer, 422);
+    for response in all.iter().filter(|response| response.status != 201) {
+        problem(response, 422);
     }
     assert_eq!(slots(&services[0]).await, 1);
     discard(&database).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_key_opens_one_account_and_tells_nobody_elses_password() {
+async fn the_same_key_opens_one_account_and_reveals_no_password() {
     let service = Service::embedded(&[]).await;
     let ann = credentials("ann@example.org", PASSWORD);
     let first = keyed(&service, "/register", None, "a-1", &ann).await;
@@ -197,7 +201,7 @@ async fn the_same_key_opens_one_account_and_tells_nobody_elses_password() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_guesses_at_a_key_is_counted_as_one_who_guesses_at_a_login() {
+async fn password_guesses_through_a_key_count_as_failed_logins() {
     let service = Service::embedded(&[]).await;
     let ann = credentials("ann@example.org", PASSWORD);
     assert_eq!(keyed(&service, "/register", None, "a-1", &ann).await.status, 201);
@@ -212,7 +216,7 @@ async fn whoever_guesses_at_a_key_is_counted_as_one_who_guesses_at_a_login() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_is_repeated_after_its_slot_has_begun_is_answered_as_before() {
+async fn a_retry_after_the_slot_has_begun_gets_the_same_response() {
     let redis = RedisServer::start();
     let database = database();
     let service = Service::served(&redis.url(), &database, &[]).await;

@@ -143,7 +143,7 @@ async fn the_next_free_slot_starts_after_the_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slots_that_are_there_are_not_inserted_again() {
+async fn existing_slots_are_not_inserted_again() {
     on_both(async |repository| {
         let slots = [slot(24), slot(25), slot(26)];
         repository.insert_slots(&slots[1..2]).await.expect("it writes");

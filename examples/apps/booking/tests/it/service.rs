@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use booking::auth::{Secret, Tokens};
-use booking::client::{Answer, Client};
+use booking::client::{Client, Response};
 use booking::clock::Clock;
 use booking::domain::{Day, Role, UserId};
 use booking::replica::Replica;
@@ -96,37 +96,37 @@ impl Service {
         path: &str,
         token: Option<&str>,
         body: Option<&Value>,
-    ) -> Answer {
-        let answer = self.client().await.call(method, path, token, body).await;
-        answer.expect("it answers")
+    ) -> Response {
+        let response = self.client().await.call(method, path, token, body).await;
+        response.expect("it answers")
     }
 
-    pub(crate) async fn get(&self, path: &str, token: Option<&str>) -> Answer {
+    pub(crate) async fn get(&self, path: &str, token: Option<&str>) -> Response {
         self.call(Method::GET, path, token, None).await
     }
 
-    pub(crate) async fn post(&self, path: &str, token: Option<&str>, body: &Value) -> Answer {
+    pub(crate) async fn post(&self, path: &str, token: Option<&str>, body: &Value) -> Response {
         self.call(Method::POST, path, token, Some(body)).await
     }
 
-    pub(crate) async fn book(&self, slot: &str, token: &str) -> Answer {
+    pub(crate) async fn book(&self, slot: &str, token: &str) -> Response {
         self.call(Method::POST, &format!("/slots/{slot}/book"), Some(token), None).await
     }
 
-    pub(crate) async fn cancel(&self, slot: &str, token: &str) -> Answer {
+    pub(crate) async fn cancel(&self, slot: &str, token: &str) -> Response {
         self.call(Method::DELETE, &format!("/slots/{slot}/booking"), Some(token), None).await
     }
 
     /// Deletes a slot.
-    pub(crate) async fn delete(&self, slot: &str, token: &str) -> Answer {
+    pub(crate) async fn delete(&self, slot: &str, token: &str) -> Response {
         self.call(Method::DELETE, &format!("/slots/{slot}"), Some(token), None).await
     }
 
     /// Creates a slot that starts some hours after the next midnight, and returns its id.
     pub(crate) async fn slot(&self, hours: i64) -> String {
-        let answer = self.post("/slots", Some(&token(Role::Organiser)), &slot_in(hours)).await;
-        assert_eq!(answer.status, 201, "{answer:?}");
-        answer.json()["id"].as_str().expect("it has an id").to_owned()
+        let response = self.post("/slots", Some(&token(Role::Organiser)), &slot_in(hours)).await;
+        assert_eq!(response.status, 201, "{response:?}");
+        response.json()["id"].as_str().expect("it has an id").to_owned()
     }
 
     /// The value of a line of `/metrics`.
@@ -211,10 +211,10 @@ pub(crate) fn locks_in(redis: &RedisServer) -> Vec<String> {
 }
 
 /// Asserts that a response is a problem with `status`, and returns its body.
-pub(crate) fn problem(answer: &Answer, status: u16) -> Value {
-    assert_eq!(answer.status, status, "{answer:?}");
-    assert_eq!(answer.header("content-type"), Some("application/problem+json"), "{answer:?}");
-    let problem = answer.json();
+pub(crate) fn problem(response: &Response, status: u16) -> Value {
+    assert_eq!(response.status, status, "{response:?}");
+    assert_eq!(response.header("content-type"), Some("application/problem+json"), "{response:?}");
+    let problem = response.json();
     assert_eq!(problem["status"], status, "{problem}");
     for member in ["type", "title", "detail"] {
         assert!(problem[member].as_str().is_some_and(|text| !text.is_empty()), "{problem}");
@@ -223,8 +223,8 @@ pub(crate) fn problem(answer: &Answer, status: u16) -> Value {
 }
 
 /// The fields that a 400 names.
-pub(crate) fn fields(answer: &Answer) -> Vec<String> {
-    let problem = problem(answer, 400);
+pub(crate) fn fields(response: &Response) -> Vec<String> {
+    let problem = problem(response, 400);
     let errors = problem["errors"].as_array().cloned().unwrap_or_default();
     let field = |error: &Value| error["field"].as_str().unwrap_or_default().to_owned();
     errors.iter().map(field).collect()

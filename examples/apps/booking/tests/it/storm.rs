@@ -20,15 +20,15 @@ fn replicas_book_each_slot_once() {
         .expect("the command starts");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{text}\n{}", String::from_utf8_lossy(&output.stderr));
-    let answers = |status: &str| {
+    let responses = |status: &str| {
         text.lines().find_map(|line| {
             let mut words = line.split_whitespace();
             let found = words.next() == Some("race") && words.next() == Some(status);
             found.then(|| words.next()?.parse::<u32>().ok())?
         })
     };
-    assert_eq!(answers("201"), Some(10), "{text}");
-    assert_eq!(answers("409"), Some(110), "{text}");
+    assert_eq!(responses("201"), Some(10), "{text}");
+    assert_eq!(responses("409"), Some(110), "{text}");
     assert_eq!(locks_in(&redis), [""; 0]);
 }
 
@@ -70,7 +70,7 @@ fn one_replica_needs_no_servers_and_two_do() {
 }
 
 #[test]
-fn a_replica_whose_starter_is_killed_ends() {
+fn a_replica_exits_when_its_parent_is_killed() {
     let mut storm = Command::new(env!("CARGO_BIN_EXE_booking"))
         .args(["storm", "--replicas", "1", "--clients", "4", "--slots", "1", "--seconds", "600"])
         .env_remove("REDIS_URL")

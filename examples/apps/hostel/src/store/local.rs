@@ -27,10 +27,10 @@ impl LocalStore {
         // Other tasks can run before a database executes a request, and again before it responds. A call that is dropped in between
         // has written without seeing the response.
         tokio::task::yield_now().await;
-        let answer =
+        let response =
             operation(&mut self.collections.lock().unwrap_or_else(PoisonError::into_inner));
         tokio::task::yield_now().await;
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -94,8 +94,8 @@ impl Store for LocalStore {
 
     async fn expel(&self, student: &str) -> Result<bool> {
         self.request(|c| {
-            let may_go = c.students.get(student).is_some_and(|student| student.room.is_none());
-            may_go && c.students.remove(student).is_some()
+            let has_no_bed = c.students.get(student).is_some_and(|student| student.room.is_none());
+            has_no_bed && c.students.remove(student).is_some()
         })
         .await
     }
@@ -186,12 +186,12 @@ impl Store for LocalStore {
 
     async fn open_payments(&self, student: Option<&str>) -> Result<Vec<Payment>> {
         self.request(|c| {
-            let is_asked_for =
+            let is_selected =
                 |payment: &&Payment| student.is_none_or(|student| student == payment.student);
             c.payments
                 .values()
                 .filter(|payment| payment.open)
-                .filter(is_asked_for)
+                .filter(is_selected)
                 .cloned()
                 .collect()
         })

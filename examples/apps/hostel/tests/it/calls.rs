@@ -6,7 +6,7 @@ use hostel::model::PaymentState;
 use hostel::provider::{Held, Provider, ProviderError};
 use hostel::store::Store;
 
-use crate::house::{Odd, Oddity, in_mongodb, local, look, room_of, sound};
+use crate::house::{FailingProvider, Failure, in_mongodb, local, read_snapshot, room_of, sound};
 
 /// Generates two tests from each function, one for each store.
 macro_rules! on_both {
@@ -52,18 +52,18 @@ async fn payment<S: Store, P: Provider>(hostel: &Hostel<S, P>, key: &str) -> Pay
 async fn a_bed_is_reserved_moved_and_cancelled<S: Store, P: Provider>(hostel: Hostel<S, P>) {
     let reserved = hostel.reserve("ann", 1, "a").await;
     assert_eq!(reserved.expect("it is free"), receipt(1, 900));
-    assert_eq!(sound(&look(&hostel).await), [(1, vec!["ann".to_owned()]), (2, vec![])]);
-    assert_eq!(look(&hostel).await.audit().captured, 900);
+    assert_eq!(sound(&read_snapshot(&hostel).await), [(1, vec!["ann".to_owned()]), (2, vec![])]);
+    assert_eq!(read_snapshot(&hostel).await.audit().captured, 900);
 
     let moved = hostel.move_room("ann", 2, "b").await;
     assert_eq!(moved.expect("it is free"), receipt(2, 1000));
-    assert_eq!(sound(&look(&hostel).await), [(1, vec![]), (2, vec!["ann".to_owned()])]);
-    assert_eq!(look(&hostel).await.audit().captured, 1000);
+    assert_eq!(sound(&read_snapshot(&hostel).await), [(1, vec![]), (2, vec!["ann".to_owned()])]);
+    assert_eq!(read_snapshot(&hostel).await.audit().captured, 1000);
     assert_eq!(payment(&hostel, "a").await, PaymentState::Refunded);
 
     assert_eq!(hostel.cancel("ann").await.expect("there is one"), 2);
     assert_eq!(room_of(&hostel, "ann").await, None);
-    let audit = look(&hostel).await.audit();
+    let audit = read_snapshot(&hostel).await.audit();
     assert_eq!((audit.captured, audit.banked, audit.refunded), (0, 0, 2));
     assert!(matches!(hostel.cancel("ann").await, Err(HostelError::NoBed)));
     assert!(matches!(hostel.move_room("ann", 1, "c").await, Err(HostelError::NoBed)));
@@ -78,9 +78,9 @@ async fn a_full_room_keeps_its_occupants<S: Store, P: Provider>(hostel: Hostel<S
         let moved = hostel.move_room("bob", 1, &format!("m{number}")).await;
         assert!(matches!(moved, Err(HostelError::RoomFull(1))), "{moved:?}");
     }
-    let rooms = sound(&look(&hostel).await);
+    let rooms = sound(&read_snapshot(&hostel).await);
     assert_eq!(rooms, [(1, vec!["ann".to_owned()]), (2, vec!["bob".to_owned()])]);
-    assert_eq!(look(&hostel).await.audit().banked, 1900);
+    assert_eq!(read_snapshot(&hostel).await.audit().banked, 1900);
 }
 
 async fn a_missing_student_takes_no_bed<S: Store, P: Provider>(hostel: Hostel<S, P>) {
@@ -90,7 +90,7 @@ async fn a_missing_student_takes_no_bed<S: Store, P: Provider>(hostel: Hostel<S,
     assert!(matches!(moved, Err(HostelError::NoSuchStudent(_))), "{moved:?}");
     let cancelled = hostel.cancel("nobody").await;
     assert!(matches!(cancelled, Err(HostelError::NoSuchStudent(_))), "{cancelled:?}");
-    assert_eq!(sound(&look(&hostel).await), [(1, vec![]), (2, vec![])]);
+    assert_eq!(sound(&read_snapshot(&hostel).await), [(1, vec![]), (2, vec![])]);
     // The provider does not know who is enrolled, so the payment is made and then refunded.
     assert_eq!(payment(&hostel, "n").await, PaymentState::Refunded);
     let books = hostel.provider.books().await.expect("they can be read");
@@ -130,7 +130,7 @@ async fn a_call_can_be_made_again_with_its_key<S: Store, P: Provider>(hostel: Ho
         assert_eq!(moved.expect("it is hers"), receipt(2, 1000));
     }
     assert_eq!(room_of(&hostel, "ann").await, Some(2));
-    assert_eq!(look(&hostel).await.audit().banked, 1000);
+    assert_eq!(read_snapshot(&hostel).await.audit().banked, 1000);
 }
 
 async fn a_key_is_for_one_purpose<S: Store, P: Provider>(hostel: Hostel<S, P>) {
@@ -142,31 +142,36 @@ async fn a_key_is_for_one_purpose<S: Store, P: Provider>(hostel: Hostel<S, P>) {
     hostel.cancel("ann").await.expect("there is one");
     let reserved = hostel.reserve("ann", 1, "a").await;
     assert!(matches!(reserved, Err(HostelError::Refunded(_))), "{reserved:?}");
-    assert_eq!(sound(&look(&hostel).await), [(1, vec![]), (2, vec![])]);
+    assert_eq!(sound(&read_snapshot(&hostel).await), [(1, vec![]), (2, vec![])]);
 }
 
 async fn a_payment_that_is_not_taken_or_not_answered_leaves_no_trace<S: Store, P: Provider>(
     hostel: Hostel<S, P>,
 ) {
     hostel.reserve("bob", 2, "b").await.expect("it is free");
-    for oddity in [Oddity::Declines, Oddity::LosesTheAnswer, Oddity::LosesTheRequest] {
+    for failure in [Failure::Declines, Failure::LosesResponse, Failure::LosesRequest] {
         let Hostel { name, locks, store, provider, steps } = hostel.clone();
-        let odd = Hostel { name, locks, store, provider: Odd(provider, oddity), steps };
-        let key = format!("{oddity:?}");
-        let reserved = odd.reserve("ann", 1, &key).await.expect_err("it is not paid");
-        let moved = odd.move_room("bob", 1, &format!("m{key}")).await.expect_err("it is not paid");
+        let failing =
+            Hostel { name, locks, store, provider: FailingProvider(provider, failure), steps };
+        let key = format!("{failure:?}");
+        let reserved = failing.reserve("ann", 1, &key).await.expect_err("it is not paid");
+        let moved =
+            failing.move_room("bob", 1, &format!("m{key}")).await.expect_err("it is not paid");
         for error in [reserved, moved] {
             match error {
                 HostelError::Provider(ProviderError::Declined) => {
-                    assert_eq!(oddity, Oddity::Declines);
+                    assert_eq!(failure, Failure::Declines);
                 }
                 HostelError::Provider(ProviderError::TimedOut) => {
-                    assert_ne!(oddity, Oddity::Declines);
+                    assert_ne!(failure, Failure::Declines);
                 }
                 error => panic!("{error:?}"),
             }
         }
-        assert_eq!(sound(&look(&hostel).await), [(1, vec![]), (2, vec!["bob".to_owned()])]);
+        assert_eq!(
+            sound(&read_snapshot(&hostel).await),
+            [(1, vec![]), (2, vec!["bob".to_owned()])]
+        );
         assert_eq!(payment(&hostel, &key).await, PaymentState::Refunded);
         // A delayed request must find the key closed.
         let late = hostel.provider.authorise(&key, 900).await;
@@ -182,7 +187,7 @@ async fn a_student_without_a_bed_can_be_expelled<S: Store, P: Provider>(hostel: 
     assert!(!hostel.store.expel("nobody").await.expect("it answers"));
     hostel.cancel("ann").await.expect("there is one");
     assert!(hostel.store.expel("ann").await.expect("it answers"));
-    assert_eq!(look(&hostel).await.students.len(), 2);
+    assert_eq!(read_snapshot(&hostel).await.students.len(), 2);
 }
 
 async fn a_race_for_one_bed_has_one_winner<S: Store, P: Provider>(hostel: Hostel<S, P>) {
@@ -196,6 +201,6 @@ async fn a_race_for_one_bed_has_one_winner<S: Store, P: Provider>(hostel: Hostel
     for outcome in outcomes {
         assert!(matches!(outcome, Ok(_) | Err(HostelError::RoomFull(1))), "{outcome:?}");
     }
-    assert_eq!(look(&hostel).await.audit().banked, 900);
-    sound(&look(&hostel).await);
+    assert_eq!(read_snapshot(&hostel).await.audit().banked, 900);
+    sound(&read_snapshot(&hostel).await);
 }

@@ -10,7 +10,9 @@ use hostel::provider::{LocalProvider, Provider};
 use hostel::settle::{Recovery, Settled};
 use hostel::store::{LocalStore, Store};
 
-use crate::house::{in_mongodb, local, look, room_of, sound, step_by_step, steps_of, stop_at};
+use crate::house::{
+    in_mongodb, local, read_snapshot, room_of, sound, step_by_step, steps_of, stop_at,
+};
 
 /// The call under test. Its student starts with a bed in room 2, or with none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -150,7 +152,7 @@ async fn the_next_call_settles_what_a_crash_left() {
 }
 
 #[tokio::test]
-async fn what_a_recovery_says_is_what_it_has_done() {
+async fn a_recovery_reports_what_it_settled() {
     let hostel = local().await;
     for (student, room, step) in [("ann", 1, Step::Assigned), ("bob", 2, Step::BedTaken)] {
         let (slow, mut reached) = step_by_step(&hostel);
@@ -159,10 +161,10 @@ async fn what_a_recovery_says_is_what_it_has_done() {
         let index = steps.iter().position(|(of, _)| *of == step).expect("it is a step");
         assert!(stop_at(&mut crashing, &mut reached, index).await.is_ok());
     }
-    let violations = look(&hostel).await.audit().violations;
+    let violations = read_snapshot(&hostel).await.audit().violations;
     assert!(!violations.is_empty(), "a crash shows until it is settled");
     assert_eq!(recover(&hostel).await, Settled { captured: 1, refunded: 1 });
-    assert_eq!(sound(&look(&hostel).await), [(1, vec!["ann".to_owned()]), (2, vec![])]);
+    assert_eq!(sound(&read_snapshot(&hostel).await), [(1, vec!["ann".to_owned()]), (2, vec![])]);
 }
 
 /// A future that is abandoned after the given number of polls.

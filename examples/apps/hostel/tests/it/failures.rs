@@ -33,7 +33,7 @@ fn an_unreachable_server_is_named_without_its_password() {
 }
 
 #[test]
-fn arguments_that_do_not_go_together_are_refused() {
+fn conflicting_arguments_are_rejected() {
     let redis = ["--redis", "redis://ann:hush@127.0.0.1/"];
     let mongodb = ["--mongodb", "mongodb://ann:hush@127.0.0.1/"];
     assert_one_sentence(&hostel(&["--processes", "4"]), &["--redis and --mongodb"]);

@@ -8,7 +8,7 @@ use hostel::store::{self, Store, StoreError};
 
 use crate::crashes::{Call, all_steps, recover};
 use crate::house::{
-    in_mongodb, local, look, room_of, sound, step_by_step, stop_at, without_exclusion,
+    in_mongodb, local, read_snapshot, room_of, sound, step_by_step, stop_at, without_exclusion,
 };
 
 /// Pauses a call after each of its steps, runs `meanwhile`, and then resumes the call.
@@ -28,7 +28,7 @@ async fn overtaken<S: Store, P: Provider>(
 
         let others = without_exclusion(hostel);
         meanwhile(&others, round).await;
-        let before = sound(&look(hostel).await);
+        let before = sound(&read_snapshot(hostel).await);
 
         drop(reached);
         drop(stopped);
@@ -39,11 +39,11 @@ async fn overtaken<S: Store, P: Provider>(
         assert_eq!(outcome.is_ok(), is_decided, "{what}");
         refused += u32::from(matches!(outcome, Err(HostelError::Store(StoreError::Fence(_)))));
         // The stale call may have left an open payment, but must not have changed a bed.
-        let now = look(hostel).await.rooms.into_iter();
+        let now = read_snapshot(hostel).await.rooms.into_iter();
         let now: Vec<_> = now.map(|room| (room.number, room.occupants)).collect();
         assert_eq!(now, before, "{what}");
         recover(&without_exclusion(hostel)).await;
-        assert_eq!(sound(&look(hostel).await), before, "{what}");
+        assert_eq!(sound(&read_snapshot(hostel).await), before, "{what}");
 
         for student in ["ann", "bob"] {
             match without_exclusion(hostel).cancel(student).await {
@@ -75,7 +75,7 @@ async fn a_reservation_overtakes<S: Store, P: Provider>(hostel: Hostel<S, P>) {
     .await;
 }
 
-async fn somebody_else_overtakes<S: Store, P: Provider>(hostel: Hostel<S, P>) {
+async fn another_student_overtakes<S: Store, P: Provider>(hostel: Hostel<S, P>) {
     overtaken(&hostel, async |others, round| {
         others.settle("ann").await.expect("it can be settled");
         let _ = others.cancel("ann").await;
@@ -97,14 +97,14 @@ async fn a_holder_that_its_own_student_has_overtaken_does_no_harm() {
 
 #[tokio::test]
 async fn a_holder_that_another_student_has_overtaken_does_no_harm() {
-    somebody_else_overtakes(local().await).await;
+    another_student_overtakes(local().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn late_holders_are_refused_by_a_database_too() {
     in_mongodb(recovery_overtakes).await;
     in_mongodb(a_reservation_overtakes).await;
-    in_mongodb(somebody_else_overtakes).await;
+    in_mongodb(another_student_overtakes).await;
 }
 
 /// Acquires a lock on a new, independent manager. Each call gets a higher fencing token.

@@ -73,7 +73,7 @@ pub(crate) async fn stop_at<F: Future + Unpin>(
             outcome = &mut *call => return Err(outcome),
             step = reached.recv() => step.expect("the hostel is there"),
         };
-        let _ = step.go_on.send(());
+        let _ = step.resume.send(());
     }
     tokio::select! {
         biased;
@@ -91,7 +91,7 @@ pub(crate) async fn steps_of<F: Future>(
     let mut steps = Vec::new();
     while let Ok(step) = stop_at(&mut call, reached, 0).await {
         steps.push(step.step);
-        let _ = step.go_on.send(());
+        let _ = step.resume.send(());
     }
     steps
 }
@@ -104,7 +104,7 @@ pub(crate) fn sound(snapshot: &Snapshot) -> Vec<(u32, Vec<String>)> {
 }
 
 /// Takes a snapshot of the hostel.
-pub(crate) async fn look<S: Store, P: Provider>(hostel: &Hostel<S, P>) -> Snapshot {
+pub(crate) async fn read_snapshot<S: Store, P: Provider>(hostel: &Hostel<S, P>) -> Snapshot {
     Snapshot::read(&hostel.store, &hostel.provider).await.expect("it can be read")
 }
 
@@ -113,32 +113,32 @@ pub(crate) async fn room_of<S: Store, P: Provider>(
     hostel: &Hostel<S, P>,
     student: &str,
 ) -> Option<u32> {
-    let rooms = sound(&look(hostel).await);
+    let rooms = sound(&read_snapshot(hostel).await);
     let has = |occupants: &[String]| occupants.iter().any(|occupant| occupant == student);
     rooms.into_iter().find(|(_, occupants)| has(occupants)).map(|(room, _)| room)
 }
 
 /// The fault that a provider injects into an authorisation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Oddity {
+pub(crate) enum Failure {
     /// The authorisation is declined.
     Declines,
     /// The authorisation is executed, but its response is lost.
-    LosesTheAnswer,
+    LosesResponse,
     /// The request never reaches the provider.
-    LosesTheRequest,
+    LosesRequest,
 }
 
 /// A provider that treats each authorisation in the same way.
 #[derive(Debug, Clone)]
-pub(crate) struct Odd<P>(pub(crate) P, pub(crate) Oddity);
+pub(crate) struct FailingProvider<P>(pub(crate) P, pub(crate) Failure);
 
-impl<P: Provider> Provider for Odd<P> {
+impl<P: Provider> Provider for FailingProvider<P> {
     async fn authorise(&self, key: &str, amount: i64) -> Result<(), ProviderError> {
         match self.1 {
-            Oddity::Declines => Err(ProviderError::Declined),
-            Oddity::LosesTheRequest => Err(ProviderError::TimedOut),
-            Oddity::LosesTheAnswer => {
+            Failure::Declines => Err(ProviderError::Declined),
+            Failure::LosesRequest => Err(ProviderError::TimedOut),
+            Failure::LosesResponse => {
                 self.0.authorise(key, amount).await?;
                 Err(ProviderError::TimedOut)
             }

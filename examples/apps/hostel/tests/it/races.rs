@@ -7,13 +7,13 @@ use std::time::Duration;
 use cache_lock::{LockGuard, LockManager, LockOptions};
 use hostel::hostel::Hostel;
 use hostel::model::{Bed, Payment, PaymentState, Room, Student};
-use hostel::provider::{LocalProvider, MoodyProvider, Provider};
+use hostel::provider::{FaultyProvider, LocalProvider, Provider};
 use hostel::store::{LocalStore, Result, Store};
-use hostel::visits::{Cast, Plan, serve};
+use hostel::visits::{Plan, Population, serve};
 use tokio::sync::mpsc;
 
 use crate::crashes::recover;
-use crate::house::{look, sound, without_exclusion};
+use crate::house::{read_snapshot, sound, without_exclusion};
 
 /// A store without fencing: it uses the same lock guard for every holder.
 #[derive(Debug, Clone)]
@@ -88,33 +88,34 @@ async fn race<S: Store>(
     store: S,
     managers: usize,
     seed: u64,
-) -> Hostel<S, MoodyProvider<LocalProvider>> {
+) -> Hostel<S, FaultyProvider<LocalProvider>> {
     let plan = Plan { rooms: 4, chaos: 0.3, seed, payment_time: Duration::ZERO };
-    let cast = Cast::new(200, &plan);
+    let population = Population::new(200, &plan);
     let capacity = if seed.is_multiple_of(2) { 10 } else { 60 };
     let rooms: Vec<Room> = (1..=4).map(|number| Room::new(number, capacity, 900)).collect();
     store.add_rooms(&rooms).await.expect("it is there");
-    store.enrol(&cast.enrolled).await.expect("it is there");
-    let provider = MoodyProvider::new(LocalProvider::default(), plan.mood(), seed);
+    store.enrol(&population.enrolled).await.expect("it is there");
+    let provider = FaultyProvider::new(LocalProvider::default(), plan.faults(), seed);
     let locks = LockManager::in_memory();
     let hostel = Hostel { name: "race".to_owned(), locks, store, provider, steps: None };
 
-    let (answers, mut answered) = mpsc::unbounded_channel();
+    let (responses, mut receiver) = mpsc::unbounded_channel();
     let mut serving = tokio::task::JoinSet::new();
     for manager in 0..managers {
-        let visits: Vec<_> = cast.visits.iter().skip(manager).step_by(managers).cloned().collect();
-        let (hostel, answers) = (without_exclusion(&hostel), answers.clone());
-        serving.spawn(async move { serve(&hostel, plan, visits, &answers).await });
+        let visits: Vec<_> =
+            population.visits.iter().skip(manager).step_by(managers).cloned().collect();
+        let (hostel, responses) = (without_exclusion(&hostel), responses.clone());
+        serving.spawn(async move { serve(&hostel, plan, visits, &responses).await });
     }
     while let Some(served) = serving.join_next().await {
         served.expect("it does not panic");
     }
-    drop(answers);
+    drop(responses);
     let mut count = 0;
-    while answered.recv().await.is_some() {
+    while receiver.recv().await.is_some() {
         count += 1;
     }
-    assert_eq!(count, cast.visits.len(), "everybody has an answer");
+    assert_eq!(count, population.visits.len(), "everybody has an answer");
     hostel
 }
 
@@ -134,17 +135,17 @@ async fn locks_that_exclude_make_a_race_sound() {
     for seed in 0..5 {
         let hostel = race(LocalStore::default(), 1, seed).await;
         settle_all(&hostel).await;
-        sound(&look(&hostel).await);
+        sound(&read_snapshot(&hostel).await);
     }
 }
 
 /// On one thread, no two acquisitions fall into the same microsecond, so their fencing tokens differ.
 #[tokio::test]
-async fn fences_make_a_race_sound_even_if_locks_exclude_nobody() {
+async fn fences_make_a_race_sound_even_without_mutual_exclusion() {
     for seed in 0..20 {
         let hostel = race(LocalStore::default(), 8, seed).await;
         settle_all(&without_exclusion(&hostel)).await;
-        sound(&look(&hostel).await);
+        sound(&read_snapshot(&hostel).await);
     }
 }
 
@@ -155,7 +156,7 @@ async fn without_fences_and_exclusion_the_audit_finds_damage() {
     for seed in 0..20 {
         let hostel = race(Unfenced(LocalStore::default(), lock.clone()), 8, seed).await;
         let _ = without_exclusion(&hostel).recover().await.expect("it can be read");
-        let violations = look(&hostel).await.audit().violations;
+        let violations = read_snapshot(&hostel).await.audit().violations;
         if violations.iter().any(|violation| violation.contains("occupant")) {
             return;
         }

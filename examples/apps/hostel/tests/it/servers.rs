@@ -78,7 +78,7 @@ fn chaos_holds_with_processes_that_are_killed() {
 
 /// A process dies between paying and reserving, and at other critical steps.
 #[test]
-fn a_process_that_dies_after_a_step_costs_no_bed() {
+fn no_bed_is_lost_when_a_process_dies_after_a_step() {
     let redis = RedisServer::start();
     let url = redis.url();
     let race = ["--students", "60", "--rooms", "3", "--processes", "2", "--json"];
@@ -95,7 +95,7 @@ fn a_process_that_dies_after_a_step_costs_no_bed() {
 }
 
 #[test]
-fn a_redis_that_loses_its_data_costs_no_bed() {
+fn no_bed_is_lost_when_redis_loses_its_data() {
     let redis = RedisServer::start();
     let url = redis.url();
     let arguments = on(&url, &[&SMALL[..], &["--processes", "2", "--json"]].concat());
@@ -109,7 +109,7 @@ fn a_redis_that_loses_its_data_costs_no_bed() {
 }
 
 #[test]
-fn a_failover_in_the_middle_costs_no_bed_and_no_payment() {
+fn no_bed_or_payment_is_lost_in_a_failover() {
     let redis = ReplicatedRedis::start();
     let url = redis.url();
     let old = redis.primary();

@@ -32,8 +32,8 @@ impl<I: Inventory> Sale<I> {
 
     /// Holds the lock until all `buyers` wait for it, so that they form one group.
     async fn group(&self, buyers: &[u32], pause: impl Fn() -> Pause) -> Vec<Result<Purchase>> {
-        let patient = LockOptions::new().timeout(LONG_LEASE);
-        let gate = self.locks.acquire(format!("seckill:{ITEM}"), &patient).await;
+        let options = LockOptions::new().timeout(LONG_LEASE);
+        let gate = self.locks.acquire(format!("seckill:{ITEM}"), &options).await;
         let buy = |&buyer| self.locks.scope(self.shop.buy(Mode::Combined, ITEM, buyer, pause()));
         join(join_all(buyers.iter().map(buy)), async { drop(gate.expect("it is free")) }).await.0
     }

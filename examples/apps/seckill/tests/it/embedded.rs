@@ -4,7 +4,7 @@ use crate::command::{json, number, seckill, sound_row};
 use serde_json::Value;
 
 #[test]
-fn without_protection_more_is_sold_than_there_is() {
+fn an_unprotected_sale_oversells() {
     let output = seckill(&["--mode", "naive", "--json"]);
     let report = json(&output);
     let row = &report["modes"][0];
@@ -142,7 +142,7 @@ fn histograms_appear_only_on_request() {
 }
 
 #[test]
-fn the_report_says_what_it_ran_on_and_what_came_out() {
+fn the_report_names_the_stores_and_the_result() {
     let output = seckill(&["--stall", "--buyers", "100", "--stock", "30"]);
     assert_eq!(output.code, Some(0), "{output:?}");
     assert_eq!(output.stderr, "", "no progress bar away from a terminal");

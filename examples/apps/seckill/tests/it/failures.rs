@@ -38,14 +38,14 @@ fn an_unreachable_redis_is_named_without_its_password() {
 
 #[cfg(not(feature = "mongodb"))]
 #[test]
-fn without_its_driver_a_mongodb_is_refused_with_what_to_do() {
+fn mongodb_without_its_driver_is_rejected_with_a_hint() {
     let output = seckill(&["--mongodb", "mongodb://ann:hush@127.0.0.1/"]);
     assert_one_sentence(&output, &["mongodb://ann@127.0.0.1/", "`--features mongodb`"]);
 }
 
 #[cfg(all(feature = "mongodb", not(feature = "srv")))]
 #[test]
-fn without_dns_a_hosted_mongodb_is_refused_with_what_to_do() {
+fn an_srv_url_without_dns_support_is_rejected_with_a_hint() {
     let output = seckill(&["--mongodb", "mongodb+srv://ann:hush@cluster.example.org/"]);
     assert_one_sentence(&output, &["mongodb+srv://ann@cluster.example.org/", "`--features srv`"]);
 }
@@ -63,7 +63,7 @@ fn an_unreachable_mongodb_is_named_without_its_password() {
 }
 
 #[test]
-fn something_that_is_no_url_is_an_error_too() {
+fn a_malformed_url_is_an_error() {
     assert_one_sentence(&seckill(&["--redis", "localhost:6379"]), &["Redis", "localhost:6379"]);
     assert_one_sentence(&seckill(&["--redis", "ann:hush@localhost"]), &["Redis"]);
     let output = seckill(&["--redis", "http://ann:hush@localhost/"]);
@@ -86,7 +86,7 @@ fn a_picture_that_cannot_be_written_is_found_before_the_run() {
 }
 
 #[test]
-fn a_picture_of_an_earlier_run_stands_until_there_is_a_new_one() {
+fn an_earlier_plot_is_kept_until_the_new_one_is_ready() {
     let path = std::env::temp_dir().join(format!("seckill-kept-{}.svg", std::process::id()));
     std::fs::write(&path, "earlier").expect("the temporary directory is writable");
     let (dead, _silent) = dead_and_silent();
@@ -99,7 +99,7 @@ fn a_picture_of_an_earlier_run_stands_until_there_is_a_new_one() {
 }
 
 #[test]
-fn options_without_their_object_are_refused() {
+fn options_without_their_prerequisites_are_rejected() {
     for mode in ["naive", "atomic"] {
         assert_one_sentence(&seckill(&["--stall", "--mode", mode]), &["--stall", "--mode lock"]);
     }
@@ -107,7 +107,7 @@ fn options_without_their_object_are_refused() {
 }
 
 #[test]
-fn a_stall_needs_somebody_to_buy_meanwhile() {
+fn a_stall_needs_a_second_buyer() {
     assert_one_sentence(&seckill(&["--stall", "--buyers", "2"]), &["--stall", "--buyers"]);
     assert_one_sentence(&seckill(&["--stall", "--stock", "0"]), &["--stall", "--stock"]);
 }

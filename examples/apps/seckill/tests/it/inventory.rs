@@ -83,13 +83,13 @@ async fn keeps_its_promises(inventory: impl Inventory) -> seckill::inventory::Re
 }
 
 #[tokio::test]
-async fn the_local_inventory_keeps_its_promises() {
+async fn the_local_inventory_meets_the_contract() {
     keeps_its_promises(LocalInventory::default()).await.expect("it cannot fail");
 }
 
 #[cfg(feature = "mongodb")]
 #[tokio::test]
-async fn the_mongodb_inventory_keeps_its_promises() {
+async fn the_mongodb_inventory_meets_the_contract() {
     keeps_its_promises(mongodb().await).await.expect("the server answers");
 }
 
@@ -120,7 +120,7 @@ async fn older_holders_are_shut_out_before_the_stock_is_read() {
 
 /// A buyer retries after its response was lost.
 #[tokio::test]
-async fn a_buyer_who_comes_again_has_one_order_and_one_piece() {
+async fn a_buyer_who_retries_has_one_order_and_one_piece() {
     let locks = LockManager::in_memory();
     let inventory = LocalInventory::default();
     inventory.add_items(&[Item::new(ITEM.to_owned(), 3)]).await.expect("it cannot fail");

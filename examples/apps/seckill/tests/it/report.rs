@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cache_lock::{LockKey, LockManager, LockOptions};
 use seckill::audit::Audit;
-use seckill::buyers::{Answer, Outcome};
+use seckill::buyers::{Outcome, Response};
 use seckill::cli::Mode;
 use seckill::processes::{LockCounts, Process};
 use seckill::report::{ModeReport, Report, Sale};
@@ -17,24 +17,24 @@ fn report(failures: &[(&str, u32)], audit: Audit) -> Report {
         .iter()
         .flat_map(|(reason, times)| (0..*times).map(|_| Outcome::Failed((*reason).to_owned())));
     let outcomes = failed.chain(std::iter::repeat(Outcome::Bought));
-    let answers: Vec<Answer> = (0..100)
+    let responses: Vec<Response> = (0..100)
         .zip(outcomes)
-        .map(|(buyer, outcome)| Answer { buyer, wait_us: 1000, outcome })
+        .map(|(buyer, outcome)| Response { buyer, wait_us: 1000, outcome })
         .collect();
     let sale =
-        Sale { answers, wall: Duration::from_secs(1), commands: None, processes: Vec::new() };
+        Sale { responses, wall: Duration::from_secs(1), commands: None, processes: Vec::new() };
     Report { modes: vec![ModeReport::new(Mode::Lock, 100, false, &sale, audit)] }
 }
 
 #[test]
-fn the_verdict_names_the_gap_and_its_main_reason() {
-    let gap = report(&[("gone", 3), ("late", 7)], Audit::default());
-    let text = gap.text();
+fn the_verdict_counts_unserved_buyers_and_names_the_main_reason() {
+    let unserved_summary = report(&[("gone", 3), ("late", 7)], Audit::default());
+    let text = unserved_summary.text();
     let verdict = "INCOMPLETE: 10 of 100 buyers in lock got no answer (7 of them: late); \
                    an order for every piece sold in lock.\n";
     assert!(text.ends_with(verdict), "{text}");
     assert!(text.contains("lock: 7 x late.\nlock: 3 x gone.\n"), "{text}");
-    assert!(gap.is_ok(), "nothing is oversold or lost");
+    assert!(unserved_summary.is_ok(), "nothing is oversold or lost");
 
     let damaged = report(&[("gone", 3)], Audit { oversold: 2, ..Audit::default() });
     let text = damaged.text();
@@ -54,7 +54,7 @@ fn rare_reasons_are_summed_up() {
 
 /// The full error includes the lock's key and the time waited, so it differs from buyer to buyer.
 #[tokio::test]
-async fn buyers_with_the_same_fate_are_counted_together() {
+async fn buyers_with_the_same_error_are_counted_together() {
     let locks = LockManager::in_memory();
     let options = LockOptions::default().timeout(Duration::from_millis(1));
     let mut reasons = Vec::new();
@@ -69,18 +69,18 @@ async fn buyers_with_the_same_fate_are_counted_together() {
 
 /// A sale of 4 pieces to 8 buyers of two processes, or of one.
 fn sale(mode: Mode, locks: &[Option<LockCounts>]) -> Report {
-    let answers: Vec<Answer> = (0..8)
+    let responses: Vec<Response> = (0..8)
         .map(|buyer| {
             let outcome = if buyer % 5 < 2 { Outcome::Bought } else { Outcome::SoldOut };
-            Answer { buyer, wait_us: 1000, outcome }
+            Response { buyer, wait_us: 1000, outcome }
         })
         .collect();
     let each = 8 / u32::try_from(locks.len()).expect("they are few");
     let processes = (0..)
         .zip(locks)
-        .map(|(index, &locks)| Process::new(&(index * each..(index + 1) * each), &answers, locks))
+        .map(|(index, &locks)| Process::new(&(index * each..(index + 1) * each), &responses, locks))
         .collect();
-    let sale = Sale { answers, wall: Duration::from_secs(1), commands: Some(6), processes };
+    let sale = Sale { responses, wall: Duration::from_secs(1), commands: Some(6), processes };
     Report { modes: vec![ModeReport::new(mode, 8, false, &sale, Audit::default())] }
 }
 
@@ -114,7 +114,7 @@ fn the_share_of_local_hand_overs_is_that_of_all_processes_together() {
 }
 
 #[test]
-fn of_the_locks_of_a_process_that_died_nothing_is_said() {
+fn a_process_that_died_has_no_lock_counts() {
     let report = sale(Mode::Lock, &[None, counts(5, 4)]);
     let text = report.text();
     let [all, dead, alive] = &rows(&text, "lock")[..] else { panic!("{text}") };

@@ -203,7 +203,7 @@ fn kill_a_holder_after_each_step(mode: &str) {
 }
 
 #[test]
-fn buyers_without_an_answer_are_in_the_verdict() {
+fn buyers_without_a_response_are_in_the_verdict() {
     let redis = RedisServer::start();
     let arguments = ["--mode", "fenced", "--processes", "2", "--buyers", "20"];
     let output = on(&redis, &[&arguments[..], &["--crash-after", "claim"]].concat());
@@ -215,7 +215,7 @@ fn buyers_without_an_answer_are_in_the_verdict() {
 }
 
 #[test]
-fn what_nobody_comes_back_to_is_settled_before_the_count() {
+fn abandoned_orders_are_settled_before_the_audit() {
     let redis = RedisServer::start();
     // Each process has one buyer, and each buyer an item of its own.
     let sale = ["--json", "--processes", "2", "--items", "2", "--buyers", "2", "--stock", "1"];
@@ -240,7 +240,7 @@ fn a_killed_holder_loses_an_order_under_the_lock_and_the_audit_finds_it() {
 }
 
 #[test]
-fn a_redis_that_loses_its_data_mid_sale_costs_no_piece_under_the_fence() {
+fn a_fenced_sale_loses_no_stock_when_redis_loses_its_data() {
     let redis = RedisServer::start();
     let losing = |lose: &(dyn Fn() + Sync)| {
         std::thread::scope(|scope| {
@@ -261,7 +261,7 @@ fn a_redis_that_loses_its_data_mid_sale_costs_no_piece_under_the_fence() {
 }
 
 #[tokio::test]
-async fn the_collections_say_what_the_report_says_and_are_dropped_after_it() {
+async fn the_collections_match_the_report_and_are_dropped_afterwards() {
     let redis = RedisServer::start();
     let client = Client::with_uri_str(MongoServer::start().uri()).await.expect("it is reachable");
     let arguments = ["--mode", "fenced", "--buyers", "100", "--stock", "30"];

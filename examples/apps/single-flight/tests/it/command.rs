@@ -73,7 +73,7 @@ async fn four_processes() {
 }
 
 #[test]
-fn the_next_process_goes_on_where_a_killed_one_was() {
+fn the_next_process_resumes_the_migration_of_a_killed_one() {
     let redis = RedisServer::start();
     let report = report(&run_on(&redis, &["--json", "--kill", "--tasks", "10"]));
     assert_eq!(attempts(&report), ["failed", "failed", "begun", "migrated"]);
@@ -83,7 +83,7 @@ fn the_next_process_goes_on_where_a_killed_one_was() {
 }
 
 #[test]
-fn what_is_wrong_is_said_in_one_sentence() {
+fn an_error_is_reported_in_one_sentence() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("some port is free");
     let dead = silent.local_addr().expect("it is bound").to_string();
     drop(silent);
@@ -98,9 +98,9 @@ fn what_is_wrong_is_said_in_one_sentence() {
         (vec!["--processes", "64", "--tasks", "10000"], "640000 tasks".to_owned()),
     ] {
         let output = run(&arguments);
-        let said = &output.stderr;
-        assert_eq!(output.code, Some(2), "{said}");
-        assert!(said.contains(&part) && said.lines().count() == 1, "{said}");
-        assert!(output.stdout.is_empty() && !said.contains("hush"), "{said}");
+        let message = &output.stderr;
+        assert_eq!(output.code, Some(2), "{message}");
+        assert!(message.contains(&part) && message.lines().count() == 1, "{message}");
+        assert!(output.stdout.is_empty() && !message.contains("hush"), "{message}");
     }
 }

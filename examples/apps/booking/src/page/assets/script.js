@@ -95,7 +95,7 @@ function keepUpToDate() {
   const none = document.getElementById("none");
   const longest = 30_000;
   const silence = 3 * list.dataset.beat;
-  let source, timer, patience, wait, ended, stale;
+  let source, timer, silenceTimer, wait, ended, stale;
 
   // A browser has few connections to one host, so a page that nobody sees keeps none.
   document.addEventListener("visibilitychange", () => (document.hidden ? close() : open()));
@@ -126,7 +126,7 @@ function keepUpToDate() {
       lost("The connection is lost; trying again …");
       if (source?.readyState !== EventSource.CLOSED) return expect();
       // After a refusal the browser itself does not try again.
-      clearTimeout(patience);
+      clearTimeout(silenceTimer);
       wait = Math.min(longest, (wait || 1000) * 2);
       timer = setTimeout(open, wait * (0.5 + Math.random() / 2));
     });
@@ -134,15 +134,15 @@ function keepUpToDate() {
 
   function close() {
     clearTimeout(timer);
-    clearTimeout(patience);
+    clearTimeout(silenceTimer);
     source?.close();
     source = undefined;
   }
 
   // A service that stands still, or a network that has gone, ends no connection.
   function expect() {
-    clearTimeout(patience);
-    patience = setTimeout(() => {
+    clearTimeout(silenceTimer);
+    silenceTimer = setTimeout(() => {
       lost("The service is silent: this list may be out of date. Trying again …");
       open();
     }, silence * (1 + Math.random() / 5));

@@ -16,7 +16,7 @@ use super::picture::Line;
 pub(super) struct Monitor(SocketAddr);
 
 #[derive(Deserialize)]
-struct Answer<T> {
+struct Response<T> {
     data: T,
 }
 
@@ -68,7 +68,7 @@ impl Monitor {
     pub(super) async fn wait_for(&self, what: &str, query: &str) {
         let path = format!("/api/v1/query?query={}", encoded(query));
         for _ in 0..600 {
-            let found: Option<Found<Current>> = self.ask(&path).await;
+            let found: Option<Found<Current>> = self.fetch(&path).await;
             let found = found.map_or_else(Vec::new, |found| found.result);
             let is_number = |current: &Current| number(&current.value).is_finite();
             if !found.is_empty() && found.iter().all(is_number) {
@@ -105,7 +105,7 @@ impl Monitor {
         let start = end - time.as_secs_f64();
         let query = encoded(&target.query());
         let path = format!("/api/v1/query_range?query={query}&start={start}&end={end}&step=1");
-        let found: Found<Series> = self.ask(&path).await.expect("it answers");
+        let found: Found<Series> = self.fetch(&path).await.expect("it answers");
         let line = |series: Series| {
             let mut name = target.legend_format.clone();
             for (label, value) in &series.metric {
@@ -118,16 +118,16 @@ impl Monitor {
     }
 
     async fn rules(&self) -> Vec<Rule> {
-        let found: Option<Groups> = self.ask("/api/v1/rules").await;
+        let found: Option<Groups> = self.fetch("/api/v1/rules").await;
         found.into_iter().flat_map(|found| found.groups).flat_map(|group| group.rules).collect()
     }
 
     /// `None` while it is not ready.
-    async fn ask<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
+    async fn fetch<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
         let mut client = Client::connect(self.0).await.ok()?;
-        let answer = client.call(Method::GET, path, None, None).await.ok()?;
-        assert!(answer.status != 400, "{path}: {:?}", answer.body);
-        serde_json::from_slice::<Answer<T>>(&answer.body).ok().map(|answer| answer.data)
+        let response = client.call(Method::GET, path, None, None).await.ok()?;
+        assert!(response.status != 400, "{path}: {:?}", response.body);
+        serde_json::from_slice::<Response<T>>(&response.body).ok().map(|response| response.data)
     }
 }
 

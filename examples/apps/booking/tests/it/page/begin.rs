@@ -7,9 +7,9 @@ use rustix::process::Signal;
 use serde_json::json;
 use time::format_description::well_known::Rfc3339;
 
+use super::accessibility;
 use super::browser::{Browser, with_browser};
 use super::live::Events;
-use super::looks;
 use super::visitor::{Visitor, action, between, day_of, html, item};
 use super::walk::log_in;
 use crate::service::{Service, now, token};
@@ -37,13 +37,13 @@ impl Clocked {
         let ends = starts + time::Duration::HOUR;
         let text = |time: time::OffsetDateTime| time.format(&Rfc3339).expect("it is a time");
         let slot = json!({ "title": "Yoga", "starts": text(starts), "ends": text(ends) });
-        let answer = self.service.post("/slots", Some(&token(Role::Organiser)), &slot).await;
-        (answer.status == 201).then(|| answer.json()["id"].as_str().expect("an id").to_owned())
+        let response = self.service.post("/slots", Some(&token(Role::Organiser)), &slot).await;
+        (response.status == 201).then(|| response.json()["id"].as_str().expect("an id").to_owned())
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_tells_that_a_slot_has_begun_though_nobody_changes_it() {
+async fn a_stream_reports_that_an_unchanged_slot_has_begun() {
     let clocked = Clocked::start(&[]).await;
     let service = &clocked.service;
     let mut ann = Visitor::registered(service, "ann@example.org").await;
@@ -77,7 +77,7 @@ async fn a_stream_tells_that_a_slot_has_begun_though_nobody_changes_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quiet_stream_tells_the_time_of_the_service() {
+async fn a_quiet_stream_sends_the_server_time() {
     let service = Service::embedded(&[]).await;
     let mut events = Events::open(&service, "/page/days/2999-01-01/events", None).await;
     let list = events.next().await.expect("there is a list at once");
@@ -154,7 +154,7 @@ async fn a_slot_begins_while_its_page_is_open() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_says_that_the_service_is_silent_and_slots_begin_all_the_same() {
+async fn a_page_reports_a_silent_service_and_still_marks_slots_as_begun() {
     let clocked = Clocked::start(&["--dev", "--unlimited"]).await;
     let service = &clocked.service;
     let url = format!("http://{}", service.replica.address());
@@ -163,46 +163,46 @@ async fn a_page_says_that_the_service_is_silent_and_slots_begin_all_the_same() {
         let slot = open_in_time(&browser, &clocked, &url).await;
         service.replica.signal(Signal::STOP).expect("it runs");
         browser.wait_for(&begun(&slot, "Has begun")).await;
-        let says = |css: &str, text: &str| {
+        let shows = |css: &str, text: &str| {
             format!("document.querySelector('{css}').textContent.startsWith({})", json!(text))
         };
-        browser.wait_for(&says("#live", "The service is silent")).await;
-        browser.wait_for(&says("#news", "The service is silent")).await;
-        looks::check(&browser, "silent").await;
+        browser.wait_for(&shows("#live", "The service is silent")).await;
+        browser.wait_for(&shows("#news", "The service is silent")).await;
+        accessibility::check(&browser, "silent").await;
         service.replica.signal(Signal::CONT).expect("it is there");
-        browser.wait_for(&says("#live", "Changes show by themselves.")).await;
+        browser.wait_for(&shows("#live", "Changes show by themselves.")).await;
         browser.wait_for(&begun(&slot, "Has begun")).await;
         assert_eq!(browser.run("return window.sameDocument").await, true, "nothing was reloaded");
 
         // A background page catches up as soon as it becomes visible.
         let other = service.slot(24).await;
         browser.open(&format!("{url}{}", day_of(service, &other).await)).await;
-        browser.wait_for(&says("#live", "Changes show by themselves.")).await;
-        look(&browser, false).await;
+        browser.wait_for(&shows("#live", "Changes show by themselves.")).await;
+        set_visible(&browser, false).await;
         assert_eq!(service.book(&other, &token(Role::Guest)).await.status, 201);
-        look(&browser, true).await;
+        set_visible(&browser, true).await;
         browser
             .wait_for(&format!("document.querySelector('#slot-{other}').dataset.state === 'Taken'"))
             .await;
         // If the service has stalled by then, the page must not claim to be live.
-        look(&browser, false).await;
+        set_visible(&browser, false).await;
         service.replica.signal(Signal::STOP).expect("it runs");
-        look(&browser, true).await;
-        browser.wait_for(&says("#live", "Looking for changes")).await;
+        set_visible(&browser, true).await;
+        browser.wait_for(&shows("#live", "Looking for changes")).await;
         service.replica.signal(Signal::CONT).expect("it is there");
-        browser.wait_for(&says("#live", "Changes show by themselves.")).await;
-        assert_eq!(browser.complaints().await, [""; 0]);
+        browser.wait_for(&shows("#live", "Changes show by themselves.")).await;
+        assert_eq!(browser.console_errors().await, [""; 0]);
         browser
     })
     .await;
 }
 
 /// Puts the page into the background, or back.
-async fn look(browser: &Browser, seen: bool) {
+async fn set_visible(browser: &Browser, visible: bool) {
     let script = format!(
         "Object.defineProperty(document, 'hidden', {{ value: {}, configurable: true }});
          document.dispatchEvent(new Event('visibilitychange'))",
-        !seen
+        !visible
     );
     browser.run(&script).await;
 }

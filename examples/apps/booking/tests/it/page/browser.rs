@@ -97,12 +97,12 @@ impl Drop for Group {
 
 /// Whether the browser and its driver are installed. In CI they must be.
 fn is_installed() -> bool {
-    let is_there = |name: &str| {
+    let is_on_path = |name: &str| {
         let path = env::var_os("PATH").unwrap_or_default();
         env::split_paths(&path).any(|dir| dir.join(name).is_file())
     };
     let browsers = ["chromium", "chromium-browser", "google-chrome"];
-    is_there("chromedriver") && browsers.into_iter().any(is_there)
+    is_on_path("chromedriver") && browsers.into_iter().any(is_on_path)
 }
 
 /// Runs a test with a browser, if there is one.
@@ -252,7 +252,7 @@ impl Browser {
     }
 
     /// Errors and warnings on the console since the last call.
-    pub(super) async fn complaints(&self) -> Vec<String> {
+    pub(super) async fn console_errors(&self) -> Vec<String> {
         let log = self.driver.browser_log().await.expect("there is a log");
         let bad = log.into_iter().filter(|entry| entry.level != "INFO" && entry.level != "DEBUG");
         bad.map(|entry| format!("{}: {}", entry.level, entry.message)).collect()

@@ -6,8 +6,8 @@ use booking::auth::{Secret, Tokens};
 use booking::clock::Clock;
 use booking::domain::{Role, UserId};
 
+use super::accessibility;
 use super::browser::{Browser, with_browser};
-use super::looks;
 use super::visitor::{Visitor, action, between, day_of, encoded, html, item, location};
 use super::walk::{log_in, send_login};
 use crate::service::{PASSWORD, SECRET, Service, now};
@@ -28,7 +28,7 @@ fn next_in(page: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_form_of_an_ended_login_leads_to_the_login_and_back() {
+async fn each_form_of_an_expired_session_redirects_to_the_login_and_back() {
     let service = Service::embedded(&["--dev", "--unlimited"]).await;
     let (free, yours) = (service.slot(24).await, service.slot(25).await);
     let day = day_of(&service, &free).await;
@@ -49,16 +49,16 @@ async fn each_form_of_an_ended_login_leads_to_the_login_and_back() {
             assert_eq!(next, *page, "{form}");
             ann.cookies.remove("__Host-session");
             ann.cookies.extend(session.map(|session| ("__Host-session".to_owned(), session)));
-            let answer = ann.post(form, &[("next", &next)]).await;
-            assert_eq!(location(&answer), format!("/page/login?next={page}"), "{form}");
-            let login = ann.follow(&answer).await;
+            let response = ann.post(form, &[("next", &next)]).await;
+            assert_eq!(location(&response), format!("/page/login?next={page}"), "{form}");
+            let login = ann.follow(&response).await;
             assert!(login.contains(ENDED), "{form}: {login}");
             let next = next_in(&login);
             let fields =
                 [("email", "zoe@example.org"), ("password", PASSWORD), ("next", next.as_str())];
-            let answer = ann.post("/page/login", &fields).await;
-            assert_eq!(location(&answer), *page, "{form}");
-            let back = ann.follow(&answer).await;
+            let response = ann.post("/page/login", &fields).await;
+            assert_eq!(location(&response), *page, "{form}");
+            let back = ann.follow(&response).await;
             assert!(back.contains("zoe@example.org") && !back.contains(ENDED), "{form}: {back}");
         }
     }
@@ -68,14 +68,14 @@ async fn each_form_of_an_ended_login_leads_to_the_login_and_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_ended_login_leads_to_pages_of_ours_alone() {
+async fn an_expired_session_redirects_only_to_local_pages() {
     let service = Service::embedded(&[]).await;
     let slot = service.slot(24).await;
     for next in ["https://evil.example/", "//evil.example", "/\\evil.example", "/\r\nX: y", ""] {
         let mut visitor = Visitor::new(&service);
         for form in [action(&slot, "book"), action(&slot, "cancel"), "/page/logout".to_owned()] {
-            let answer = visitor.post(&form, &[("next", next)]).await;
-            assert_eq!(location(&answer), "/page/login?next=/", "{form} {next:?}");
+            let response = visitor.post(&form, &[("next", next)]).await;
+            assert_eq!(location(&response), "/page/login?next=/", "{form} {next:?}");
         }
     }
 }
@@ -109,14 +109,14 @@ async fn a_form_of_an_earlier_login_leads_back_to_its_page() {
     let day = day_of(&service, &slot).await;
     let mut ann = Visitor::registered(&service, "ann@example.org").await;
     let request = ann.form(&action(&slot, "book"));
-    let answer = ann.send(request, encoded(&[("csrf", "0"), ("next", &day)])).await;
-    assert_eq!(answer.status, 403, "{answer:?}");
-    let page = html(&answer);
+    let response = ann.send(request, encoded(&[("csrf", "0"), ("next", &day)])).await;
+    assert_eq!(response.status, 403, "{response:?}");
+    let page = html(&response);
     assert!(page.contains(&format!("<a href=\"{day}\">Back to the slots</a>")), "{page}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_is_said_on_the_next_page_and_on_no_later_one() {
+async fn a_flash_message_is_shown_only_on_the_next_page() {
     let service = Service::embedded(&[]).await;
     for (number, next) in
         ["/", "/page/bookings", "/page/days/2999-01-01", "/page/days/2999-01-01?page=9"]
@@ -127,8 +127,8 @@ async fn a_message_is_said_on_the_next_page_and_on_no_later_one() {
         ann.get("/page/register").await;
         let email = format!("ann{number}@example.org");
         let fields = [("email", email.as_str()), ("password", PASSWORD), ("next", next)];
-        let answer = ann.post("/page/register", &fields).await;
-        assert_eq!(location(&answer), next);
+        let response = ann.post("/page/register", &fields).await;
+        assert_eq!(location(&response), next);
         let page = html(&ann.get(next).await);
         assert!(page.contains("Welcome!"), "{next}: {page}");
         for later in ["/", "/page/bookings", "/page/days/2999-01-01"] {
@@ -154,7 +154,7 @@ async fn a_user_whose_login_ends_logs_in_and_is_back_at_the_day() {
         browser.wait_for_focus(".notice").await;
         let notice = browser.text(".notice").await.unwrap_or_default();
         assert!(notice.starts_with(ENDED), "{notice}");
-        looks::check(&browser, "login-ended").await;
+        accessibility::check(&browser, "login-ended").await;
         send_login(&browser, "ann@example.org").await;
         let back = format!("location.pathname === '{day}' && !!document.querySelector('#slots')");
         browser.wait_for(&back).await;
@@ -163,7 +163,7 @@ async fn a_user_whose_login_ends_logs_in_and_is_back_at_the_day() {
         let booked =
             "document.querySelector('.notice')?.textContent.includes('You have booked') === true";
         browser.wait_for(booked).await;
-        assert_eq!(browser.complaints().await, [""; 0]);
+        assert_eq!(browser.console_errors().await, [""; 0]);
         browser
     })
     .await;

@@ -10,42 +10,42 @@ use super::visitor::{Visitor, action, between, day_of, html, item, location};
 use crate::service::{PASSWORD, SECTIONS, Service, now, token};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_account_is_opened_left_and_entered_again() {
+async fn a_user_registers_logs_out_and_logs_in_again() {
     let service = Service::embedded(&[]).await;
     let mut ann = Visitor::new(&service);
     ann.get("/page/register?next=/page/days/2999-01-01").await;
     let fields =
         [("email", "Ann@Example.org"), ("password", PASSWORD), ("next", "/page/days/2999-01-01")];
-    let answer = ann.post("/page/register", &fields).await;
-    assert_eq!(location(&answer), "/page/days/2999-01-01");
-    let page = ann.follow(&answer).await;
+    let response = ann.post("/page/register", &fields).await;
+    assert_eq!(location(&response), "/page/days/2999-01-01");
+    let page = ann.follow(&response).await;
     assert!(page.contains("Welcome!") && page.contains("ann@example.org"), "{page}");
     let again = html(&ann.get("/").await);
     assert!(!again.contains("Welcome!"), "it is said once: {again}");
 
-    let answer = ann.post("/page/logout", &[]).await;
-    let page = ann.follow(&answer).await;
+    let response = ann.post("/page/logout", &[]).await;
+    let page = ann.follow(&response).await;
     assert!(page.contains("You are logged out.") && !page.contains("ann@"), "{page}");
     assert!(ann.cookies.is_empty(), "{:?}", ann.cookies);
 
     ann.get("/page/login").await;
-    let answer =
+    let response =
         ann.post("/page/login", &[("email", "ann@example.org"), ("password", PASSWORD)]).await;
-    let page = ann.follow(&answer).await;
+    let page = ann.follow(&response).await;
     assert!(page.contains("ann@example.org") && page.contains("Log out"), "{page}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_link_that_leads_nowhere_is_answered_by_a_page() {
+async fn a_broken_link_returns_an_error_page() {
     let service = Service::embedded(&[]).await;
-    let answer = Visitor::new(&service).get("/page/nothing/at/all").await;
-    assert_eq!(answer.status, 404);
-    assert_eq!(answer.header("content-type"), Some("text/html; charset=utf-8"));
-    assert!(html(&answer).contains("There is no such page."), "{answer:?}");
+    let response = Visitor::new(&service).get("/page/nothing/at/all").await;
+    assert_eq!(response.status, 404);
+    assert_eq!(response.header("content-type"), Some("text/html; charset=utf-8"));
+    assert!(html(&response).contains("There is no such page."), "{response:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_refusal_under_the_page_is_a_page() {
+async fn each_error_of_a_page_route_is_html() {
     let service = Service::embedded(&[]).await;
     let large = "a".repeat(20 * 1024);
     for (method, path, body, status) in [
@@ -56,14 +56,14 @@ async fn each_refusal_under_the_page_is_a_page() {
         (Method::POST, "/page/login", &large, 413),
     ] {
         let request = Request::builder().method(method).uri(path).body(body.to_owned().into());
-        let answer = service.client().await.send(request.expect("a request")).await;
-        let answer = answer.expect("it answers");
-        assert_eq!(answer.status, status, "{path}");
-        assert_eq!(answer.header("content-type"), Some("text/html; charset=utf-8"), "{path}");
-        assert_eq!(answer.header("allow").is_some(), status == 405, "{path}");
-        let policy = answer.header("content-security-policy").unwrap_or_default();
+        let response = service.client().await.send(request.expect("a request")).await;
+        let response = response.expect("it answers");
+        assert_eq!(response.status, status, "{path}");
+        assert_eq!(response.header("content-type"), Some("text/html; charset=utf-8"), "{path}");
+        assert_eq!(response.header("allow").is_some(), status == 405, "{path}");
+        let policy = response.header("content-security-policy").unwrap_or_default();
         assert!(policy.contains("style-src 'self'"), "{path}: {policy}");
-        assert!(html(&answer).ends_with("</html>"), "{path}: {answer:?}");
+        assert!(html(&response).ends_with("</html>"), "{path}: {response:?}");
     }
 }
 
@@ -76,9 +76,9 @@ async fn a_slot_is_booked_and_cancelled_and_others_see_it() {
     let mut stranger = Visitor::new(&service);
     assert!(item(&html(&ann.get(&day).await), &slot).contains(">Book<"));
 
-    let answer = ann.post(&action(&slot, "book"), &[]).await;
-    assert_eq!(location(&answer), day);
-    let page = ann.follow(&answer).await;
+    let response = ann.post(&action(&slot, "book"), &[]).await;
+    assert_eq!(location(&response), day);
+    let page = ann.follow(&response).await;
     assert!(page.contains("You have booked Yoga"), "{page}");
     assert!(item(&page, &slot).contains("data-state=\"Yours\""), "{page}");
     let seen = item(&html(&stranger.get(&day).await), &slot);
@@ -93,8 +93,8 @@ async fn a_slot_is_booked_and_cancelled_and_others_see_it() {
     let again = ann.post(&action(&slot, "book"), &[]).await;
     assert_eq!(location(&again), day, "to book it again is no error");
 
-    let answer = ann.post(&action(&slot, "cancel"), &[]).await;
-    let page = ann.follow(&answer).await;
+    let response = ann.post(&action(&slot, "cancel"), &[]).await;
+    let page = ann.follow(&response).await;
     assert!(page.contains("You have cancelled Yoga"), "{page}");
     let own = html(&ann.get("/page/bookings").await);
     assert!(own.contains("You have booked nothing."), "{own}");
@@ -119,8 +119,8 @@ async fn a_form_that_is_sent_twice_does_its_work_once_and_says_so_twice() {
 
     for (form, text) in [("book", "You have booked Yoga"), ("cancel", "You have cancelled Yoga")] {
         assert_eq!(location(&second.post(&action(&slot, form), &[]).await), day);
-        let answer = second.post(&action(&slot, form), &[]).await;
-        let page = second.follow(&answer).await;
+        let response = second.post(&action(&slot, form), &[]).await;
+        let page = second.follow(&response).await;
         assert!(page.contains(text), "{page}");
     }
 
@@ -139,14 +139,14 @@ async fn a_form_that_is_sent_twice_does_its_work_once_and_says_so_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_is_not_logged_in_is_asked_to() {
+async fn an_anonymous_visitor_is_prompted_to_log_in() {
     let service = Service::embedded(&[]).await;
     let slot = service.slot(24).await;
     let mut visitor = Visitor::new(&service);
     visitor.get("/page/login").await;
-    let answer = visitor.post(&action(&slot, "book"), &[]).await;
-    assert_eq!(location(&answer), "/page/login?next=/");
-    let page = visitor.follow(&answer).await;
+    let response = visitor.post(&action(&slot, "book"), &[]).await;
+    assert_eq!(location(&response), "/page/login?next=/");
+    let page = visitor.follow(&response).await;
     assert!(page.contains("Log in first"), "{page}");
 }
 
@@ -159,10 +159,10 @@ async fn a_slot_that_is_being_booked_is_a_423_with_a_way_to_try_again() {
     let booking = service.book(&slot, &other);
     let meanwhile = async {
         service.wait_for_metric(SECTIONS, 1.0).await;
-        let answer = ann.post(&action(&slot, "book"), &[]).await;
-        assert_eq!(answer.status, 423, "{answer:?}");
-        assert!(answer.header("retry-after").is_some(), "{answer:?}");
-        let page = html(&answer);
+        let response = ann.post(&action(&slot, "book"), &[]).await;
+        assert_eq!(response.status, 423, "{response:?}");
+        assert!(response.header("retry-after").is_some(), "{response:?}");
+        let page = html(&response);
         for part in [
             "Somebody is booking this slot right now.",
             "Try again in a moment.",
@@ -177,13 +177,13 @@ async fn a_slot_that_is_being_booked_is_a_423_with_a_way_to_try_again() {
         assert_eq!(location(&shown), format!("{}#slot-{slot}", day_of(&service, &slot).await));
     };
     tokio::select! {
-        answer = booking => panic!("the other was to be thinking still: {answer:?}"),
+        response = booking => panic!("the other was to be thinking still: {response:?}"),
         () = meanwhile => {}
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusals_are_told_with_their_status() {
+async fn error_pages_have_the_status_of_their_error() {
     let service = Service::embedded(&["--per-day", "1"]).await;
     let (first, second) = (service.slot(24).await, service.slot(24).await);
     let mut ann = Visitor::registered(&service, "ann@example.org").await;
@@ -218,10 +218,10 @@ async fn without_redis_nothing_is_booked_and_the_page_says_so() {
     let slot = service.slot(24).await;
     let mut ann = Visitor::registered(&service, "ann@example.org").await;
     drop(redis);
-    let answer = ann.post(&action(&slot, "book"), &[]).await;
-    assert_eq!(answer.status, 503, "{answer:?}");
-    assert!(answer.header("retry-after").is_some());
-    let page = html(&answer);
+    let response = ann.post(&action(&slot, "book"), &[]).await;
+    assert_eq!(response.status, 503, "{response:?}");
+    assert!(response.header("retry-after").is_some());
+    let page = html(&response);
     assert!(page.contains("Nothing was changed.") && page.contains(">Try again<"), "{page}");
     assert!(item(&page, &slot).contains("data-state=\"Free\""), "{page}");
 }
@@ -232,9 +232,9 @@ async fn each_wrong_field_has_its_message_beside_it_and_above() {
     let mut visitor = Visitor::new(&service);
     visitor.get("/page/register").await;
     let fields = [("email", "ann"), ("password", "short secret")];
-    let answer = visitor.post("/page/register", &[fields[0], ("password", "short")]).await;
-    assert_eq!(answer.status, 400);
-    let page = html(&answer);
+    let response = visitor.post("/page/register", &[fields[0], ("password", "short")]).await;
+    assert_eq!(response.status, 400);
+    let page = html(&response);
     for part in [
         "<title>Error: Register",
         "href=\"#email\"",
@@ -250,20 +250,20 @@ async fn each_wrong_field_has_its_message_beside_it_and_above() {
     assert!(!page.contains("short secret") && !page.contains("value=\"short\""), "{page}");
 
     visitor.get("/page/login").await;
-    let answer = visitor.post("/page/login", &[("email", ""), ("password", "")]).await;
-    assert_eq!(answer.status, 400);
-    assert_eq!(html(&answer).matches("is missing").count(), 4, "{answer:?}");
+    let response = visitor.post("/page/login", &[("email", ""), ("password", "")]).await;
+    assert_eq!(response.status, 400);
+    assert_eq!(html(&response).matches("is missing").count(), 4, "{response:?}");
 
     Visitor::registered(&service, "ann@example.org").await;
     visitor.get("/page/register").await;
     let fields = [("email", "ann@example.org"), ("password", PASSWORD)];
-    let answer = visitor.post("/page/register", &fields).await;
-    assert_eq!(answer.status, 409);
-    assert!(html(&answer).contains("There is an account"), "{answer:?}");
+    let response = visitor.post("/page/register", &fields).await;
+    assert_eq!(response.status, 409);
+    assert!(html(&response).contains("There is an account"), "{response:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_tries_too_often_is_told_for_how_long_to_wait() {
+async fn a_rate_limited_visitor_sees_how_long_to_wait() {
     let service = Service::embedded(&[]).await;
     let mut visitor = Visitor::new(&service);
     visitor.get("/page/login").await;

@@ -24,10 +24,10 @@ pub(crate) struct Events {
 
 impl Events {
     pub(crate) async fn open(service: &Service, path: &str, session: Option<&str>) -> Self {
-        let answer = ask(service, path, session).await;
-        assert_eq!(answer.status(), 200, "{answer:?}");
-        assert_eq!(answer.headers()["content-type"], "text/event-stream");
-        Self { body: answer.into_body(), text: String::new() }
+        let response = request_stream(service, path, session).await;
+        assert_eq!(response.status(), 200, "{response:?}");
+        assert_eq!(response.headers()["content-type"], "text/event-stream");
+        Self { body: response.into_body(), text: String::new() }
     }
 
     /// The next event, or `None` when the stream has ended. A timeout makes the test fail rather than hang.
@@ -70,7 +70,11 @@ impl Events {
     }
 }
 
-async fn ask(service: &Service, path: &str, session: Option<&str>) -> Response<Incoming> {
+async fn request_stream(
+    service: &Service,
+    path: &str,
+    session: Option<&str>,
+) -> Response<Incoming> {
     let stream = TcpStream::connect(service.replica.address()).await.expect("it listens");
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.expect("it speaks HTTP");
@@ -130,7 +134,7 @@ const HOURS: [&str; 6] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn today_is_told_at_any_hour_with_slots_or_without() {
+async fn today_is_streamed_at_any_hour_with_or_without_slots() {
     for hour in HOURS {
         let service = Service::start_at(hour, &["--dev"], "", "", Stdio::null()).await;
         let today = html(&Visitor::new(&service).get("/").await);
@@ -144,27 +148,27 @@ async fn today_is_told_at_any_hour_with_slots_or_without() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_that_was_made_for_somebody_else_is_told_so() {
+async fn a_page_rendered_for_another_user_is_notified() {
     let service = Service::embedded(&[]).await;
     let ann = Visitor::registered(&service, "ann@example.org").await;
     let session = ann.cookies["__Host-session"].as_str();
-    let someone = "00000000-0000-4000-8000-000000000000";
+    let other_user = "00000000-0000-4000-8000-000000000000";
     for (path, session) in [
         ("/page/days/2999-01-01/events".to_owned(), Some(session)),
-        (format!("/page/days/2999-01-01/events?user={someone}"), Some(session)),
-        (format!("/page/days/2999-01-01/events?user={someone}"), None),
+        (format!("/page/days/2999-01-01/events?user={other_user}"), Some(session)),
+        (format!("/page/days/2999-01-01/events?user={other_user}"), None),
     ] {
         let mut events = Events::open(&service, &path, session).await;
         let only = events.next().await.expect("it is told");
         assert!(only.contains("event: viewer") && only.contains("data: "), "{only}");
         assert_eq!(events.next().await, None);
     }
-    let missing = ask(&service, "/page/days/2999-02-30/events", None).await;
+    let missing = request_stream(&service, "/page/days/2999-02-30/events", None).await;
     assert_eq!(missing.status(), 404);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_ends_with_the_login_of_who_reads_it() {
+async fn a_stream_ends_when_its_session_expires() {
     let service = Service::embedded(&[]).await;
     // The service's clock is already running. With the token's leeway, the test has 9 s to get here.
     let tokens = tokens(Duration::from_secs(4));
@@ -177,7 +181,7 @@ async fn a_stream_ends_with_the_login_of_who_reads_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_ends_with_the_service_and_does_not_hold_it_up() {
+async fn a_stream_ends_at_shutdown_and_does_not_delay_it() {
     // Longer than the test waits: the stream ends by itself, or the test fails.
     let mut service = Service::embedded(&["--drain-seconds", "600"]).await;
     let mut events = Events::open(&service, "/page/days/2999-01-01/events", None).await;

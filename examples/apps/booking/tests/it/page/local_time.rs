@@ -5,8 +5,8 @@ use std::process::Stdio;
 use booking::domain::Role;
 use serde_json::json;
 
+use super::accessibility;
 use super::browser::{Browser, with_browser};
-use super::looks;
 use super::visitor::{Visitor, html};
 use crate::service::{Service, token_at};
 
@@ -55,13 +55,13 @@ async fn times_are_shown_in_the_zone_of_the_browser_too() {
         assert_eq!(service.book(&slots[6], &ann).await.status, 201);
         browser.wait_for("document.querySelector('.slot').dataset.state === 'Taken'").await;
         assert_eq!(browser.text(".slot .local").await.as_deref(), Some(shown), "{starts}");
-        looks::check(&browser, "local-time").await;
+        accessibility::check(&browser, "local-time").await;
 
         browser.set_time_zone("UTC").await;
         browser.open(&format!("{url}{}", day(starts))).await;
         browser.wait_for(live).await;
         assert_eq!(browser.text(".local").await, None, "there is nothing to add");
-        assert_eq!(browser.complaints().await, [""; 0]);
+        assert_eq!(browser.console_errors().await, [""; 0]);
         browser
     })
     .await;

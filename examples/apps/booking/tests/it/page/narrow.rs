@@ -12,8 +12,8 @@ async fn long_slot(service: &Service) -> String {
     let mut slot = slot_in(24);
     slot["title"] = "W".repeat(100).into();
     slot["ends"] = slot_in(48)["starts"].clone();
-    let answer = service.post("/slots", Some(&token(Role::Organiser)), &slot).await;
-    answer.json()["id"].as_str().expect("it has an id").to_owned()
+    let response = service.post("/slots", Some(&token(Role::Organiser)), &slot).await;
+    response.json()["id"].as_str().expect("it has an id").to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]

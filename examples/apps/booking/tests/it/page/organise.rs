@@ -3,8 +3,8 @@
 use booking::domain::{Day, Role};
 use hyper::Request;
 
+use super::accessibility;
 use super::browser::{Browser, with_browser};
-use super::looks;
 use super::visitor::{Visitor, action, between, day_of, encoded, html, item, location};
 use super::walk::log_in_as;
 use crate::service::{Service, now, token};
@@ -85,9 +85,9 @@ async fn a_form_creates_its_slots_once_and_others_after_a_change() {
             ("repeat", "daily"),
             ("until", until),
         ];
-        let answer = olga.post(NEW, &fields).await;
-        assert_eq!(location(&answer), format!("/page/organise/{first}"));
-        olga.follow(&answer).await
+        let response = olga.post(NEW, &fields).await;
+        assert_eq!(location(&response), format!("/page/organise/{first}"));
+        olga.follow(&response).await
     };
     for _ in 0..2 {
         assert!(send(&mut olga, &last).await.contains("3 slots are created."));
@@ -145,9 +145,9 @@ async fn a_day_without_free_slots_leads_to_the_next_one_that_has_some() {
         assert!(page.contains(&format!("href=\"{link}\"")), "{page}");
         ann.get(&link).await
     };
-    let answer = next_free(&mut ann, today).await;
-    assert_eq!(location(&answer), format!("/page/days/{today}"));
-    assert!(ann.follow(&answer).await.contains("No later day has a free slot."));
+    let response = next_free(&mut ann, today).await;
+    assert_eq!(location(&response), format!("/page/days/{today}"));
+    assert!(ann.follow(&response).await.contains("No later day has a free slot."));
 
     // Both start at midnight, which is of the later day.
     let (full, free) = (service.slot(48).await, service.slot(72).await);
@@ -178,17 +178,17 @@ async fn an_organiser_works_with_the_keyboard() {
         browser.tab_to(".call a").await;
         browser.enter().await;
         browser.wait_for("!!document.querySelector('button.delete')").await;
-        looks::check(&browser, "organise").await;
+        accessibility::check(&browser, "organise").await;
         browser.tab_to("a[href^='/page/slots/new']").await;
         browser.enter().await;
         browser.wait_for("document.querySelector('#zone')?.value === 'Europe/Berlin'").await;
-        looks::check(&browser, "new-slots").await;
+        accessibility::check(&browser, "new-slots").await;
         browser.tab_to("#to").await;
         browser.press("0800").await;
         browser.tab_to("button.book").await;
         browser.enter().await;
         browser.wait_for_focus(".problem").await;
-        looks::check(&browser, "new-slots-error").await;
+        accessibility::check(&browser, "new-slots-error").await;
         let wrong = browser.text(".problem").await.unwrap_or_default();
         assert!(wrong.contains("Title must have") && wrong.contains("To must be"), "{wrong}");
         browser.tab_to(".problem a[href='#title']").await;
@@ -201,12 +201,12 @@ async fn an_organiser_works_with_the_keyboard() {
         browser.enter().await;
         browser.wait_for("document.querySelectorAll('.slot').length === 3").await;
         browser.wait_for_focus(".notice").await;
-        looks::check(&browser, "created").await;
+        accessibility::check(&browser, "created").await;
         browser.tab_to(&format!("#slot-{free} button")).await;
         browser.enter().await;
         browser.wait_for("document.querySelectorAll('.slot').length === 2").await;
-        let complaints = browser.complaints().await;
-        assert!(complaints.iter().all(|text| text.contains("400")), "{complaints:?}");
+        let console_errors = browser.console_errors().await;
+        assert!(console_errors.iter().all(|text| text.contains("400")), "{console_errors:?}");
         browser
     })
     .await;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use booking::domain::Role;
 use hyper::Method;
 
+use super::accessibility;
 use super::browser::{Browser, with_browser};
 use super::live::Events;
-use super::looks;
 use super::visitor::{Visitor, action, between, day_of, html, item, location};
 use super::walk::log_in;
 use crate::service::{Service, slot_in, token};
@@ -21,9 +21,9 @@ async fn slots(service: &Service, count: usize, hours: i64) -> Vec<String> {
     let mut client = service.client().await;
     let mut ids = Vec::new();
     for _ in 0..count {
-        let answer = client.call(Method::POST, "/slots", Some(&organiser), Some(&slot)).await;
-        let answer = answer.expect("it answers");
-        ids.push(answer.json()["id"].as_str().expect("it has an id").to_owned());
+        let response = client.call(Method::POST, "/slots", Some(&organiser), Some(&slot)).await;
+        let response = response.expect("it answers");
+        ids.push(response.json()["id"].as_str().expect("it has an id").to_owned());
     }
     ids
 }
@@ -59,16 +59,16 @@ async fn each_slot_of_a_day_is_on_one_page_which_links_and_bookings_lead_to() {
     all.sort();
     assert_eq!(seen, all);
 
-    let answer = ann.post(&action(&last, "book"), &[]).await;
-    assert_eq!(location(&answer), pages[2], "the page that has the slot");
-    let page = ann.follow(&answer).await;
+    let response = ann.post(&action(&last, "book"), &[]).await;
+    assert_eq!(location(&response), pages[2], "the page that has the slot");
+    let page = ann.follow(&response).await;
     assert!(page.contains("You have booked Yoga"), "{page}");
     assert!(item(&page, &last).contains("data-state=\"Yours\""), "{page}");
     let own = html(&ann.get("/page/bookings").await);
     let link = between(&item(&own, &last), "<a href=\"", "\"").expect("it leads to its day");
     assert_eq!(location(&ann.get(&link).await), format!("{}#slot-{last}", pages[2]));
-    let answer = ann.post(&action(&last, "cancel"), &[]).await;
-    assert_eq!(location(&answer), pages[2]);
+    let response = ann.post(&action(&last, "cancel"), &[]).await;
+    assert_eq!(location(&response), pages[2]);
 
     for wrong in ["4", "0", "-1", "01", "x", "", "5001", "99999999999999999999", "2&page=x", "%ff"]
     {
@@ -78,8 +78,8 @@ async fn each_slot_of_a_day_is_on_one_page_which_links_and_bookings_lead_to() {
         let stream = format!("{day}/events?page={wrong}");
         let mut stranger = Visitor::new(&service);
         // A stream would go on for ever.
-        let answer = tokio::time::timeout(Duration::from_secs(60), stranger.get(&stream)).await;
-        assert_eq!(answer.map(|answer| answer.status.as_u16()), Ok(404), "{wrong:?}");
+        let response = tokio::time::timeout(Duration::from_secs(60), stranger.get(&stream)).await;
+        assert_eq!(response.map(|response| response.status.as_u16()), Ok(404), "{wrong:?}");
     }
 }
 
@@ -134,7 +134,7 @@ async fn a_user_turns_pages_with_the_keyboard_and_each_is_live() {
         browser.enter().await;
         browser.wait_for("location.search === '?page=2'").await;
         browser.wait_for(live).await;
-        looks::check(&browser, "page-2").await;
+        accessibility::check(&browser, "page-2").await;
         assert_eq!(service.book(&last, &token(Role::Guest)).await.status, 201);
         let taken = format!("document.querySelector('#slot-{last}').dataset.state === 'Taken'");
         browser.wait_for(&taken).await;
@@ -146,7 +146,7 @@ async fn a_user_turns_pages_with_the_keyboard_and_each_is_live() {
         browser.enter().await;
         browser.wait_for("location.search === ''").await;
         browser.wait_for(live).await;
-        assert_eq!(browser.complaints().await, [""; 0]);
+        assert_eq!(browser.console_errors().await, [""; 0]);
         browser
     })
     .await;

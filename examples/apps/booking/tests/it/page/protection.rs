@@ -1,6 +1,6 @@
 //! The page's protections against misuse by browsers and other sites.
 
-use booking::client::Answer;
+use booking::client::Response;
 use booking::domain::Role;
 use hyper::header::{CONTENT_TYPE, ORIGIN, SET_COOKIE};
 use hyper::{Method, Request};
@@ -12,13 +12,13 @@ use crate::service::{PASSWORD, Service, slot_in, token};
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
     img-src 'self' data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-fn set_cookies(answer: &Answer) -> Vec<String> {
-    let cookies = answer.headers.get_all(SET_COOKIE).iter();
+fn set_cookies(response: &Response) -> Vec<String> {
+    let cookies = response.headers.get_all(SET_COOKIE).iter();
     cookies.map(|cookie| cookie.to_str().expect("it is text").to_owned()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cookies_are_for_this_host_alone_and_for_no_script() {
+async fn cookies_are_host_only_and_http_only() {
     let service = Service::embedded(&[]).await;
     let mut ann = Visitor::new(&service);
     let mut all = set_cookies(&ann.get("/page/register").await);
@@ -45,7 +45,7 @@ async fn cookies_are_for_this_host_alone_and_for_no_script() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_page_may_run_or_load_what_is_not_ours() {
+async fn no_page_may_run_or_load_foreign_content() {
     let service = Service::embedded(&[]).await;
     let slot = service.slot(24).await;
     let mut ann = Visitor::registered(&service, "ann@example.org").await;
@@ -87,7 +87,7 @@ async fn no_page_may_run_or_load_what_is_not_ours() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_form_needs_the_token_of_its_session_and_a_page_of_ours() {
+async fn a_form_needs_its_csrf_token_and_the_same_origin() {
     let service = Service::embedded(&["--dev", "--unlimited"]).await;
     let slot = service.slot(24).await;
     let yours = service.slot(25).await;
@@ -131,22 +131,22 @@ async fn a_form_needs_the_token_of_its_session_and_a_page_of_ours() {
                 request = request.header("sec-fetch-site", site);
             }
             let fields = [("csrf", token), ("email", "new@example.org"), ("password", PASSWORD)];
-            let answer = ann.send(request, encoded(&fields)).await;
-            assert_eq!(answer.status, 403, "{path} {token:?} {origin:?} {site:?}: {answer:?}");
-            assert_eq!(set_cookies(&answer), [""; 0], "{path}");
+            let response = ann.send(request, encoded(&fields)).await;
+            assert_eq!(response.status, 403, "{path} {token:?} {origin:?} {site:?}: {response:?}");
+            assert_eq!(set_cookies(&response), [""; 0], "{path}");
         }
         // Nor does a token help without the cookie; nor is JSON a form.
-        let mut nobody = Visitor::new(&service);
-        let answer = nobody.send(ann.form(path), encoded(&[("csrf", &right)])).await;
+        let mut anonymous = Visitor::new(&service);
+        let response = anonymous.send(ann.form(path), encoded(&[("csrf", &right)])).await;
         if path.starts_with("/page/slots/") || path == "/page/logout" {
-            assert_eq!(location(&answer), "/page/login?next=/", "{path}");
+            assert_eq!(location(&response), "/page/login?next=/", "{path}");
         } else {
-            assert_eq!(answer.status, 403, "{path}: {answer:?}");
+            assert_eq!(response.status, 403, "{path}: {response:?}");
         }
-        assert!(!nobody.cookies.contains_key("__Host-session"), "{path}");
+        assert!(!anonymous.cookies.contains_key("__Host-session"), "{path}");
         let json = Request::post(path.as_str()).header(CONTENT_TYPE, "application/json");
-        let answer = ann.send(json, json!({ "csrf": right }).to_string()).await;
-        assert!(answer.status.is_client_error(), "{path}: {answer:?}");
+        let response = ann.send(json, json!({ "csrf": right }).to_string()).await;
+        assert!(response.status.is_client_error(), "{path}: {response:?}");
     }
     assert_eq!(ann.cookies, before);
     let page = html(&ann.get(&day_of(&service, &slot).await).await);
@@ -154,32 +154,32 @@ async fn a_form_needs_the_token_of_its_session_and_a_page_of_ours() {
     let page = html(&ann.get(&day_of(&service, &yours).await).await);
     assert!(item(&page, &yours).contains("data-state=\"Yours\""), "{page}");
     // None of them was refused for another reason.
-    let answer = ann.post(&action(&slot, "book"), &[]).await;
-    location(&answer);
+    let response = ann.post(&action(&slot, "book"), &[]).await;
+    location(&response);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cookie_is_no_login_to_the_api_and_a_token_none_to_the_page() {
+async fn the_api_rejects_cookies_and_the_page_rejects_bearer_tokens() {
     let service = Service::embedded(&[]).await;
     let slot = service.slot(24).await;
     let mut ann = Visitor::registered(&service, "ann@example.org").await;
-    let answer = ann.get("/me/bookings").await;
-    assert_eq!(answer.status, 401, "{answer:?}");
-    let mut nobody = Visitor::new(&service);
+    let response = ann.get("/me/bookings").await;
+    assert_eq!(response.status, 401, "{response:?}");
+    let mut anonymous = Visitor::new(&service);
     let bearer = format!("Bearer {}", token(Role::Guest));
-    let request = nobody.form(&action(&slot, "book")).header("authorization", bearer);
-    let answer = nobody.send(request, String::new()).await;
-    assert_eq!(location(&answer), "/page/login?next=/");
-    let page = html(&nobody.get(&day_of(&service, &slot).await).await);
+    let request = anonymous.form(&action(&slot, "book")).header("authorization", bearer);
+    let response = anonymous.send(request, String::new()).await;
+    assert_eq!(location(&response), "/page/login?next=/");
+    let page = html(&anonymous.get(&day_of(&service, &slot).await).await);
     assert!(item(&page, &slot).contains("data-state=\"Free\""), "{page}");
-    nobody.cookies.insert("__Host-session".to_owned(), "nonsense".to_owned());
-    let page = nobody.get("/").await;
+    anonymous.cookies.insert("__Host-session".to_owned(), "nonsense".to_owned());
+    let page = anonymous.get("/").await;
     assert_eq!(page.status, 200);
     assert!(html(&page).contains("Log in"), "{page:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_login_leads_to_pages_of_ours_alone() {
+async fn a_login_redirects_only_to_local_pages() {
     let service = Service::embedded(&["--dev", "--unlimited"]).await;
     for next in
         ["https://evil.example/", "//evil.example", "/\\evil.example", "/page/logout", "/\r\nX: y"]
@@ -188,23 +188,23 @@ async fn a_login_leads_to_pages_of_ours_alone() {
         let page = html(&visitor.get("/page/login?next=https://evil.example/").await);
         assert!(!page.contains("evil"), "{page}");
         let fields = [("email", "ann@example.org"), ("password", PASSWORD), ("next", next)];
-        let answer = visitor.post("/page/login", &fields).await;
-        assert_eq!(location(&answer), "/", "{next:?}");
+        let response = visitor.post("/page/login", &fields).await;
+        assert_eq!(location(&response), "/", "{next:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_people_write_is_shown_as_text() {
+async fn user_input_is_escaped() {
     const TITLE: &str = "</li><script>alert(1)</script>\"'&<img src=x onerror=alert(2)>";
     let service = Service::embedded(&[]).await;
     let mut slot = slot_in(24);
     slot["title"] = TITLE.into();
-    let answer = service.post("/slots", Some(&token(Role::Organiser)), &slot).await;
-    let slot = answer.json()["id"].as_str().expect("it has an id").to_owned();
+    let response = service.post("/slots", Some(&token(Role::Organiser)), &slot).await;
+    let slot = response.json()["id"].as_str().expect("it has an id").to_owned();
     let mut ann = Visitor::registered(&service, "o'hara&co@example.org").await;
     let day = day_of(&service, &slot).await;
-    let answer = ann.post(&action(&slot, "book"), &[]).await;
-    let page = ann.follow(&answer).await;
+    let response = ann.post(&action(&slot, "book"), &[]).await;
+    let page = ann.follow(&response).await;
     assert!(page.contains("o'hara&amp;co@example.org"), "{page}");
     assert!(page.contains("&lt;/li&gt;&lt;script&gt;alert(1)&lt;/script&gt;&quot;"), "{page}");
     let mut visitor = Visitor::new(&service);
@@ -219,7 +219,7 @@ async fn what_people_write_is_shown_as_text() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_page_brings_its_files_which_browsers_keep() {
+async fn assets_are_served_and_cacheable() {
     let service = Service::embedded(&[]).await;
     let mut visitor = Visitor::new(&service);
     let page = html(&visitor.get("/").await);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::body::Bytes;
-use booking::client::Answer;
+use booking::client::Response;
 use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, COOKIE, ORIGIN, SET_COOKIE};
 use hyper::{Method, Request};
@@ -27,20 +27,20 @@ impl<'a> Visitor<'a> {
     pub(super) async fn registered(service: &'a Service, email: &str) -> Self {
         let mut visitor = Self::new(service);
         visitor.get("/page/register").await;
-        let answer =
+        let response =
             visitor.post("/page/register", &[("email", email), ("password", PASSWORD)]).await;
-        assert_eq!(location(&answer), "/", "{answer:?}");
+        assert_eq!(location(&response), "/", "{response:?}");
         visitor.get("/").await;
         visitor
     }
 
-    pub(super) async fn get(&mut self, path: &str) -> Answer {
+    pub(super) async fn get(&mut self, path: &str) -> Response {
         let request = Request::get(path);
         self.send(request, String::new()).await
     }
 
     /// Sends a form, as a page of ours would.
-    pub(super) async fn post(&mut self, path: &str, fields: &[(&str, &str)]) -> Answer {
+    pub(super) async fn post(&mut self, path: &str, fields: &[(&str, &str)]) -> Response {
         let csrf = self.csrf.clone();
         let request = self.form(path).header("sec-fetch-site", "same-origin");
         self.send(request, encoded(&[fields, &[("csrf", &csrf)]].concat())).await
@@ -60,13 +60,13 @@ impl<'a> Visitor<'a> {
         &mut self,
         request: hyper::http::request::Builder,
         body: String,
-    ) -> Answer {
+    ) -> Response {
         let cookies: Vec<_> =
             self.cookies.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let request = request.header(COOKIE, cookies.join("; ")).body(Full::new(Bytes::from(body)));
         let mut client = self.service.client().await;
-        let answer = client.send(request.expect("it is a request")).await.expect("it answers");
-        for cookie in answer.headers.get_all(SET_COOKIE) {
+        let response = client.send(request.expect("it is a request")).await.expect("it answers");
+        for cookie in response.headers.get_all(SET_COOKIE) {
             let cookie = cookie::Cookie::parse(cookie.to_str().expect("it is text"));
             let cookie = cookie.expect("it is a cookie");
             let name = cookie.name().to_owned();
@@ -76,15 +76,15 @@ impl<'a> Visitor<'a> {
                 self.cookies.insert(name, cookie.value().to_owned());
             }
         }
-        if let Some(csrf) = between(&html(&answer), "name=\"csrf\" value=\"", "\"") {
+        if let Some(csrf) = between(&html(&response), "name=\"csrf\" value=\"", "\"") {
             self.csrf = csrf;
         }
-        answer
+        response
     }
 
     /// Follows a redirect.
-    pub(super) async fn follow(&mut self, answer: &Answer) -> String {
-        let page = self.get(&location(answer)).await;
+    pub(super) async fn follow(&mut self, response: &Response) -> String {
+        let page = self.get(&location(response)).await;
         assert_eq!(page.status, 200, "{page:?}");
         html(&page)
     }
@@ -98,13 +98,13 @@ pub(super) fn encoded(fields: &[(&str, &str)]) -> String {
 }
 
 /// Where a redirect leads.
-pub(super) fn location(answer: &Answer) -> String {
-    assert_eq!(answer.status, 303, "{answer:?}");
-    answer.header("location").expect("a redirect leads somewhere").to_owned()
+pub(super) fn location(response: &Response) -> String {
+    assert_eq!(response.status, 303, "{response:?}");
+    response.header("location").expect("a redirect leads somewhere").to_owned()
 }
 
-pub(super) fn html(answer: &Answer) -> String {
-    String::from_utf8_lossy(&answer.body).into_owned()
+pub(super) fn html(response: &Response) -> String {
+    String::from_utf8_lossy(&response.body).into_owned()
 }
 
 /// The first text between `before` and `after`.

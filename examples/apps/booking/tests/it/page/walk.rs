@@ -6,8 +6,8 @@ use booking::domain::Role;
 use serde_json::json;
 use thirtyfour::Key;
 
+use super::accessibility;
 use super::browser::{Browser, with_browser};
-use super::looks;
 use super::visitor::day_of;
 use crate::service::{NOW, PASSWORD, SECTIONS, Service, token};
 
@@ -41,11 +41,11 @@ async fn a_user_books_with_the_keyboard_and_sees_what_others_do() {
         browser.open(&format!("{url}{day}")).await;
         let live = "document.querySelector('#live').textContent === 'Changes show by themselves.'";
         browser.wait_for(live).await;
-        looks::check(&browser, "day").await;
+        accessibility::check(&browser, "day").await;
         see_another_booking(&browser, &service, &near, &far).await;
         book_and_cancel(&browser, &far).await;
         lose_the_login(&browser).await;
-        assert_eq!(browser.complaints().await, [""; 0]);
+        assert_eq!(browser.console_errors().await, [""; 0]);
         browser
     })
     .await;
@@ -53,7 +53,7 @@ async fn a_user_books_with_the_keyboard_and_sees_what_others_do() {
 
 async fn register_and_log_in(browser: &Browser, url: &str) {
     browser.open(url).await;
-    looks::check(browser, "today").await;
+    accessibility::check(browser, "today").await;
     // The first Tab stop is a link that skips the page's header.
     browser.press(char::from(Key::Tab).to_string()).await;
     assert!(browser.has_focus(".skip").await);
@@ -62,8 +62,8 @@ async fn register_and_log_in(browser: &Browser, url: &str) {
     browser.tab_to("nav a[href^='/page/register']").await;
     browser.enter().await;
     browser.wait_for("location.pathname === '/page/register'").await;
-    looks::check(browser, "register").await;
-    assert_eq!(browser.complaints().await, [""; 0]);
+    accessibility::check(browser, "register").await;
+    assert_eq!(browser.console_errors().await, [""; 0]);
     browser.tab_to("#email").await;
     browser.press("zoe@example.org").await;
     browser.tab_to("#password").await;
@@ -71,7 +71,7 @@ async fn register_and_log_in(browser: &Browser, url: &str) {
     browser.enter().await;
     browser.wait_for("document.title.startsWith('Error: ')").await;
     browser.wait_for_focus(".problem").await;
-    looks::check(browser, "register-error").await;
+    accessibility::check(browser, "register-error").await;
     browser.tab_to(".problem a[href='#password']").await;
     browser.enter().await;
     browser.wait_for("document.activeElement.id === 'password'").await;
@@ -80,8 +80,8 @@ async fn register_and_log_in(browser: &Browser, url: &str) {
     browser.wait_for("document.body.textContent.includes('Welcome!')").await;
     browser.wait_for_focus(".notice").await;
     // The status of the refused form is all there is on the console.
-    let complaints = browser.complaints().await;
-    assert!(complaints.iter().all(|text| text.contains("400")), "{complaints:?}");
+    let console_errors = browser.console_errors().await;
+    assert!(console_errors.iter().all(|text| text.contains("400")), "{console_errors:?}");
 
     let cookie = browser.driver.get_named_cookie("__Host-session").await.expect("it is kept");
     assert_eq!((cookie.http_only, cookie.secure), (Some(true), Some(true)), "{cookie:?}");
@@ -121,14 +121,14 @@ async fn see_another_booking(browser: &Browser, service: &Service, near: &str, f
     browser.wait_for(&format!("!document.querySelector('#slot-{near} button')")).await;
     assert!(browser.has_focus(&format!("#slot-{near} h2")).await, "the focus stays on the slot");
 
-    let region = looks::tree(browser).await;
+    let region = accessibility::tree(browser).await;
     let statuses: Vec<_> = region.iter().filter(|node| node.role == "status").collect();
     assert_eq!(statuses.len(), 1, "one region is read out, and not the list: {statuses:?}");
 }
 
 async fn book_and_cancel(browser: &Browser, slot: &str) {
     browser.tab_to(&format!("#slot-{slot} button")).await;
-    let names: Vec<_> = looks::tree(browser).await;
+    let names: Vec<_> = accessibility::tree(browser).await;
     assert!(
         names.iter().any(|node| node.role == "button" && node.name.starts_with("Book Yoga, ")),
         "{names:#?}"
@@ -136,11 +136,11 @@ async fn book_and_cancel(browser: &Browser, slot: &str) {
     browser.enter().await;
     browser.wait_for("document.querySelector('.notice')?.textContent.includes('You have booked Yoga') === true").await;
     browser.wait_for_focus(".notice").await;
-    looks::check(browser, "booked").await;
+    accessibility::check(browser, "booked").await;
     browser.tab_to("nav a[href='/page/bookings']").await;
     browser.enter().await;
     browser.wait_for("!!document.querySelector('#bookings button.cancel')").await;
-    looks::check(browser, "bookings").await;
+    accessibility::check(browser, "bookings").await;
     browser.tab_to(&format!("#slot-{slot} a")).await;
     browser.enter().await;
     // The link leads on to the slot, from where Tab goes on.
@@ -191,12 +191,12 @@ async fn a_slot_that_is_being_booked_is_a_friendly_message() {
             browser.screenshot("423").await;
         };
         tokio::select! {
-            answer = booking => panic!("the other was to be thinking still: {answer:?}"),
+            response = booking => panic!("the other was to be thinking still: {response:?}"),
             () = meanwhile => {}
         }
-        looks::check(&browser, "423").await;
-        let complaints = browser.complaints().await;
-        assert!(complaints.iter().all(|text| text.contains("423")), "{complaints:?}");
+        accessibility::check(&browser, "423").await;
+        let console_errors = browser.console_errors().await;
+        assert!(console_errors.iter().all(|text| text.contains("423")), "{console_errors:?}");
         browser
     })
     .await;
@@ -221,32 +221,32 @@ async fn the_last_slot_that_goes_leaves_the_page() {
             "!document.querySelector('#slot-{slot}') && !document.querySelector('#none').hidden"
         );
         browser.wait_for(&gone).await;
-        looks::check(&browser, "no-slots").await;
+        accessibility::check(&browser, "no-slots").await;
         // A day that has none to begin with is live too.
         browser.open(&url).await;
         browser.wait_for(live).await;
         let slot = service.slot(24).await;
         browser.wait_for(&format!("!!document.querySelector('#slot-{slot}')")).await;
-        assert_eq!(browser.complaints().await, [""; 0]);
+        assert_eq!(browser.console_errors().await, [""; 0]);
         browser
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_finds_the_service_again() {
+async fn a_page_reconnects_to_the_service() {
     let mut service = Service::embedded(&["--dev", "--unlimited"]).await;
     let url = format!("http://{}", service.replica.address());
     with_browser(async |browser: Browser| {
         browser.open(&url).await;
-        let says = |text: &str| {
+        let shows = |text: &str| {
             format!("document.querySelector('#live').textContent.startsWith({})", json!(text))
         };
-        browser.wait_for(&says("Changes show")).await;
+        browser.wait_for(&shows("Changes show")).await;
         service.replica.terminate().expect("it runs");
         service.replica.wait().await.expect("it ends");
-        browser.wait_for(&says("The connection is lost")).await;
-        looks::check(&browser, "lost").await;
+        browser.wait_for(&shows("The connection is lost")).await;
+        accessibility::check(&browser, "lost").await;
         let _again = tokio::process::Command::new(env!("CARGO_BIN_EXE_booking"))
             .args(["--dev", "--end-with-stdin", "--now", &NOW, "--listen"])
             .arg(service.replica.address().to_string())
@@ -258,10 +258,10 @@ async fn a_page_finds_the_service_again() {
             .kill_on_drop(true)
             .spawn()
             .expect("it starts again");
-        browser.wait_for(&says("Changes show")).await;
+        browser.wait_for(&shows("Changes show")).await;
         // The console has only connection errors.
-        let complaints = browser.complaints().await;
-        assert!(complaints.iter().all(|text| text.contains("net::ERR_")), "{complaints:?}");
+        let console_errors = browser.console_errors().await;
+        assert!(console_errors.iter().all(|text| text.contains("net::ERR_")), "{console_errors:?}");
         browser
     })
     .await;

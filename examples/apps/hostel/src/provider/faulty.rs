@@ -10,7 +10,7 @@ use super::{Entry, Provider, ProviderError, Result};
 
 /// The faults to inject.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Mood {
+pub struct Faults {
     /// The probability that a payment is declined.
     pub declines: f64,
     /// The probability that a call times out. Half of these calls are executed anyway.
@@ -21,58 +21,58 @@ pub struct Mood {
 
 /// A provider that declines payments, adds latency, and loses requests and responses.
 #[derive(Debug, Clone)]
-pub struct MoodyProvider<P> {
+pub struct FaultyProvider<P> {
     inner: P,
-    mood: Mood,
-    dice: Arc<Mutex<ChaCha8Rng>>,
+    faults: Faults,
+    rng: Arc<Mutex<ChaCha8Rng>>,
 }
 
 /// The outcome that was drawn for a call.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum Draw {
     Done,
     Declined,
     RequestLost,
-    AnswerLost,
+    ResponseLost,
 }
 
-impl<P: Provider> MoodyProvider<P> {
-    /// Wraps `inner` with the faults of `mood`. The same seed produces the same faults.
+impl<P: Provider> FaultyProvider<P> {
+    /// Wraps `inner` with the faults of `faults`. The same seed produces the same faults.
     #[must_use]
-    pub fn new(inner: P, mood: Mood, seed: u64) -> Self {
-        Self { inner, mood, dice: Arc::new(Mutex::new(ChaCha8Rng::seed_from_u64(seed))) }
+    pub fn new(inner: P, faults: Faults, seed: u64) -> Self {
+        Self { inner, faults, rng: Arc::new(Mutex::new(ChaCha8Rng::seed_from_u64(seed))) }
     }
 
-    fn roll(&self) -> Fate {
-        let mut dice = self.dice.lock().unwrap_or_else(PoisonError::into_inner);
-        let Mood { declines, timeouts, .. } = self.mood;
+    fn roll(&self) -> Draw {
+        let mut rng = self.rng.lock().unwrap_or_else(PoisonError::into_inner);
+        let Faults { declines, timeouts, .. } = self.faults;
         let (declined, lost, before) =
-            (dice.random::<f64>() < declines, dice.random::<f64>() < timeouts, dice.random());
+            (rng.random::<f64>() < declines, rng.random::<f64>() < timeouts, rng.random());
         match (lost, before) {
-            (true, true) => Fate::RequestLost,
-            (true, false) => Fate::AnswerLost,
-            _ if declined => Fate::Declined,
-            _ => Fate::Done,
+            (true, true) => Draw::RequestLost,
+            (true, false) => Draw::ResponseLost,
+            _ if declined => Draw::Declined,
+            _ => Draw::Done,
         }
     }
 
-    async fn call(&self, fate: Fate, call: impl Future<Output = Result<()>>) -> Result<()> {
-        if !self.mood.latency.is_zero() {
-            tokio::time::sleep(self.mood.latency).await;
+    async fn call(&self, draw: Draw, call: impl Future<Output = Result<()>>) -> Result<()> {
+        if !self.faults.latency.is_zero() {
+            tokio::time::sleep(self.faults.latency).await;
         }
-        if fate == Fate::RequestLost {
+        if draw == Draw::RequestLost {
             return Err(ProviderError::TimedOut);
         }
         let outcome = call.await;
-        if fate == Fate::AnswerLost { Err(ProviderError::TimedOut) } else { outcome }
+        if draw == Draw::ResponseLost { Err(ProviderError::TimedOut) } else { outcome }
     }
 }
 
-impl<P: Provider> Provider for MoodyProvider<P> {
+impl<P: Provider> Provider for FaultyProvider<P> {
     async fn authorise(&self, key: &str, amount: i64) -> Result<()> {
         match self.roll() {
-            Fate::Declined => Err(ProviderError::Declined),
-            fate => self.call(fate, self.inner.authorise(key, amount)).await,
+            Draw::Declined => Err(ProviderError::Declined),
+            draw => self.call(draw, self.inner.authorise(key, amount)).await,
         }
     }
 
@@ -94,27 +94,27 @@ mod tests {
     use super::*;
     use crate::provider::LocalProvider;
 
-    fn provider(declines: f64, timeouts: f64) -> MoodyProvider<LocalProvider> {
-        let mood = Mood { declines, timeouts, latency: Duration::ZERO };
-        MoodyProvider::new(LocalProvider::default(), mood, 1)
+    fn provider(declines: f64, timeouts: f64) -> FaultyProvider<LocalProvider> {
+        let faults = Faults { declines, timeouts, latency: Duration::ZERO };
+        FaultyProvider::new(LocalProvider::default(), faults, 1)
     }
 
     #[tokio::test]
-    async fn of_calls_without_an_answer_some_were_carried_out() {
+    async fn some_calls_that_time_out_were_executed() {
         let provider = provider(0.0, 1.0);
         for number in 0..100 {
-            let answer = provider.authorise(&format!("key-{number}"), 900).await;
-            assert!(matches!(answer, Err(ProviderError::TimedOut)), "{answer:?}");
+            let response = provider.authorise(&format!("key-{number}"), 900).await;
+            assert!(matches!(response, Err(ProviderError::TimedOut)), "{response:?}");
         }
         let taken = provider.books().await.expect("they can be read").len();
         assert!((20..80).contains(&taken), "{taken} of 100");
     }
 
     #[tokio::test]
-    async fn what_is_declined_is_not_in_the_books() {
+    async fn a_declined_payment_is_not_in_the_books() {
         let provider = provider(1.0, 0.0);
-        let answer = provider.authorise("key", 900).await;
-        assert!(matches!(answer, Err(ProviderError::Declined)), "{answer:?}");
+        let response = provider.authorise("key", 900).await;
+        assert!(matches!(response, Err(ProviderError::Declined)), "{response:?}");
         assert!(provider.refund("other").await.is_ok(), "only payments are declined");
         assert_eq!(provider.books().await.expect("they can be read").len(), 1);
     }
