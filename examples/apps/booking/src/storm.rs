@@ -12,7 +12,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use example_support::shutdown_signal;
+use example_support::until_signal;
 use hyper::Method;
 use serde_json::json;
 use time::format_description::well_known::Rfc3339;
@@ -53,10 +53,7 @@ pub async fn run(options: &Options, storm: &StormOptions) -> Result<Report, Erro
         None => None,
     };
     // On a signal, the running replicas are dropped, which kills them.
-    let outcome = tokio::select! {
-        outcome = run_storm(options, storm, &database, repository.as_ref()) => outcome,
-        signal = shutdown_signal() => Err(signal.into()),
-    };
+    let outcome = until_signal(run_storm(options, storm, &database, repository.as_ref())).await;
     if let Some(repository) = &repository {
         repository.discard().await?;
     }

@@ -5,10 +5,10 @@ use std::io;
 use std::time::Duration;
 
 use child_process::Child;
+use example_support::try_join_all;
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 
 use crate::Error;
 use crate::settle::Settled;
@@ -33,7 +33,7 @@ pub(crate) async fn race(
     kill_every: Option<Duration>,
     responses: &mpsc::UnboundedSender<Response>,
 ) -> Result<Fleet, Error> {
-    let mut workers = JoinSet::new();
+    let mut workers = Vec::new();
     let mut triggers = Vec::new();
     for index in 0..processes as usize {
         let visits = job.visits.iter().skip(index).step_by(processes as usize).cloned().collect();
@@ -42,7 +42,7 @@ pub(crate) async fn race(
         let seed = job.fault_seed.wrapping_add(index as u64);
         let crash_after = job.crash_after.filter(|_| index == 0);
         let job = Job { visits, fault_seed: seed, crash_after, ..job.clone() };
-        workers.spawn(keep_alive(job, kill_requests, responses.clone()));
+        workers.push(keep_alive(job, kill_requests, responses.clone()));
     }
     let killing = async {
         let Some(pause) = kill_every else { return std::future::pending().await };
@@ -58,9 +58,7 @@ pub(crate) async fn race(
     };
     let serving = async {
         let mut fleet = Fleet::default();
-        while let Some(finished) = workers.join_next().await {
-            let Fleet { killed, begun_again, recovered } =
-                finished.map_err(|error| Error::Worker(error.into()))??;
+        for Fleet { killed, begun_again, recovered } in try_join_all(workers).await? {
             fleet.killed += killed;
             fleet.begun_again += begun_again;
             fleet.recovered += recovered;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use cache_lock::LockManager;
-use example_support::{Mongo, mongodb_at, shutdown_signal};
+use example_support::{Mongo, clean_up, mongodb_at, until_signal};
 use indicatif::{ProgressBar, ProgressStyle};
 use mongodb::Database;
 use mongodb::bson::oid::ObjectId;
@@ -22,9 +22,6 @@ use crate::settle::{Recovery, Settled};
 use crate::store::{LocalStore, MongoStore, Store};
 use crate::visits::{self, Knowledge, Plan, Population, Response};
 use crate::worker::Job;
-
-/// The timeout for dropping the database, so that a failed run does not hang on the server.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The maximum number of recovery passes over students that could not be settled.
 const PASSES: u32 = 20;
@@ -94,26 +91,24 @@ impl Runs {
     /// When a server failure leaves the result unknown, or on Ctrl-C or SIGTERM.
     pub async fn run(&self, number: u32) -> Result<Report, Error> {
         let Some(mongodb) = &self.mongodb else {
-            return self
-                .until_signal(self.run_in(number, LocalStore::default(), LocalProvider::default()))
-                .await;
+            return until_signal(self.run_in(
+                number,
+                LocalStore::default(),
+                LocalProvider::default(),
+            ))
+            .await;
         };
         let database = mongodb.database(&self.database(number));
-        let report = self
-            .until_signal(async {
-                let store = MongoStore::open(&database).await?;
-                self.run_in(number, store, MongoProvider::new(&database)).await
-            })
-            .await;
-        if self.options.database.is_none() {
-            let dropped =
-                tokio::time::timeout(CLEANUP_TIMEOUT, drop_permanently(&database, report.is_ok()));
-            // An error of the run takes precedence over an error of the cleanup.
-            if let (Ok(_), Ok(Err(error))) = (&report, dropped.await) {
-                return Err(error.into());
-            }
+        let report = until_signal(async {
+            let store = MongoStore::open(&database).await?;
+            self.run_in(number, store, MongoProvider::new(&database)).await
+        })
+        .await;
+        if self.options.database.is_some() {
+            return report;
         }
-        report
+        let is_finished = report.is_ok();
+        clean_up(report, drop_permanently(&database, is_finished)).await
     }
 
     /// Settles what a crash left in the database.
@@ -125,7 +120,7 @@ impl Runs {
             return Err(Error::Usage("recover needs a database".to_owned()));
         };
         let database = mongodb.database(&self.database(1));
-        self.until_signal(async {
+        until_signal(async {
             let store = MongoStore::open(&database).await?;
             self.expect_hostel(&store).await?;
             recover_all(&self.hostel(1, store, MongoProvider::new(&database))).await
@@ -142,7 +137,7 @@ impl Runs {
             return Err(Error::Usage("check needs a database".to_owned()));
         };
         let database = mongodb.database(&self.database(1));
-        self.until_signal(async {
+        until_signal(async {
             let store = MongoStore::open(&database).await?;
             self.expect_hostel(&store).await?;
             Ok(Snapshot::read(&store, &MongoProvider::new(&database)).await?.audit())
@@ -162,16 +157,6 @@ impl Runs {
     /// Shuts down the lock manager, which releases its locks.
     pub async fn end(self) {
         self.locks.shutdown().await;
-    }
-
-    async fn until_signal<T>(
-        &self,
-        work: impl Future<Output = Result<T, Error>>,
-    ) -> Result<T, Error> {
-        tokio::select! {
-            outcome = work => outcome,
-            signal = shutdown_signal() => Err(signal.into()),
-        }
     }
 
     fn database(&self, number: u32) -> String {

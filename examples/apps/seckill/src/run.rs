@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cache_lock::LockManager;
-use example_support::{RedisStats, SENT_FOR_LOCKS, shutdown_signal};
+use example_support::{RedisStats, SENT_FOR_LOCKS, clean_up, try_join_all, until_signal};
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::sync::mpsc;
 
@@ -21,9 +21,6 @@ use crate::report::{ModeReport, Report, Sale};
 use crate::server::{DATABASE_HINT, Mongo, MongoInventory, mongodb_at};
 use crate::shop::{self, Shop};
 use crate::worker::{self, Job};
-
-/// The timeout for dropping the database, so that a failed run does not hang on the server.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A run that is about to start.
 #[derive(Debug)]
@@ -111,18 +108,8 @@ impl Run {
     }
 
     async fn run_and_discard<I: Inventory>(&self, inventory: I) -> Result<Report, Error> {
-        let report = tokio::select! {
-            report = self.run_modes(&inventory) => report,
-            signal = shutdown_signal() => Err(signal.into()),
-        };
-        if !self.options.keep {
-            let discarded = tokio::time::timeout(CLEANUP_TIMEOUT, inventory.discard()).await;
-            // An error of the run takes precedence over an error of the cleanup.
-            if let (Ok(_), Ok(Err(error))) = (&report, discarded) {
-                return Err(error.into());
-            }
-        }
-        report
+        let report = until_signal(self.run_modes(&inventory)).await;
+        if self.options.keep { report } else { clean_up(report, inventory.discard()).await }
     }
 
     async fn run_modes<I: Inventory>(&self, inventory: &I) -> Result<Report, Error> {
@@ -214,42 +201,26 @@ impl Run {
         let (Some(redis), Some(mongodb)) = (servers.redis(), servers.mongodb()) else {
             return Err(Error::Usage("processes share nothing but servers".to_owned()));
         };
-        let mut starting = tokio::task::JoinSet::new();
-        for index in 0..*processes {
+        let shares = (0..*processes).map(|index| share(&crowd.buyers, index, *processes));
+        let starting = shares.clone().enumerate().map(|(index, buyers)| {
             let job = Job {
-                crowd: Crowd { buyers: share(&crowd.buyers, index, *processes), ..crowd.clone() },
+                crowd: Crowd { buyers, ..crowd.clone() },
                 redis: redis.clone(),
                 mongodb: mongodb.clone(),
                 database: self.database(),
                 think: self.options.think,
                 crash_after: self.options.crash_after.filter(|_| index == 0),
             };
-            starting
-                .spawn(async move { Ok((job.crowd.buyers.clone(), worker::start(&job).await?)) });
-        }
-        let mut workers = Vec::new();
-        while let Some(started) = starting.join_next().await {
-            let started: Result<_, Error> = started.map_err(|error| Error::Worker(error.into()))?;
-            workers.push(started?);
-        }
+            worker::start(job)
+        });
+        let workers = try_join_all(starting).await?;
         started.get_or_init(Instant::now);
-        for (_, worker) in &workers {
+        for worker in &workers {
             // If the worker has died, the report shows its buyers as not served.
             let _ = worker.tell(&());
         }
-        let mut running = tokio::task::JoinSet::new();
-        for (buyers, worker) in workers {
-            let responses = responses.clone();
-            running.spawn(async move { Ok((buyers, worker::finish(worker, responses).await?)) });
-        }
-        let mut locks = Vec::new();
-        while let Some(finished) = running.join_next().await {
-            let finished: Result<_, Error> =
-                finished.map_err(|error| Error::Worker(error.into()))?;
-            locks.push(finished?);
-        }
-        locks.sort_by_key(|(buyers, _)| buyers.start);
-        Ok(locks)
+        let running = workers.into_iter().map(|worker| worker::finish(worker, responses.clone()));
+        Ok(shares.zip(try_join_all(running).await?).collect())
     }
 }
 

@@ -36,8 +36,8 @@ pub(crate) enum Message {
 }
 
 /// Starts a worker and waits until its buyers are ready. Any message from the parent then starts the sale.
-pub(crate) async fn start(job: &Job) -> Result<Child<Message>, Error> {
-    let mut worker = Child::start(&["--worker"], job)?;
+pub(crate) async fn start(job: Job) -> Result<Child<Message>, Error> {
+    let mut worker = Child::start(&["--worker"], &job)?;
     match worker.next().await? {
         Some(_) => Ok(worker),
         None => Err(io::Error::other("it ended before its buyers were in line").into()),

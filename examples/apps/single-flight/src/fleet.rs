@@ -3,7 +3,9 @@
 use std::time::{Duration, Instant};
 
 use cache_lock::{LockManager, MemoryStore};
-use example_support::{RedisStats, SCRIPTS, ServerUrl, locks_on, mongodb_at, shutdown_signal};
+use example_support::{
+    RedisStats, SCRIPTS, ServerUrl, clean_up, locks_on, mongodb_at, try_join_all, until_signal,
+};
 use mongodb::bson::oid::ObjectId;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -15,9 +17,6 @@ use crate::report::Report;
 use crate::startup::{Faults, Process};
 use crate::tasks::{self, Served};
 use crate::worker::{self, Job};
-
-/// The timeout for dropping the database, so that a failed run does not hang on the server.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A fleet that is about to start.
 #[derive(Debug)]
@@ -122,18 +121,8 @@ impl Fleet {
             let tally = database.tally().await?;
             Ok(Report::new(&self.options, &served, wall, scripts, tally))
         };
-        let report = tokio::select! {
-            report = observed => report,
-            signal = shutdown_signal() => Err(signal.into()),
-        };
-        if !self.options.keep {
-            let discarded = tokio::time::timeout(CLEANUP_TIMEOUT, database.discard()).await;
-            // An error of the run takes precedence over an error of the cleanup.
-            if let (Ok(_), Ok(Err(error))) = (&report, discarded) {
-                return Err(error.into());
-            }
-        }
-        report
+        let report = until_signal(observed).await;
+        if self.options.keep { report } else { clean_up(report, database.discard()).await }
     }
 
     async fn scripts(&self) -> Option<u64> {
@@ -169,7 +158,9 @@ impl Fleet {
                 (number, Some(served))
             });
         }
-        Ok((in_order(starting.join_all().await), started.elapsed()))
+        let mut served = starting.join_all().await;
+        served.sort_by_key(|(number, _)| *number);
+        Ok((served.into_iter().map(|(_, served)| served).collect(), started.elapsed()))
     }
 
     async fn by_workers(&self, servers: &Servers) -> Result<(ByProcess, Duration), Error> {
@@ -182,24 +173,18 @@ impl Fleet {
             database: servers.database.name().to_owned(),
             run: self.run.clone(),
         });
-        let mut starting = JoinSet::new();
-        for job in jobs {
-            starting
-                .spawn(async move { worker::start(&job).await.map(|worker| (job.number, worker)) });
-        }
-        let workers = starting.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let workers = try_join_all(jobs.map(worker::start)).await?;
         let started = Instant::now();
-        for (_, worker) in &workers {
+        for worker in &workers {
             // If the worker has died, it just reports no results.
             let _ = worker.tell(&());
         }
-        let mut running = JoinSet::new();
-        for (number, worker) in workers {
-            running
-                .spawn(async move { worker::finish(worker).await.map(|served| (number, served)) });
-        }
-        let served = running.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
-        Ok((in_order(served), started.elapsed()))
+        // An error must not abort the other workers, since a late write of a killed worker would recreate the dropped database.
+        let running = workers
+            .into_iter()
+            .map(|worker| async { Ok::<_, Error>(worker::finish(worker).await) });
+        let served = try_join_all(running).await?.into_iter().collect::<Result<_, _>>()?;
+        Ok((served, started.elapsed()))
     }
 
     /// The tasks of a process, by their numbers in the fleet.
@@ -207,9 +192,4 @@ impl Fleet {
         let tasks = self.options.tasks;
         (process - 1) * tasks..process * tasks
     }
-}
-
-fn in_order(mut served: Vec<(u32, Option<Vec<Served>>)>) -> ByProcess {
-    served.sort_by_key(|(number, _)| *number);
-    served.into_iter().map(|(_, served)| served).collect()
 }

@@ -35,8 +35,8 @@ pub(crate) enum Message {
 }
 
 /// Starts a worker and waits until it is connected. Any message from the parent then starts its tasks.
-pub(crate) async fn start(job: &Job) -> Result<Child<Message>, Error> {
-    let mut worker = Child::start(&["--worker"], job)?;
+pub(crate) async fn start(job: Job) -> Result<Child<Message>, Error> {
+    let mut worker = Child::start(&["--worker"], &job)?;
     match worker.next().await? {
         Some(_) => Ok(worker),
         None => Err(io::Error::other("it ended before it was ready").into()),

@@ -1,9 +1,10 @@
-//! Code that the examples share: server connections and URLs, signal handling, and command-line helpers.
+//! Code that the examples share: server connections and URLs, the steps of a run, signal handling, and command-line helpers.
 
 mod command;
 #[cfg(feature = "mongodb")]
 mod mongo;
 mod redis_stats;
+mod run;
 mod services;
 mod signals;
 mod url;
@@ -12,6 +13,7 @@ pub use crate::command::{Servers, duration, end, print};
 #[cfg(feature = "mongodb")]
 pub use crate::mongo::{Mongo, mongodb_at, reason};
 pub use crate::redis_stats::{Counted, RedisStats, SCRIPTS, SENT_FOR_LOCKS};
+pub use crate::run::{clean_up, try_join_all, until_signal};
 pub use crate::services::{Unusable, locks_on, unusable};
 pub use crate::signals::{Signal, shutdown_signal};
 pub use crate::url::ServerUrl;

@@ -1,0 +1,56 @@
+//! The steps that the examples' runs share: running workers concurrently, stopping on a signal, and cleaning up.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+
+use crate::{Signal, shutdown_signal};
+
+/// The timeout for dropping the database, so that a failed run does not hang on the server.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Spawns all `tasks`, and returns their results in the same order.
+///
+/// # Errors
+/// The first error or panic of a task, which aborts the other tasks.
+pub async fn try_join_all<T: Send + 'static, E: From<io::Error> + Send + 'static>(
+    tasks: impl IntoIterator<Item = impl Future<Output = Result<T, E>> + Send + 'static>,
+) -> Result<Vec<T>, E> {
+    let mut running: JoinSet<_> =
+        (0_usize..).zip(tasks).map(|(index, task)| async move { (index, task.await) }).collect();
+    let mut results = BTreeMap::new();
+    while let Some(finished) = running.join_next().await {
+        let (index, result) = finished.map_err(io::Error::from)?;
+        results.insert(index, result?);
+    }
+    Ok(results.into_values().collect())
+}
+
+/// Runs `work`, and cancels it on Ctrl-C or SIGTERM.
+///
+/// # Errors
+/// The error of `work`, or the signal.
+pub async fn until_signal<T, E: From<Signal>>(
+    work: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    tokio::select! {
+        result = work => result,
+        signal = shutdown_signal() => Err(signal.into()),
+    }
+}
+
+/// Runs `cleanup` for at most ten seconds, and returns the run's `result`.
+///
+/// # Errors
+/// The error of the run, or else the error of the cleanup. A timeout is not an error.
+pub async fn clean_up<T, E>(
+    result: Result<T, E>,
+    cleanup: impl Future<Output = Result<(), impl Into<E>>>,
+) -> Result<T, E> {
+    match (result, tokio::time::timeout(CLEANUP_TIMEOUT, cleanup).await) {
+        (Ok(_), Ok(Err(error))) => Err(error.into()),
+        (result, _) => result,
+    }
+}
