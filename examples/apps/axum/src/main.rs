@@ -56,19 +56,19 @@ impl IntoResponse for Refusal {
         match self {
             Self::Taken => (StatusCode::CONFLICT, "the room is taken\n").into_response(),
             Self::Lock(error) if error.is_contended() => {
-                (StatusCode::CONFLICT, again, "another customer reserves this room\n")
+                (StatusCode::CONFLICT, again, "another customer is reserving this room\n")
                     .into_response()
             }
             // The handler had begun, and may have written.
             Self::Lock(error) if error.is_lost() => {
                 eprintln!("{error}");
-                let text = "look whether you have the room before you ask again\n";
+                let text = "check whether you have the room before you retry\n";
                 (StatusCode::INTERNAL_SERVER_ERROR, text).into_response()
             }
             // It had not begun. The error names servers, so it goes to the log and not to the client.
             Self::Lock(error) => {
                 eprintln!("{error}");
-                let text = "no reservations at the moment\n";
+                let text = "reservations are unavailable\n";
                 match error.is_retryable() {
                     true => (StatusCode::SERVICE_UNAVAILABLE, again, text).into_response(),
                     false => (StatusCode::SERVICE_UNAVAILABLE, text).into_response(),

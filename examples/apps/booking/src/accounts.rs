@@ -38,7 +38,7 @@ pub async fn register(
         Ok(false) if key.is_some() => opened_before(state, address, user, password).await,
         Ok(false) => Err(ApiError::Conflict(Conflict::UserExists)),
         Err(error) => {
-            tracing::warn!(error = ?error.to_string(), "an account may have been opened or not");
+            tracing::warn!(error = ?error.to_string(), "the outcome of creating an account is unknown");
             Err(ApiError::OutcomeOpen(Write::Account { keyed: key.is_some() }))
         }
     }
@@ -127,7 +127,7 @@ async fn remember(state: &AppState, user: &User, mark: NetworkMark) {
     let surplus = networks.len().saturating_sub(MOST_NETWORKS);
     networks.drain(..surplus);
     if let Err(error) = state.repository.set_networks(user.id, &networks).await {
-        tracing::warn!(error = ?error.to_string(), "a login is not noted");
+        tracing::warn!(error = ?error.to_string(), "a login could not be recorded");
     }
 }
 

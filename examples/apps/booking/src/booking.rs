@@ -64,7 +64,7 @@ pub enum BookingError {
     #[error(transparent)]
     Read(#[from] RepositoryError),
     /// The database failed while the slot was being booked.
-    #[error("it may be booked or not: {0}")]
+    #[error("the outcome of the booking is unknown: {0}")]
     Write(#[source] RepositoryError),
     /// There is no such slot.
     #[error("there is no such slot")]
@@ -288,7 +288,7 @@ async fn delete_slot(bookings: &Bookings, slot: SlotId) -> Result<Slot, BookingE
 }
 
 fn outcome_open(write: Write, error: &RepositoryError) -> ApiError {
-    tracing::warn!(error = ?error.to_string(), "a write failed, and may have happened");
+    tracing::warn!(error = ?error.to_string(), "a write failed, but may have been applied");
     ApiError::OutcomeOpen(write)
 }
 

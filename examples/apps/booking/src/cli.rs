@@ -12,8 +12,8 @@ use crate::server::Limits;
 
 const ENVIRONMENT: &str = "\
 Environment:
-  BOOKING_JWT_SECRET          what tokens are signed with: 32 random bytes or more, the same for all
-                              replicas, as `openssl rand -hex 32` makes them
+  BOOKING_JWT_SECRET          the key that signs tokens: 32 random bytes or more, the same for all
+                              replicas, such as the output of `openssl rand -hex 32`
   BOOKING_ORGANISER_PASSWORD  for create-organiser";
 
 /// A service that books slots.

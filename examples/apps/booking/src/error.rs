@@ -100,7 +100,7 @@ impl Write {
         match self {
             Self::Account { keyed: true } => {
                 "The account may have been opened. Send the request again with the same \
-                 `Idempotency-Key`: a 201 says that it is there."
+                 `Idempotency-Key`: a 201 means that the account exists."
             }
             Self::Account { keyed: false } => {
                 "The account may have been opened. Log in; if that fails, send the request again."
@@ -116,14 +116,14 @@ impl Write {
             }
             Self::Booking => {
                 "The slot may be yours. Send the request again: it books the slot once, and a 200 \
-                 says that it was yours already. `/me/bookings` shows it, too."
+                 means that it was already yours. `/me/bookings` shows it, too."
             }
             Self::Cancellation => {
-                "The booking may have been cancelled. Send the request again: a 200 says that it is \
-                 cancelled, a 404 or a 403 that it was."
+                "The booking may have been cancelled. Send the request again: a 200 means that it is \
+                 now cancelled, and a 404 or a 403 that it already was."
             }
             Self::Deletion => {
-                "The slot may have been deleted. Send the request again: a 404 says that it was."
+                "The slot may have been deleted. Send the request again: a 404 means that it was."
             }
             Self::Any => "The detail says what may have happened, and what to do.",
         }
@@ -137,7 +137,7 @@ impl Write {
             Self::Booking => "Look at your bookings, or book it again: it is booked once at most.",
             Self::Cancellation => "Look at your bookings: if it is still there, cancel it again.",
             Self::Slot { .. } | Self::Deletion | Self::Any => {
-                "Look whether it is there before you do it again."
+                "Check whether it worked before you try again."
             }
         }
     }
@@ -190,7 +190,7 @@ impl ApiError {
             Self::Unauthenticated,
             Self::WrongCredentials,
             Self::Forbidden("The detail says what only others may do."),
-            Self::NotFound("The detail says what is not there."),
+            Self::NotFound("The detail says what was not found."),
             Self::MethodNotAllowed,
             Self::Slow,
             Self::TooLarge,
@@ -268,7 +268,7 @@ impl ApiError {
             }
             Self::WrongCredentials => "The email address or the password is wrong.".to_owned(),
             Self::Forbidden(what) | Self::NotFound(what) => (*what).to_owned(),
-            Self::MethodNotAllowed => "This path does not have this method.".to_owned(),
+            Self::MethodNotAllowed => "This path does not support this method.".to_owned(),
             Self::Slow => "Send the whole request at once.".to_owned(),
             Self::Conflict(Conflict::AlreadyBooked) => "Somebody else has this slot.".to_owned(),
             Self::Conflict(Conflict::Booked) => {
@@ -278,7 +278,7 @@ impl ApiError {
                 "There is an account with this email address: log in.".to_owned()
             }
             Self::Conflict(Conflict::LimitReached) => {
-                "You have as many slots on that day as one may have: cancel one first.".to_owned()
+                "You have reached the limit of slots for that day: cancel one first.".to_owned()
             }
             Self::Conflict(Conflict::Past) => "A slot that has begun is left as it is.".to_owned(),
             Self::TooLarge => "A request's body has 16 KiB at most.".to_owned(),
@@ -289,7 +289,7 @@ impl ApiError {
                     .to_owned()
             }
             Self::Locked => "Try again in a moment: it may still be free then.".to_owned(),
-            Self::Busy => "Wait for its answer, then try again.".to_owned(),
+            Self::Busy => "Wait for its response, then try again.".to_owned(),
             Self::TooMany(wait) => format!("Try again in {} s.", seconds(*wait)),
             Self::Unavailable => "Nothing was changed. Try again in a moment.".to_owned(),
             Self::OutcomeOpen(write) => write.advice().to_owned(),
@@ -365,7 +365,7 @@ impl From<RepositoryError> for ApiError {
                 Self::Unavailable
             }
             RepositoryError::Corrupt { .. } => {
-                tracing::error!(error = ?error.to_string(), "the database has an odd document");
+                tracing::error!(error = ?error.to_string(), "the database has a malformed document");
                 Self::Internal
             }
         }

@@ -259,7 +259,10 @@ mod tests {
     /// The next update, with a timeout so that the test fails rather than hangs.
     async fn next(watch: &mut DayWatch) -> Option<Arc<[Slot]>> {
         let minute = std::time::Duration::from_secs(60);
-        tokio::time::timeout(minute, watch.next()).await.expect("it is told").map(|now| now.slots)
+        tokio::time::timeout(minute, watch.next())
+            .await
+            .expect("an event arrives")
+            .map(|now| now.slots)
     }
 
     #[tokio::test]

@@ -287,7 +287,9 @@ mod tests {
             .map(|text| text.parse::<IpAddr>().expect("an address"));
         assert!(limits.register(a).is_ok() && limits.register(b).is_err());
         assert!(limits.register(c).is_ok());
-        let Err(ApiError::TooMany(wait)) = limits.register(a) else { panic!("it is over") };
+        let Err(ApiError::TooMany(wait)) = limits.register(a) else {
+            panic!("the limit is exceeded")
+        };
         assert!(wait > Duration::from_secs(60), "{wait:?}");
     }
 }

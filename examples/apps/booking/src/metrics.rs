@@ -38,10 +38,10 @@ pub enum Outcome {
 /// When a recorder is already installed.
 pub fn record() -> Result<PrometheusHandle, BuildError> {
     let recorded = PrometheusBuilder::new().set_buckets(&BUCKETS)?.install_recorder()?;
-    describe_counter!("booking_http_requests_total", "Requests answered");
+    describe_counter!("booking_http_requests_total", "Requests served");
     describe_histogram!(
         "booking_http_request_duration_seconds",
-        "From the request's head to the head of its answer"
+        "Time from the request's headers to the response's headers"
     );
     describe_counter!("booking_bookings_total", "Bookings and cancellations");
     describe_counter!("booking_passwords_hashed_total", "Passwords hashed or compared");

@@ -18,8 +18,8 @@ const POLICY: &str =
 /// The routes that show `api`.
 pub fn routes(mut api: OpenApi) -> Router<AppState> {
     api.info = Info::new("Booking", env!("CARGO_PKG_VERSION"));
-    let description = "Slots, and who has them. Beside what is listed, any request may be answered 408 \
-        if its body is slow, 413 if it has more than 16 KiB, 500, and 503.";
+    let description = "Slots and their bookings. Besides the listed responses, any request may \
+        return 408 if its body is slow, 413 if the body exceeds 16 KiB, 500 or 503.";
     api.info.description = Some(description.to_owned());
     // The server URL is relative to wherever the description was fetched.
     api.servers = Some(vec![Server::new("/")]);

@@ -46,8 +46,9 @@ impl Replica {
         let mut output = BufReader::new(stdout).lines();
         let line = output.next_line().await?.unwrap_or_default();
         let address = line.rsplit_once("http://").and_then(|(_, address)| address.parse().ok());
-        let address = address
-            .ok_or_else(|| io::Error::other("a replica ended before it listened".to_owned()))?;
+        let address = address.ok_or_else(|| {
+            io::Error::other("a replica exited before it was listening".to_owned())
+        })?;
         Ok(Self { process, address, _input: input, _output: output })
     }
 

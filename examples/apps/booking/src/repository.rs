@@ -24,7 +24,7 @@ pub enum RepositoryError {
     #[error(transparent)]
     Fence(FenceError),
     /// MongoDB did not respond within 5 s. A write may have happened.
-    #[error("MongoDB did not answer in time")]
+    #[error("MongoDB did not respond in time")]
     Silent,
     /// A document does not have the expected format.
     #[error("a document of `{collection}` cannot be read: {problem}")]

@@ -33,11 +33,11 @@ pub enum Error {
     Usage(String),
     /// The secret is missing.
     #[error(
-        "set {SECRET} to 32 random bytes or more, such as `openssl rand -hex 32` prints; --dev does without"
+        "set {SECRET} to 32 random bytes or more, such as `openssl rand -hex 32` prints; --dev needs no secret"
     )]
     NoSecret,
     /// The secret can be guessed.
-    #[error("{SECRET} is weak: {0}; take what `openssl rand -hex 32` prints")]
+    #[error("{SECRET} is weak: {0}; use the output of `openssl rand -hex 32`")]
     WeakSecret(#[from] WeakSecret),
     /// A configured server cannot be used.
     #[error(transparent)]
@@ -86,7 +86,7 @@ pub async fn serve(options: &Options) -> Result<(), Error> {
     let note = if options.dev { demo::NOTE } else { "" };
     print(&format!("booking listens on http://{}\n{note}", listener.local_addr()?));
     if options.servers.missing().is_some() {
-        tracing::warn!("this is for one process: locks or data are in its memory");
+        tracing::warn!("locks or data are in memory, so run only one replica");
     }
     let end = async {
         tokio::select! {

@@ -24,7 +24,7 @@ pub async fn create(
     });
     let slots: Vec<_> = slots.collect();
     state.repository.insert_slots(&slots).await.map_err(|error| {
-        tracing::warn!(error = ?error.to_string(), "slots may have been created or not");
+        tracing::warn!(error = ?error.to_string(), "the outcome of creating slots is unknown");
         ApiError::OutcomeOpen(Write::Slot { keyed: key.is_some() })
     })?;
     slots.iter().for_each(|slot| state.days.changed(slot.day));

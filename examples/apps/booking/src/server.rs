@@ -77,10 +77,12 @@ pub async fn serve(
         }
     }
     drop(listener);
-    tracing::info!("ending: no new connections; requests under way are answered");
+    tracing::info!(
+        "shutting down: accepting no new connections, and finishing the requests in flight"
+    );
     state.ended.cancel();
     if tokio::time::timeout(limits.drain, graceful.shutdown()).await.is_err() {
-        tracing::warn!("some requests were not answered within {:?}", limits.drain);
+        tracing::warn!("some requests did not finish within {:?}", limits.drain);
     }
     state.locks.shutdown().await;
     tracing::info!("ended");

@@ -155,7 +155,7 @@ async fn create_slots(
         let created = created.map_err(unreachable)?;
         match created.json()["id"].as_str() {
             Some(id) if created.status == 201 => ids.push(id.to_owned()),
-            _ => return Err(unreachable(format!("no slot, but {}", created.status))),
+            _ => return Err(unreachable(format!("creating a slot returned {}", created.status))),
         }
     }
     Ok(ids)

@@ -12,7 +12,7 @@ const EXIT_CODES: &str = "\
 Exit codes:
   0    beds, students, payments and the provider's books agree
   1    they do not, or something could not be settled; the report names it
-  2    an argument is wrong, or a server cannot be used
+  2    an argument is invalid, or a server cannot be used
   130  interrupted (143: terminated)";
 
 /// Students race for beds in rooms: pay, then reserve, or be refunded.
@@ -113,7 +113,7 @@ impl Options {
         if let Some(missing) = self.servers.missing() {
             if self.command == Some(Command::Recover) {
                 return usage(format!(
-                    "recover needs the servers that the crash left something on: also give {missing}"
+                    "recover needs the servers of the crashed run: also give {missing}"
                 ));
             }
             if self.processes > 1 {
@@ -125,13 +125,15 @@ impl Options {
         }
         if let (Some(command), None) = (self.command, &self.database) {
             let name = command.name();
-            return usage(format!("{name} needs to know which hostel: also give --database"));
+            return usage(format!(
+                "{name} needs the name of the hostel's database: also give --database"
+            ));
         }
         if self.database.is_some() && self.servers.mongodb().is_none() {
-            return usage("--database needs a server to be on: also give --mongodb".to_owned());
+            return usage("--database needs a server: also give --mongodb".to_owned());
         }
         if self.database.is_some() && self.runs > 1 {
-            return usage("--runs have a database each: leave out --database".to_owned());
+            return usage("--runs creates a database for each run: omit --database".to_owned());
         }
         if self.kill_every.is_some() && self.processes == 1 {
             return usage("--kill-every needs --processes 2 or more".to_owned());
@@ -146,7 +148,7 @@ impl Options {
 fn parse_share(text: &str) -> Result<f64, String> {
     match text.parse() {
         Ok(share) if (0.0..=1.0).contains(&share) => Ok(share),
-        _ => Err("write a number from 0 to 1, such as 0.2".to_owned()),
+        _ => Err("expected a number from 0 to 1, such as 0.2".to_owned()),
     }
 }
 
@@ -156,13 +158,13 @@ fn parse_name(text: &str) -> Result<String, String> {
     if (1..=60).contains(&text.len()) && text.chars().all(is_plain) {
         Ok(text.to_owned())
     } else {
-        Err("write 1 to 60 letters, digits, `_` or `-`".to_owned())
+        Err("expected 1 to 60 letters, digits, `_` or `-`".to_owned())
     }
 }
 
 fn parse_pause(text: &str) -> Result<Duration, String> {
     match duration(text)? {
-        Duration::ZERO => Err("processes need some time to live".to_owned()),
+        Duration::ZERO => Err("the interval must be greater than zero".to_owned()),
         pause => Ok(pause),
     }
 }

@@ -109,7 +109,7 @@ async fn keep_alive(
         let has_crashed = job.crash_after.take().is_some();
         fleet.killed += u64::from(has_crashed && !is_killed);
         if !is_killed && !has_crashed {
-            return Err(io::Error::other("it ended before its students had an answer").into());
+            return Err(io::Error::other("it exited before all its students had a response").into());
         }
         fleet.begun_again += left.len() as u64;
         for visit in left.values_mut() {

@@ -23,7 +23,7 @@ pub enum ProviderError {
     #[error("the payment was declined")]
     Declined,
     /// No response arrived. The call may still have been executed.
-    #[error("the payment provider did not answer in time")]
+    #[error("the payment provider did not respond in time")]
     TimedOut,
     /// The payment was refunded, or never authorised, so it cannot be authorised or captured.
     #[error("the payment provider has closed this payment")]

@@ -77,23 +77,19 @@ impl Report {
                 writeln!(text, "{:<10} {count:>6}  {label}", if index == 0 { "calls" } else { "" });
         }
         if *expelled > 0 {
-            let _ = writeln!(
-                text,
-                "{:<10} {expelled} students, while they were at the door",
-                "expelled"
-            );
+            let _ = writeln!(text, "{:<10} {expelled} students, during the visits", "expelled");
         }
         if *killed > 0 {
             let _ = writeln!(
                 text,
-                "{:<10} {killed} processes; {begun_again} visits were begun again",
+                "{:<10} {killed} processes; {begun_again} visits were restarted",
                 "killed"
             );
         }
         for (when, settled) in [
-            ("before", self.recovered_before),
-            ("by processes that started", self.recovered_meanwhile),
-            ("in the end", self.recovered_after),
+            ("before the visits", self.recovered_before),
+            ("at worker startup", self.recovered_meanwhile),
+            ("after the visits", self.recovered_after),
         ] {
             let Settled { captured, refunded } = settled;
             if settled != Settled::default() {
@@ -182,8 +178,8 @@ mod tests {
 visits     3 in 1.23 s
 calls           2  reserved
                 1  room full
-killed     2 processes; 5 visits were begun again
-recovered  1 payments captured, 2 refunded, in the end
+killed     2 processes; 5 visits were restarted
+recovered  1 payments captured, 2 refunded, after the visits
 beds       2 of 4 taken, 1 of 2 rooms full
 money      18.05 for these beds, 18.05 captured, 18.05 by the provider's books; 1 payments refunded
 

@@ -64,14 +64,13 @@ impl Runs {
         };
         let locks = match self.options.servers.redis() {
             Some(url) => format!("Redis at {url}"),
-            None => "in the memory of this process; --redis URL shares them between processes"
-                .to_owned(),
+            None => "in memory; use --redis URL to share them between processes".to_owned(),
         };
         let documents = match (self.options.servers.mongodb(), &self.mongodb) {
             (Some(url), Some(mongodb)) => {
                 format!("MongoDB {} at {url}, database {}", mongodb.version(), self.database(1))
             }
-            _ => "in the memory of this process; --mongodb URL for a database".to_owned(),
+            _ => "in memory; use --mongodb URL for a database".to_owned(),
         };
         format!(
             "Hostel: {students} students from {where_from}, rooms: {rooms}, beds in each: {capacity}, \
@@ -257,7 +256,9 @@ impl Runs {
                     fleet::race(&job, *processes, *kill_every, &sender).await?
                 }
                 _ => {
-                    return Err(Error::Usage("processes share nothing but servers".to_owned()));
+                    return Err(Error::Usage(
+                        "several processes need --redis and --mongodb".to_owned(),
+                    ));
                 }
             };
             drop(sender);
@@ -333,7 +334,11 @@ fn contradicted_responses(snapshot: &Snapshot, responses: &[Response]) -> Vec<St
         if reported != found {
             let of =
                 |room: Option<u32>| room.map_or("no bed".to_owned(), |room| format!("room {room}"));
-            broken.push(format!("{student} was told {}, and has {}", of(reported), of(found)));
+            broken.push(format!(
+                "{student} has {}, but the responses reported {}",
+                of(found),
+                of(reported)
+            ));
         }
     }
     broken
@@ -371,8 +376,17 @@ mod tests {
         assert_eq!(reported("ann", Knowledge::Bed(2)), [""; 0]);
         assert_eq!(reported("ann", Knowledge::Nothing), [""; 0]);
         assert_eq!(reported("gone", Knowledge::NoBed), [""; 0]);
-        assert_eq!(reported("ann", Knowledge::Bed(1)), ["ann was told room 1, and has room 2"]);
-        assert_eq!(reported("ann", Knowledge::NoBed), ["ann was told no bed, and has room 2"]);
-        assert_eq!(reported("gone", Knowledge::Bed(2)), ["gone was told room 2, and has no bed"]);
+        assert_eq!(
+            reported("ann", Knowledge::Bed(1)),
+            ["ann has room 2, but the responses reported room 1"]
+        );
+        assert_eq!(
+            reported("ann", Knowledge::NoBed),
+            ["ann has room 2, but the responses reported no bed"]
+        );
+        assert_eq!(
+            reported("gone", Knowledge::Bed(2)),
+            ["gone has no bed, but the responses reported room 2"]
+        );
     }
 }

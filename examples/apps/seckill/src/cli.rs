@@ -11,10 +11,10 @@ use crate::Error;
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0    every mode kept what it promises; a verdict INCOMPLETE names buyers who got no answer
-  1    a mode broke its promise: a protected one oversold or lost an order, or fenced or
+  0    every mode kept its guarantees; the verdict INCOMPLETE counts buyers who were not served
+  1    a mode broke a guarantee: a protected mode oversold or lost an order, or fenced or
        combined did not refuse the write of --stall
-  2    an argument is wrong, or a server cannot be used
+  2    an argument is invalid, or a server cannot be used
   130  interrupted (143: terminated)";
 
 const MONGODB: &str = if cfg!(feature = "mongodb") {
@@ -101,14 +101,12 @@ impl Options {
         }
         if self.stall && !self.mode.modes().iter().any(|mode| mode.takes_lock()) {
             return Err(Error::Usage(
-                "--stall needs a mode with a lease to outlive: --mode lock, fenced, combined or all"
+                "--stall needs a mode that takes a lock: --mode lock, fenced, combined or all"
                     .to_owned(),
             ));
         }
         if self.keep && self.servers.mongodb().is_none() {
-            return Err(Error::Usage(
-                "--keep needs a database to leave in place: also give --mongodb".to_owned(),
-            ));
+            return Err(Error::Usage("--keep needs a database: also give --mongodb".to_owned()));
         }
         if self.stall && (self.stock == 0 || self.buyers <= self.items) {
             return Err(Error::Usage(

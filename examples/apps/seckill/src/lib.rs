@@ -23,9 +23,9 @@ pub mod worker;
 mod server {
     /// The hint on how to use a database instead of the in-memory inventory.
     pub(crate) const DATABASE_HINT: &str = if cfg!(feature = "mongodb") {
-        "--mongodb URL for a database"
+        "use --mongodb URL for a database"
     } else {
-        "for a database build with --features mongodb, and give --mongodb URL"
+        "for a database, build with --features mongodb and use --mongodb URL"
     };
 
     #[cfg(not(feature = "mongodb"))]

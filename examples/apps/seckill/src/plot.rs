@@ -58,8 +58,8 @@ pub fn svg(title: &str, modes: &[Strip<'_>]) -> String {
     line(
         &mut out,
         &format!(
-            "<text x=\"{:.1}\" y=\"{:.1}\" text-anchor=\"middle\">wait from the opening of the \
-             doors to the answer</text>",
+            "<text x=\"{:.1}\" y=\"{:.1}\" text-anchor=\"middle\">time from the start of the \
+             sale to the response</text>",
             f64::midpoint(LEFT, WIDTH - RIGHT),
             bottom + 38.0
         ),

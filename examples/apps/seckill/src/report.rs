@@ -110,7 +110,7 @@ impl ModeReport {
             stall: (stall && mode.takes_lock()).then(|| match frozen.map(|a| &a.outcome) {
                 Some(Outcome::Refused(reason)) => Stall::Refused(reason.clone()),
                 Some(Outcome::Bought) => Stall::Wrote,
-                Some(Outcome::SoldOut) => Stall::NeverWrote("it found nothing left".to_owned()),
+                Some(Outcome::SoldOut) => Stall::NeverWrote("the item was sold out".to_owned()),
                 Some(Outcome::Failed(reason)) => Stall::NeverWrote(reason.clone()),
                 None => Stall::NeverWrote("its process died".to_owned()),
             }),
@@ -149,7 +149,7 @@ impl ModeReport {
         let all: usize = reasons.iter().map(|(_, times)| times).sum();
         let mostly = if times < all { format!("{times} of them: ") } else { String::new() };
         Some(format!(
-            "{all} of {} buyers in {} got no answer ({mostly}{reason})",
+            "{all} of {} buyers in {} were not served ({mostly}{reason})",
             self.buyers,
             self.mode.name()
         ))
@@ -176,9 +176,9 @@ impl ModeReport {
             Some(Stall::Wrote) if self.mode.is_fenced() => {
                 Some(format!("{name} accepted the stale write"))
             }
-            Some(Stall::NeverWrote(reason)) if self.mode.is_fenced() => Some(format!(
-                "{name} was not put to the test: the frozen buyer wrote nothing ({reason})"
-            )),
+            Some(Stall::NeverWrote(reason)) if self.mode.is_fenced() => {
+                Some(format!("{name} was not tested: the frozen buyer wrote nothing ({reason})"))
+            }
             _ => None,
         }
     }
@@ -208,20 +208,20 @@ impl ModeReport {
         let name = self.mode.name();
         let text = match (&self.stall, self.mode) {
             (Some(Stall::Wrote), Mode::Lock) if !self.is_sound() => format!(
-                "{name}: one buyer slept through the end of its lease and wrote over what others \
-                 had sold; this damage is expected, a lock alone cannot prevent it"
+                "{name}: one buyer paused until its lease had expired and then overwrote other \
+                 sales; this damage is expected, because a lock alone cannot prevent it"
             ),
             (Some(Stall::NeverWrote(reason)), Mode::Lock) => format!(
-                "{name}: the buyer who was to sleep through the end of its lease wrote nothing \
+                "{name}: the buyer that should outlive its lease wrote nothing \
                  ({reason}), so this run shows no damage"
             ),
             (Some(Stall::Refused(_)), _) => format!(
-                "{name}: one buyer slept through the end of its lease, and its late write was \
+                "{name}: one buyer paused until its lease had expired, and its late write was \
                  refused"
             ),
             (_, Mode::Naive) if self.is_sound() => {
                 format!(
-                    "{name}: sold nothing twice this time, so this run proves little; raise --think"
+                    "{name}: nothing was oversold this time, so this run proves little; raise --think"
                 )
             }
             (_, Mode::Naive) => format!(

@@ -64,17 +64,16 @@ impl Run {
         let Options { buyers, items, stock, think, processes, .. } = &self.options;
         let locks = match self.options.servers.redis() {
             Some(url) => {
-                let version = self.redis_version.as_deref().unwrap_or("(version not told)");
+                let version = self.redis_version.as_deref().unwrap_or("(unknown version)");
                 format!("Redis {version} at {url}")
             }
-            None => "in the memory of this process; --redis URL shares them between processes"
-                .to_owned(),
+            None => "in memory; use --redis URL to share them between processes".to_owned(),
         };
         let inventory = match (self.options.servers.mongodb(), &self.mongodb) {
             (Some(url), Some(mongodb)) => {
                 format!("MongoDB {} at {url}, database {}", mongodb.version(), self.database())
             }
-            _ => format!("in the memory of this process; {DATABASE_HINT}"),
+            _ => format!("in memory; {DATABASE_HINT}"),
         };
         let where_from = match processes {
             1 => "this process".to_owned(),
@@ -199,7 +198,7 @@ impl Run {
     ) -> Result<Vec<LocksOf>, Error> {
         let Options { servers, processes, .. } = &self.options;
         let (Some(redis), Some(mongodb)) = (servers.redis(), servers.mongodb()) else {
-            return Err(Error::Usage("processes share nothing but servers".to_owned()));
+            return Err(Error::Usage("several processes need --redis and --mongodb".to_owned()));
         };
         let shares = (0..*processes).map(|index| share(&crowd.buyers, index, *processes));
         let starting = shares.clone().enumerate().map(|(index, buyers)| {

@@ -40,7 +40,7 @@ pub(crate) async fn start(job: Job) -> Result<Child<Message>, Error> {
     let mut worker = Child::start(&["--worker"], &job)?;
     match worker.next().await? {
         Some(_) => Ok(worker),
-        None => Err(io::Error::other("it ended before its buyers were in line").into()),
+        None => Err(io::Error::other("it exited before its buyers were ready").into()),
     }
 }
 

@@ -13,8 +13,8 @@ const MOST_TASKS: u32 = 100_000;
 const EXIT_CODES: &str = "\
 Exit codes:
   0    every task was served, with one pool per process and one migration for the fleet
-  1    that is not so; the report says what is wrong
-  2    an argument is wrong, or a server cannot be used
+  1    a check failed; the report names it
+  2    an argument is invalid, or a server cannot be used
   130  interrupted (143: terminated)";
 
 /// The start of a fleet: one pool of connections per process, one schema migration for all.
@@ -78,7 +78,7 @@ impl Options {
         let tasks = self.processes.saturating_mul(self.tasks);
         if tasks > MOST_TASKS {
             return Err(Error::Usage(format!(
-                "--processes {} with --tasks {} each make {tasks} tasks, and {MOST_TASKS} is the most: \
+                "--processes {} with --tasks {} each make {tasks} tasks, but the maximum is {MOST_TASKS}: \
                  lower one of the two",
                 self.processes, self.tasks
             )));
@@ -92,9 +92,7 @@ impl Options {
             return Err(Error::Usage("--kill needs --processes 2 or more".to_owned()));
         }
         if self.keep && self.servers.mongodb().is_none() {
-            return Err(Error::Usage(
-                "--keep needs a database to leave in place: also give --mongodb".to_owned(),
-            ));
+            return Err(Error::Usage("--keep needs a database: also give --mongodb".to_owned()));
         }
         Ok(())
     }

@@ -24,7 +24,7 @@ pub enum DatabaseError {
     #[error("MongoDB: {0}")]
     Server(#[from] mongodb::error::Error),
     /// A task tried to write with a schema version other than the target.
-    #[error("the schema has version {found}, and not {TARGET}")]
+    #[error("the schema has version {found}, expected {TARGET}")]
     NotMigrated {
         /// The schema's current version.
         found: i32,

@@ -74,22 +74,22 @@ impl Fleet {
         let on = match &self.servers {
             Some(servers) => format!(
                 "Locks: Redis {} at {}\nDatabase: MongoDB {} at {}, {}\n",
-                servers.redis_version.as_deref().unwrap_or("(version not told)"),
+                servers.redis_version.as_deref().unwrap_or("(unknown version)"),
                 servers.redis,
                 servers.mongodb_version,
                 servers.mongodb,
                 servers.database.name(),
             ),
             None => {
-                "Locks and database: in the memory of this process, in which each process of the \
-                     fleet is a manager; --redis URL --mongodb URL for real ones\n"
+                "Locks and database: in memory, with a lock manager for each simulated process; use \
+                 --redis URL --mongodb URL for real processes\n"
                     .to_owned()
             }
         };
         let kill = if *kill { ", and the process that makes the next one is killed" } else { "" };
         format!(
-            "Start of a fleet: processes: {processes}, tasks of each: {tasks}\n\
-             Attempts at the migration that fail: {failures}{kill}\n{on}"
+            "Fleet startup: processes: {processes}, tasks per process: {tasks}\n\
+             Migration attempts that fail: {failures}{kill}\n{on}"
         )
     }
 

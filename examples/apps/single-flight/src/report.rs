@@ -102,7 +102,7 @@ impl Report {
         let mut wrong = Vec::new();
         let mut expect = |what: &str, is: usize, should_be: usize| {
             if is != should_be {
-                wrong.push(format!("{what}: {is}, and not {should_be}"));
+                wrong.push(format!("{what}: {is}, expected {should_be}"));
             }
         };
         let (failures, tasks) = (options.failures as usize, options.tasks as usize);
@@ -137,7 +137,7 @@ impl Report {
             .filter(|one| one.outcome == Outcome::Failed)
             .filter(|one| self.processes.get(one.process as usize - 1).is_some_and(|p| p.killed))
             .count();
-        expect("errors that tasks met", errors + of_the_killed, failures);
+        expect("task errors", errors + of_the_killed, failures);
         wrong
     }
 
@@ -195,7 +195,7 @@ impl Report {
             let (number, process, token) = (attempt.number, attempt.process, attempt.token);
             writeln!(text, "{number:>7}  {process:>7}  {token:>16}  {outcome}")?;
         }
-        write!(text, "\nAll of it took {:.0} ms", self.wall_ms)?;
+        write!(text, "\nThe run took {:.0} ms", self.wall_ms)?;
         match self.scripts {
             Some(scripts) => writeln!(text, " and {scripts} scripts on Redis.")?,
             None => writeln!(text, ".")?,
@@ -259,7 +259,7 @@ mod tests {
             ("failed: 2", |_, tally| tally.attempts.push(attempt(3, 1, Outcome::Failed))),
             ("bookings: 1", |_, tally| tally.bookings = 1),
             ("version of the schema: 2", |_, tally| tally.version = 2),
-            ("errors that tasks met: 2", |by_process: &mut ByProcess, _| {
+            ("task errors: 2", |by_process: &mut ByProcess, _| {
                 by_process[1] = Some(vec![served(&["failed"])]);
             }),
             ("tasks of process 1 that were served: 0", |by_process, tally| {
@@ -284,6 +284,6 @@ mod tests {
             tally.bookings = 1;
         };
         assert_eq!(wrong(killed, &["--kill"]), [""; 0]);
-        assert_eq!(wrong(|_, _| {}, &["--kill"]), ["processes that were killed: 0, and not 1"]);
+        assert_eq!(wrong(|_, _| {}, &["--kill"]), ["processes that were killed: 0, expected 1"]);
     }
 }

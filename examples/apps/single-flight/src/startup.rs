@@ -35,13 +35,13 @@ pub enum StartError {
     #[error(transparent)]
     Database(#[from] DatabaseError),
     /// The write was rejected, because a newer holder has raised the schema's fence.
-    #[error("the fence of the schema refused token {token}: a later holder has been there")]
+    #[error("the schema's fence rejected token {token}: a newer holder has raised it")]
     Refused {
         /// The stale fencing token.
         token: i64,
     },
     /// A failure injected by `--failures`.
-    #[error("attempt {0} at the migration fails, as --failures has it")]
+    #[error("migration attempt {0} failed because of --failures")]
     Injected(i64),
 }
 

@@ -39,7 +39,7 @@ pub(crate) async fn start(job: Job) -> Result<Child<Message>, Error> {
     let mut worker = Child::start(&["--worker"], &job)?;
     match worker.next().await? {
         Some(_) => Ok(worker),
-        None => Err(io::Error::other("it ended before it was ready").into()),
+        None => Err(io::Error::other("it exited before it was ready").into()),
     }
 }
 

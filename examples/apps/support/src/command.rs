@@ -68,7 +68,7 @@ impl Servers {
 pub fn duration(text: &str) -> Result<Duration, String> {
     let unit = text.trim_start_matches(|c: char| c.is_ascii_digit());
     let number = &text[..text.len() - unit.len()];
-    let wrong = || "write it like 500us, 1ms or 2s".to_owned();
+    let wrong = || "expected a duration such as 500us, 1ms or 2s".to_owned();
     let number: u64 = number.parse().map_err(|_| wrong())?;
     let duration = match unit {
         "us" => Duration::from_micros(number),
@@ -76,7 +76,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
         "s" => Duration::from_secs(number),
         _ => return Err(wrong()),
     };
-    if duration > LONGEST { Err(format!("{LONGEST:?} at most")) } else { Ok(duration) }
+    if duration > LONGEST { Err(format!("the maximum is {LONGEST:?}")) } else { Ok(duration) }
 }
 
 /// Writes to standard output and ignores errors. If the reader closes the pipe early, the exit code still reports the result.

@@ -57,8 +57,8 @@ pub fn reason(error: &mongodb::error::Error) -> String {
         ErrorKind::ServerSelection { .. } => "no server could be reached".to_owned(),
         // The driver's message quotes the invalid input, which may be part of a password.
         ErrorKind::InvalidArgument { .. } => {
-            "it cannot be read as `mongodb://[user:password@]host[:port][/..]`; characters such as `?`, \
-             `/` and `@` in a password are percent-encoded"
+            "the URL does not match `mongodb://[user:password@]host[:port][/..]`; characters such as `?`, \
+             `/` and `@` in a password must be percent-encoded"
                 .to_owned()
         }
         kind => kind.to_string(),
@@ -71,7 +71,7 @@ pub fn reason(error: &mongodb::error::Error) -> String {
 /// [`Unusable`] within five seconds.
 pub async fn mongodb_at(url: &ServerUrl) -> Result<Mongo, Unusable> {
     if cfg!(not(feature = "srv")) && url.secret().starts_with("mongodb+srv:") {
-        let why = "this build finds no `mongodb+srv://` in the DNS; add `--features srv` to cargo";
+        let why = "this build cannot resolve `mongodb+srv://` URLs; add `--features srv` to cargo";
         return Err(unusable("MongoDB", url, why));
     }
     let why = match tokio::time::timeout(CONNECT_TIMEOUT, connect(url.secret())).await {
@@ -95,7 +95,7 @@ async fn connect(url: &str) -> mongodb::error::Result<Mongo> {
 
 /// Extracts the server's version and kind from a `buildInfo` response.
 fn version(build_info: &Document) -> String {
-    let version = build_info.get_str("version").unwrap_or("(version not told)");
+    let version = build_info.get_str("version").unwrap_or("(unknown version)");
     // Every mongod names the commit that it was built from.
     if build_info.contains_key("gitVersion") {
         version.to_owned()

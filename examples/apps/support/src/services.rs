@@ -37,7 +37,7 @@ pub async fn locks_on(url: &ServerUrl) -> Result<LockManager, Unusable> {
 }
 
 pub(crate) fn timeout_message() -> String {
-    format!("no answer within {CONNECT_TIMEOUT:?}")
+    format!("no response within {CONNECT_TIMEOUT:?}")
 }
 
 /// Builds the error for an unusable server. `what` is the kind of server, such as "Redis".

@@ -19,9 +19,9 @@ use crate::error::{ApiError, Problem};
         (status = 200, description = "It was yours already.", body = SlotView),
         (status = 401, description = "There is no valid token.", body = Problem, content_type = "application/problem+json"),
         (status = 404, description = "There is no such slot.", body = Problem, content_type = "application/problem+json"),
-        (status = 409, description = "Somebody else has it, it has begun, or you have as many slots of that day as one may have.", body = Problem, content_type = "application/problem+json"),
+        (status = 409, description = "Another user has booked it, it has begun, or you have reached the limit for that day.", body = Problem, content_type = "application/problem+json"),
         (status = 423, description = "Somebody is booking it right now, or you are booking another; see `Retry-After`.", body = Problem, content_type = "application/problem+json", headers(("Retry-After" = u64))),
-        (status = 503, description = "The locks or the database are not available. `type` tells whether the outcome is open.", body = Problem, content_type = "application/problem+json"),
+        (status = 503, description = "The locks or the database are not available. `type` shows whether the outcome is unknown.", body = Problem, content_type = "application/problem+json"),
     ),
 )]
 pub(super) async fn book(
@@ -73,7 +73,7 @@ pub(super) async fn owner(
         (status = 403, description = "Somebody else has it.", body = Problem, content_type = "application/problem+json"),
         (status = 404, description = "There is no such slot, or it is not booked.", body = Problem, content_type = "application/problem+json"),
         (status = 409, description = "It has begun.", body = Problem, content_type = "application/problem+json"),
-        (status = 503, description = "The database is not available. `type` tells whether the outcome is open.", body = Problem, content_type = "application/problem+json"),
+        (status = 503, description = "The database is not available. `type` shows whether the outcome is unknown.", body = Problem, content_type = "application/problem+json"),
     ),
 )]
 pub(super) async fn cancel(

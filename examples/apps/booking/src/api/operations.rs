@@ -23,7 +23,7 @@ pub(super) struct Health {
 #[utoipa::path(
     get, path = "/healthz", tag = "operations",
     security(()),
-    responses((status = 200, description = "It does.", body = Health)),
+    responses((status = 200, description = "The process is running.", body = Health)),
 )]
 pub(super) async fn healthz() -> Json<Health> {
     Json(Health { status: "alive" })
@@ -34,8 +34,8 @@ pub(super) async fn healthz() -> Json<Health> {
     get, path = "/readyz", tag = "operations",
     security(()),
     responses(
-        (status = 200, description = "They are.", body = Health),
-        (status = 503, description = "They are not; the log says why.", body = Problem, content_type = "application/problem+json"),
+        (status = 200, description = "The locks and the database are available.", body = Health),
+        (status = 503, description = "The locks or the database are unavailable; the log has the reason.", body = Problem, content_type = "application/problem+json"),
     ),
 )]
 pub(super) async fn readyz(State(state): State<AppState>) -> Result<Json<Health>, ApiError> {
@@ -44,11 +44,11 @@ pub(super) async fn readyz(State(state): State<AppState>) -> Result<Json<Health>
     }
     let both = async { tokio::join!(state.locks.ping(), state.repository.ping()) };
     let Ok((locks, database)) = tokio::time::timeout(CHECK_TIMEOUT, both).await else {
-        tracing::warn!("not ready: no answer within {CHECK_TIMEOUT:?}");
+        tracing::warn!("not ready: no response within {CHECK_TIMEOUT:?}");
         return Err(ApiError::Unavailable);
     };
     locks.map_err(|error| {
-        tracing::warn!(error = ?error.to_string(), "not ready: the locks do not answer");
+        tracing::warn!(error = ?error.to_string(), "not ready: the lock store does not respond");
         ApiError::Unavailable
     })?;
     database?;
@@ -59,7 +59,7 @@ pub(super) async fn readyz(State(state): State<AppState>) -> Result<Json<Health>
 #[utoipa::path(
     get, path = "/metrics", tag = "operations",
     security(()),
-    responses((status = 200, description = "The numbers.", content_type = "text/plain", body = String)),
+    responses((status = 200, description = "The metrics.", content_type = "text/plain", body = String)),
 )]
 pub(super) async fn metrics(
     State(state): State<AppState>,

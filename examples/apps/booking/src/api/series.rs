@@ -13,16 +13,16 @@ use crate::error::{ApiError, Problem};
 /// Creates up to 400 slots at the same local time on several days. For organisers.
 #[utoipa::path(
     post, path = "/series", tag = "slots",
-    params(("Idempotency-Key" = Option<String>, Header, description = "Names the request, so that it can be sent again: 1 to 128 visible characters, such as a UUID.")),
+    params(("Idempotency-Key" = Option<String>, Header, description = "Identifies the request, so that it can be retried: 1 to 128 visible characters, such as a UUID.")),
     request_body = Series,
     security(("bearer" = [])),
     responses(
         (status = 201, description = "The slots.", body = SeriesView),
-        (status = 400, description = "A field is wrong: which, and why.", body = Problem, content_type = "application/problem+json"),
+        (status = 400, description = "A field is invalid; `errors` gives the reason.", body = Problem, content_type = "application/problem+json"),
         (status = 401, description = "There is no valid token.", body = Problem, content_type = "application/problem+json"),
         (status = 403, description = "The user is not an organiser.", body = Problem, content_type = "application/problem+json"),
         (status = 415, description = "The body is not `application/json`.", body = Problem, content_type = "application/problem+json"),
-        (status = 503, description = "The database is not available. `type` tells whether the outcome is open.", body = Problem, content_type = "application/problem+json"),
+        (status = 503, description = "The database is not available. `type` shows whether the outcome is unknown.", body = Problem, content_type = "application/problem+json"),
     ),
 )]
 pub(super) async fn create(

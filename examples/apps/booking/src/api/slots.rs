@@ -24,18 +24,18 @@ const GREATEST_LIMIT: usize = 200;
 /// Creates a slot. For organisers. A retry with the same `Idempotency-Key` creates no second slot.
 #[utoipa::path(
     post, path = "/slots", tag = "slots",
-    params(("Idempotency-Key" = Option<String>, Header, description = "Names the request, so that it can be sent again: 1 to 128 visible characters, such as a UUID.")),
+    params(("Idempotency-Key" = Option<String>, Header, description = "Identifies the request, so that it can be retried: 1 to 128 visible characters, such as a UUID.")),
     request_body = SlotRequest,
     security(("bearer" = [])),
     responses(
         (status = 201, description = "The slot, at `Location`.", body = SlotView, headers(("Location" = String))),
-        (status = 400, description = "A field is wrong: which, and why.", body = Problem, content_type = "application/problem+json"),
+        (status = 400, description = "A field is invalid; `errors` gives the reason.", body = Problem, content_type = "application/problem+json"),
         (status = 401, description = "There is no valid token.", body = Problem, content_type = "application/problem+json"),
         (status = 403, description = "The user is not an organiser.", body = Problem, content_type = "application/problem+json"),
         (status = 413, description = "The body has more than 16 KiB.", body = Problem, content_type = "application/problem+json"),
         (status = 415, description = "The body is not `application/json`.", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "The `Idempotency-Key` was used with other fields.", body = Problem, content_type = "application/problem+json"),
-        (status = 503, description = "The database is not available. `type` tells whether the outcome is open.", body = Problem, content_type = "application/problem+json"),
+        (status = 503, description = "The database is not available. `type` shows whether the outcome is unknown.", body = Problem, content_type = "application/problem+json"),
     ),
 )]
 pub(super) async fn create(
@@ -86,7 +86,7 @@ async fn create_slot(state: &AppState, id: Option<SlotId>, new: NewSlot) -> Resu
         // A concurrent request with the same key inserted the slot first.
         Ok(false) => created_before(state, slot.id, &new).await?.ok_or(ApiError::Internal),
         Err(error) => {
-            tracing::warn!(error = ?error.to_string(), "a slot may have been created or not");
+            tracing::warn!(error = ?error.to_string(), "the outcome of creating a slot is unknown");
             Err(ApiError::OutcomeOpen(Write::Slot { keyed: id.is_some() }))
         }
     }
@@ -114,7 +114,7 @@ pub(super) struct ListParameters {
     security((), ("bearer" = [])),
     responses(
         (status = 200, description = "A page of slots.", body = SlotPage),
-        (status = 400, description = "A parameter is wrong: which, and why.", body = Problem, content_type = "application/problem+json"),
+        (status = 400, description = "A parameter is invalid; `errors` gives the reason.", body = Problem, content_type = "application/problem+json"),
         (status = 401, description = "The token is not valid.", body = Problem, content_type = "application/problem+json"),
         (status = 503, description = "The database is not available.", body = Problem, content_type = "application/problem+json"),
     ),
@@ -169,7 +169,7 @@ pub(super) async fn one(
         (status = 404, description = "There is no such slot.", body = Problem, content_type = "application/problem+json"),
         (status = 409, description = "A user has it, or it has begun.", body = Problem, content_type = "application/problem+json"),
         (status = 423, description = "A user is booking it right now; see `Retry-After`.", body = Problem, content_type = "application/problem+json", headers(("Retry-After" = u64))),
-        (status = 503, description = "The locks or the database are not available. `type` tells whether the outcome is open.", body = Problem, content_type = "application/problem+json"),
+        (status = 503, description = "The locks or the database are not available. `type` shows whether the outcome is unknown.", body = Problem, content_type = "application/problem+json"),
     ),
 )]
 pub(super) async fn delete(

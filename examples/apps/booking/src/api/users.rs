@@ -14,18 +14,18 @@ use crate::error::{ApiError, Problem};
 /// Creates an account. A retry with the same `Idempotency-Key` creates no second account.
 #[utoipa::path(
     post, path = "/register", tag = "users",
-    params(("Idempotency-Key" = Option<String>, Header, description = "Names the request, so that it can be sent again: 1 to 128 visible characters, such as a UUID.")),
+    params(("Idempotency-Key" = Option<String>, Header, description = "Identifies the request, so that it can be retried: 1 to 128 visible characters, such as a UUID.")),
     request_body = Credentials,
     security(()),
     responses(
-        (status = 201, description = "The account is there.", body = Account),
-        (status = 400, description = "A field is wrong: which, and why.", body = Problem, content_type = "application/problem+json"),
+        (status = 201, description = "The account was created.", body = Account),
+        (status = 400, description = "A field is invalid; `errors` gives the reason.", body = Problem, content_type = "application/problem+json"),
         (status = 409, description = "There is an account with this address.", body = Problem, content_type = "application/problem+json"),
         (status = 413, description = "The body has more than 16 KiB.", body = Problem, content_type = "application/problem+json"),
         (status = 415, description = "The body is not `application/json`.", body = Problem, content_type = "application/problem+json"),
         (status = 422, description = "The `Idempotency-Key` was used with another password.", body = Problem, content_type = "application/problem+json"),
         (status = 429, description = "Too many accounts from this address; see `Retry-After`.", body = Problem, content_type = "application/problem+json"),
-        (status = 503, description = "The database is not available. `type` tells whether the outcome is open.", body = Problem, content_type = "application/problem+json"),
+        (status = 503, description = "The database is not available. `type` shows whether the outcome is unknown.", body = Problem, content_type = "application/problem+json"),
     ),
 )]
 pub(super) async fn register(

@@ -60,7 +60,7 @@ pub enum Lane {
 #[non_exhaustive]
 pub enum HashError {
     /// Too many others are waiting.
-    #[error("too many passwords are to be hashed")]
+    #[error("too many passwords are waiting to be hashed")]
     Busy,
     /// The stored hash cannot be parsed, or hashing failed.
     #[error("hashing failed: {0}")]

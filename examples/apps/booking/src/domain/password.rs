@@ -69,7 +69,7 @@ fn check(text: &str, email: Option<&Email>) -> Result<(), FieldError> {
     }
     let first = text.chars().next();
     if text.chars().all(|c| Some(c) == first) {
-        return wrong("must not be one character over and over");
+        return wrong("must not be one repeated character");
     }
     if email.is_some_and(|email| email.as_str().eq_ignore_ascii_case(text)) {
         return wrong("must not be the email address");

@@ -231,9 +231,9 @@ impl Window {
 
     pub(super) fn check(self, starts: OffsetDateTime) -> Result<(), String> {
         match self.0 {
-            Some((now, _)) if starts <= now => Err("must lie ahead".to_owned()),
+            Some((now, _)) if starts <= now => Err("must be in the future".to_owned()),
             Some((now, horizon)) if starts - now > horizon => {
-                Err(format!("must lie ahead by {} days at most", horizon.whole_days()))
+                Err(format!("must be at most {} days in the future", horizon.whole_days()))
             }
             _ => Ok(()),
         }

@@ -129,7 +129,7 @@ fn write_operation(page: &mut String, path: &str, method: &str, operation: &Valu
         }
         page.write_str("</table>\n")?;
     }
-    page.write_str("<table>\n<caption>Answers</caption>\n")?;
+    page.write_str("<table>\n<caption>Responses</caption>\n")?;
     for (status, response) in members(&operation["responses"]) {
         let schema = members(&response["content"]).next().map(|(_, content)| &content["schema"]);
         writeln!(

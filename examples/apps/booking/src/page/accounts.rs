@@ -173,8 +173,7 @@ async fn not_read(kind: Kind, state: &AppState, refused: Refused) -> Response {
         }
         Refused::Outdated(visitor, fields) if visitor.identity.is_none() => {
             let error = Some(ApiError::Forbidden(
-                "Nothing was done. Fill it in again. If this is said once more, let your browser \
-                 keep cookies.",
+                "Nothing was done. Fill it in again. If this happens again, allow cookies in your browser.",
             ));
             let email = fields.text("email").to_owned();
             form(kind, visitor, &Shown { next: fields.destination(), email, error })

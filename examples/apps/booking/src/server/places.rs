@@ -122,7 +122,7 @@ mod tests {
         });
         let ready = tokio::time::timeout(Duration::from_secs(60), places.ready()).await;
         drop(ready.expect("there is room for the next one"));
-        oldest.await.expect("it was told");
+        oldest.await.expect("it was evicted");
         assert!(
             reserved.iter_mut().all(|(eviction, _)| eviction.try_recv().is_err()),
             "no other was"

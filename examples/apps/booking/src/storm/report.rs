@@ -45,7 +45,7 @@ impl Report {
             usize::from(self.slots).min(usize::from(self.clients) * usize::from(self.replicas));
         if self.won.len() < wanted {
             let left = wanted - self.won.len();
-            self.faults.push(format!("{left} slots were left, though somebody wanted each"));
+            self.faults.push(format!("{left} slots stayed free, although clients requested them"));
         }
         for (id, confirmed, open) in slots.confirmed_owners() {
             let owners = found.get(&id).map_or(&[][..], Vec::as_slice);
@@ -54,7 +54,8 @@ impl Report {
             } else if owners.first().copied() != confirmed && !open {
                 let confirmed = confirmed.map_or("nobody".to_owned(), |user| user.to_string());
                 let owner = owners.first().map_or("nobody".to_owned(), ToString::to_string);
-                self.faults.push(format!("{id}: {confirmed} was told to have it, and {owner} has"));
+                self.faults
+                    .push(format!("{id} was confirmed to {confirmed}, but belongs to {owner}"));
             }
         }
     }
@@ -72,7 +73,7 @@ impl Report {
         // Writing to a string does not fail.
         let _ = writeln!(
             text,
-            "{} replicas x {} clients on {} slots: race over in {:.2?}",
+            "{} replicas x {} clients on {} slots: race finished in {:.2?}",
             self.replicas, self.clients, self.slots, self.race
         );
         if self.seconds > 0 {
@@ -85,7 +86,7 @@ impl Report {
         let _ = writeln!(
             text,
             "\n{:8} {:>6} {:>8} {:>10} {:>10} {:>10}",
-            "", "status", "answers", "p50", "p99", "max"
+            "", "status", "count", "p50", "p99", "max"
         );
         for ((operation, status), took) in &self.responses {
             let operation = format!("{operation:?}").to_lowercase();
@@ -103,7 +104,7 @@ impl Report {
             let _ = writeln!(text, "FAULT: {fault}");
         }
         let verdict = if self.faults.is_empty() {
-            "OK: every slot was booked, none by two, and each belongs to the client that was told so last"
+            "OK: every slot was booked, none twice, and each belongs to the client whose booking was confirmed last"
         } else {
             "FAILED"
         };

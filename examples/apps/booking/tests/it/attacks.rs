@@ -110,14 +110,14 @@ async fn a_cookie_does_not_authenticate_to_the_api() {
     ] {
         let request = Request::get("/me/bookings").header(name, value).body(Default::default());
         let response = service.client().await.send(request.expect("a request")).await;
-        problem(&response.expect("it answers"), 401);
+        problem(&response.expect("the request succeeds"), 401);
     }
     let twice = Request::get("/me/bookings")
         .header("authorization", format!("Bearer {token}"))
         .header("authorization", "Bearer x")
         .body(Default::default());
     let response = service.client().await.send(twice.expect("a request")).await;
-    problem(&response.expect("it answers"), 401);
+    problem(&response.expect("the request succeeds"), 401);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -152,7 +152,7 @@ async fn bodies_that_are_too_large_or_not_json_are_refused() {
     let send = async |kind: &str, body: &str| {
         let request = Request::post("/register").header("content-type", kind);
         let request = request.body(body.to_owned().into()).expect("a request");
-        service.client().await.send(request).await.expect("it answers")
+        service.client().await.send(request).await.expect("the request succeeds")
     };
     let json = "application/json";
     let large = format!("{{\"email\": \"{}\"}}", "a".repeat(20 * 1024));
@@ -218,7 +218,7 @@ async fn password_guesses_and_registrations_are_rate_limited() {
             .header("x-forwarded-for", format!("10.0.0.{opened}"))
             .body(body.into());
         let response = service.client().await.send(request.expect("a request")).await;
-        let response = response.expect("it answers");
+        let response = response.expect("the request succeeds");
         if response.status != 201 {
             break response;
         }
@@ -238,7 +238,7 @@ async fn clients_behind_a_trusted_proxy_are_distinguished() {
             .header("x-forwarded-for", format!("1.2.3.4, 10.0.0.{number}"))
             .body(body.into());
         let response = service.client().await.send(request.expect("a request")).await;
-        assert_eq!(response.expect("it answers").status, 201);
+        assert_eq!(response.expect("the request succeeds").status, 201);
     }
 }
 
@@ -262,7 +262,7 @@ async fn a_client_cannot_inject_log_lines_or_headers() {
         Request::get("/healthz").header("x-request-id", "mine").header("user-agent", "evil");
     let response =
         service.client().await.send(request.body(Default::default()).expect("one")).await;
-    let response = response.expect("it answers");
+    let response = response.expect("the request succeeds");
     let id = response.header("x-request-id").expect("it has a name").to_owned();
     assert!(Uuid::try_parse(&id).is_ok(), "the service's own, not the client's: {id}");
     assert!(response.header("set-cookie").is_none());

@@ -152,7 +152,7 @@ async fn without_locks_nothing_is_booked_and_nothing_is_ready() {
     let ann = token(Role::Guest);
     let slot = service.slot(24).await;
     assert_eq!(service.get("/readyz", None).await.status, 200);
-    assert_eq!(redis.cli(&["KEYS", "*"]), "", "to ask leaves nothing");
+    assert_eq!(redis.cli(&["KEYS", "*"]), "", "the request leaves nothing behind");
     redis.kill();
     let refused = service.book(&slot, &ann).await;
     assert_eq!(problem(&refused, 503)["type"], "/docs#unavailable");
@@ -229,7 +229,7 @@ async fn shutdown_completes_requests_in_flight_and_leaves_no_lock() {
     // An idle connection must not delay the shutdown.
     let mut idle = service.client().await;
     let first = idle.call(Method::GET, "/healthz", None, None).await;
-    assert_eq!(first.expect("it answers").status, 200);
+    assert_eq!(first.expect("the request succeeds").status, 200);
     let (booked, ()) = tokio::join!(service.book(&slot, &ann), async {
         service.wait_for_metric(SECTIONS, 1.0).await;
         assert_ne!(locks_in(&redis), [""; 0], "the booking has its locks");
@@ -313,7 +313,7 @@ async fn a_replica_that_is_killed_while_it_books_frees_the_slot_with_its_lease()
         one.wait_for_metric(SECTIONS, 1.0).await;
         one.replica.signal(Signal::KILL).expect("it runs");
     });
-    assert!(died.is_err(), "nobody answers");
+    assert!(died.is_err(), "no server responds");
     assert_eq!(book_with_retries(&other, &slot, &bob).await, 201);
     assert_eq!(book_with_retries(&other, &slot, &ann).await, 409);
     discard(&database).await;

@@ -31,7 +31,7 @@ async fn post(service: &Service, path: &str, address: &str, body: &Value) -> u16
         .header("x-forwarded-for", address)
         .body(body.to_string().into());
     let response = service.client().await.send(request.expect("a request")).await;
-    response.expect("it answers").status.as_u16()
+    response.expect("the request succeeds").status.as_u16()
 }
 
 /// Fails to log in to an account from many addresses, until it is closed to strangers.
@@ -145,7 +145,7 @@ async fn a_login_from_a_known_network_does_not_queue_behind_a_flood() {
         while !logins.join_next().await.expect("the owner logs in").expect("no login panics") {
             before += 1;
         }
-        assert!(before < FLOOD / 2, "{before} others were answered before the owner");
+        assert!(before < FLOOD / 2, "{before} others were served before the owner");
     }
 }
 
@@ -210,7 +210,7 @@ async fn stream(service: &Service, day: &str) -> (TcpStream, String) {
     let head = format!("GET /page/days/{day}/events HTTP/1.1\r\nhost: x\r\n\r\n");
     stream.write_all(head.as_bytes()).await.expect("it reads");
     let mut response = vec![0; 4096];
-    let count = stream.read(&mut response).await.expect("it answers");
+    let count = stream.read(&mut response).await.expect("the request succeeds");
     (stream, String::from_utf8_lossy(&response[..count]).into_owned())
 }
 

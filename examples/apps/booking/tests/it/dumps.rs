@@ -66,7 +66,8 @@ impl Opened {
     async fn page(&self, path: &str, token: &str) -> String {
         let request = Request::get(path).header("cookie", format!("__Host-session={token}"));
         let request = request.body(Default::default()).expect("it is a request");
-        let response = self.service.client().await.send(request).await.expect("it answers");
+        let response =
+            self.service.client().await.send(request).await.expect("the request succeeds");
         assert_eq!(response.status, 200, "{path}: {response:?}");
         String::from_utf8_lossy(&response.body).into_owned()
     }
@@ -202,7 +203,7 @@ async fn a_stored_idempotency_key_creates_no_second_slot() {
             .header("idempotency-key", key)
             .body(body.to_string().into());
         let response = opened.service.client().await.send(request.expect("it is a request")).await;
-        assert_eq!(response.expect("it answers").status, 201, "{path}");
+        assert_eq!(response.expect("the request succeeds").status, 201, "{path}");
     }
     assert_eq!(opened.restored.documents("slots").await, before);
     opened.restored.discard().await;

@@ -47,7 +47,7 @@ async fn a_slow_body_times_out() {
         }
     });
     let mut response = [0; 12];
-    reading.read_exact(&mut response).await.expect("it answers before the body has ended");
+    reading.read_exact(&mut response).await.expect("it responds before the body has ended");
     assert_eq!(&response, b"HTTP/1.1 408");
     trickle.abort();
 }
@@ -122,7 +122,7 @@ async fn a_client_that_reads_slowly_gets_everything() {
         }
     };
     let ((), text) = tokio::join!(write, read);
-    assert!(text.ends_with("{\"status\":\"alive\"}"), "all were answered");
+    assert!(text.ends_with("{\"status\":\"alive\"}"), "all were served");
     assert_eq!(text.matches("HTTP/1.1 200 OK").count(), 41);
 }
 
@@ -220,7 +220,10 @@ async fn an_unread_log_blocks_no_request() {
         for _ in 0..1000 {
             let response = client.call(hyper::Method::GET, "/healthz", None, None);
             let response = tokio::time::timeout(Duration::from_secs(60), response).await;
-            assert_eq!(response.expect("it is not held up").expect("it answers").status, 200);
+            assert_eq!(
+                response.expect("it is not held up").expect("the request succeeds").status,
+                200
+            );
         }
         drop(reader);
     }

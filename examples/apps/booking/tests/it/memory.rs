@@ -8,7 +8,7 @@ use crate::service::{PASSWORD, Service, credentials, token};
 #[cfg(target_os = "linux")]
 fn resident(service: &Service) -> u64 {
     let id = service.replica.id().expect("it runs");
-    let status = std::fs::read_to_string(format!("/proc/{id}/status")).expect("Linux tells");
+    let status = std::fs::read_to_string(format!("/proc/{id}/status")).expect("Linux reports it");
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("it is there");
     line.trim().trim_end_matches(" kB").parse().expect("it is a number")
 }

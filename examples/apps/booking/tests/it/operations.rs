@@ -75,7 +75,7 @@ async fn prometheus_scrapes_a_storm_and_has_data_for_each_dashboard_query() {
     let storm = Storm::start().await;
     let monitor = &storm.monitor;
     for query in Dashboard::read().queries() {
-        monitor.wait_for("an answer", &query).await;
+        monitor.wait_for("a response", &query).await;
     }
     let working = r#"count(cache_lock_acquisitions_total{prefix="booking:slot",outcome="acquired"} > 0) == 2"#;
     monitor.wait_for("locks of both replicas", working).await;

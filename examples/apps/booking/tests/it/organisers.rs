@@ -83,7 +83,7 @@ async fn the_same_key_creates_no_slot_of_a_series_twice() {
             .header("idempotency-key", "s-1")
             .body(series(&day(2), "daily", until).to_string().into());
         let response = service.client().await.send(request.expect("a request")).await;
-        let response = response.expect("it answers");
+        let response = response.expect("the request succeeds");
         assert_eq!(response.status, 201, "{response:?}");
         response.json()["slots"].as_array().expect("it has slots").clone()
     };

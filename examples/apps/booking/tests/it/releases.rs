@@ -99,7 +99,7 @@ async fn the_last_value_of_a_repeated_field_counts() {
     let body = format!(r#"{{"email": "a@b.org", "email": "c@d.org", "password": "{PASSWORD}"}}"#);
     let request = Request::post("/register").header("content-type", "application/json");
     let request = request.body(body.into()).expect("it is a request");
-    let account = service.client().await.send(request).await.expect("it answers").json();
+    let account = service.client().await.send(request).await.expect("the request succeeds").json();
     assert_eq!(account["email"], "c@d.org", "{account}");
 }
 
@@ -142,7 +142,7 @@ async fn log_with(secret: &str) -> String {
     let mut service = Service { replica: replica.expect("the service starts") };
     let request = Request::get("/healthz").header("x-forwarded-for", "10.0.0.1");
     let request = request.body(Default::default()).expect("it is a request");
-    service.client().await.send(request).await.expect("it answers");
+    service.client().await.send(request).await.expect("the request succeeds");
     service.replica.terminate().expect("it runs");
     service.replica.wait().await.expect("it ends");
     fs::read_to_string(dir.join("log")).expect("it is text")

@@ -27,7 +27,7 @@ async fn keyed(
         request = request.header("authorization", format!("Bearer {token}"));
     }
     let request = request.body(body.to_string().into()).expect("it is a request");
-    service.client().await.send(request).await.expect("it answers")
+    service.client().await.send(request).await.expect("the request succeeds")
 }
 
 /// How many slots there are.
@@ -147,7 +147,8 @@ async fn the_same_key_creates_one_slot() {
         .header("idempotency-key", "s-8")
         .header("idempotency-key", "s-9")
         .body(slot_in(24).to_string().into());
-    let twice = service.client().await.send(twice.expect("a request")).await.expect("it answers");
+    let twice =
+        service.client().await.send(twice.expect("a request")).await.expect("the request succeeds");
     problem(&twice, 400);
     assert_eq!(slots(&service).await, 3);
 }

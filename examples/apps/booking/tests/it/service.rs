@@ -98,7 +98,7 @@ impl Service {
         body: Option<&Value>,
     ) -> Response {
         let response = self.client().await.call(method, path, token, body).await;
-        response.expect("it answers")
+        response.expect("the request succeeds")
     }
 
     pub(crate) async fn get(&self, path: &str, token: Option<&str>) -> Response {
@@ -196,7 +196,7 @@ pub(crate) fn database() -> String {
 pub(crate) async fn repository(database: &str) -> MongoRepository {
     let url = MongoServer::start().uri().to_owned().into();
     let mongodb = mongodb_at(&url).await.expect("it is reachable");
-    MongoRepository::open(mongodb.database(database)).await.expect("it answers")
+    MongoRepository::open(mongodb.database(database)).await.expect("the request succeeds")
 }
 
 /// Removes a database.

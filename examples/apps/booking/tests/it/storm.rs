@@ -85,7 +85,7 @@ fn a_replica_exits_when_its_parent_is_killed() {
     stderr.read_line(&mut warning).expect("it is text");
     storm.kill().expect("it is our child");
     storm.wait().expect("it is our child");
-    assert!(warning.contains("this is for one process"), "the replica listens: {warning}");
+    assert!(warning.contains("run only one replica"), "the replica listens: {warning}");
     let (ended, end) = mpsc::channel();
     std::thread::spawn(move || ended.send(stderr.read_to_string(&mut String::new()).is_ok()));
     assert_eq!(end.recv_timeout(Duration::from_secs(60)), Ok(true), "the replica is still there");

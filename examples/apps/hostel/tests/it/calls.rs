@@ -44,7 +44,8 @@ fn receipt(room: u32, price: i64) -> Receipt {
 }
 
 async fn payment<S: Store, P: Provider>(hostel: &Hostel<S, P>, key: &str) -> PaymentState {
-    let payment = hostel.store.payment(key).await.expect("it answers").expect("it is there");
+    let payment =
+        hostel.store.payment(key).await.expect("the request succeeds").expect("it is there");
     assert!(!payment.open, "{payment:?}");
     payment.state
 }
@@ -183,10 +184,10 @@ async fn a_payment_that_is_not_taken_or_not_answered_leaves_no_trace<S: Store, P
 
 async fn a_student_without_a_bed_can_be_expelled<S: Store, P: Provider>(hostel: Hostel<S, P>) {
     hostel.reserve("ann", 1, "a").await.expect("it is free");
-    assert!(!hostel.store.expel("ann").await.expect("it answers"));
-    assert!(!hostel.store.expel("nobody").await.expect("it answers"));
+    assert!(!hostel.store.expel("ann").await.expect("the request succeeds"));
+    assert!(!hostel.store.expel("nobody").await.expect("the request succeeds"));
     hostel.cancel("ann").await.expect("there is one");
-    assert!(hostel.store.expel("ann").await.expect("it answers"));
+    assert!(hostel.store.expel("ann").await.expect("the request succeeds"));
     assert_eq!(read_snapshot(&hostel).await.students.len(), 2);
 }
 

@@ -76,8 +76,8 @@ fn a_report_reads_well() {
     assert_eq!(output.code, Some(0), "{output:?}");
     for part in [
         "Hostel: 40 students from this process, rooms: 2, beds in each: 3, chaos: 0.5, seed: 1\n",
-        "Locks: in the memory of this process",
-        "Documents: in the memory of this process",
+        "Locks: in memory",
+        "Documents: in memory",
         "  room full\n",
         " of 6 taken, ",
         "\nOK: rooms, students, payments and the provider's books agree.\n",

@@ -117,7 +117,7 @@ async fn holder() -> LockGuard {
 fn unless_refused<T>(outcome: store::Result<T>) -> Option<T> {
     match outcome {
         Err(StoreError::Fence(_)) => None,
-        outcome => Some(outcome.expect("it answers")),
+        outcome => Some(outcome.expect("the request succeeds")),
     }
 }
 
@@ -130,7 +130,7 @@ async fn older_holders_are_refused<S: Store, P: Provider>(hostel: Hostel<S, P>) 
     assert_eq!(unless_refused(store.claim_room(&older, 1).await), None);
     assert_eq!(unless_refused(store.claim_room(&older, 9).await), Some(None), "there is none");
     let occupants =
-        async || store.room(1).await.expect("it answers").expect("it is there").occupants;
+        async || store.room(1).await.expect("the request succeeds").expect("it is there").occupants;
     assert_eq!(unless_refused(store.add_occupant(&older, 1, "ann").await), None);
     assert_eq!(occupants().await, [""; 0]);
     for _ in 0..2 {
@@ -155,10 +155,10 @@ async fn older_holders_are_refused<S: Store, P: Provider>(hostel: Hostel<S, P>) 
     }
 
     // A student who was expelled and enrolled again is not the one that an old holder claimed.
-    assert!(store.expel("ann").await.expect("it answers"));
+    assert!(store.expel("ann").await.expect("the request succeeds"));
     assert_eq!(confirm(&holder).await, Some(false));
     let again = hostel::model::Student::new("ann".to_owned());
-    store.enrol(&[again]).await.expect("it answers");
+    store.enrol(&[again]).await.expect("the request succeeds");
     assert_eq!(confirm(&holder).await, Some(false));
     assert_eq!(assign(&holder).await, Some(false));
 }

@@ -28,11 +28,11 @@ where
     let url = MongoServer::start().uri().to_owned().into();
     let mongodb = mongodb_at(&url).await.expect("it is reachable");
     let database = mongodb.database(&format!("hostel_test_{}_{number}", std::process::id()));
-    let store = MongoStore::open(&database).await.expect("it answers");
+    let store = MongoStore::open(&database).await.expect("the request succeeds");
     let hostel = furnished(store, MongoProvider::new(&database)).await;
     // Spawn the test, so that the database is dropped even if the test panics.
     let outcome = tokio::spawn(test(hostel)).await;
-    database.drop().await.expect("it answers");
+    database.drop().await.expect("the request succeeds");
     if let Err(panic) = outcome {
         std::panic::resume_unwind(panic.into_panic());
     }

@@ -115,7 +115,7 @@ async fn race<S: Store>(
     while receiver.recv().await.is_some() {
         count += 1;
     }
-    assert_eq!(count, population.visits.len(), "everybody has an answer");
+    assert_eq!(count, population.visits.len(), "every visit has a response");
     hostel
 }
 

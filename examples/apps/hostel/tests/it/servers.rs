@@ -41,11 +41,11 @@ impl Scratch {
 
     async fn count(&self, collection: &str, filter: Document) -> u64 {
         let collection = self.database.collection::<Document>(collection);
-        collection.count_documents(filter).await.expect("it answers")
+        collection.count_documents(filter).await.expect("the request succeeds")
     }
 
     async fn drop(self) {
-        self.database.drop().await.expect("it answers");
+        self.database.drop().await.expect("the request succeeds");
     }
 }
 
@@ -182,7 +182,7 @@ async fn a_count_that_is_wrong_in_the_database_is_found() {
     assert_sound(&hostel(&on(&url, &[&run[..], &database].concat())));
     let rooms = scratch.database.collection::<Document>("rooms");
     let one_more = doc! { "$push": { "occupants": "student-nobody" } };
-    rooms.update_one(doc! { "number": 2 }, one_more).await.expect("it answers");
+    rooms.update_one(doc! { "number": 2 }, one_more).await.expect("the request succeeds");
     let check = hostel(&on(&url, &[&["check"][..], &database].concat()));
     assert_eq!(check.code, Some(1), "{check:?}");
     let named = "- student-nobody is an occupant of room 2, and does not point at it\n";
@@ -203,7 +203,7 @@ async fn no_database_is_left_behind() {
         let name = running.told(", database ");
         let payments = client.database(&name).collection::<Document>("payments");
         let appear = async {
-            while payments.count_documents(doc! {}).await.expect("it answers") == 0 {
+            while payments.count_documents(doc! {}).await.expect("the request succeeds") == 0 {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
@@ -211,7 +211,7 @@ async fn no_database_is_left_behind() {
 
         running.process.signal(signal);
         assert_eq!(running.finish().code, Some(code), "{signal}");
-        let names = client.list_database_names().await.expect("it answers");
+        let names = client.list_database_names().await.expect("the request succeeds");
         assert!(!names.contains(&name), "{signal}: {name} is still there");
     }
 }

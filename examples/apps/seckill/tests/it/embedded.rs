@@ -147,11 +147,11 @@ fn the_report_names_the_stores_and_the_result() {
     assert_eq!(output.code, Some(0), "{output:?}");
     assert_eq!(output.stderr, "", "no progress bar away from a terminal");
     for part in [
-        "Locks: in the memory of this process",
-        "Inventory: in the memory of this process",
+        "Locks: in memory",
+        "Inventory: in memory",
         "* expected",
-        "fenced: one buyer slept through the end of its lease, and its late write was refused",
-        "combined: one buyer slept through the end of its lease, and its late write was refused",
+        "fenced: one buyer paused until its lease had expired, and its late write was refused",
+        "combined: one buyer paused until its lease had expired, and its late write was refused",
         "the think time is spent once per group, like a database round trip",
         "OK: an order for every piece sold in fenced, atomic, combined; orders and stock disagree \
          in naive, lock, as expected.",

@@ -132,8 +132,8 @@ fn wrong_arguments_exit_with_2() {
         ("--buyers", "4294967295", "4294967295 is not in 1..=100000"),
         ("--items", "4294967295", "4294967295 is not in 1..=10000"),
         ("--stock", "-1", "-1 is not in 0.."),
-        ("--think", "1", "write it like 500us, 1ms or 2s"),
-        ("--think", "1.5ms", "write it like 500us, 1ms or 2s"),
+        ("--think", "1", "expected a duration such as 500us, 1ms or 2s"),
+        ("--think", "1.5ms", "expected a duration such as 500us, 1ms or 2s"),
     ] {
         let output = seckill(&[option, value]);
         assert_eq!(output.code, Some(2), "{option} {value}: {output:?}");

@@ -90,7 +90,7 @@ async fn the_local_inventory_meets_the_contract() {
 #[cfg(feature = "mongodb")]
 #[tokio::test]
 async fn the_mongodb_inventory_meets_the_contract() {
-    keeps_its_promises(mongodb().await).await.expect("the server answers");
+    keeps_its_promises(mongodb().await).await.expect("the server responds");
 }
 
 fn shop(inventory: LocalInventory) -> Shop<LocalInventory> {

@@ -30,7 +30,7 @@ fn report(failures: &[(&str, u32)], audit: Audit) -> Report {
 fn the_verdict_counts_unserved_buyers_and_names_the_main_reason() {
     let unserved_summary = report(&[("gone", 3), ("late", 7)], Audit::default());
     let text = unserved_summary.text();
-    let verdict = "INCOMPLETE: 10 of 100 buyers in lock got no answer (7 of them: late); \
+    let verdict = "INCOMPLETE: 10 of 100 buyers in lock were not served (7 of them: late); \
                    an order for every piece sold in lock.\n";
     assert!(text.ends_with(verdict), "{text}");
     assert!(text.contains("lock: 7 x late.\nlock: 3 x gone.\n"), "{text}");
@@ -38,7 +38,7 @@ fn the_verdict_counts_unserved_buyers_and_names_the_main_reason() {
 
     let damaged = report(&[("gone", 3)], Audit { oversold: 2, ..Audit::default() });
     let text = damaged.text();
-    let verdict = "FAILED: lock oversold 2 and lost 0; 3 of 100 buyers in lock got no answer \
+    let verdict = "FAILED: lock oversold 2 and lost 0; 3 of 100 buyers in lock were not served \
                    (gone).\n";
     assert!(text.ends_with(verdict), "{text}");
     assert!(!damaged.is_ok());

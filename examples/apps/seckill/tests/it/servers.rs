@@ -129,14 +129,14 @@ fn redis_locks_can_guard_an_inventory_in_memory() {
     let output = seckill(&["--redis", &redis.url(), "--mode", "lock"]);
     assert_eq!(output.code, Some(0), "{output:?}");
     assert!(output.stdout.contains("Locks: Redis "), "{output:?}");
-    assert!(output.stdout.contains("Inventory: in the memory of this process"), "{output:?}");
+    assert!(output.stdout.contains("Inventory: in memory"), "{output:?}");
 }
 
 #[test]
 fn locks_in_memory_can_guard_a_database() {
     let output = seckill(&["--mongodb", MongoServer::start().uri(), "--mode", "fenced"]);
     assert_eq!(output.code, Some(0), "{output:?}");
-    assert!(output.stdout.contains("Locks: in the memory of this process"), "{output:?}");
+    assert!(output.stdout.contains("Locks: in memory"), "{output:?}");
     assert!(output.stdout.contains("Inventory: MongoDB "), "{output:?}");
 }
 
@@ -210,7 +210,7 @@ fn buyers_without_a_response_are_in_the_verdict() {
     assert_eq!(output.code, Some(0), "nothing is oversold or lost: {output:?}");
     let verdict = output.stdout.lines().last().unwrap_or_default();
     assert!(verdict.starts_with("INCOMPLETE: ") && !verdict.contains("OK"), "{output:?}");
-    let why = "of 20 buyers in fenced got no answer (the buyer's process died)";
+    let why = "of 20 buyers in fenced were not served (the buyer's process died)";
     assert!(verdict.contains(why), "{output:?}");
 }
 
@@ -284,7 +284,7 @@ async fn the_collections_match_the_report_and_are_dropped_afterwards() {
     }
 
     let dropped = database(&on(&redis, &arguments).stdout);
-    let names = client.list_database_names().await.expect("it answers");
+    let names = client.list_database_names().await.expect("the request succeeds");
     assert!(!names.contains(&dropped), "{dropped} is still there");
 }
 
@@ -299,9 +299,9 @@ async fn all<T: serde::de::DeserializeOwned + Send + Sync + Unpin>(
     collection: &str,
 ) -> Vec<T> {
     let collection = client.database(database).collection::<T>(collection);
-    let mut cursor = collection.find(doc! {}).await.expect("it answers");
+    let mut cursor = collection.find(doc! {}).await.expect("the request succeeds");
     let mut documents = Vec::new();
-    while cursor.advance().await.expect("it answers") {
+    while cursor.advance().await.expect("the request succeeds") {
         documents.push(cursor.deserialize_current().expect("it has the shape"));
     }
     documents

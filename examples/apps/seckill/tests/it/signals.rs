@@ -18,7 +18,12 @@ async fn no_database_is_left_behind() {
         let sale = start(&["--mongodb", uri, "--mode", "lock", "--think", "2s"]);
         let database = sale.told(", database ");
         let appears = async {
-            while !client.list_database_names().await.expect("it answers").contains(&database) {
+            while !client
+                .list_database_names()
+                .await
+                .expect("the request succeeds")
+                .contains(&database)
+            {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
@@ -26,7 +31,7 @@ async fn no_database_is_left_behind() {
 
         sale.process.signal(signal);
         assert_eq!(sale.finish().code, Some(code), "{signal}");
-        let names = client.list_database_names().await.expect("it answers");
+        let names = client.list_database_names().await.expect("the request succeeds");
         assert!(!names.contains(&database), "{signal}: {database} is still there");
     }
 }

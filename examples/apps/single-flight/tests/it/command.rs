@@ -37,7 +37,7 @@ fn inside_one_process() {
     let output = run(&[]);
     let text = &output.stdout;
     assert_eq!(output.code, Some(0), "{text}");
-    assert!(text.contains("in the memory of this process") && text.ends_with("\nOK\n"), "{text}");
+    assert!(text.contains("in memory") && text.ends_with("\nOK\n"), "{text}");
 
     let report = report(&run(&["--json", "--processes", "3", "--tasks", "20", "--failures", "5"]));
     assert_eq!(report["tally"]["bookings"], 60);
@@ -61,13 +61,13 @@ async fn four_processes() {
     let is_lasting = |key: &str| key.ends_with(":fence") || key.ends_with(":result");
     assert!(keys.lines().all(is_lasting), "{keys}");
     let client = Client::with_uri_str(MongoServer::start().uri()).await.expect("it is reachable");
-    let names = client.list_database_names().await.expect("it answers");
+    let names = client.list_database_names().await.expect("the request succeeds");
     // The list includes the databases of other tests, which may be running.
     let kept = run_on(&redis, &["--keep"]).stdout;
     let kept = kept.lines().find_map(|line| line.split_once(", single_flight_")).expect("a name").1;
     let kept = format!("single_flight_{kept}");
     assert!(!names.contains(&kept));
-    let names = client.list_database_names().await.expect("it answers");
+    let names = client.list_database_names().await.expect("the request succeeds");
     assert!(names.contains(&kept), "{names:?}");
     client.database(&kept).drop().await.expect("it is ours");
 }

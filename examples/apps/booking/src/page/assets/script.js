@@ -107,7 +107,7 @@ function keepUpToDate() {
     close();
     if (ended) return;
     // After a time in the background nothing is known yet.
-    if (!live.hidden && !stale) say("Looking for changes …");
+    if (!live.hidden && !stale) say("Checking for changes …");
     source = new EventSource(list.dataset.events);
     expect();
     source.addEventListener("slots", (event) => show(event.data));
@@ -143,7 +143,7 @@ function keepUpToDate() {
   function expect() {
     clearTimeout(silenceTimer);
     silenceTimer = setTimeout(() => {
-      lost("The service is silent: this list may be out of date. Trying again …");
+      lost("The service is not responding: this list may be out of date. Trying again …");
       open();
     }, silence * (1 + Math.random() / 5));
   }
@@ -152,9 +152,9 @@ function keepUpToDate() {
     expect();
     wait = 0;
     setClock(time);
-    if (stale) news.textContent = "Changes show again.";
+    if (stale) news.textContent = "Live updates have resumed.";
     stale = false;
-    say("Changes show by themselves.");
+    say("Live updates are on.");
     beginSlots();
   }
 

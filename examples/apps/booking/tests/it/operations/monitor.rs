@@ -105,7 +105,7 @@ impl Monitor {
         let start = end - time.as_secs_f64();
         let query = encoded(&target.query());
         let path = format!("/api/v1/query_range?query={query}&start={start}&end={end}&step=1");
-        let found: Found<Series> = self.fetch(&path).await.expect("it answers");
+        let found: Found<Series> = self.fetch(&path).await.expect("the request succeeds");
         let line = |series: Series| {
             let mut name = target.legend_format.clone();
             for (label, value) in &series.metric {

@@ -97,7 +97,7 @@ async fn open_in_time(browser: &Browser, clocked: &Clocked, url: &str) -> String
     for lead in LEADS {
         let Some(slot) = clocked.slot(lead).await else { continue };
         browser.open(&format!("{url}{}", day_of(&clocked.service, &slot).await)).await;
-        let live = "document.querySelector('#live').textContent === 'Changes show by themselves.'";
+        let live = "document.querySelector('#live').textContent === 'Live updates are on.'";
         browser.wait_for(live).await;
         let free = format!(
             "const button = document.querySelector('#slot-{slot} button'); button?.focus();
@@ -166,18 +166,18 @@ async fn a_page_reports_a_silent_service_and_still_marks_slots_as_begun() {
         let shows = |css: &str, text: &str| {
             format!("document.querySelector('{css}').textContent.startsWith({})", json!(text))
         };
-        browser.wait_for(&shows("#live", "The service is silent")).await;
-        browser.wait_for(&shows("#news", "The service is silent")).await;
+        browser.wait_for(&shows("#live", "The service is not responding")).await;
+        browser.wait_for(&shows("#news", "The service is not responding")).await;
         accessibility::check(&browser, "silent").await;
         service.replica.signal(Signal::CONT).expect("it is there");
-        browser.wait_for(&shows("#live", "Changes show by themselves.")).await;
+        browser.wait_for(&shows("#live", "Live updates are on.")).await;
         browser.wait_for(&begun(&slot, "Has begun")).await;
         assert_eq!(browser.run("return window.sameDocument").await, true, "nothing was reloaded");
 
         // A background page catches up as soon as it becomes visible.
         let other = service.slot(24).await;
         browser.open(&format!("{url}{}", day_of(service, &other).await)).await;
-        browser.wait_for(&shows("#live", "Changes show by themselves.")).await;
+        browser.wait_for(&shows("#live", "Live updates are on.")).await;
         set_visible(&browser, false).await;
         assert_eq!(service.book(&other, &token(Role::Guest)).await.status, 201);
         set_visible(&browser, true).await;
@@ -188,9 +188,9 @@ async fn a_page_reports_a_silent_service_and_still_marks_slots_as_begun() {
         set_visible(&browser, false).await;
         service.replica.signal(Signal::STOP).expect("it runs");
         set_visible(&browser, true).await;
-        browser.wait_for(&shows("#live", "Looking for changes")).await;
+        browser.wait_for(&shows("#live", "Checking for changes")).await;
         service.replica.signal(Signal::CONT).expect("it is there");
-        browser.wait_for(&shows("#live", "Changes show by themselves.")).await;
+        browser.wait_for(&shows("#live", "Live updates are on.")).await;
         assert_eq!(browser.console_errors().await, [""; 0]);
         browser
     })

@@ -57,7 +57,7 @@ async fn each_error_of_a_page_route_is_html() {
     ] {
         let request = Request::builder().method(method).uri(path).body(body.to_owned().into());
         let response = service.client().await.send(request.expect("a request")).await;
-        let response = response.expect("it answers");
+        let response = response.expect("the request succeeds");
         assert_eq!(response.status, status, "{path}");
         assert_eq!(response.header("content-type"), Some("text/html; charset=utf-8"), "{path}");
         assert_eq!(response.header("allow").is_some(), status == 405, "{path}");
@@ -195,7 +195,7 @@ async fn error_pages_have_the_status_of_their_error() {
     assert!(html(&taken).contains("This slot is taken."), "{taken:?}");
     let limit = ann.post(&action(&second, "book"), &[]).await;
     assert_eq!(limit.status, 409);
-    assert!(html(&limit).contains("as many slots"), "{limit:?}");
+    assert!(html(&limit).contains("reached the limit"), "{limit:?}");
     let foreign = bob.post(&action(&first, "cancel"), &[]).await;
     assert_eq!(foreign.status, 403);
     assert!(html(&foreign).contains("Somebody else has this slot."), "{foreign:?}");

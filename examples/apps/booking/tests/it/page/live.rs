@@ -84,7 +84,7 @@ async fn request_stream(
         .header(HOST, service.replica.address().to_string())
         .header(COOKIE, cookie)
         .body(Empty::<Bytes>::new());
-    sender.send_request(request.expect("it is a request")).await.expect("it answers")
+    sender.send_request(request.expect("it is a request")).await.expect("the request succeeds")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,7 +139,8 @@ async fn today_is_streamed_at_any_hour_with_or_without_slots() {
         let service = Service::start_at(hour, &["--dev"], "", "", Stdio::null()).await;
         let today = html(&Visitor::new(&service).get("/").await);
         let path = between(&today, "data-events=\"", "\"").expect("the page names its stream");
-        let event = Events::open(&service, &path, None).await.next().await.expect("it is told");
+        let event =
+            Events::open(&service, &path, None).await.next().await.expect("an event arrives");
         // A browser drops an event that has no data.
         assert!(event.contains("event: slots\ndata:"), "{hour}: {event}");
         let slots = |text: &str| text.matches("id=\"slot-").count();
@@ -159,7 +160,7 @@ async fn a_page_rendered_for_another_user_is_notified() {
         (format!("/page/days/2999-01-01/events?user={other_user}"), None),
     ] {
         let mut events = Events::open(&service, &path, session).await;
-        let only = events.next().await.expect("it is told");
+        let only = events.next().await.expect("an event arrives");
         assert!(only.contains("event: viewer") && only.contains("data: "), "{only}");
         assert_eq!(events.next().await, None);
     }

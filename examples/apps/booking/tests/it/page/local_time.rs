@@ -48,7 +48,7 @@ async fn times_are_shown_in_the_zone_of_the_browser_too() {
             assert_eq!(browser.text(&local).await.as_deref(), Some(shown), "{starts} in {zone}");
         }
         // Slots from the stream get local times too, and adding them is not announced as a change.
-        let live = "document.querySelector('#live').textContent === 'Changes show by themselves.'";
+        let live = "document.querySelector('#live').textContent === 'Live updates are on.'";
         browser.wait_for(live).await;
         assert_eq!(browser.text("#news").await.as_deref(), Some(""));
         let (starts, .., shown) = SHOWN[6];

@@ -22,7 +22,7 @@ async fn slots(service: &Service, count: usize, hours: i64) -> Vec<String> {
     let mut ids = Vec::new();
     for _ in 0..count {
         let response = client.call(Method::POST, "/slots", Some(&organiser), Some(&slot)).await;
-        let response = response.expect("it answers");
+        let response = response.expect("the request succeeds");
         ids.push(response.json()["id"].as_str().expect("it has an id").to_owned());
     }
     ids
@@ -123,7 +123,7 @@ async fn a_user_turns_pages_with_the_keyboard_and_each_is_live() {
     with_browser(async |browser: Browser| {
         log_in(&browser, &url).await;
         browser.open(&format!("{url}{day}")).await;
-        let live = "document.querySelector('#live').textContent === 'Changes show by themselves.'";
+        let live = "document.querySelector('#live').textContent === 'Live updates are on.'";
         browser.wait_for(live).await;
         let shown =
             |selector: &str| format!("!!document.querySelector('{selector}')?.checkVisibility()");

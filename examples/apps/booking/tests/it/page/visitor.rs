@@ -65,7 +65,8 @@ impl<'a> Visitor<'a> {
             self.cookies.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let request = request.header(COOKIE, cookies.join("; ")).body(Full::new(Bytes::from(body)));
         let mut client = self.service.client().await;
-        let response = client.send(request.expect("it is a request")).await.expect("it answers");
+        let response =
+            client.send(request.expect("it is a request")).await.expect("the request succeeds");
         for cookie in response.headers.get_all(SET_COOKIE) {
             let cookie = cookie::Cookie::parse(cookie.to_str().expect("it is text"));
             let cookie = cookie.expect("it is a cookie");

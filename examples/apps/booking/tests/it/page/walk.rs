@@ -39,7 +39,7 @@ async fn a_user_books_with_the_keyboard_and_sees_what_others_do() {
     with_browser(async |browser: Browser| {
         register_and_log_in(&browser, &url).await;
         browser.open(&format!("{url}{day}")).await;
-        let live = "document.querySelector('#live').textContent === 'Changes show by themselves.'";
+        let live = "document.querySelector('#live').textContent === 'Live updates are on.'";
         browser.wait_for(live).await;
         accessibility::check(&browser, "day").await;
         see_another_booking(&browser, &service, &near, &far).await;
@@ -210,7 +210,7 @@ async fn the_last_slot_that_goes_leaves_the_page() {
     let url = format!("http://{}{day}", service.replica.address());
     with_browser(async |browser: Browser| {
         browser.open(&url).await;
-        let live = "document.querySelector('#live').textContent === 'Changes show by themselves.'";
+        let live = "document.querySelector('#live').textContent === 'Live updates are on.'";
         browser.wait_for(live).await;
         let shown = format!(
             "!!document.querySelector('#slot-{slot}') && document.querySelector('#none').hidden"
@@ -242,7 +242,7 @@ async fn a_page_reconnects_to_the_service() {
         let shows = |text: &str| {
             format!("document.querySelector('#live').textContent.startsWith({})", json!(text))
         };
-        browser.wait_for(&shows("Changes show")).await;
+        browser.wait_for(&shows("Live updates")).await;
         service.replica.terminate().expect("it runs");
         service.replica.wait().await.expect("it ends");
         browser.wait_for(&shows("The connection is lost")).await;
@@ -258,7 +258,7 @@ async fn a_page_reconnects_to_the_service() {
             .kill_on_drop(true)
             .spawn()
             .expect("it starts again");
-        browser.wait_for(&shows("Changes show")).await;
+        browser.wait_for(&shows("Live updates")).await;
         // The console has only connection errors.
         let console_errors = browser.console_errors().await;
         assert!(console_errors.iter().all(|text| text.contains("net::ERR_")), "{console_errors:?}");
