@@ -62,7 +62,7 @@ impl Report {
 
     /// The number of responses with `status` during the race.
     #[must_use]
-    pub fn race_answers(&self, status: u16) -> u64 {
+    pub fn race_responses(&self, status: u16) -> u64 {
         self.responses.get(&(Operation::Race, status)).map_or(0, Histogram::len)
     }
 

@@ -34,7 +34,7 @@ on_both![
     a_student_has_one_bed,
     a_call_can_be_made_again_with_its_key,
     a_key_is_for_one_purpose,
-    a_payment_that_is_not_taken_or_not_answered_leaves_no_trace,
+    a_declined_or_timed_out_payment_leaves_no_trace,
     a_student_without_a_bed_can_be_expelled,
     a_race_for_one_bed_has_one_winner,
 ];
@@ -146,7 +146,7 @@ async fn a_key_is_for_one_purpose<S: Store, P: Provider>(hostel: Hostel<S, P>) {
     assert_eq!(sound(&read_snapshot(&hostel).await), [(1, vec![]), (2, vec![])]);
 }
 
-async fn a_payment_that_is_not_taken_or_not_answered_leaves_no_trace<S: Store, P: Provider>(
+async fn a_declined_or_timed_out_payment_leaves_no_trace<S: Store, P: Provider>(
     hostel: Hostel<S, P>,
 ) {
     hostel.reserve("bob", 2, "b").await.expect("it is free");
