@@ -12,7 +12,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use example_support::asked_to_end;
+use example_support::until_signal;
 use hyper::Method;
 use serde_json::json;
 use time::format_description::well_known::Rfc3339;
@@ -53,17 +53,14 @@ pub async fn run(options: &Options, storm: &StormOptions) -> Result<Report, Erro
         None => None,
     };
     // On a signal, the running replicas are dropped, which kills them.
-    let outcome = tokio::select! {
-        outcome = blow(options, storm, &database, repository.as_ref()) => outcome,
-        signal = asked_to_end() => Err(signal.into()),
-    };
+    let outcome = until_signal(run_storm(options, storm, &database, repository.as_ref())).await;
     if let Some(repository) = &repository {
         repository.discard().await?;
     }
     outcome
 }
 
-async fn blow(
+async fn run_storm(
     options: &Options,
     storm: &StormOptions,
     database: &str,
@@ -86,18 +83,18 @@ async fn blow(
 
     let mut tasks = JoinSet::new();
     let count = usize::from(storm.clients) * replicas.len();
-    let doors = Arc::new(Barrier::new(count + 1));
+    let barrier = Arc::new(Barrier::new(count + 1));
     for number in 0..count {
         let address = addresses[number % addresses.len()];
         let user = UserId::random();
         let booker = Booker::new(number, user, token(&tokens, user, Role::Guest)?, address);
-        let work = booker.work(slots.clone(), doors.clone(), storm.seconds);
+        let work = booker.work(slots.clone(), barrier.clone(), storm.seconds);
         tasks.spawn(work);
     }
     // The barrier opens when all clients are connected, and again when the race has finished.
-    doors.wait().await;
+    barrier.wait().await;
     let began = Instant::now();
-    doors.wait().await;
+    barrier.wait().await;
     let race = began.elapsed();
     let mut report = Report::new(storm, race);
     let mut users = Vec::new();
@@ -158,7 +155,7 @@ async fn create_slots(
         let created = created.map_err(unreachable)?;
         match created.json()["id"].as_str() {
             Some(id) if created.status == 201 => ids.push(id.to_owned()),
-            _ => return Err(unreachable(format!("no slot, but {}", created.status))),
+            _ => return Err(unreachable(format!("creating a slot returned {}", created.status))),
         }
     }
     Ok(ids)

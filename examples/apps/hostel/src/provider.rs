@@ -7,13 +7,13 @@ use std::future::Future;
 
 use serde::{Deserialize, Serialize};
 
+mod faulty;
 mod local;
 mod mongo;
-mod moody;
 
+pub use faulty::{Faults, FaultyProvider};
 pub use local::LocalProvider;
 pub use mongo::MongoProvider;
-pub use moody::{Mood, MoodyProvider};
 
 /// Why a call to the provider failed, or may have failed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -23,7 +23,7 @@ pub enum ProviderError {
     #[error("the payment was declined")]
     Declined,
     /// No response arrived. The call may still have been executed.
-    #[error("the payment provider did not answer in time")]
+    #[error("the payment provider did not respond in time")]
     TimedOut,
     /// The payment was refunded, or never authorised, so it cannot be authorised or captured.
     #[error("the payment provider has closed this payment")]

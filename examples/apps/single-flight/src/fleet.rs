@@ -3,7 +3,9 @@
 use std::time::{Duration, Instant};
 
 use cache_lock::{LockManager, MemoryStore};
-use example_support::{RedisStats, SCRIPTS, ServerUrl, asked_to_end, locks_on, mongodb_at};
+use example_support::{
+    RedisStats, SCRIPTS, ServerUrl, clean_up, locks_on, mongodb_at, try_join_all, until_signal,
+};
 use mongodb::bson::oid::ObjectId;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -15,9 +17,6 @@ use crate::report::Report;
 use crate::startup::{Faults, Process};
 use crate::tasks::{self, Served};
 use crate::worker::{self, Job};
-
-/// The timeout for dropping the database, so that a failed run does not hang on the server.
-const CLEAN_UP: Duration = Duration::from_secs(10);
 
 /// A fleet that is about to start.
 #[derive(Debug)]
@@ -75,22 +74,22 @@ impl Fleet {
         let on = match &self.servers {
             Some(servers) => format!(
                 "Locks: Redis {} at {}\nDatabase: MongoDB {} at {}, {}\n",
-                servers.redis_version.as_deref().unwrap_or("(version not told)"),
+                servers.redis_version.as_deref().unwrap_or("(unknown version)"),
                 servers.redis,
                 servers.mongodb_version,
                 servers.mongodb,
                 servers.database.name(),
             ),
             None => {
-                "Locks and database: in the memory of this process, in which each process of the \
-                     fleet is a manager; --redis URL --mongodb URL for real ones\n"
+                "Locks and database: in memory, with a lock manager for each simulated process; use \
+                 --redis URL --mongodb URL for real processes\n"
                     .to_owned()
             }
         };
         let kill = if *kill { ", and the process that makes the next one is killed" } else { "" };
         format!(
-            "Start of a fleet: processes: {processes}, tasks of each: {tasks}\n\
-             Attempts at the migration that fail: {failures}{kill}\n{on}"
+            "Fleet startup: processes: {processes}, tasks per process: {tasks}\n\
+             Migration attempts that fail: {failures}{kill}\n{on}"
         )
     }
 
@@ -122,18 +121,8 @@ impl Fleet {
             let tally = database.tally().await?;
             Ok(Report::new(&self.options, &served, wall, scripts, tally))
         };
-        let report = tokio::select! {
-            report = observed => report,
-            signal = asked_to_end() => Err(signal.into()),
-        };
-        if !self.options.keep {
-            let discarded = tokio::time::timeout(CLEAN_UP, database.discard()).await;
-            // An error of the run takes precedence over an error of the cleanup.
-            if let (Ok(_), Ok(Err(error))) = (&report, discarded) {
-                return Err(error.into());
-            }
-        }
-        report
+        let report = until_signal(observed).await;
+        if self.options.keep { report } else { clean_up(report, database.discard()).await }
     }
 
     async fn scripts(&self) -> Option<u64> {
@@ -151,7 +140,7 @@ impl Fleet {
         database: &LocalDatabase,
     ) -> Result<(ByProcess, Duration), Error> {
         let store = MemoryStore::new();
-        let opened = Instant::now();
+        let started = Instant::now();
         let mut starting = JoinSet::new();
         for number in 1..=self.options.processes {
             let process = Process {
@@ -169,7 +158,9 @@ impl Fleet {
                 (number, Some(served))
             });
         }
-        Ok((in_order(starting.join_all().await), opened.elapsed()))
+        let mut served = starting.join_all().await;
+        served.sort_by_key(|(number, _)| *number);
+        Ok((served.into_iter().map(|(_, served)| served).collect(), started.elapsed()))
     }
 
     async fn by_workers(&self, servers: &Servers) -> Result<(ByProcess, Duration), Error> {
@@ -182,24 +173,18 @@ impl Fleet {
             database: servers.database.name().to_owned(),
             run: self.run.clone(),
         });
-        let mut starting = JoinSet::new();
-        for job in jobs {
-            starting
-                .spawn(async move { worker::start(&job).await.map(|worker| (job.number, worker)) });
-        }
-        let workers = starting.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
-        let opened = Instant::now();
-        for (_, worker) in &workers {
+        let workers = try_join_all(jobs.map(worker::start)).await?;
+        let started = Instant::now();
+        for worker in &workers {
             // If the worker has died, it just reports no results.
             let _ = worker.tell(&());
         }
-        let mut at_work = JoinSet::new();
-        for (number, worker) in workers {
-            at_work
-                .spawn(async move { worker::finish(worker).await.map(|served| (number, served)) });
-        }
-        let served = at_work.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
-        Ok((in_order(served), opened.elapsed()))
+        // An error must not abort the other workers, since a late write of a killed worker would recreate the dropped database.
+        let running = workers
+            .into_iter()
+            .map(|worker| async { Ok::<_, Error>(worker::finish(worker).await) });
+        let served = try_join_all(running).await?.into_iter().collect::<Result<_, _>>()?;
+        Ok((served, started.elapsed()))
     }
 
     /// The tasks of a process, by their numbers in the fleet.
@@ -207,9 +192,4 @@ impl Fleet {
         let tasks = self.options.tasks;
         (process - 1) * tasks..process * tasks
     }
-}
-
-fn in_order(mut served: Vec<(u32, Option<Vec<Served>>)>) -> ByProcess {
-    served.sort_by_key(|(number, _)| *number);
-    served.into_iter().map(|(_, served)| served).collect()
 }

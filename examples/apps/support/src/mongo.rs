@@ -9,7 +9,7 @@ use mongodb::options::{
 };
 use mongodb::{Client, Database};
 
-use crate::services::{PATIENCE, Unusable, no_answer, unusable};
+use crate::services::{CONNECT_TIMEOUT, Unusable, timeout_message, unusable};
 use crate::url::ServerUrl;
 
 /// A connected MongoDB server.
@@ -57,8 +57,8 @@ pub fn reason(error: &mongodb::error::Error) -> String {
         ErrorKind::ServerSelection { .. } => "no server could be reached".to_owned(),
         // The driver's message quotes the invalid input, which may be part of a password.
         ErrorKind::InvalidArgument { .. } => {
-            "it cannot be read as `mongodb://[user:password@]host[:port][/..]`; characters such as `?`, \
-             `/` and `@` in a password are percent-encoded"
+            "the URL does not match `mongodb://[user:password@]host[:port][/..]`; characters such as `?`, \
+             `/` and `@` in a password must be percent-encoded"
                 .to_owned()
         }
         kind => kind.to_string(),
@@ -71,33 +71,33 @@ pub fn reason(error: &mongodb::error::Error) -> String {
 /// [`Unusable`] within five seconds.
 pub async fn mongodb_at(url: &ServerUrl) -> Result<Mongo, Unusable> {
     if cfg!(not(feature = "srv")) && url.secret().starts_with("mongodb+srv:") {
-        let why = "this build finds no `mongodb+srv://` in the DNS; add `--features srv` to cargo";
+        let why = "this build cannot resolve `mongodb+srv://` URLs; add `--features srv` to cargo";
         return Err(unusable("MongoDB", url, why));
     }
-    let why = match tokio::time::timeout(PATIENCE, connect(url.secret())).await {
+    let why = match tokio::time::timeout(CONNECT_TIMEOUT, connect(url.secret())).await {
         Ok(Ok(mongo)) => return Ok(mongo),
         Ok(Err(error)) => reason(&error),
-        Err(_) => no_answer(),
+        Err(_) => timeout_message(),
     };
     Err(unusable("MongoDB", url, &why))
 }
 
 async fn connect(url: &str) -> mongodb::error::Result<Mongo> {
     let mut options = ClientOptions::parse(url).await?;
-    options.server_selection_timeout = Some(PATIENCE - Duration::from_secs(1));
+    options.server_selection_timeout = Some(CONNECT_TIMEOUT - Duration::from_secs(1));
     let client = Client::with_options(options.clone())?;
-    let about = client.database("admin").run_command(doc! { "buildInfo": 1 }).await?;
+    let build_info = client.database("admin").run_command(doc! { "buildInfo": 1 }).await?;
     // The server is reachable, so later requests may wait long enough for a failover.
     options.server_selection_timeout = None;
     let client = Client::with_options(options.clone())?;
-    Ok(Mongo { options, client, version: version(&about) })
+    Ok(Mongo { options, client, version: version(&build_info) })
 }
 
 /// Extracts the server's version and kind from a `buildInfo` response.
-fn version(about: &Document) -> String {
-    let version = about.get_str("version").unwrap_or("(version not told)");
+fn version(build_info: &Document) -> String {
+    let version = build_info.get_str("version").unwrap_or("(unknown version)");
     // Every mongod names the commit that it was built from.
-    if about.contains_key("gitVersion") {
+    if build_info.contains_key("gitVersion") {
         version.to_owned()
     } else {
         format!("{version} (a stand-in, not MongoDB's own server)")

@@ -8,14 +8,14 @@ use crate::service::{PASSWORD, Service, credentials, token};
 #[cfg(target_os = "linux")]
 fn resident(service: &Service) -> u64 {
     let id = service.replica.id().expect("it runs");
-    let status = std::fs::read_to_string(format!("/proc/{id}/status")).expect("Linux tells");
+    let status = std::fs::read_to_string(format!("/proc/{id}/status")).expect("Linux reports it");
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("it is there");
     line.trim().trim_end_matches(" kB").parse().expect("it is a number")
 }
 
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
-async fn logins_one_after_another_take_the_memory_of_one() {
+async fn sequential_logins_use_the_memory_of_one() {
     let service = Service::embedded(&["--dev", "--unlimited"]).await;
     let ann = credentials("ann@example.org", PASSWORD);
     let wrong = credentials("ann@example.org", "another long password");

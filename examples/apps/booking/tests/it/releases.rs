@@ -75,7 +75,7 @@ async fn a_new_password_meets_the_rules_as_typed_or_in_nfc() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_spelling_does_not_tell_whether_there_is_an_account() {
+async fn a_second_spelling_does_not_reveal_whether_an_account_exists() {
     let service = Service::embedded(&["--dev"]).await;
     let hashed = "booking_passwords_hashed_total";
     for email in ["ann@example.org", "nobody@example.org"] {
@@ -99,7 +99,7 @@ async fn the_last_value_of_a_repeated_field_counts() {
     let body = format!(r#"{{"email": "a@b.org", "email": "c@d.org", "password": "{PASSWORD}"}}"#);
     let request = Request::post("/register").header("content-type", "application/json");
     let request = request.body(body.into()).expect("it is a request");
-    let account = service.client().await.send(request).await.expect("it answers").json();
+    let account = service.client().await.send(request).await.expect("the request succeeds").json();
     assert_eq!(account["email"], "c@d.org", "{account}");
 }
 
@@ -142,7 +142,7 @@ async fn log_with(secret: &str) -> String {
     let mut service = Service { replica: replica.expect("the service starts") };
     let request = Request::get("/healthz").header("x-forwarded-for", "10.0.0.1");
     let request = request.body(Default::default()).expect("it is a request");
-    service.client().await.send(request).await.expect("it answers");
+    service.client().await.send(request).await.expect("the request succeeds");
     service.replica.terminate().expect("it runs");
     service.replica.wait().await.expect("it ends");
     fs::read_to_string(dir.join("log")).expect("it is text")

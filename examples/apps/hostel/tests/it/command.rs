@@ -76,8 +76,8 @@ fn a_report_reads_well() {
     assert_eq!(output.code, Some(0), "{output:?}");
     for part in [
         "Hostel: 40 students from this process, rooms: 2, beds in each: 3, chaos: 0.5, seed: 1\n",
-        "Locks: in the memory of this process",
-        "Documents: in the memory of this process",
+        "Locks: in memory",
+        "Documents: in memory",
         "  room full\n",
         " of 6 taken, ",
         "\nOK: rooms, students, payments and the provider's books agree.\n",
@@ -98,7 +98,7 @@ fn a_hostel_without_beds_is_full() {
 }
 
 #[test]
-fn runs_go_on_for_as_long_as_was_asked() {
+fn runs_continue_up_to_the_requested_count() {
     let running = start(&["--students", "1", "--runs", &u32::MAX.to_string()]);
     assert!(running.told("\n   2  ").ends_with("  ok"));
 }

@@ -33,7 +33,7 @@ fn an_unreachable_server_is_named_without_its_password() {
 }
 
 #[test]
-fn arguments_that_do_not_go_together_are_refused() {
+fn conflicting_arguments_are_rejected() {
     let redis = ["--redis", "redis://ann:hush@127.0.0.1/"];
     let mongodb = ["--mongodb", "mongodb://ann:hush@127.0.0.1/"];
     assert_one_sentence(&hostel(&["--processes", "4"]), &["--redis and --mongodb"]);
@@ -59,11 +59,11 @@ fn wrong_arguments_exit_with_2() {
         ("--capacity", "-1", "-1 is not in 0.."),
         ("--processes", "0", "0 is not in 1.."),
         ("--runs", "0", "0 is not in 1.."),
-        ("--chaos", "1.1", "write a number from 0 to 1"),
-        ("--chaos", "-0.1", "write a number from 0 to 1"),
-        ("--chaos", "much", "write a number from 0 to 1"),
-        ("--kill-every", "0s", "some time to live"),
-        ("--payment-time", "1", "write it like 500us, 1ms or 2s"),
+        ("--chaos", "1.1", "expected a number from 0 to 1"),
+        ("--chaos", "-0.1", "expected a number from 0 to 1"),
+        ("--chaos", "much", "expected a number from 0 to 1"),
+        ("--kill-every", "0s", "greater than zero"),
+        ("--payment-time", "1", "expected a duration such as 500us, 1ms or 2s"),
         ("--database", "a.b", "letters, digits"),
         ("--unknown", "1", "--unknown"),
     ] {

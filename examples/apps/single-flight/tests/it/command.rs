@@ -37,7 +37,7 @@ fn inside_one_process() {
     let output = run(&[]);
     let text = &output.stdout;
     assert_eq!(output.code, Some(0), "{text}");
-    assert!(text.contains("in the memory of this process") && text.ends_with("\nOK\n"), "{text}");
+    assert!(text.contains("in memory") && text.ends_with("\nOK\n"), "{text}");
 
     let report = report(&run(&["--json", "--processes", "3", "--tasks", "20", "--failures", "5"]));
     assert_eq!(report["tally"]["bookings"], 60);
@@ -61,19 +61,19 @@ async fn four_processes() {
     let is_lasting = |key: &str| key.ends_with(":fence") || key.ends_with(":result");
     assert!(keys.lines().all(is_lasting), "{keys}");
     let client = Client::with_uri_str(MongoServer::start().uri()).await.expect("it is reachable");
-    let names = client.list_database_names().await.expect("it answers");
+    let names = client.list_database_names().await.expect("the request succeeds");
     // The list includes the databases of other tests, which may be running.
     let kept = run_on(&redis, &["--keep"]).stdout;
     let kept = kept.lines().find_map(|line| line.split_once(", single_flight_")).expect("a name").1;
     let kept = format!("single_flight_{kept}");
     assert!(!names.contains(&kept));
-    let names = client.list_database_names().await.expect("it answers");
+    let names = client.list_database_names().await.expect("the request succeeds");
     assert!(names.contains(&kept), "{names:?}");
     client.database(&kept).drop().await.expect("it is ours");
 }
 
 #[test]
-fn the_next_process_goes_on_where_a_killed_one_was() {
+fn the_next_process_resumes_the_migration_of_a_killed_one() {
     let redis = RedisServer::start();
     let report = report(&run_on(&redis, &["--json", "--kill", "--tasks", "10"]));
     assert_eq!(attempts(&report), ["failed", "failed", "begun", "migrated"]);
@@ -83,7 +83,7 @@ fn the_next_process_goes_on_where_a_killed_one_was() {
 }
 
 #[test]
-fn what_is_wrong_is_said_in_one_sentence() {
+fn an_error_is_reported_in_one_sentence() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("some port is free");
     let dead = silent.local_addr().expect("it is bound").to_string();
     drop(silent);
@@ -98,9 +98,9 @@ fn what_is_wrong_is_said_in_one_sentence() {
         (vec!["--processes", "64", "--tasks", "10000"], "640000 tasks".to_owned()),
     ] {
         let output = run(&arguments);
-        let said = &output.stderr;
-        assert_eq!(output.code, Some(2), "{said}");
-        assert!(said.contains(&part) && said.lines().count() == 1, "{said}");
-        assert!(output.stdout.is_empty() && !said.contains("hush"), "{said}");
+        let message = &output.stderr;
+        assert_eq!(output.code, Some(2), "{message}");
+        assert!(message.contains(&part) && message.lines().count() == 1, "{message}");
+        assert!(output.stdout.is_empty() && !message.contains("hush"), "{message}");
     }
 }

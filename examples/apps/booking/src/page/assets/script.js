@@ -95,7 +95,7 @@ function keepUpToDate() {
   const none = document.getElementById("none");
   const longest = 30_000;
   const silence = 3 * list.dataset.beat;
-  let source, timer, patience, wait, ended, stale;
+  let source, timer, silenceTimer, wait, ended, stale;
 
   // A browser has few connections to one host, so a page that nobody sees keeps none.
   document.addEventListener("visibilitychange", () => (document.hidden ? close() : open()));
@@ -107,7 +107,7 @@ function keepUpToDate() {
     close();
     if (ended) return;
     // After a time in the background nothing is known yet.
-    if (!live.hidden && !stale) say("Looking for changes …");
+    if (!live.hidden && !stale) say("Checking for changes …");
     source = new EventSource(list.dataset.events);
     expect();
     source.addEventListener("slots", (event) => show(event.data));
@@ -126,7 +126,7 @@ function keepUpToDate() {
       lost("The connection is lost; trying again …");
       if (source?.readyState !== EventSource.CLOSED) return expect();
       // After a refusal the browser itself does not try again.
-      clearTimeout(patience);
+      clearTimeout(silenceTimer);
       wait = Math.min(longest, (wait || 1000) * 2);
       timer = setTimeout(open, wait * (0.5 + Math.random() / 2));
     });
@@ -134,16 +134,16 @@ function keepUpToDate() {
 
   function close() {
     clearTimeout(timer);
-    clearTimeout(patience);
+    clearTimeout(silenceTimer);
     source?.close();
     source = undefined;
   }
 
   // A service that stands still, or a network that has gone, ends no connection.
   function expect() {
-    clearTimeout(patience);
-    patience = setTimeout(() => {
-      lost("The service is silent: this list may be out of date. Trying again …");
+    clearTimeout(silenceTimer);
+    silenceTimer = setTimeout(() => {
+      lost("The service is not responding: this list may be out of date. Trying again …");
       open();
     }, silence * (1 + Math.random() / 5));
   }
@@ -152,9 +152,9 @@ function keepUpToDate() {
     expect();
     wait = 0;
     setClock(time);
-    if (stale) news.textContent = "Changes show again.";
+    if (stale) news.textContent = "Live updates have resumed.";
     stale = false;
-    say("Changes show by themselves.");
+    say("Live updates are on.");
     beginSlots();
   }
 
