@@ -216,7 +216,7 @@ impl Run {
         started.get_or_init(Instant::now);
         for worker in &workers {
             // If the worker has died, the report shows its buyers as not served.
-            let _ = worker.tell(&());
+            let _ = worker.send(&());
         }
         let running = workers.into_iter().map(|worker| worker::finish(worker, responses.clone()));
         Ok(shares.zip(try_join_all(running).await?).collect())

@@ -177,7 +177,7 @@ impl Fleet {
         let started = Instant::now();
         for worker in &workers {
             // If the worker has died, it just reports no results.
-            let _ = worker.tell(&());
+            let _ = worker.send(&());
         }
         // An error must not abort the other workers, since a late write of a killed worker would recreate the dropped database.
         let running = workers

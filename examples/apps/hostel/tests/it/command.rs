@@ -100,5 +100,5 @@ fn a_hostel_without_beds_is_full() {
 #[test]
 fn runs_continue_up_to_the_requested_count() {
     let running = start(&["--students", "1", "--runs", &u32::MAX.to_string()]);
-    assert!(running.told("\n   2  ").ends_with("  ok"));
+    assert!(running.wait_for_line("\n   2  ").ends_with("  ok"));
 }

@@ -200,7 +200,7 @@ async fn no_database_is_left_behind() {
         // Long enough that it does not end by itself.
         let slow = ["--students", "50", "--payment-time", "60s", "--processes", "2"];
         let running = start(&on(&url, &slow));
-        let name = running.told(", database ");
+        let name = running.wait_for_line(", database ");
         let payments = client.database(&name).collection::<Document>("payments");
         let appear = async {
             while payments.count_documents(doc! {}).await.expect("the request succeeds") == 0 {

@@ -16,7 +16,7 @@ async fn no_database_is_left_behind() {
     for (signal, code) in [("INT", 130), ("TERM", 143)] {
         // The think times add up to 1,000 seconds, so only the signal ends the run.
         let sale = start(&["--mongodb", uri, "--mode", "lock", "--think", "2s"]);
-        let database = sale.told(", database ");
+        let database = sale.wait_for_line(", database ");
         let appears = async {
             while !client
                 .list_database_names()
