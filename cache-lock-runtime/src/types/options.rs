@@ -414,10 +414,19 @@ pub(crate) struct Settings {
 }
 
 #[cfg(test)]
+impl Settings {
+    /// Those of a fenced caller, without a check of the limits.
+    pub(crate) fn of(timeout: Duration, expire: Duration) -> Self {
+        let defaults = LockOptions::new().resolve(&tests::DEFAULTS, true).expect("they are valid");
+        Self { timeout, expire, retain: Duration::ZERO, ..defaults }
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use super::*;
 
-    const DEFAULTS: Defaults = Defaults {
+    pub(super) const DEFAULTS: Defaults = Defaults {
         timeout: Duration::from_secs(2),
         expire: Duration::from_secs(10),
         background_release: false,

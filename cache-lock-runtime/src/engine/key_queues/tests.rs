@@ -6,30 +6,15 @@ use std::{
 };
 
 use super::*;
-use crate::{
-    store::memory::MemoryStore,
-    telemetry::counts::Counts,
-    types::options::{OnLost, Settings},
-};
+use crate::{store::memory::MemoryStore, telemetry::counts::Counts, types::options::Settings};
 
 fn key() -> LockKey {
     LockKey::from("job")
 }
 
 fn waiter() -> Waiter {
-    let settings = Settings {
-        timeout: Duration::from_secs(50),
-        expire: Duration::from_secs(3600),
-        renew: false,
-        max_hold: None,
-        on_lost: OnLost::Cancel,
-        background_release: false,
-        retain: Duration::ZERO,
-        hold_at_least: Duration::ZERO,
-        fenced: true,
-        lane: Lane::Exclusive,
-        reentrant: false,
-    };
+    let (timeout, expire) = (Duration::from_secs(50), Duration::from_secs(3600));
+    let settings = Settings { renew: false, ..Settings::of(timeout, expire) };
     let end = Instant::now() + settings.timeout;
     Waiter::new(settings, end, end)
 }

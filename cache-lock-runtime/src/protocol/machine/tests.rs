@@ -4,11 +4,7 @@ use super::*;
 use crate::{
     protocol::{cohort::YieldTimes, effects::LeaseEvent, waiter_queue::WaiterQueue},
     types::{
-        error::LostReason,
-        fence::TokenRange,
-        key::LockKey,
-        lease::Lease,
-        options::{OnLost, Settings},
+        error::LostReason, fence::TokenRange, key::LockKey, lease::Lease, options::Settings,
         owner::TokenSource,
     },
 };
@@ -25,20 +21,12 @@ fn waiter_for(expire: Duration, wait_deadline: Duration) -> Arc<Waiter> {
 }
 
 fn waiter_with(expire: Duration, wait_deadline: Duration, fenced: bool) -> Arc<Waiter> {
-    let settings = Settings {
-        timeout: wait_deadline,
-        expire,
-        renew: true,
-        max_hold: None,
-        on_lost: OnLost::Cancel,
-        background_release: false,
-        retain: Duration::ZERO,
-        hold_at_least: Duration::ZERO,
-        fenced,
-        lane: Lane::Exclusive,
-        reentrant: false,
-    };
+    let settings = Settings { fenced, ..Settings::of(wait_deadline, expire) };
     Arc::new(Waiter::new(settings, START + wait_deadline, START + EXPIRE))
+}
+
+fn acquired_at_start(fencing_tokens: TokenRange) -> AcquireResponse {
+    AcquireResponse::Acquired { fencing_tokens, sent_at: START, others: false }
 }
 
 /// A key on its own, with all effects of its events so far.
@@ -129,7 +117,7 @@ fn a_lock_that_was_asked_for_does_not_count_as_handed_over() {
     key.at(START, |machine| machine.leave(&first));
 
     let fencing_tokens = TokenRange::new(1, 2);
-    let got = AcquireResponse::Acquired { fencing_tokens, sent_at: START, others: false };
+    let got = acquired_at_start(fencing_tokens);
     key.at(START, |machine| machine.on_response(&token, Ok(got)));
     assert!(second.leave().is_some(), "it was handed the lock");
     assert_eq!(key.effects.lease_event, None);
@@ -146,11 +134,7 @@ fn a_lock_without_a_number_goes_to_no_waiter_that_needs_one() {
     key.at(START, |machine| machine.join(&second));
     key.at(START, |machine| machine.leave(&first));
 
-    let got = AcquireResponse::Acquired {
-        fencing_tokens: TokenRange::NONE,
-        sent_at: START,
-        others: false,
-    };
+    let got = acquired_at_start(TokenRange::NONE);
     key.at(START, |machine| machine.on_response(&request.token, Ok(got)));
     let pass = key.request();
     assert!(pass.kind.old() == Some(&request.token) && pass.block == 1, "{pass:?}");
@@ -262,7 +246,7 @@ fn retaining() -> (Key, OwnerToken) {
     let request = key.request();
     assert!(request.token.is_retainable() && request.block == 1000, "{request:?}");
     let fencing_tokens = TokenRange::new(1, 2);
-    let got = AcquireResponse::Acquired { fencing_tokens, sent_at: START, others: false };
+    let got = acquired_at_start(fencing_tokens);
     key.at(START, |machine| machine.on_response(&request.token, Ok(got)));
     let lease = retained.take_handed().expect("it has the lock");
     key.at(START, |machine| machine.on_poll(&retained));
@@ -304,11 +288,7 @@ fn section_begins_with_the_reply_to_the_claim() {
     assert!(waiter.take_handed().is_none());
     assert!(matches!(key.request().kind, RequestKind::Claim));
 
-    let got = AcquireResponse::Acquired {
-        fencing_tokens: TokenRange::new(7, 7),
-        sent_at: START,
-        others: false,
-    };
+    let got = acquired_at_start(TokenRange::new(7, 7));
     key.at(START, |machine| machine.on_response(&token, Ok(got)));
     assert_eq!(lease_of(&waiter).fence(), Some(7));
 }
@@ -455,11 +435,7 @@ fn waiter_that_joins_during_a_release_does_not_cancel_hold_at_least() {
     let holder = Arc::new(Waiter::new(settings, START + EXPIRE, START + EXPIRE));
     key.at(START, |machine| machine.join(&holder));
     let token = key.request().token;
-    let got = AcquireResponse::Acquired {
-        fencing_tokens: TokenRange::new(1, 1),
-        sent_at: START,
-        others: false,
-    };
+    let got = acquired_at_start(TokenRange::new(1, 1));
     key.at(START, |machine| machine.on_response(&token, Ok(got)));
     let lease = lease_of(&holder);
     lease.begin();
@@ -478,11 +454,7 @@ fn with_three_leases() -> (Key, OwnerToken, [Arc<Waiter>; 3]) {
         key.at(START, |machine| machine.join(waiter));
     }
     let token = key.request().token;
-    let got = AcquireResponse::Acquired {
-        fencing_tokens: TokenRange::new(1, 9),
-        sent_at: START,
-        others: false,
-    };
+    let got = acquired_at_start(TokenRange::new(1, 9));
     key.at(START, |machine| machine.on_response(&token, Ok(got)));
     while key.queue.has_waiters() {
         let Phase::Holding(tenure) = mem::replace(&mut key.queue.phase, Phase::Idle) else {
@@ -558,11 +530,7 @@ fn unpolled_waiter_keeps_its_lease_longer_while_no_one_waits() {
     let mut key = Key::new();
     key.at(START, |machine| machine.join(&waiter(EXPIRE)));
     let token = key.request().token;
-    let got = AcquireResponse::Acquired {
-        fencing_tokens: TokenRange::new(1, 1),
-        sent_at: START,
-        others: false,
-    };
+    let got = acquired_at_start(TokenRange::new(1, 1));
     key.at(START, |machine| machine.on_response(&token, Ok(got)));
     assert_eq!(key.due(), START + EXPIRE / 10);
 
@@ -581,11 +549,7 @@ fn forced_release_that_overtakes_the_reply_is_verified_after_it() {
     let token = key.request().token;
     key.at(START, |machine| machine.on_revoke(token.clone()));
     assert_eq!(key.effects.verify, None);
-    let got = AcquireResponse::Acquired {
-        fencing_tokens: TokenRange::new(1, 1),
-        sent_at: START,
-        others: false,
-    };
+    let got = acquired_at_start(TokenRange::new(1, 1));
     key.at(START, |machine| machine.on_response(&token, Ok(got)));
     assert_eq!(key.effects.verify, Some(token));
     assert!(caller.take_handed().is_some_and(|lease| lease.is_valid(START)), "a push is a hint");

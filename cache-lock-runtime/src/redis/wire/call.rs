@@ -205,9 +205,7 @@ impl Call {
     }
 
     fn locks<'k>(&mut self, keys: impl Iterator<Item = &'k LockKey>) -> &mut Self {
-        for key in keys {
-            self.arg(key.as_str());
-        }
+        keys.for_each(|key| self.command.write_arg(key.as_str().as_bytes()));
         self
     }
 
@@ -221,9 +219,7 @@ impl Call {
 
     pub(crate) fn extend(leases: &[Extension]) -> Self {
         let mut call = Self::new(&script::EXTEND, leases.len());
-        for lease in leases {
-            call.arg(lease.key.as_str());
-        }
+        call.locks(leases.iter().map(|lease| &lease.key));
         for lease in leases {
             call.arg(lease.token.as_str()).arg(milliseconds(lease.expire));
         }

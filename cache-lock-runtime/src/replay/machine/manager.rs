@@ -26,7 +26,7 @@ use crate::{
         fence::FencingToken,
         key::LockKey,
         lease::{Lease, drift},
-        options::{MAX_EXPIRE, OnLost, Settings},
+        options::{MAX_EXPIRE, Settings},
         owner::{OwnerToken, TokenSource},
         waiter::Waiter,
     },
@@ -131,17 +131,10 @@ impl ReplayedManager {
         };
         let hold_at_least = if keeps { MAX_EXPIRE } else { Duration::ZERO };
         let settings = Settings {
-            timeout: Duration::MAX,
-            expire,
-            renew: true,
-            max_hold: None,
-            on_lost: OnLost::Cancel,
-            background_release: false,
             retain: self.retain,
             hold_at_least,
             fenced,
-            lane: crate::types::kind::Lane::Exclusive,
-            reentrant: false,
+            ..Settings::of(Duration::MAX, expire)
         };
         let waiter = Arc::new(Waiter::new(settings, Instant::FAR, Instant::FAR));
         let end = self.section.as_ref().map_or(Instant::FAR, |lease| lease.deadline());
