@@ -33,7 +33,7 @@ use crate::{
         key::LockKey,
         kind::Lane,
         lease::Lease,
-        options::{Defaults, LockOptions, Settings},
+        options::Settings,
         owner::{OwnerToken, TokenSource},
         waiter::Waiter,
     },
@@ -318,14 +318,9 @@ impl Manager {
     }
 
     fn arrive(&mut self, limit: u8) {
-        let defaults = Defaults {
-            timeout: Duration::MAX,
-            expire: EXPIRE,
-            background_release: false,
-            retain: Duration::ZERO,
-        };
-        let settings = LockOptions::new().resolve(&defaults, false).expect("they are valid");
-        let settings = Settings { lane: Lane::Permit, permits: limit.into(), ..settings };
+        let settings = Settings::of(Duration::MAX, EXPIRE);
+        let settings =
+            Settings { lane: Lane::Permit, permits: limit.into(), fenced: false, ..settings };
         let waiter = Arc::new(Waiter::new(settings, Instant::FAR, Instant::FAR));
         self.waiters.push_back(Arc::clone(&waiter));
         self.at(|machine| machine.join(&waiter));

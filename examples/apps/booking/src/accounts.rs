@@ -38,7 +38,7 @@ pub async fn register(
         Ok(false) if key.is_some() => opened_before(state, address, user, password).await,
         Ok(false) => Err(ApiError::Conflict(Conflict::UserExists)),
         Err(error) => {
-            tracing::warn!(error = ?error.to_string(), "an account may have been opened or not");
+            tracing::warn!(error = ?error.to_string(), "the outcome of creating an account is unknown");
             Err(ApiError::OutcomeOpen(Write::Account { keyed: key.is_some() }))
         }
     }
@@ -49,15 +49,15 @@ pub async fn register(
 async fn opened_before(
     state: &AppState,
     address: IpAddr,
-    asked: User,
+    requested: User,
     password: Password,
 ) -> Result<User, ApiError> {
-    let found = state.repository.user_by_email(&asked.email).await?;
-    let Some(found) = found.filter(|found| found.id == asked.id) else {
+    let found = state.repository.user_by_email(&requested.email).await?;
+    let Some(found) = found.filter(|found| found.id == requested.id) else {
         return Err(ApiError::Conflict(Conflict::UserExists));
     };
     // A person who knows the key can try passwords here, so it counts as a login.
-    let login = Login { address, email: &asked.email, known: false };
+    let login = Login { address, email: &requested.email, known: false };
     let right = is_right(state, login, password, Some(found.password_hash.clone())).await?;
     if right { Ok(found) } else { Err(ApiError::KeyReused) }
 }
@@ -127,7 +127,7 @@ async fn remember(state: &AppState, user: &User, mark: NetworkMark) {
     let surplus = networks.len().saturating_sub(MOST_NETWORKS);
     networks.drain(..surplus);
     if let Err(error) = state.repository.set_networks(user.id, &networks).await {
-        tracing::warn!(error = ?error.to_string(), "a login is not noted");
+        tracing::warn!(error = ?error.to_string(), "a login could not be recorded");
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cache_lock::LockManager;
-use example_support::{ServerUrl, Signal, Unusable, asked_to_end, mongodb_at, print};
+use example_support::{ServerUrl, Signal, Unusable, mongodb_at, print, shutdown_signal};
 use metrics_exporter_prometheus::BuildError;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -33,11 +33,11 @@ pub enum Error {
     Usage(String),
     /// The secret is missing.
     #[error(
-        "set {SECRET} to 32 random bytes or more, such as `openssl rand -hex 32` prints; --dev does without"
+        "set {SECRET} to 32 random bytes or more, such as `openssl rand -hex 32` prints; --dev needs no secret"
     )]
     NoSecret,
     /// The secret can be guessed.
-    #[error("{SECRET} is weak: {0}; take what `openssl rand -hex 32` prints")]
+    #[error("{SECRET} is weak: {0}; use the output of `openssl rand -hex 32`")]
     WeakSecret(#[from] WeakSecret),
     /// A configured server cannot be used.
     #[error(transparent)]
@@ -59,7 +59,7 @@ pub enum Error {
     Io(#[from] io::Error),
     /// Ctrl-C or SIGTERM interrupted the command.
     #[error("{0}")]
-    Told(#[from] Signal),
+    Signal(#[from] Signal),
 }
 
 /// Serves until a shutdown is requested.
@@ -86,11 +86,11 @@ pub async fn serve(options: &Options) -> Result<(), Error> {
     let note = if options.dev { demo::NOTE } else { "" };
     print(&format!("booking listens on http://{}\n{note}", listener.local_addr()?));
     if options.servers.missing().is_some() {
-        tracing::warn!("this is for one process: locks or data are in its memory");
+        tracing::warn!("locks or data are in memory, so run only one replica");
     }
     let end = async {
         tokio::select! {
-            _ = asked_to_end() => {}
+            _ = shutdown_signal() => {}
             () = stdin_ended(), if options.end_with_stdin => {}
         }
     };

@@ -6,24 +6,21 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cache_lock::LockManager;
-use example_support::{RedisStats, SENT_FOR_LOCKS, asked_to_end};
+use example_support::{RedisStats, SENT_FOR_LOCKS, clean_up, try_join_all, until_signal};
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::sync::mpsc;
 
 use crate::Error;
 use crate::audit::Audit;
-use crate::buyers::{self, Answer, Crowd};
+use crate::buyers::{self, Crowd, Response};
 use crate::cli::{Mode, Options};
 use crate::inventory::{Inventory, LocalInventory};
 use crate::model::Item;
 use crate::processes::{LockCounts, Process};
 use crate::report::{ModeReport, Report, Sale};
-use crate::server::{FOR_ONE, Mongo, MongoInventory, mongodb_at};
+use crate::server::{DATABASE_HINT, Mongo, MongoInventory, mongodb_at};
 use crate::shop::{self, Shop};
 use crate::worker::{self, Job};
-
-/// The timeout for dropping the database, so that a failed run does not hang on the server.
-const CLEAN_UP: Duration = Duration::from_secs(10);
 
 /// A run that is about to start.
 #[derive(Debug)]
@@ -67,17 +64,16 @@ impl Run {
         let Options { buyers, items, stock, think, processes, .. } = &self.options;
         let locks = match self.options.servers.redis() {
             Some(url) => {
-                let version = self.redis_version.as_deref().unwrap_or("(version not told)");
+                let version = self.redis_version.as_deref().unwrap_or("(unknown version)");
                 format!("Redis {version} at {url}")
             }
-            None => "in the memory of this process; --redis URL shares them between processes"
-                .to_owned(),
+            None => "in memory; use --redis URL to share them between processes".to_owned(),
         };
         let inventory = match (self.options.servers.mongodb(), &self.mongodb) {
             (Some(url), Some(mongodb)) => {
                 format!("MongoDB {} at {url}, database {}", mongodb.version(), self.database())
             }
-            _ => format!("in the memory of this process; {FOR_ONE}"),
+            _ => format!("in memory; {DATABASE_HINT}"),
         };
         let where_from = match processes {
             1 => "this process".to_owned(),
@@ -111,18 +107,8 @@ impl Run {
     }
 
     async fn run_and_discard<I: Inventory>(&self, inventory: I) -> Result<Report, Error> {
-        let report = tokio::select! {
-            report = self.run_modes(&inventory) => report,
-            signal = asked_to_end() => Err(signal.into()),
-        };
-        if !self.options.keep {
-            let discarded = tokio::time::timeout(CLEAN_UP, inventory.discard()).await;
-            // An error of the run takes precedence over an error of the cleanup.
-            if let (Ok(_), Ok(Err(error))) = (&report, discarded) {
-                return Err(error.into());
-            }
-        }
-        report
+        let report = until_signal(self.run_modes(&inventory)).await;
+        if self.options.keep { report } else { clean_up(report, inventory.discard()).await }
     }
 
     async fn run_modes<I: Inventory>(&self, inventory: &I) -> Result<Report, Error> {
@@ -144,7 +130,7 @@ impl Run {
 
         let crowd = Crowd { mode, items, buyers: 0..buyers, stall };
         let commands_before = self.redis_commands().await;
-        let Served { answers, wall, locks } = self.serve(&shop, &crowd).await?;
+        let Served { responses, wall, locks } = self.serve(&shop, &crowd).await?;
         let commands_after = self.redis_commands().await;
         // The counter goes backwards if the server was restarted.
         let commands = commands_after
@@ -156,12 +142,12 @@ impl Run {
                 shop::settle(&shop, item).await?;
             }
         }
-        let audit = Audit::of(inventory, &crowd, stock, &answers).await?;
+        let audit = Audit::of(inventory, &crowd, stock, &responses).await?;
         let processes = locks
             .into_iter()
-            .map(|(buyers, locks)| Process::new(&buyers, &answers, locks))
+            .map(|(buyers, locks)| Process::new(&buyers, &responses, locks))
             .collect();
-        let sale = Sale { answers, wall, commands, processes };
+        let sale = Sale { responses, wall, commands, processes };
         Ok(ModeReport::new(mode, buyers, stall, &sale, audit))
     }
 
@@ -172,90 +158,74 @@ impl Run {
     /// Starts all buyers at once and collects their responses.
     async fn serve<I: Inventory>(&self, shop: &Shop<I>, crowd: &Crowd) -> Result<Served, Error> {
         let (sender, mut receiver) = mpsc::unbounded_channel();
-        let opened = OnceLock::new();
+        let started = OnceLock::new();
         let serving = async {
             if self.options.processes > 1 {
-                self.serve_by_workers(crowd, &opened, sender).await
+                self.serve_by_workers(crowd, &started, sender).await
             } else {
-                let doors = async {
-                    opened.get_or_init(Instant::now);
+                let start_signal = async {
+                    started.get_or_init(Instant::now);
                     Ok(())
                 };
                 let before = self.locks.stats();
-                buyers::serve(shop, crowd, doors, sender).await?;
+                buyers::serve(shop, crowd, start_signal, sender).await?;
                 let counts = LockCounts::between(before, self.locks.stats());
                 Ok(vec![(crowd.buyers.clone(), Some(counts))])
             }
         };
         let collecting = async {
             let bar = progress_bar(crowd);
-            let mut answers = Vec::with_capacity(crowd.buyers.len());
-            let mut last_answer = None;
-            while let Some(answer) = receiver.recv().await {
+            let mut responses = Vec::with_capacity(crowd.buyers.len());
+            let mut last_response = None;
+            while let Some(response) = receiver.recv().await {
                 bar.inc(1);
-                last_answer = Some(Instant::now());
-                answers.push(answer);
+                last_response = Some(Instant::now());
+                responses.push(response);
             }
             bar.finish_and_clear();
-            Ok((answers, last_answer))
+            Ok((responses, last_response))
         };
-        let (locks, (answers, last_answer)) = tokio::try_join!(serving, collecting)?;
-        let wall = opened.get().zip(last_answer).map(|(from, to)| to.duration_since(*from));
-        Ok(Served { answers, wall: wall.unwrap_or_default(), locks })
+        let (locks, (responses, last_response)) = tokio::try_join!(serving, collecting)?;
+        let wall = started.get().zip(last_response).map(|(from, to)| to.duration_since(*from));
+        Ok(Served { responses, wall: wall.unwrap_or_default(), locks })
     }
 
     async fn serve_by_workers(
         &self,
         crowd: &Crowd,
-        opened: &OnceLock<Instant>,
-        answers: mpsc::UnboundedSender<Answer>,
+        started: &OnceLock<Instant>,
+        responses: mpsc::UnboundedSender<Response>,
     ) -> Result<Vec<LocksOf>, Error> {
         let Options { servers, processes, .. } = &self.options;
         let (Some(redis), Some(mongodb)) = (servers.redis(), servers.mongodb()) else {
-            return Err(Error::Usage("processes share nothing but servers".to_owned()));
+            return Err(Error::Usage("several processes need --redis and --mongodb".to_owned()));
         };
-        let mut starting = tokio::task::JoinSet::new();
-        for index in 0..*processes {
+        let shares = (0..*processes).map(|index| share(&crowd.buyers, index, *processes));
+        let starting = shares.clone().enumerate().map(|(index, buyers)| {
             let job = Job {
-                crowd: Crowd { buyers: share(&crowd.buyers, index, *processes), ..crowd.clone() },
+                crowd: Crowd { buyers, ..crowd.clone() },
                 redis: redis.clone(),
                 mongodb: mongodb.clone(),
                 database: self.database(),
                 think: self.options.think,
                 crash_after: self.options.crash_after.filter(|_| index == 0),
             };
-            starting
-                .spawn(async move { Ok((job.crowd.buyers.clone(), worker::start(&job).await?)) });
-        }
-        let mut workers = Vec::new();
-        while let Some(started) = starting.join_next().await {
-            let started: Result<_, Error> = started.map_err(|error| Error::Worker(error.into()))?;
-            workers.push(started?);
-        }
-        opened.get_or_init(Instant::now);
-        for (_, worker) in &workers {
+            worker::start(job)
+        });
+        let workers = try_join_all(starting).await?;
+        started.get_or_init(Instant::now);
+        for worker in &workers {
             // If the worker has died, the report shows its buyers as not served.
-            let _ = worker.tell(&());
+            let _ = worker.send(&());
         }
-        let mut at_work = tokio::task::JoinSet::new();
-        for (buyers, worker) in workers {
-            let answers = answers.clone();
-            at_work.spawn(async move { Ok((buyers, worker::finish(worker, answers).await?)) });
-        }
-        let mut locks = Vec::new();
-        while let Some(finished) = at_work.join_next().await {
-            let finished: Result<_, Error> =
-                finished.map_err(|error| Error::Worker(error.into()))?;
-            locks.push(finished?);
-        }
-        locks.sort_by_key(|(buyers, _)| buyers.start);
-        Ok(locks)
+        let running = workers.into_iter().map(|worker| worker::finish(worker, responses.clone()));
+        Ok(shares.zip(try_join_all(running).await?).collect())
     }
 }
 
 /// The buyers' responses and the lock counts.
 struct Served {
-    answers: Vec<Answer>,
+    responses: Vec<Response>,
     /// The time from the start of the sale to the last response.
     wall: Duration,
     /// In the order of the buyers.

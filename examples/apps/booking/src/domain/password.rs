@@ -69,7 +69,7 @@ fn check(text: &str, email: Option<&Email>) -> Result<(), FieldError> {
     }
     let first = text.chars().next();
     if text.chars().all(|c| Some(c) == first) {
-        return wrong("must not be one character over and over");
+        return wrong("must not be one repeated character");
     }
     if email.is_some_and(|email| email.as_str().eq_ignore_ascii_case(text)) {
         return wrong("must not be the email address");
@@ -105,14 +105,14 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_the_same_from_each_keyboard() {
+    fn a_password_is_unicode_normalised() {
         let [composed, combined] =
             ["twelve caf\u{e9}s", "twelve cafe\u{301}s"].map(Password::attempt);
         assert_eq!(composed.as_bytes(), combined.as_bytes());
     }
 
     #[test]
-    fn a_password_does_not_show_itself() {
+    fn a_password_is_redacted() {
         let shown = format!("{:?}", Password::attempt("correct horse battery"));
         assert!(!shown.contains("horse"), "{shown}");
     }

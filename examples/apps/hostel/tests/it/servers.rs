@@ -41,11 +41,11 @@ impl Scratch {
 
     async fn count(&self, collection: &str, filter: Document) -> u64 {
         let collection = self.database.collection::<Document>(collection);
-        collection.count_documents(filter).await.expect("it answers")
+        collection.count_documents(filter).await.expect("the request succeeds")
     }
 
     async fn drop(self) {
-        self.database.drop().await.expect("it answers");
+        self.database.drop().await.expect("the request succeeds");
     }
 }
 
@@ -78,7 +78,7 @@ fn chaos_holds_with_processes_that_are_killed() {
 
 /// A process dies between paying and reserving, and at other critical steps.
 #[test]
-fn a_process_that_dies_after_a_step_costs_no_bed() {
+fn no_bed_is_lost_when_a_process_dies_after_a_step() {
     let redis = RedisServer::start();
     let url = redis.url();
     let race = ["--students", "60", "--rooms", "3", "--processes", "2", "--json"];
@@ -95,7 +95,7 @@ fn a_process_that_dies_after_a_step_costs_no_bed() {
 }
 
 #[test]
-fn a_redis_that_loses_its_data_costs_no_bed() {
+fn no_bed_is_lost_when_redis_loses_its_data() {
     let redis = RedisServer::start();
     let url = redis.url();
     let arguments = on(&url, &[&SMALL[..], &["--processes", "2", "--json"]].concat());
@@ -109,7 +109,7 @@ fn a_redis_that_loses_its_data_costs_no_bed() {
 }
 
 #[test]
-fn a_failover_in_the_middle_costs_no_bed_and_no_payment() {
+fn no_bed_or_payment_is_lost_in_a_failover() {
     let redis = ReplicatedRedis::start();
     let url = redis.url();
     let old = redis.primary();
@@ -182,7 +182,7 @@ async fn a_count_that_is_wrong_in_the_database_is_found() {
     assert_sound(&hostel(&on(&url, &[&run[..], &database].concat())));
     let rooms = scratch.database.collection::<Document>("rooms");
     let one_more = doc! { "$push": { "occupants": "student-nobody" } };
-    rooms.update_one(doc! { "number": 2 }, one_more).await.expect("it answers");
+    rooms.update_one(doc! { "number": 2 }, one_more).await.expect("the request succeeds");
     let check = hostel(&on(&url, &[&["check"][..], &database].concat()));
     assert_eq!(check.code, Some(1), "{check:?}");
     let named = "- student-nobody is an occupant of room 2, and does not point at it\n";
@@ -200,10 +200,10 @@ async fn no_database_is_left_behind() {
         // Long enough that it does not end by itself.
         let slow = ["--students", "50", "--payment-time", "60s", "--processes", "2"];
         let running = start(&on(&url, &slow));
-        let name = running.told(", database ");
+        let name = running.wait_for_line(", database ");
         let payments = client.database(&name).collection::<Document>("payments");
         let appear = async {
-            while payments.count_documents(doc! {}).await.expect("it answers") == 0 {
+            while payments.count_documents(doc! {}).await.expect("the request succeeds") == 0 {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
@@ -211,7 +211,7 @@ async fn no_database_is_left_behind() {
 
         running.process.signal(signal);
         assert_eq!(running.finish().code, Some(code), "{signal}");
-        let names = client.list_database_names().await.expect("it answers");
+        let names = client.list_database_names().await.expect("the request succeeds");
         assert!(!names.contains(&name), "{signal}: {name} is still there");
     }
 }

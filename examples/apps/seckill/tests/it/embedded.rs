@@ -4,7 +4,7 @@ use crate::command::{json, number, seckill, sound_row};
 use serde_json::Value;
 
 #[test]
-fn without_protection_more_is_sold_than_there_is() {
+fn an_unprotected_sale_oversells() {
     let output = seckill(&["--mode", "naive", "--json"]);
     let report = json(&output);
     let row = &report["modes"][0];
@@ -142,16 +142,16 @@ fn histograms_appear_only_on_request() {
 }
 
 #[test]
-fn the_report_says_what_it_ran_on_and_what_came_out() {
+fn the_report_names_the_stores_and_the_result() {
     let output = seckill(&["--stall", "--buyers", "100", "--stock", "30"]);
     assert_eq!(output.code, Some(0), "{output:?}");
     assert_eq!(output.stderr, "", "no progress bar away from a terminal");
     for part in [
-        "Locks: in the memory of this process",
-        "Inventory: in the memory of this process",
+        "Locks: in memory",
+        "Inventory: in memory",
         "* expected",
-        "fenced: one buyer slept through the end of its lease, and its late write was refused",
-        "combined: one buyer slept through the end of its lease, and its late write was refused",
+        "fenced: one buyer paused until its lease had expired, and its late write was refused",
+        "combined: one buyer paused until its lease had expired, and its late write was refused",
         "the think time is spent once per group, like a database round trip",
         "OK: an order for every piece sold in fenced, atomic, combined; orders and stock disagree \
          in naive, lock, as expected.",

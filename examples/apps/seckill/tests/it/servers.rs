@@ -129,14 +129,14 @@ fn redis_locks_can_guard_an_inventory_in_memory() {
     let output = seckill(&["--redis", &redis.url(), "--mode", "lock"]);
     assert_eq!(output.code, Some(0), "{output:?}");
     assert!(output.stdout.contains("Locks: Redis "), "{output:?}");
-    assert!(output.stdout.contains("Inventory: in the memory of this process"), "{output:?}");
+    assert!(output.stdout.contains("Inventory: in memory"), "{output:?}");
 }
 
 #[test]
 fn locks_in_memory_can_guard_a_database() {
     let output = seckill(&["--mongodb", MongoServer::start().uri(), "--mode", "fenced"]);
     assert_eq!(output.code, Some(0), "{output:?}");
-    assert!(output.stdout.contains("Locks: in the memory of this process"), "{output:?}");
+    assert!(output.stdout.contains("Locks: in memory"), "{output:?}");
     assert!(output.stdout.contains("Inventory: MongoDB "), "{output:?}");
 }
 
@@ -203,19 +203,19 @@ fn kill_a_holder_after_each_step(mode: &str) {
 }
 
 #[test]
-fn buyers_without_an_answer_are_in_the_verdict() {
+fn buyers_without_a_response_are_in_the_verdict() {
     let redis = RedisServer::start();
     let arguments = ["--mode", "fenced", "--processes", "2", "--buyers", "20"];
     let output = on(&redis, &[&arguments[..], &["--crash-after", "claim"]].concat());
     assert_eq!(output.code, Some(0), "nothing is oversold or lost: {output:?}");
     let verdict = output.stdout.lines().last().unwrap_or_default();
     assert!(verdict.starts_with("INCOMPLETE: ") && !verdict.contains("OK"), "{output:?}");
-    let why = "of 20 buyers in fenced got no answer (the buyer's process died)";
+    let why = "of 20 buyers in fenced were not served (the buyer's process died)";
     assert!(verdict.contains(why), "{output:?}");
 }
 
 #[test]
-fn what_nobody_comes_back_to_is_settled_before_the_count() {
+fn abandoned_orders_are_settled_before_the_audit() {
     let redis = RedisServer::start();
     // Each process has one buyer, and each buyer an item of its own.
     let sale = ["--json", "--processes", "2", "--items", "2", "--buyers", "2", "--stock", "1"];
@@ -240,7 +240,7 @@ fn a_killed_holder_loses_an_order_under_the_lock_and_the_audit_finds_it() {
 }
 
 #[test]
-fn a_redis_that_loses_its_data_mid_sale_costs_no_piece_under_the_fence() {
+fn a_fenced_sale_loses_no_stock_when_redis_loses_its_data() {
     let redis = RedisServer::start();
     let losing = |lose: &(dyn Fn() + Sync)| {
         std::thread::scope(|scope| {
@@ -261,7 +261,7 @@ fn a_redis_that_loses_its_data_mid_sale_costs_no_piece_under_the_fence() {
 }
 
 #[tokio::test]
-async fn the_collections_say_what_the_report_says_and_are_dropped_after_it() {
+async fn the_collections_match_the_report_and_are_dropped_afterwards() {
     let redis = RedisServer::start();
     let client = Client::with_uri_str(MongoServer::start().uri()).await.expect("it is reachable");
     let arguments = ["--mode", "fenced", "--buyers", "100", "--stock", "30"];
@@ -284,7 +284,7 @@ async fn the_collections_say_what_the_report_says_and_are_dropped_after_it() {
     }
 
     let dropped = database(&on(&redis, &arguments).stdout);
-    let names = client.list_database_names().await.expect("it answers");
+    let names = client.list_database_names().await.expect("the request succeeds");
     assert!(!names.contains(&dropped), "{dropped} is still there");
 }
 
@@ -299,9 +299,9 @@ async fn all<T: serde::de::DeserializeOwned + Send + Sync + Unpin>(
     collection: &str,
 ) -> Vec<T> {
     let collection = client.database(database).collection::<T>(collection);
-    let mut cursor = collection.find(doc! {}).await.expect("it answers");
+    let mut cursor = collection.find(doc! {}).await.expect("the request succeeds");
     let mut documents = Vec::new();
-    while cursor.advance().await.expect("it answers") {
+    while cursor.advance().await.expect("the request succeeds") {
         documents.push(cursor.deserialize_current().expect("it has the shape"));
     }
     documents
