@@ -69,7 +69,7 @@ impl CacheLock {
         let guard = match role {
             Role::Permit => self.0.acquire_permit(key, PERMITS, &OPTIONS).await?,
             Role::PermitWithTimeout => {
-                let options = OPTIONS.timeout(std::time::Duration::from_secs(2));
+                let options = OPTIONS.timeout(Duration::from_secs(2));
                 match self.0.acquire_permit(key, PERMITS, &options).await {
                     Err(error) if error.is_contended() => return Ok(Body::default().run().await),
                     permit => permit?,
