@@ -34,8 +34,10 @@ on_each_store!(
 const KEY: &str = "room";
 const TICK: Duration = Duration::from_millis(2);
 
+/// It has no timeout, so a last try before the timeout cannot hide that a caller was stuck.
 async fn permit(locks: &LockManager, permits: usize) -> SharedGuard {
-    guarded(locks.acquire_permit(KEY, permits, &PATIENT)).await.expect("a permit becomes free")
+    let options = PATIENT.timeout(Duration::MAX);
+    guarded(locks.acquire_permit(KEY, permits, &options)).await.expect("a permit becomes free")
 }
 
 async fn all_permits(locks: &LockManager, permits: usize) -> Vec<SharedGuard> {

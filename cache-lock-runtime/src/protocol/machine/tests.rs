@@ -568,7 +568,7 @@ fn forced_release_that_overtakes_the_reply_is_verified_after_it() {
     key.at(START, |machine| machine.join(&caller));
     let token = key.request().token;
     key.at(START, |machine| machine.on_revoke(token.clone()));
-    assert_eq!(key.effects.verify, None);
+    assert_eq!(key.effects.verify, []);
     let got = acquired_at_start(TokenRange::new(1, 1));
     key.at(START, |machine| machine.on_response(&token, Ok(got)));
     assert_eq!(key.effects.verify, [token]);
