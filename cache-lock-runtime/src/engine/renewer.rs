@@ -1,7 +1,7 @@
 //! The renewer: it extends a manager's leases while they are held, and notices when one has expired.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::HashMap,
     iter, mem, slice,
     sync::{
         Arc,
@@ -159,13 +159,17 @@ impl Renewer {
     /// all permits, so they are renewed together.
     fn with_other_permits(&self, mut due: Vec<Arc<Lease>>) -> Vec<Arc<Lease>> {
         let (key, again) = (due[0].key.clone(), Instant::now() + due[0].settings.expire / 3);
-        let is_due: HashSet<_> = due.iter().map(Arc::as_ptr).collect();
-        due.extend(self.queues.leases(&key, Lane::Permit).into_iter().filter(|lease| {
-            // A lease without a timer has not reached its caller yet, or has left it.
-            let has_timer = lease.renewal.lock().timer.is_some();
-            let is_renewed = has_timer && lease.state().is_active() && is_renewed(lease);
-            is_renewed && next_due(lease) <= again && !is_due.contains(&Arc::as_ptr(lease))
-        }));
+        for lease in self.queues.leases(&key, Lane::Permit) {
+            // A lease without a timer has not reached its caller yet, or has left it. A timer at the deadline means that the
+            // lease is being renewed already, or never will be.
+            let timer = lease.renewal.lock().timer;
+            let awaits_renewal =
+                timer.is_some_and(|(due, _)| due < lease.deadline() && due <= again);
+            if awaits_renewal && lease.state().is_active() && is_renewed(&lease) {
+                self.enter_for(&lease, lease.deadline());
+                due.push(lease);
+            }
+        }
         due
     }
 

@@ -184,6 +184,7 @@ impl Machine<'_> {
             Ok(AcquireResponse::Permitted { count, sent_at, others, next }) => {
                 self.on_permitted(pending, count, sent_at, others, next);
             }
+            // A plain `SET` has failed, which says nothing about the holder. A script has to follow.
             Ok(AcquireResponse::Taken) => {
                 self.refuse_timed_out(Some(Refusal::BUSY));
                 // The token is not on the waiting list, so there is nothing to clean up if no waiter is left.
@@ -192,6 +193,7 @@ impl Machine<'_> {
                 }
             }
             Ok(AcquireResponse::Busy { remaining, holder, listed, retains, kept, cause }) => {
+                // The holder may have no section, and only retain the lock. This request has then made it release the lock.
                 if retains && !listed && self.retry_after_demand(&pending) {
                     return;
                 }
@@ -206,6 +208,7 @@ impl Machine<'_> {
                         _ => cause,
                     },
                 }));
+                // Polling is useless if the lock is kept until a fixed time, or if its release will send a push.
                 let due = if kept || listed && hands_over {
                     self.queue.backoff.listed(now, remaining)
                 } else if self.queue.permits.limit > SLOW_POLLING_ABOVE {
@@ -215,6 +218,7 @@ impl Machine<'_> {
                 };
                 self.register(pending, listed, due);
             }
+            // This manager's pass has yielded the lock, or could not grant it.
             Ok(AcquireResponse::Free { listed }) => {
                 self.refuse_timed_out(Some(Refusal::BUSY));
                 let due = self.queue.backoff.after_yield(now);
@@ -323,7 +327,7 @@ impl Machine<'_> {
     /// Handles the response to a release. Returns false if the key has moved on to another token meanwhile.
     pub(crate) fn on_released(&mut self, token: &OwnerToken) -> bool {
         if self.queue.adopted.take_if(|tenure| tenure.token == *token).is_some() {
-            // The waiters of this manager get no push for that release.
+            // The lock came by a ticket, outside this queue, so the waiters get no push for its release.
             self.end_pause();
             return true;
         }
@@ -336,10 +340,12 @@ impl Machine<'_> {
                 };
                 true
             }
+            // The request has left the lock taken without a holder, for `hold_at_least` or a ticket.
             Phase::Keeping(kept, until) if kept == token => {
                 self.on_kept(*until);
                 true
             }
+            // Permits have no such phase, and no pass that could have released the token first.
             _ => self.env.lane == Lane::Permit,
         }
     }

@@ -64,7 +64,7 @@ pub enum Contention {
     Readers,
     /// Callers with permits hold the lock, and the caller needs another kind.
     PermitHolders,
-    /// All permits are in use. The number is the caller's `permits`.
+    /// All permits are in use. The number is the `permits` of the manager's latest call for the key.
     AllPermits(u16),
     /// A writer waits for the lock, so no further reader or permit is admitted.
     WaitingWriter,

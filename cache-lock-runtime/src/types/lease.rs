@@ -110,7 +110,7 @@ impl Lease {
         self.acquired.get()
     }
 
-    /// Moves [`acquired`](Self::acquired) to the time at which the lease's set was complete. Returns false if that is no later.
+    /// Moves [`acquired`](Self::acquired) to the time at which all locks of an `acquire_all` were acquired. Returns false if that is no later.
     pub(crate) fn count_from(&self, acquired: Instant) -> bool {
         self.acquired.raise(acquired)
     }
@@ -278,7 +278,7 @@ impl Lease {
         self.has_begun.store(false, Ordering::Relaxed);
     }
 
-    /// Has the release keep the lock until `until`, for the process that presents its ticket.
+    /// Has the release keep the lock until `until`, so that another process can adopt it (`LockGuard::into_ticket`).
     pub(crate) fn write_ticket(&self, until: Instant) {
         let _ = self.ticket.set(until);
     }

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     protocol::messages::RequestKind,
     redis::node::failure::Failure,
-    types::{error::BackendErrorKind, key::LockKey},
+    types::{error::BackendErrorKind, key::LockKey, kind::Lane},
 };
 
 /// The most requests in a batch. A script should not hold the server for more than about a millisecond.
@@ -26,6 +26,8 @@ pub(super) enum Shape {
     Acquisition { expire: Duration, block: u32, waits: bool, may_join: bool },
     /// No other manager is known to wait, and the release neither yields nor keeps the lock.
     Release,
+    /// Releases of permits, which rewrite their record once. The key is known by its address in the manager's entry for it.
+    Permits { key: usize, yields: bool },
 }
 
 impl Shape {
@@ -45,6 +47,10 @@ impl Shape {
             }
             Request::Release(one, ReleaseForm::Single) => {
                 let request = one[0].request();
+                if request.token.lane() == Lane::Permit {
+                    let key = one[0].key().as_str().as_ptr().addr();
+                    return Some(Self::Permits { key, yields: request.yields });
+                }
                 (request.is_plain() && !request.likely_marked).then_some(Self::Release)
             }
             _ => None,
@@ -61,7 +67,11 @@ pub(super) fn join(batch: &mut Request, next: Request) {
         }
         (Request::Release(batch, form), Request::Release(next, _)) => {
             batch.extend(next);
-            *form = ReleaseForm::Short;
+            *form = if batch[0].request().likely_marked {
+                ReleaseForm::Full
+            } else {
+                ReleaseForm::Short
+            };
         }
         _ => unreachable!("only acquisitions and releases have a shape"),
     }
