@@ -83,6 +83,8 @@ pub async fn serve(options: &Options) -> Result<(), Error> {
         );
         io::Error::new(error.kind(), text)
     })?;
+    // A supervisor may send SIGTERM as soon as it has read the next line.
+    let signal = shutdown_signal();
     let note = if options.dev { demo::NOTE } else { "" };
     print(&format!("booking listens on http://{}\n{note}", listener.local_addr()?));
     if options.servers.missing().is_some() {
@@ -90,7 +92,7 @@ pub async fn serve(options: &Options) -> Result<(), Error> {
     }
     let end = async {
         tokio::select! {
-            _ = shutdown_signal() => {}
+            _ = signal => {}
             () = stdin_ended(), if options.end_with_stdin => {}
         }
     };

@@ -1,7 +1,5 @@
 //! The signals that end a process.
 
-use std::io;
-
 /// The signal that ends this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Signal {
@@ -25,22 +23,24 @@ impl Signal {
 }
 
 /// Waits for Ctrl-C or SIGTERM. The caller must then exit promptly.
-pub async fn shutdown_signal() -> Signal {
-    tokio::select! {
-        _ = tokio::signal::ctrl_c() => Signal::Interrupt,
-        Ok(()) = terminated() => Signal::Terminate,
+///
+/// The handlers are installed by the call, before the first poll.
+#[cfg(unix)]
+pub fn shutdown_signal() -> impl Future<Output = Signal> {
+    use tokio::signal::unix::{SignalKind, signal};
+    let (interrupt, terminate) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()));
+    async move {
+        tokio::select! {
+            Some(()) = async { interrupt.ok()?.recv().await } => Signal::Interrupt,
+            Some(()) = async { terminate.ok()?.recv().await } => Signal::Terminate,
+            else => std::future::pending().await,
+        }
     }
 }
 
-/// Waits for SIGTERM, which service managers, containers and `kill` send.
-#[cfg(unix)]
-async fn terminated() -> io::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-    signal(SignalKind::terminate())?.recv().await;
-    Ok(())
-}
-
+/// Waits for Ctrl-C. The caller must then exit promptly.
 #[cfg(not(unix))]
-async fn terminated() -> io::Result<()> {
-    std::future::pending().await
+pub async fn shutdown_signal() -> Signal {
+    let _ = tokio::signal::ctrl_c().await;
+    Signal::Interrupt
 }

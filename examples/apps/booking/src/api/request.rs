@@ -1,9 +1,10 @@
 //! Extractors for a request's path, query and headers, which reject with the service's own errors.
 
 use std::collections::HashMap;
+use std::convert::Infallible;
 
 use axum::extract::{FromRequestParts, Path, Query};
-use axum::http::{HeaderName, request::Parts};
+use axum::http::{HeaderName, HeaderValue, request::Parts};
 
 use crate::app::AppState;
 use crate::domain::{self, SlotId};
@@ -43,20 +44,11 @@ impl FromRequestParts<AppState> for Parameters {
 pub(super) struct IdempotencyKey(pub(super) Option<domain::IdempotencyKey>);
 
 impl FromRequestParts<AppState> for IdempotencyKey {
-    type Rejection = ApiError;
+    type Rejection = Infallible;
 
-    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, ApiError> {
-        let mut all = parts.headers.get_all(IDEMPOTENCY_KEY).iter();
-        let Some(value) = all.next() else { return Ok(Self(None)) };
-        let key = value.to_str().ok().and_then(domain::IdempotencyKey::parse);
-        // Reject an invalid key rather than ignore it, since the client relies on it.
-        match key.filter(|_| all.next().is_none()) {
-            Some(key) => Ok(Self(Some(key))),
-            None => Err(ApiError::Malformed(
-                "`Idempotency-Key` must be one string of 1 to 128 visible characters, such as a \
-                 UUID in quotation marks."
-                    .into(),
-            )),
-        }
+    /// Several headers count as one list, since a proxy may join them.
+    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, Infallible> {
+        let values = parts.headers.get_all(IDEMPOTENCY_KEY).iter().map(HeaderValue::as_bytes);
+        Ok(Self(domain::IdempotencyKey::parse(Vec::from_iter(values).join(&b", "[..]))))
     }
 }

@@ -13,7 +13,7 @@ use crate::error::{ApiError, Problem};
 /// Creates up to 400 slots at the same local time on several days. For organisers.
 #[utoipa::path(
     post, path = "/series", tag = "slots",
-    params(("Idempotency-Key" = Option<String>, Header, description = "Identifies the request, so that it can be retried: 1 to 128 visible characters, such as a UUID.")),
+    params(("Idempotency-Key" = Option<String>, Header, description = "Identifies the request, so that it can be retried: any text, such as a UUID.")),
     request_body = Series,
     security(("bearer" = [])),
     responses(

@@ -24,7 +24,7 @@ const GREATEST_LIMIT: usize = 200;
 /// Creates a slot. For organisers. A retry with the same `Idempotency-Key` creates no second slot.
 #[utoipa::path(
     post, path = "/slots", tag = "slots",
-    params(("Idempotency-Key" = Option<String>, Header, description = "Identifies the request, so that it can be retried: 1 to 128 visible characters, such as a UUID.")),
+    params(("Idempotency-Key" = Option<String>, Header, description = "Identifies the request, so that it can be retried: any text, such as a UUID.")),
     request_body = SlotRequest,
     security(("bearer" = [])),
     responses(

@@ -14,7 +14,7 @@ use crate::error::{ApiError, Problem};
 /// Creates an account. A retry with the same `Idempotency-Key` creates no second account.
 #[utoipa::path(
     post, path = "/register", tag = "users",
-    params(("Idempotency-Key" = Option<String>, Header, description = "Identifies the request, so that it can be retried: 1 to 128 visible characters, such as a UUID.")),
+    params(("Idempotency-Key" = Option<String>, Header, description = "Identifies the request, so that it can be retried: any text, such as a UUID.")),
     request_body = Credentials,
     security(()),
     responses(

@@ -3,30 +3,22 @@ use uuid::{Builder, Uuid};
 
 use super::{Email, NewSlot, SlotId, UserId};
 
-const LONGEST: usize = 128;
-
 /// The `Idempotency-Key` with which a client makes a request safe to retry, as described in
 /// draft-ietf-httpapi-idempotency-key-header.
 ///
 /// The id of the created resource is derived from the key, so the database's unique ids prevent duplicates. There is no table of
 /// keys to store, bound or share between replicas, and no moment at which a key is recorded without its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct IdempotencyKey(String);
+pub struct IdempotencyKey(Vec<u8>);
 
 impl IdempotencyKey {
-    /// Reads the header's value: a string of 1 to 128 visible characters, in quotation marks (as the
-    /// draft has it) or without them (as many clients send it). Both are the same key.
+    /// Reads the header's value, in quotation marks (as the draft has it) or without them (as many clients send it). Both are
+    /// the same key. Any bytes will do, since the key is only hashed. Returns `None` if the value is empty.
     #[must_use]
-    pub fn parse(value: &str) -> Option<Self> {
-        let value = value.trim_matches([' ', '\t']);
-        let quoted = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-        let key = quoted.unwrap_or(value);
-        // A backslash or quotation mark would need escaping, or be half of a quoted string.
-        let plain = |c: u8| c.is_ascii_graphic() && !matches!(c, b'"' | b'\\');
-        // Without quotation marks, these would begin parameters, or a second value.
-        let bare = quoted.is_some() || !key.contains([',', ';']);
-        ((1..=LONGEST).contains(&key.len()) && key.bytes().all(plain) && bare)
-            .then(|| Self(key.to_owned()))
+    pub fn parse(value: impl AsRef<[u8]>) -> Option<Self> {
+        let value = value.as_ref().trim_ascii();
+        let quoted = value.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\""));
+        Some(quoted.unwrap_or(value)).filter(|key| !key.is_empty()).map(|key| Self(key.to_owned()))
     }
 
     /// The id of the slot that `creator` creates with this key.
@@ -55,7 +47,7 @@ impl IdempotencyKey {
     /// Derives a version 8 UUID. One owner's key cannot produce another owner's id without matching 122 bits of SHA-256.
     fn id(&self, kind: &str, owner: &[u8]) -> Uuid {
         let mut hash = Sha256::new();
-        for part in [kind.as_bytes(), owner, self.0.as_bytes()] {
+        for part in [kind.as_bytes(), owner, &self.0] {
             // Prefix each part with its length, so that different lists of parts never have the same bytes.
             hash.update(u64::try_from(part.len()).unwrap_or(u64::MAX).to_be_bytes());
             hash.update(part);
@@ -71,17 +63,14 @@ mod tests {
     use super::{Email, IdempotencyKey, UserId};
 
     #[test]
-    fn a_key_is_a_short_string_with_or_without_quotation_marks() {
+    fn a_key_is_any_text_with_or_without_quotation_marks() {
         let key = IdempotencyKey::parse("a-1");
         assert!(key.is_some());
         assert_eq!(IdempotencyKey::parse(" \"a-1\" "), key);
-        for right in ["8e03978e-40d5-43e8-bc93-6894a57f9324", "\"a,b;c\"", &"x".repeat(128)] {
-            assert!(IdempotencyKey::parse(right).is_some(), "{right}");
-        }
-        for wrong in
-            ["", " ", "\"\"", "\"", "a b", "\"a", "a\"", "a,b", "\"a\";b=1", "é", &"x".repeat(129)]
-        {
-            assert!(IdempotencyKey::parse(wrong).is_none(), "{wrong}");
+        assert_eq!(IdempotencyKey::parse("a,b"), IdempotencyKey::parse("\"a,b\""));
+        assert_ne!(IdempotencyKey::parse("café"), IdempotencyKey::parse("cafe"));
+        for empty in ["", " ", "\"\""] {
+            assert!(IdempotencyKey::parse(empty).is_none(), "{empty}");
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use booking::domain::{Email, Role};
 use booking::repository::Repository;
-use test_support::MongoServer;
+use test_support::{MongoServer, Running};
 
 use crate::service::{SECRET, database, repository};
 
@@ -59,6 +59,27 @@ fn an_unreachable_configured_server_is_an_error() {
     assert!(text.contains("redis://ann@127.0.0.1:1") && !text.contains("hunter2"), "{text}");
     let text = refusal(&booking(&["--mongodb", "mongodb://ann:hunter2@127.0.0.1:1/"], &[secret]));
     assert!(text.contains("mongodb://ann@127.0.0.1:1") && !text.contains("hunter2"), "{text}");
+}
+
+/// The signal races with the start of the server, so the test makes several attempts.
+#[test]
+fn sigterm_is_handled_once_it_says_that_it_listens() {
+    for _ in 0..5 {
+        let arguments = [
+            "-u",
+            "REDIS_URL",
+            "-u",
+            "MONGODB_URI",
+            env!("CARGO_BIN_EXE_booking"),
+            "--dev",
+            "--listen",
+            "127.0.0.1:0",
+        ];
+        let service = Running::start("env", &arguments);
+        let _ = service.wait_for_line("booking listens on");
+        service.process.signal("TERM");
+        assert_eq!(service.finish().code, Some(0));
+    }
 }
 
 #[test]

@@ -137,20 +137,15 @@ async fn the_same_key_creates_one_slot() {
     assert_eq!(slots(&service).await, 3);
     problem(&keyed(&service, "/slots", Some(&ann), "s-1", &slot_in(24)).await, 403);
     problem(&keyed(&service, "/slots", None, "s-1", &slot_in(24)).await, 401);
-    for wrong in ["", "\"", "a b", "\"a\", \"b\"", &"x".repeat(129)] {
-        let refused = keyed(&service, "/slots", Some(&olga), wrong, &slot_in(24)).await;
-        assert_eq!(problem(&refused, 400)["type"], "/docs#malformed", "{wrong}");
+    let unusual = ["a,b", "café", "\"", "a b", "\"a\", \"b\"", &"x".repeat(129)];
+    for (key, hours) in unusual.into_iter().zip(100..) {
+        let slot = slot_in(hours);
+        for _ in 0..2 {
+            let created = keyed(&service, "/slots", Some(&olga), key, &slot).await;
+            assert!(created.status.is_success(), "{key}");
+        }
     }
-    let twice = Request::post("/slots")
-        .header("content-type", "application/json")
-        .header("authorization", format!("Bearer {olga}"))
-        .header("idempotency-key", "s-8")
-        .header("idempotency-key", "s-9")
-        .body(slot_in(24).to_string().into());
-    let twice =
-        service.client().await.send(twice.expect("a request")).await.expect("the request succeeds");
-    problem(&twice, 400);
-    assert_eq!(slots(&service).await, 3);
+    assert_eq!(slots(&service).await, 3 + unusual.len());
 }
 
 #[tokio::test(flavor = "multi_thread")]

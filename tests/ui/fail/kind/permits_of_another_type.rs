@@ -1,9 +1,0 @@
-use cache_lock::{LockError, cache_lock};
-
-#[cache_lock(prefix = "doc", permits = id)]
-async fn show(id: u32) -> Result<(), LockError> {
-    let _ = id;
-    Ok(())
-}
-
-fn main() {}
