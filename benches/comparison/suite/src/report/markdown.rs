@@ -71,7 +71,7 @@ pub(super) fn summary(options: &Options, results: &[Results<'_>]) -> String {
             .join(", ")
     );
     if let Some(targets) = targets::table(results) {
-        text += &format!("\n## Results\n\n{}{RATIOS}", markdown(&targets));
+        text += &format!("\n## Results\n\n{}{RATIOS}", markdown(&targets::published(targets)));
     }
     text += "\n## Charts\n";
     for (file, what) in results.iter().flat_map(|results| figures::of(results.plan.workload)) {

@@ -3,7 +3,7 @@
 use super::{
     Row, machine,
     table::{self, Table, digits, markdown, time},
-    targets::rounds_by_ratio,
+    targets::{published, rounds_by_ratio},
 };
 use crate::{
     implementation::Kind,
@@ -60,7 +60,7 @@ pub(super) fn page(results: &Results<'_>) -> String {
         mongodb.as_deref().unwrap_or("?"),
     );
     if let Some(targets) = targets(results) {
-        text += &format!("## Targets\n\n{}\n", markdown(&targets));
+        text += &format!("## Summary\n\n{}\n", markdown(&published(targets)));
     }
     text += &format!(
         "## Results\n\n{}\nHigher is better. A *ratio* is the median of the rounds' ratios, here to *lock-free* with the same buyers.\n\

@@ -66,6 +66,12 @@ pub(super) fn table(results: &[Results<'_>]) -> Option<Table> {
     (table.len() > 1).then_some(table)
 }
 
+/// Drops the last column. The targets guide our own work, and say nothing to a user.
+pub(super) fn published(mut table: Table) -> Table {
+    table.iter_mut().for_each(|line| drop(line.pop()));
+    table
+}
+
 impl Target {
     fn line(&self, results: &[Results<'_>]) -> Option<Vec<String>> {
         let results = results.iter().find(|results| results.plan.workload == self.workload)?;
