@@ -24,6 +24,7 @@ async fn program_chooses_the_crypto_provider() {
         result => panic!("{result:?}"),
     }
 
+    #[allow(deprecated, reason = "any provider will do")]
     let mut provider = ring::default_provider();
     provider.cipher_suites.retain(|suite| suite.tls13().is_some());
     CryptoProvider::install_default(provider).expect("the manager has installed none");

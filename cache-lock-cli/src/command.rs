@@ -2,6 +2,7 @@
 
 pub(crate) mod completions;
 pub(crate) mod doctor;
+#[cfg_attr(not(unix), path = "command/no_exec.rs")]
 pub(crate) mod exec;
 pub(crate) mod ls;
 pub(crate) mod man;

@@ -75,7 +75,9 @@ impl Error {
             | Self::NoTerminal => USAGE,
             Self::Lock(error) => match error {
                 LockError::Contended { .. } => CONTENDED,
-                LockError::InvalidKey { .. } | LockError::InvalidOption { .. } => USAGE,
+                LockError::InvalidKey { .. }
+                | LockError::InvalidOption { .. }
+                | LockError::InvalidName { .. } => USAGE,
                 LockError::Connect { source, .. }
                     if source.kind() == BackendErrorKind::Configuration =>
                 {

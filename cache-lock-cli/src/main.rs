@@ -1,4 +1,5 @@
 //! The `cache-lock` command.
+#![cfg_attr(not(unix), allow(dead_code, reason = "several errors belong to `exec` alone"))]
 
 mod cli;
 mod command;
@@ -11,18 +12,15 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
 
-use crate::{
-    cli::{Command, Options},
-    command::exec::watchdog,
-};
+use crate::cli::{Command, Options};
 
 fn main() -> ExitCode {
     // The program name selects the watchdog, so that it does not appear among the subcommands or their completions.
-    if std::env::args_os().next().is_some_and(|name| name == watchdog::NAME) {
-        watchdog::run()
-    } else {
-        run()
+    #[cfg(unix)]
+    if std::env::args_os().next().is_some_and(|name| name == command::exec::watchdog::NAME) {
+        return command::exec::watchdog::run();
     }
+    run()
 }
 
 /// Looks for `--json` in a command line that cannot be parsed.

@@ -15,6 +15,9 @@ pub(crate) struct Server {
     /// The server that stores the locks: redis://, rediss://, unix://, redis-sentinel:// or redis-cluster://
     #[arg(long, global = true, env = "REDIS_URL", hide_env_values = true, value_name = "URL")]
     pub(crate) redis: Option<String>,
+    /// The namespace of the locks, as in the program's `LockManagerBuilder::namespace`
+    #[arg(long, global = true, env = "CACHE_LOCK_NAMESPACE", value_name = "NAME")]
+    namespace: Option<String>,
     /// Prints JSON, including errors
     #[arg(long, global = true)]
     pub(crate) json: bool,
@@ -30,6 +33,7 @@ impl Server {
     /// A builder with the settings of the command line.
     pub(crate) fn builder(&self) -> Result<LockManagerBuilder, Error> {
         let builder = LockManager::builder().client_name("cache-lock").replicas(self.replicas);
+        let builder = builder.namespace(self.namespace.as_deref().unwrap_or_default());
         #[cfg(feature = "tls")]
         let builder = builder.tls(self.tls.config(self.url()?)?);
         Ok(builder)

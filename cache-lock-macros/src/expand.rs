@@ -10,7 +10,7 @@ mod combine;
 
 use proc_macro2::{Delimiter, Group, Ident, Span, TokenStream, TokenTree};
 use quote::{ToTokens as _, quote_spanned};
-use syn::{ExprPath, Stmt, ext::IdentExt as _, spanned::Spanned as _};
+use syn::{Expr, ExprPath, Stmt, ext::IdentExt as _, spanned::Spanned as _};
 
 use crate::{
     args::{Args, OnLostArg, OrElse, Prefix},
@@ -163,7 +163,7 @@ impl Expansion<'_> {
             None if self.args.bind.is_some() => "acquire",
             None => "acquire_unfenced",
         };
-        let permits = self.args.permits.iter().map(|permits| self.expression(permits));
+        let permits = self.args.permits.iter().map(|permits| self.permits(permits));
         let arguments = quote_spanned!(Span::mixed_site()=> #manager, key, #(#permits,)* options);
         let acquired = self.wait_for(name, arguments);
         let acquire = |some: TokenStream| {
@@ -198,6 +198,19 @@ impl Expansion<'_> {
                     };
                 }
             }
+        }
+    }
+
+    /// The number of permits as a `usize`. A name or a field may have any unsigned type. Other expressions, such as `limit.into()`,
+    /// may need the expected type for inference.
+    fn permits(&self, permits: &Expr) -> TokenStream {
+        let span = permits.span().resolved_at(Span::mixed_site());
+        let (private, value) = (self.crate_path.private(span), self.expression(permits));
+        match permits {
+            Expr::Path(_) | Expr::Field(_) => {
+                quote_spanned!(span=> #private::Permits::count(#value))
+            }
+            _ => quote_spanned!(span=> { let permits: #private::usize = #value; permits }),
         }
     }
 

@@ -22,6 +22,8 @@ mod suggest;
 
 use crate::{args::Args, crate_path::CratePath, errors::Errors, function::Function};
 
+/// Runs a function under a lock that is exclusive across processes.
+///
 #[cfg_attr(not(doctest), doc = include_str!("cache_lock.md"))]
 #[proc_macro_attribute]
 pub fn cache_lock(
@@ -31,6 +33,8 @@ pub fn cache_lock(
     cache_lock_at(args.into(), item.into(), quote!(::cache_lock_runtime)).into()
 }
 
+/// Runs a function under a lock that is exclusive across processes.
+///
 #[cfg_attr(not(doctest), doc = include_str!("cache_lock.md"))]
 #[proc_macro_attribute]
 pub fn cache_lock_facade(

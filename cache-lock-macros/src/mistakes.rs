@@ -52,7 +52,7 @@ pub(crate) fn check(args: &Args, function: &Function, errors: &mut Errors) {
         );
     }
     if let Some(bind) = &args.bind {
-        guard::check(bind, args.when.is_some(), &function.body, errors);
+        guard::check(bind, args, &function.body, errors);
     }
 }
 

@@ -102,6 +102,29 @@ pub async fn acquire_permit(
     SharedGuard::acquire(manager?.core(), key, options, Access::permit(permits)?.for_body()).await
 }
 
+/// A type that `permits` accepts.
+#[diagnostic::on_unimplemented(
+    message = "`permits` must be an unsigned integer, but this is `{Self}`",
+    label = "use a `usize` or `u32` from 1 to 1000 here"
+)]
+pub trait Permits {
+    /// The number of permits.
+    fn count(self) -> usize;
+}
+
+macro_rules! permits {
+    ($($type:ty),+) => {$(
+        #[diagnostic::do_not_recommend]
+        impl Permits for $type {
+            fn count(self) -> usize {
+                self.try_into().unwrap_or(usize::MAX)
+            }
+        }
+    )+};
+}
+
+permits!(u8, u16, u32, u64, usize);
+
 /// The locks that `keys` names.
 pub fn keys<P: LockKeyPart>(prefix: &str, values: impl IntoIterator<Item = P>) -> Vec<LockKey> {
     values.into_iter().map(|value| LockKey::new(prefix).part(value)).collect()
@@ -125,6 +148,11 @@ pub async fn acquire_all(
 /// Returns `options`, overridden by the attribute's other arguments. The parameter's type lets a reference or a `Box` coerce.
 pub fn refined(options: &LockOptions, arguments: &LockOptions) -> LockOptions {
     arguments.or(options)
+}
+
+/// The lease of a shared lock, so that the `cache-lock` command can watch all kinds of lock alike.
+pub fn lease_of(guard: &SharedGuard) -> &UnfencedGuard {
+    &guard.guard
 }
 
 /// Declares that no work has run under a guard, so that its release ignores `hold_at_least`. For the `cache-lock` command.

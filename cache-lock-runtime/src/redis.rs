@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 #[cfg(feature = "tls-no-provider")]
 pub use self::node::tls_config::TlsConfig;
 pub(crate) use self::node::{credentials::CredentialsProvider, settings::RedisSettings};
+pub(crate) use self::route::target::Target;
 pub use self::{handle::ServerHandle, node::credentials::Credentials};
 use self::{
     node::{
@@ -24,11 +25,7 @@ use self::{
         link::{Link, Priority},
         server::Server,
     },
-    route::{
-        nodes::Nodes,
-        sentinel::Sentinels,
-        url::{self, Parsed},
-    },
+    route::{nodes::Nodes, sentinel::Sentinels, url::Parsed},
     wire::{call::Call, reply},
 };
 use crate::{
@@ -60,14 +57,14 @@ pub(crate) struct RedisStore {
 }
 
 impl RedisStore {
-    /// Reads the URL. The first request connects.
+    /// The first request connects.
     pub(crate) fn new(
-        url: &str,
+        target: Target<'_>,
         settings: RedisSettings,
         driver: Arc<Driver>,
         tokens: Arc<TokenSource>,
     ) -> Result<Self, BackendError> {
-        let Parsed { endpoint, sentinels, seeds } = url::parse(url, &settings)?;
+        let Parsed { endpoint, sentinels, seeds } = target.parse(&settings)?;
         let (sender, events) = mpsc::unbounded_channel();
         let nodes =
             Nodes::new(Server::new(endpoint, settings, tokens), seeds, Arc::clone(&driver), sender);

@@ -4,6 +4,7 @@
 //! dropping a future, or not polling it, cannot strand one.
 
 pub(crate) mod memory;
+pub(crate) mod namespaced;
 mod requests;
 #[cfg(feature = "serde")]
 pub(crate) mod values;
@@ -182,6 +183,7 @@ pub(crate) struct FoundRecord {
     /// The value that [`Store::force_release`] compares.
     pub(crate) token: Vec<u8>,
     pub(crate) process: Option<String>,
+    pub(crate) label: Option<String>,
     pub(crate) remaining: Option<Duration>,
     pub(crate) kind: LockKind,
     pub(crate) count: usize,

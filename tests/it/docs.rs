@@ -155,6 +155,15 @@ fn every_listing_is_built() {
     assert!(strange.is_empty(), "no source has these listings:\n{}", strange.join("\n"));
 }
 
+/// GitHub shows the lines that rustdoc hides.
+#[test]
+fn listings_hide_no_line() {
+    for (page, text) in files("md") {
+        let listings = listings(&text).concat();
+        assert!(!listings.lines().any(|line| line.starts_with("# ")), "{}", page.display());
+    }
+}
+
 #[test]
 fn book_has_every_page_once() {
     let mut chapters: Vec<_> = links(&read("docs/SUMMARY.md")).collect();

@@ -2,9 +2,11 @@
 
 mod forced;
 mod input;
+mod label;
 mod limits;
 #[cfg(feature = "metrics")]
 mod metrics;
+mod namespace;
 mod observed;
 mod operator;
 mod prefixes;

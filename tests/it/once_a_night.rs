@@ -6,13 +6,16 @@ mod recipe;
 
 use std::{
     convert::Infallible,
+    future::pending,
     sync::atomic::{AtomicU64, Ordering::SeqCst},
 };
 
 use cache_lock::{LockError, LockManager, cache_lock};
 use test_support::{LONG_LEASE, RedisServer};
+use tokio::sync::oneshot;
 
 use self::recipe::once;
+use crate::common::fleet::guarded;
 
 /// Two processes of a fleet.
 async fn fleet(server: &RedisServer) -> [LockManager; 2] {
@@ -52,6 +55,27 @@ async fn run_that_fails_is_another_process_turn() {
     let runs = AtomicU64::new(0);
     let rows = once(&second, "2026-12-01", async |_| import(&runs).await).await;
     assert_eq!(rows.expect("the server responds"), 1);
+}
+
+#[tokio::test]
+async fn run_that_a_deploy_interrupts_is_repeated() {
+    let server = RedisServer::start();
+    let [old, new] = fleet(&server).await;
+    let (started, has_started) = oneshot::channel();
+    let endless = once(&old, "2026-12-01", async |_| {
+        started.send(()).expect("the test waits");
+        pending::<Result<u64, Infallible>>().await
+    });
+    let deploy = async {
+        has_started.await.expect("the job starts");
+        old.shutdown().await;
+    };
+    assert!(guarded(async { tokio::join!(endless, deploy).0 }).await.is_err());
+    let runs = AtomicU64::new(0);
+    for _ in 0..2 {
+        let rows = guarded(once(&new, "2026-12-01", async |_| import(&runs).await)).await;
+        assert_eq!(rows.expect("the server responds"), 1);
+    }
 }
 
 #[cache_lock(prefix = "import", skip_if_locked)]

@@ -88,7 +88,7 @@ async fn examine(server: &Server, options: &Options) -> Result<ExitCode, Error> 
             cluster::check(node, &mut report).await;
         }
         trial::check(&locks, node, &options.prefix, &mut report).await;
-        keys::check(node, options.keys, &mut report).await;
+        keys::check(node, locks.namespace(), options.keys, &mut report).await;
     }
     report.node = None;
     clock::compare(&clocks, &mut report);

@@ -5,7 +5,12 @@ use std::{ffi::OsString, process::ExitCode, time::Duration};
 use cache_lock::{LockManager, LockOptions, private::mark_unused};
 
 use self::{
-    channel::Setup, deadline::Timing, ended::Ended, guard::Guard, job::Job, signals::Signals,
+    channel::Setup,
+    deadline::Timing,
+    ended::Ended,
+    guard::{Guard, Kind},
+    job::Job,
+    signals::Signals,
 };
 use crate::{
     duration::duration,
@@ -44,6 +49,17 @@ mod watchdog_handle;
 pub(crate) struct Options {
     /// The key of the lock. Commands with the same key take turns across all machines
     key: String,
+    /// Takes a read lock: shared commands run at the same time, but never beside an exclusive one.
+    /// CACHE_LOCK_TOKEN is unset
+    #[arg(short, long, conflicts_with_all = ["permits", "hold_at_least"])]
+    shared: bool,
+    /// Takes one of this many permits, so that at most that many commands run at the same time.
+    /// CACHE_LOCK_TOKEN is unset
+    #[arg(long, value_name = "NUMBER", conflicts_with = "hold_at_least", value_parser = clap::value_parser!(u16).range(1..=1000))]
+    permits: Option<u16>,
+    /// A short text that `ls`, `show` and errors report beside the holder, such as a job's name
+    #[arg(long, value_name = "TEXT")]
+    label: Option<String>,
     /// Fails immediately, without a message, if the lock is held
     #[arg(short, long, conflicts_with = "wait")]
     nonblock: bool,
@@ -114,7 +130,11 @@ pub(crate) async fn run(server: &Server, options: Options) -> ExitCode {
 
 async fn connect_and_hold(server: &Server, options: &Options) -> Result<Ended, Error> {
     let signals = Signals::new()?;
-    let locks = server.builder()?.connect(server.url()?).await?;
+    let locks = server
+        .builder()?
+        .label(options.label.as_deref().unwrap_or_default())
+        .connect(server.url()?)
+        .await?;
     let ended = hold(&locks, signals, server.json, options).await;
     locks.shutdown().await;
     ended
@@ -134,8 +154,14 @@ async fn hold(
         .timeout(wait)
         .expire(options.expire)
         .hold_at_least(options.hold_at_least);
+    let kind = match options.permits {
+        Some(permits) => Kind::Permit(permits.into()),
+        None if options.shared => Kind::Read,
+        None if options.no_token => Kind::Unfenced,
+        None => Kind::Fenced,
+    };
     let guard = tokio::select! {
-        guard = Guard::acquire(locks, &options.key, &lock, options.no_token) => guard?,
+        guard = Guard::acquire(locks, &options.key, &lock, kind) => guard?,
         signal = signals.next() => return Ok(Ended::Signal(signal as u8)),
     };
     let setup = Setup {

@@ -4,17 +4,20 @@ use std::{fmt::Write as _, process::ExitCode};
 
 use super::{
     client::connect,
-    records::{Found, LockRecords, Search},
+    records::{Found, Lease, LockRecords, Search},
     text::{Shown, aligned, json, print},
 };
 use crate::{error::Error, server::Server};
 
 const AFTER_HELP: &str = "\
-With --json, each lock is one line: {\"key\", \"lease\": {\"holder\": {\"host\", \"process\"}, \
+WAITING PROCESSES counts the other processes on the lock's waiting list. Each counts once, however many of its callers \
+wait. Callers in the holder's process and processes that poll are not on that list.
+
+With --json, each lock is one line: {\"key\", \"lease\": {\"holder\": {\"host\", \"process\", \"label\"}, \
 \"remaining_ms\", \"kept\", \"retainable\", \"kind\", \"count\", \"shares\": [..], \"limit\", \
 \"waiting_writer\"}, \"fence\", \
 \"waiters\": [..]}. `kind` is exclusive, read or permit. `holder` is null for other libraries, and \
-`remaining_ms` is null if the key has no expiry.
+`remaining_ms` is null if the key has no expiry. `label` is left out if the holder has none.
 
 The server's user needs `+scan +eval +getrange +get +pttl +zrange`, and on a cluster `+cluster|slots`.
 
@@ -42,7 +45,12 @@ pub(crate) async fn run(server: &Server, options: Options) -> ExitCode {
 
 async fn list(server: &Server, options: &Options) -> Result<ExitCode, Error> {
     let locks = connect(server).await?;
-    let search = Search { pattern: &options.pattern, foreign: options.all, most: None };
+    let search = Search {
+        namespace: locks.namespace(),
+        pattern: &options.pattern,
+        foreign: options.all,
+        most: None,
+    };
     let (servers, unknown) = locks.servers().await;
     let mut gaps: Vec<_> = unknown.into_iter().map(Error::UnknownNodes).collect();
     let mut found = Found::default();
@@ -65,7 +73,7 @@ async fn list(server: &Server, options: &Options) -> Result<ExitCode, Error> {
     } else if !found.locks.is_empty() {
         print(&table(&found.locks));
     } else if gaps.is_empty() && !is_limited {
-        let (pattern, strings) = (Shown(&options.pattern), found.strings);
+        let (pattern, strings) = (Shown(options.pattern.trim_end_matches(':')), found.strings);
         let is_glob = options.pattern.contains(['*', '?', '[']);
         let hint =
             if is_glob { String::new() } else { format!("; for a prefix, write `{pattern}:*`") };
@@ -78,12 +86,25 @@ async fn list(server: &Server, options: &Options) -> Result<ExitCode, Error> {
     Ok(code)
 }
 
+/// Names a few labels of the readers or permits. `show` lists all holders.
+fn shared_by(lease: &Lease) -> String {
+    const NAMED: usize = 3;
+    let labels = lease.labels();
+    let named =
+        Vec::from_iter(labels.iter().take(NAMED).map(|label| Shown(label).to_string())).join(", ");
+    match labels.len() {
+        0 => lease.held_by(),
+        1..=NAMED => format!("{} ({named})", lease.held_by()),
+        _ => format!("{} ({named} and others)", lease.held_by()),
+    }
+}
+
 fn table(locks: &[LockRecords]) -> String {
-    let mut lines = "KEY\tHOLDER\tLEASE\tWAITERS\tFENCE\n".to_owned();
+    let mut lines = "KEY\tHOLDER\tLEASE\tWAITING PROCESSES\tFENCE\n".to_owned();
     for lock in locks {
         let Some(lease) = &lock.lease else { continue };
         let holder = match &lease.holder {
-            _ if !lease.shares.is_empty() => lease.held_by(),
+            _ if !lease.shares.is_empty() => shared_by(lease),
             Some(holder) if lease.kept => format!("{holder}, kept"),
             Some(holder) => holder.to_string(),
             None => "foreign".to_owned(),

@@ -2,7 +2,7 @@
 
 mod search;
 
-use std::{fmt, slice, time::Duration};
+use std::{collections::BTreeSet, fmt, slice, time::Duration};
 
 use cache_lock::{
     BackendErrorKind, LockKey, LockKind, LockManager,
@@ -71,17 +71,21 @@ fn as_text<S: serde::Serializer>(kind: &LockKind, serializer: S) -> Result<S::Ok
 pub(super) struct Process {
     pub(super) host: String,
     pub(super) process: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) label: Option<String>,
 }
 
 impl From<Owner<'_>> for Process {
     fn from(owner: Owner<'_>) -> Self {
-        Self { host: owner.host.to_owned(), process: owner.process }
+        Self { host: owner.host.to_owned(), process: owner.process, label: owner.label }
     }
 }
 
 impl fmt::Display for Process {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (process {})", Shown(&self.host), self.process)
+        write!(f, "{} (process {}", Shown(&self.host), self.process)?;
+        self.label.iter().try_for_each(|label| write!(f, ", {}", Shown(label)))?;
+        f.write_str(")")
     }
 }
 
@@ -95,12 +99,17 @@ impl Lease {
         self.holder.is_none().then_some("This key may not be a lock: cache-lock has not written it, and releasing it deletes its value.\n")
     }
 
+    /// The labels of a shared lock's holders, each once.
+    pub(super) fn labels(&self) -> BTreeSet<&str> {
+        self.shares.iter().filter_map(|share| share.holder.label.as_deref()).collect()
+    }
+
     /// Describes the holder, for use in a sentence.
     pub(super) fn held_by(&self) -> String {
         let plural = if self.count == 1 { "" } else { "s" };
         match (self.kind, &self.holder) {
             (LockKind::Read, _) => format!("the readers of {} manager{plural}", self.count),
-            (LockKind::Permit, _) => format!("{} permit{plural}", self.count),
+            (LockKind::Permit, _) => format!("the holder{plural} of {} permit{plural}", self.count),
             (_, Some(holder)) => holder.to_string(),
             (_, None) => "another library or program".to_owned(),
         }
@@ -172,15 +181,15 @@ impl Lease {
 
 /// Reads one lock.
 pub(super) async fn read(locks: &LockManager, key: &LockKey) -> Result<LockRecords, Error> {
-    let names = RecordNames::of(key)?;
+    let names = RecordNames::of(locks.namespace(), key)?;
     // Another node would redirect the request, but it may be down.
     let (servers, unknown) = locks.servers().await;
-    let server = servers.iter().find(|server| server.has(key.as_str())).or(servers.first());
+    let server = servers.iter().find(|server| server.has(&names.lock)).or(servers.first());
     let server = server.ok_or_else(|| unknown.map_or(Error::NoServer, Error::Server))?;
     let lock = read_one(server, &names).await?;
     if lock.lease.is_none() {
         // Returns the server's error if the record is not a string.
-        let _: Option<Vec<u8>> = query(server, command(&["GET", key.as_str()])).await?;
+        let _: Option<Vec<u8>> = query(server, command(&["GET", &names.lock])).await?;
     }
     Ok(lock)
 }
@@ -190,10 +199,12 @@ async fn read_one(server: &ServerHandle, names: &RecordNames) -> Result<LockReco
     if is_unavailable(&read) {
         // While its slot migrates, a lock can only be read without its fence and its waiting list.
         let [lock, fence, waiting] = [(); 3].map(|()| names.lock.clone());
-        read = read_together(server, &[RecordNames { lock, fence, waiting }]).await;
+        read =
+            read_together(server, &[RecordNames { key: names.key.clone(), lock, fence, waiting }])
+                .await;
         read.iter_mut().flatten().for_each(|lock| (lock.fence, lock.waiters) = (None, None));
     }
-    Ok(read?.pop().unwrap_or_else(|| LockRecords::free(names.lock.clone())))
+    Ok(read?.pop().unwrap_or_else(|| LockRecords::free(names.key.clone())))
 }
 
 fn is_unavailable<T>(result: &Result<T, Error>) -> bool {
@@ -221,10 +232,10 @@ async fn read_together(
     }
     let mut read = command(&["EVAL", READ]);
     read.arg(names.len() * 3);
-    for RecordNames { lock, fence, waiting } in names {
+    for RecordNames { lock, fence, waiting, .. } in names {
         read.arg(lock).arg(fence).arg(waiting);
     }
     let replies: Vec<Reply> = query(server, read).await?;
-    let keys = names.iter().map(|names| names.lock.clone());
+    let keys = names.iter().map(|names| names.key.clone());
     Ok(keys.zip(replies).map(|(key, reply)| LockRecords::new(key, reply)).collect())
 }

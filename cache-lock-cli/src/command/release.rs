@@ -5,7 +5,7 @@ use std::{
     process::ExitCode,
 };
 
-use cache_lock::LockKey;
+use cache_lock::{LockKey, LockKind};
 use serde::Serialize;
 
 use super::{
@@ -79,12 +79,25 @@ async fn release(server: &Server, options: &Options) -> Result<ExitCode, Error> 
         json(&Outcome { key: &options.key, released: true, holder, fence: Some(fencing_token) })
     } else {
         format!(
-            "{name} was taken away from {}, which keeps running until its next renewal.\nTo reject \
-             its writes, raise the fence of the protected resource to {fencing_token}.\n",
-            lease.held_by()
+            "{name} was taken away from {}.\n{}",
+            lease.held_by(),
+            consequence(&lease, fencing_token)
         )
     });
     Ok(ExitCode::SUCCESS)
+}
+
+/// What the operator should know after a forced release.
+fn consequence(lease: &Lease, fencing_token: i64) -> String {
+    match lease {
+        Lease { holder: None, .. } => "That program is not notified.\n".to_owned(),
+        Lease { kept: true, .. } => "Its critical section had already ended.\n".to_owned(),
+        Lease { kind: LockKind::Exclusive, .. } => format!(
+            "The holder may keep running until its next renewal. To reject its writes, raise the \
+             fence of the protected resource to {fencing_token}.\n"
+        ),
+        _ => "Each holder may keep running until its next renewal.\n".to_owned(),
+    }
 }
 
 fn confirmed(key: &str, lease: &Lease) -> Result<bool, Error> {

@@ -23,12 +23,15 @@ Exit codes:
 /// The exit code if the lock is free.
 const FREE: u8 = 1;
 
+/// Callers in the holder's process are not on the waiting list, and the callers of another process count as one.
+const WAITING: &str = "waiting processes";
+
 const ENDLESS: &str = "\
 The key has no expiry, so the lock stays held after its holder is gone. If nothing holds it, take it away:
 `cache-lock release --force KEY`
 ";
 
-/// Shows the holder, lease, waiters and fencing token of one lock.
+/// Shows the holder, lease, waiting processes and fencing token of one lock.
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct Options {
@@ -66,13 +69,11 @@ fn described(lock: &LockRecords) -> String {
     }
     line("fence", &lock.fence.map_or("none is known".to_owned(), |fence| fence.to_string()));
     match lock.waiters.as_deref() {
-        None => {
-            line("waiters", "unknown; the user may not read the list, or its slot is migrating")
-        }
-        Some([]) => line("waiters", "none"),
+        None => line(WAITING, "unknown; the user may not read the list, or its slot is migrating"),
+        Some([]) => line(WAITING, "none on the waiting list"),
         Some(waiters) => {
             for (place, waiter) in waiters.iter().enumerate() {
-                let name = if place == 0 { "waiters" } else { "" };
+                let name = if place == 0 { WAITING } else { "" };
                 line(name, &format!("{}. {waiter}", place + 1));
             }
         }

@@ -80,3 +80,52 @@ fn waiter_that_is_ended_leaves_the_lock_alone() {
     assert_eq!(holder.finish().code, Some(143));
     assert_eq!(try_lock(&redis.url()), Some(0));
 }
+
+#[test]
+fn shared_commands_exclude_only_exclusive_ones() {
+    let redis = RedisServer::start();
+    let reader = hold(&redis.url(), &["-s"]);
+    let second =
+        exec(&redis.url(), &["job", "--shared", "-n"], "echo ${CACHE_LOCK_TOKEN-unset}").finish();
+    assert_eq!((second.code, second.stdout.as_str()), (Some(0), "unset\n"), "{}", second.stderr);
+    assert_eq!(try_lock(&redis.url()), Some(75));
+    reader.process.signal("TERM");
+    assert_eq!(reader.finish().code, Some(143));
+    let _writer = hold(&redis.url(), &["-n"]);
+    assert_eq!(exec(&redis.url(), &["job", "-sn"], "exit 0").finish().code, Some(75));
+}
+
+#[test]
+fn permits_limit_the_commands() {
+    let redis = RedisServer::start();
+    let code = |options: &[&str]| {
+        exec(&redis.url(), &[&["job", "-n"], options].concat(), "exit 0").finish().code
+    };
+    let _first = hold(&redis.url(), &["--permits", "2"]);
+    assert_eq!(code(&["--permits", "2"]), Some(0));
+    let _second = hold(&redis.url(), &["--permits", "2", "-n"]);
+    assert_eq!(code(&["--permits", "2"]), Some(75));
+    for wrong in
+        [&["--permits", "0"][..], &["--permits", "2", "-s"], &["-s", "--hold-at-least", "1h"]]
+    {
+        assert_eq!(code(wrong), Some(64), "{wrong:?}");
+    }
+}
+
+#[test]
+fn error_names_the_label_of_the_holder() {
+    let redis = RedisServer::start();
+    let _holder = hold(&redis.url(), &["--label", "deploy v1.2", "--namespace", "ops"]);
+    let output =
+        exec(&redis.url(), &["job", "-w", "50ms", "--namespace", "ops"], "exit 0").finish();
+    assert!(
+        output.stderr.contains("lock `job` is held by")
+            && output.stderr.contains(" (deploy v1.2);"),
+        "{output:?}"
+    );
+    assert_eq!(try_lock(&redis.url()), Some(0), "it is another lock without the namespace");
+    assert_eq!(
+        exec(&redis.url(), &["job", "--label", "\u{1b}[2J"], "exit 0").finish().code,
+        Some(64)
+    );
+}

@@ -57,6 +57,14 @@ fn doctor_checks_each_node() {
         assert!(error["fact"].to_string().contains(&format!(":{}: ", node.port())), "{error}");
     }
     assert_eq!(report[0]["nodes"].as_object().map(|nodes| nodes.len()), Some(6));
+
+    for node in cluster.nodes() {
+        node.cli(&["CONFIG", "SET", "maxmemory", "100mb"]);
+        node.cli(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    }
+    let text = cache_lock(&first.url(), &["doctor"]).stdout;
+    let lines: Vec<_> = text.lines().filter(|line| line.ends_with("[eviction]")).collect();
+    assert!(matches!(lines[..], [only] if only.matches("redis://").count() == 6), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

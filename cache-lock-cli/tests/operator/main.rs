@@ -4,6 +4,7 @@ mod cluster;
 mod doctor;
 mod input;
 mod ls;
+mod namespace;
 mod other_servers;
 mod release;
 mod shares;

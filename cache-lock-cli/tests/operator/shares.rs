@@ -32,7 +32,10 @@ async fn kind_and_count_are_shown_and_all_shares_are_released() {
     assert_eq!(shown["lease"]["limit"], 8);
 
     let released = cache_lock(&url, &["release", "gateway", "--force", "--yes"]).stdout;
-    assert!(released.contains("7 permits"), "{released}");
+    assert!(
+        released.contains("from the holders of 7 permits.\nEach holder may keep running"),
+        "{released}"
+    );
     assert_eq!(server.cli(&["EXISTS", "gateway"]), "0");
 }
 

@@ -169,6 +169,12 @@ impl Args {
             let message = "a lock without `read` is the write lock; remove `write`";
             return syn::Error::new(name.span(), message);
         }
+        if ["mode", "kind", "access", "exclusive"].contains(&&*text) {
+            let message = format!(
+                "unknown argument `{text}`; a lock is exclusive by default, so write just `read` for a read lock, or `permits = 8` for a semaphore"
+            );
+            return syn::Error::new(name.span(), message);
+        }
         let names = || ARGUMENTS.iter().map(|argument| argument.name);
         let known = ARGUMENTS
             .iter()

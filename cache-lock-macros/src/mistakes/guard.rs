@@ -1,5 +1,5 @@
-//! Mistakes of a body that moves or releases the borrowed guard. Rustc reports a variable of the
-//! expansion that cannot be moved; the warnings here name a fix.
+//! Mistakes of a body that moves or releases the borrowed guard, or reads the fencing token of a shared lock. Rustc's own
+//! errors do not explain these, so the warnings here name a fix.
 //!
 //! They are not errors, since a macro cannot know what `spawn` or `release` resolves to. If the body
 //! rebinds the guard's name, the name may mean another value, so nothing is reported.
@@ -12,13 +12,17 @@ use syn::{
     visit::{self, Visit},
 };
 
-use crate::{errors::Errors, key::unspaced, pattern};
+use crate::{args::Args, errors::Errors, key::unspaced, pattern};
+
+/// The methods that only the guard of an exclusive lock has.
+const FENCED_METHODS: [&str; 2] = ["token", "fenced"];
 
 /// Reports misuse of the guard `bind`, an `Option` if the attribute has `when`.
-pub(super) fn check(bind: &Ident, is_option: bool, body: &[Stmt], errors: &mut Errors) {
+pub(super) fn check(bind: &Ident, args: &Args, body: &[Stmt], errors: &mut Errors) {
     let mut search = Search {
         bind,
-        is_option,
+        is_option: args.when.is_some(),
+        is_shared: args.is_shared(),
         starter: None,
         is_later: false,
         is_bound_anew: false,
@@ -35,6 +39,8 @@ pub(super) fn check(bind: &Ident, is_option: bool, body: &[Stmt], errors: &mut E
 struct Search<'a> {
     bind: &'a Ident,
     is_option: bool,
+    /// The lock is a read lock or a permit.
+    is_shared: bool,
     /// The function that starts a task or a thread, while the search visits its arguments.
     starter: Option<String>,
     /// Whether the visited code runs in that task or thread.
@@ -59,10 +65,14 @@ impl Search<'_> {
         } else {
             format!("{bind}.token()")
         };
+        let fix = match self.is_shared {
+            true => "copy what you need from it before the call".to_owned(),
+            false => format!("write `let token = {token};` before the call, and use `token` here"),
+        };
         self.found.push((
             span,
             format!(
-                "the guard `{bind}` cannot leave the body, and `{starter}` starts code that may outlive the body; write `let token = {token};` before the call, and use `token` here"
+                "the guard `{bind}` cannot leave the body, and `{starter}` starts code that may outlive the body; {fix}"
             ),
         ));
     }
@@ -137,6 +147,13 @@ impl<'ast> Visit<'ast> for Search<'_> {
     fn visit_expr_method_call(&mut self, call: &'ast ExprMethodCall) {
         if self.may_release(&call.receiver) && call.method == "release" {
             self.found.push((call.method.span(), only_borrows(self.bind)));
+        }
+        if self.is_shared
+            && self.may_release(&call.receiver)
+            && FENCED_METHODS.iter().any(|name| call.method == name)
+        {
+            let message = "readers and permits have no fencing token, since several of them hold the lock at once; to fence a write, use an exclusive lock, without `read` or `permits`";
+            self.found.push((call.method.span(), message.to_owned()));
         }
         self.visit_expr(&call.receiver);
         // A closure that is passed to a method, such as `map`, usually runs before the task starts.

@@ -226,10 +226,17 @@ impl<'a> AcquireCall<'a> {
             }
             // A retry would be useless, whatever the server's last response was.
             Err(_) if manager.is_closed() => Err(LockError::ShutDown),
-            Err(Refusal::Busy { no_expiry, holder, cause }) => {
+            Err(Refusal::Busy { no_expiry, holder, label, cause }) => {
                 manager.counts.contended(key, self.settings.timeout);
                 log::debug!(%key, ?waited, "lock contended");
-                Err(LockError::Contended { key: key.clone(), waited, no_expiry, holder, cause })
+                Err(LockError::Contended {
+                    key: key.clone(),
+                    waited,
+                    no_expiry,
+                    holder,
+                    label,
+                    cause,
+                })
             }
             Err(Refusal::Backend(error)) => {
                 let error = manager.store.locate(key, error);

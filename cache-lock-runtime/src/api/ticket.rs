@@ -164,7 +164,7 @@ impl LockGuard {
             // If the connection broke, the adoption will show whether the lock was kept.
             (ReleaseOutcome::Released | ReleaseOutcome::Unknown, true) => {
                 mem::forget(unissued);
-                let record = lease.owner.kept(&lease.key, until).into();
+                let record = lease.owner.kept(&manager.namespace.qualify(&lease.key), until).into();
                 Ok(LockTicket { key: lease.key.clone(), untrimmed: None, record })
             }
             (_, in_time) => {

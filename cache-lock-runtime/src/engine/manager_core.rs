@@ -22,6 +22,7 @@ use crate::{
     types::{
         error::BackendError,
         lease::{Lease, attempt},
+        namespace::Namespace,
         options::{Defaults, PrefixOptions},
     },
     util::{catch_panic::catch_panic, clock::Instant, log},
@@ -34,6 +35,7 @@ pub(crate) struct Core {
     /// The same store, for the operator's calls that only Redis has.
     #[cfg(feature = "redis")]
     pub(crate) redis: Option<Arc<crate::redis::RedisStore>>,
+    pub(crate) namespace: Namespace,
     pub(crate) driver: Arc<Driver>,
     pub(crate) queues: Arc<KeyQueues>,
     pub(crate) renewer: Arc<Renewer>,

@@ -2,16 +2,19 @@
 
 #[cfg(feature = "redis")]
 pub use crate::redis::ServerHandle;
-pub use crate::types::shares::Shares;
 use crate::types::{
     error::LockError,
     key::LockKey,
+    label,
     owner::{is_kept, is_retainable, process_in},
 };
+pub use crate::types::{namespace::Namespace, shares::Shares};
 
 /// The names of a lock's records.
 #[derive(Clone, Debug)]
 pub struct RecordNames {
+    /// The lock's key, without the namespace.
+    pub key: String,
     /// The record of the lock itself.
     pub lock: String,
     /// The record of the last fencing token.
@@ -25,15 +28,15 @@ impl RecordNames {
     ///
     /// # Errors
     /// [`LockError::InvalidKey`].
-    pub fn of(key: &LockKey) -> Result<Self, LockError> {
-        match key.validate() {
-            Ok(()) => Ok(Self {
-                lock: key.as_str().to_owned(),
-                fence: key.fence_key().to_string(),
-                waiting: key.waiting_key().to_string(),
-            }),
-            Err(problem) => Err(LockError::InvalidKey { key: key.clone(), problem }),
-        }
+    pub fn of(namespace: &Namespace, key: &LockKey) -> Result<Self, LockError> {
+        key.validate().map_err(|problem| LockError::InvalidKey { key: key.clone(), problem })?;
+        let name = namespace.qualify(key);
+        Ok(Self {
+            key: key.as_str().to_owned(),
+            lock: name.as_str().to_owned(),
+            fence: name.fence_key().to_string(),
+            waiting: name.waiting_key().to_string(),
+        })
     }
 }
 
@@ -44,6 +47,8 @@ pub struct Owner<'a> {
     pub host: &'a str,
     /// The manager's process ID.
     pub process: u32,
+    /// The manager's label.
+    pub label: Option<String>,
     /// No section runs: the lock is kept for the rest of its `hold_at_least`, or for the process that gets its ticket.
     pub kept: bool,
     /// The manager may retain the lease between two sections.
@@ -57,6 +62,12 @@ impl<'a> Owner<'a> {
         let token = record.strip_suffix('+').unwrap_or(record);
         let (host, process) = process_in(token)?.rsplit_once('.')?;
         let process = process.parse().ok()?;
-        Some(Self { host, process, kept: is_kept(token), retainable: is_retainable(token) })
+        Some(Self {
+            host,
+            process,
+            label: label::of_token(token),
+            kept: is_kept(token),
+            retainable: is_retainable(token),
+        })
     }
 }

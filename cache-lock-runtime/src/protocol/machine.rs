@@ -192,7 +192,15 @@ impl Machine<'_> {
                     self.request(pending.token, RequestKind::New);
                 }
             }
-            Ok(AcquireResponse::Busy { remaining, holder, listed, retains, kept, cause }) => {
+            Ok(AcquireResponse::Busy {
+                remaining,
+                holder,
+                label,
+                listed,
+                retains,
+                kept,
+                cause,
+            }) => {
                 // The holder may have no section, and only retain the lock. This request has then made it release the lock.
                 if retains && !listed && self.retry_after_demand(&pending) {
                     return;
@@ -201,6 +209,7 @@ impl Machine<'_> {
                 self.refuse_timed_out(Some(Refusal::Busy {
                     no_expiry: remaining.is_none(),
                     holder,
+                    label,
                     cause: match (cause, self.env.lane) {
                         (Contention::PermitHolders, Lane::Permit) => {
                             Contention::AllPermits(self.queue.permits.limit)

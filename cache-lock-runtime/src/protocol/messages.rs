@@ -4,7 +4,8 @@ use std::{iter, sync::Arc, time::Duration};
 
 use crate::{
     types::{
-        error::BackendError, fence::TokenRange, key::LockKey, kind::Contention, owner::OwnerToken,
+        error::BackendError, fence::TokenRange, key::LockKey, kind::Contention, label::Label,
+        owner::OwnerToken,
     },
     util::clock::Instant,
 };
@@ -100,8 +101,9 @@ pub(crate) enum AcquireResponse {
     Busy {
         /// The rest of the holder's lease; `None` if the record has no expiry.
         remaining: Option<Duration>,
-        /// The holder's host and process, if the holder is a manager that grants the lock to the waiting list.
+        /// The holder's host and process, if the holder is a manager. Together with `listed`, it promises a push.
         holder: Option<Arc<str>>,
+        label: Option<Label>,
         /// The token is on the waiting list, so its manager gets a push when its turn comes.
         listed: bool,
         /// The holder may only be retaining the lock. In that case this request's demand makes it release the lock.
@@ -235,8 +237,18 @@ pub(crate) enum Push {
     Missed,
 }
 
-#[cfg(feature = "redis")]
 impl Push {
+    pub(crate) fn key_mut(&mut self) -> Option<&mut LockKey> {
+        match self {
+            Self::Grant { key, .. }
+            | Self::Demand { key, .. }
+            | Self::Yielded { key, .. }
+            | Self::Revoked { key, .. } => Some(key),
+            Self::Missed => None,
+        }
+    }
+
+    #[cfg(feature = "redis")]
     pub(crate) fn key(&self) -> Option<&LockKey> {
         match self {
             Self::Grant { key, .. }

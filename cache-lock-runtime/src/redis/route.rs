@@ -7,5 +7,6 @@ pub(super) mod nodes;
 mod query;
 pub(super) mod sentinel;
 mod slot_map;
+pub(super) mod target;
 mod topology;
 pub(super) mod url;

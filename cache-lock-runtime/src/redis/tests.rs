@@ -46,7 +46,8 @@ impl Setup {
         let (driver, tokens) = (Arc::new(Driver::new()), Arc::new(TokenSource::new()));
         driver.start(std::future::pending).expect("a thread");
         let settings = RedisSettings { attempt, ..RedisSettings::default() };
-        let store = RedisStore::new(url, settings, driver, Arc::clone(&tokens)).expect("a URL");
+        let store = RedisStore::new(Target::Url(url), settings, driver, Arc::clone(&tokens))
+            .expect("a URL");
         store.check(Instant::now() + LONG).await.expect("the server runs");
         Self { store, tokens }
     }

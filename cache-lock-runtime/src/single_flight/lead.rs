@@ -175,14 +175,11 @@ where
     }
 
     /// Sets the error's `waited` to the duration of the whole call.
-    pub(super) fn since_the_start(&self, error: LockError) -> LockError {
-        let waited = self.started.elapsed();
-        match error {
-            LockError::Contended { key, no_expiry, holder, cause, .. } => {
-                LockError::Contended { key, waited, no_expiry, holder, cause }
-            }
-            LockError::Backend { key, source, .. } => LockError::Backend { key, waited, source },
-            other => other,
+    pub(super) fn since_the_start(&self, mut error: LockError) -> LockError {
+        if let LockError::Contended { waited, .. } | LockError::Backend { waited, .. } = &mut error
+        {
+            *waited = self.started.elapsed();
         }
+        error
     }
 }

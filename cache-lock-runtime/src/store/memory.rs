@@ -20,6 +20,7 @@ use crate::{
         fence::{FencingToken, TokenRange},
         key::LockKey,
         kind::{Contention, LockKind},
+        label::Label,
         owner::{OwnerToken, kept_in_memory},
     },
     util::{clock::Instant, mutex::Mutex},
@@ -52,6 +53,8 @@ pub struct MemoryStore {
     is_down: Arc<AtomicBool>,
     /// Notified when records may have been lost.
     lost: Arc<Notify>,
+    /// The label of the manager whose handle this is.
+    label: Option<Label>,
 }
 
 #[derive(Default)]
@@ -72,6 +75,7 @@ struct LockRecord {
     /// `None` if the lock is kept after a section, without a holder.
     token: Option<OwnerToken>,
     ends: Instant,
+    label: Option<Label>,
 }
 
 impl MemoryStore {
@@ -99,7 +103,7 @@ impl MemoryStore {
         let AcquireRequest { key, token, kind, expire, block, .. } = request;
         let now = Instant::now();
         let mut records = self.records.lock();
-        if let Some(response) = records.acquire_among_shares(request, now) {
+        if let Some(response) = records.acquire_among_shares(request, &self.label, now) {
             return response;
         }
         let entry = records.by_key.entry(key.clone());
@@ -113,6 +117,7 @@ impl MemoryStore {
             return AcquireResponse::Busy {
                 remaining,
                 holder: None,
+                label: record.label.clone(),
                 listed: false,
                 retains: false,
                 kept: record.token.is_none(),
@@ -127,14 +132,22 @@ impl MemoryStore {
         }
         if token.lane().is_shared() {
             records.by_key.remove(key);
-            return records.shared.entry(key.clone()).or_default().acquire(request, now);
+            return records.shared.entry(key.clone()).or_default().acquire(
+                request,
+                &self.label,
+                now,
+            );
         }
-        entry.insert_entry(LockRecord { token: Some(token.clone()), ends: now + *expire });
+        entry.insert_entry(self.lock_record(token, now + *expire));
         AcquireResponse::Acquired {
             fencing_tokens: records.reserve(*block),
             sent_at: now,
             others: false,
         }
+    }
+
+    fn lock_record(&self, token: &OwnerToken, ends: Instant) -> LockRecord {
+        LockRecord { token: Some(token.clone()), ends, label: self.label.clone() }
     }
 
     pub(crate) fn extend(&self, leases: &[Extension]) -> (Instant, Vec<Extended>) {
@@ -167,7 +180,8 @@ impl MemoryStore {
                 match keeps {
                     Some(ends) if in_time && now < *ends => {
                         let ends = *ends;
-                        record.insert(LockRecord { token: None, ends });
+                        let record = record.get_mut();
+                        (record.token, record.ends) = (None, ends);
                         records.kept.insert((ends, key.clone()));
                         records.drop_kept();
                     }
@@ -197,6 +211,7 @@ impl MemoryStore {
         Some(FoundRecord {
             token: record.name().into_bytes(),
             process: None,
+            label: record.label.as_deref().cloned(),
             remaining: Some(record.ends - now),
             kind: LockKind::Exclusive,
             count: 1,
@@ -229,7 +244,7 @@ impl MemoryStore {
         if now >= record.ends || record.name() != **ticket {
             return None;
         }
-        *record = LockRecord { token: Some(token.clone()), ends: now + *expire };
+        *record = self.lock_record(token, now + *expire);
         Some((records.reserve(1).take()?, now))
     }
 }
@@ -262,11 +277,12 @@ impl Records {
     fn acquire_among_shares(
         &mut self,
         request: &AcquireRequest,
+        label: &Option<Label>,
         now: Instant,
     ) -> Option<AcquireResponse> {
         self.with_shares(&request.key, now, |shares| {
             if request.token.lane().is_shared() {
-                return Some(shares.acquire(request, now));
+                return Some(shares.acquire(request, label, now));
             }
             if !shares.is_held() {
                 *shares = Shares::default();

@@ -61,6 +61,9 @@ pub enum LockError {
         /// The host and process ID of the holder, such as `app-7.4242`. `None` if the holder uses
         /// this manager or another library.
         holder: Option<Arc<str>>,
+        /// The [label](crate::LockManagerBuilder::label) of the holder's manager. `None` if it has
+        /// none, or if the holder uses this manager.
+        label: Option<Arc<String>>,
         /// What the caller was waiting for.
         cause: Contention,
     },
@@ -129,6 +132,16 @@ pub enum LockError {
         limit: &'static str,
         /// The prefix, if the option was passed to `options_for`.
         prefix: Option<Arc<String>>,
+    },
+
+    /// The manager's [namespace](crate::LockManagerBuilder::namespace) or
+    /// [label](crate::LockManagerBuilder::label) is invalid.
+    #[non_exhaustive]
+    InvalidName {
+        /// The name of the setting.
+        option: &'static str,
+        /// The rule that its value breaks.
+        limit: &'static str,
     },
 
     /// The key is invalid.
@@ -221,7 +234,14 @@ impl LockError {
 
     /// Another caller of this manager holds the lock.
     pub(crate) fn contended(key: LockKey, waited: Duration) -> Self {
-        Self::Contended { key, waited, no_expiry: false, holder: None, cause: Contention::Holder }
+        Self::Contended {
+            key,
+            waited,
+            no_expiry: false,
+            holder: None,
+            label: None,
+            cause: Contention::Holder,
+        }
     }
 
     pub(crate) fn ping(server: &str, source: BackendError) -> Self {

@@ -11,8 +11,10 @@ use std::{
 };
 
 mod builder;
+mod header;
 mod problem;
 
+use self::header::Header;
 pub use self::{builder::KeyBuilder, problem::KeyProblem};
 
 /// The longest key that is accepted, in bytes.
@@ -39,66 +41,62 @@ pub(crate) const MAX_LEN: usize = 1024;
 /// `:waiting` or `:result`.
 #[derive(Clone)]
 pub struct LockKey {
-    /// Shared by all clones, since a key is held in several places while its lock is.
-    text: Arc<str>,
-    /// The length of the prefix, if the key was put together from one. It is for metrics and the check of the
-    /// lock order: keys with the same text are the same lock.
-    prefix: Option<u32>,
+    /// A [`Header`], followed by the text. Clones share it, since a held lock has its key in several places.
+    stored: Arc<str>,
 }
 
 impl LockKey {
     /// Creates a key that consists of `prefix` alone.
     ///
-    /// The prefix is a namespace that you choose. It is not escaped, so choose prefixes whose keys
-    /// cannot collide.
+    /// The prefix is not escaped, so choose prefixes whose keys cannot collide.
     #[must_use]
     pub fn new(prefix: impl AsRef<str>) -> Self {
-        Self { text: prefix.as_ref().into(), prefix: None }
+        KeyBuilder::with_header(Header::NO_PREFIX, prefix.as_ref()).finish()
     }
 
     /// Appends `:` and the percent-escaped part.
     #[must_use]
     pub fn part(self, part: impl LockKeyPart) -> Self {
-        let mut key = KeyBuilder::new(&self.text).text(":").value(&part, "").finish();
-        key.prefix = self.prefix.or(key.prefix);
-        key
+        let header = Header::new(self.declared_prefix().unwrap_or(self.as_str()).len());
+        KeyBuilder::with_header(header, self.as_str()).text(":").value(&part, "").finish()
     }
 
-    /// Returns the whole key as it appears in Redis.
+    /// Returns the whole key. In Redis it follows the manager's
+    /// [namespace](crate::LockManagerBuilder::namespace), if there is one.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.text
+        &self.stored[Header::LEN..]
     }
 
     /// The prefix. Of a key that came as one text it is what stands before the first colon: the rest may be
     /// different for each key.
     #[cfg(any(feature = "metrics", test))]
     pub(crate) fn prefix(&self) -> &str {
-        self.declared_prefix().or(self.text.split(':').next()).unwrap_or_default()
+        self.declared_prefix().or(self.as_str().split(':').next()).unwrap_or_default()
     }
 
     /// All but the last part.
     pub(crate) fn group(&self) -> &str {
-        self.text.rsplit_once(':').map_or(&self.text, |(group, _)| group)
+        self.as_str().rsplit_once(':').map_or(self.as_str(), |(group, _)| group)
     }
 
     /// The prefix from which the key was put together; `None` if it came as one text.
     pub(crate) fn declared_prefix(&self) -> Option<&str> {
-        self.text.get(..usize::try_from(self.prefix?).ok()?)
+        self.as_str().get(..Header::prefix_len(&self.stored)?)
     }
 
     pub(crate) fn validate(&self) -> Result<(), KeyProblem> {
-        if self.text.is_empty() {
+        if self.as_str().is_empty() {
             return Err(KeyProblem::Empty);
         }
-        if self.text.len() > MAX_LEN {
-            return Err(KeyProblem::TooLong { len: self.text.len() });
+        if self.as_str().len() > MAX_LEN {
+            return Err(KeyProblem::TooLong { len: self.as_str().len() });
         }
-        if !self.text.bytes().any(|byte| matches!(byte, b'{' | b'}')) {
+        if !self.as_str().bytes().any(|byte| matches!(byte, b'{' | b'}')) {
             return Ok(());
         }
-        match hash_tag(&self.text) {
-            Some(_) if is_beside(&self.text) => Err(KeyProblem::Reserved),
+        match hash_tag(self.as_str()) {
+            Some(_) if is_beside(self.as_str()) => Err(KeyProblem::Reserved),
             Some(_) => Ok(()),
             None => Err(KeyProblem::Braces),
         }
@@ -107,19 +105,19 @@ impl LockKey {
     /// The record of the lock's fence. Keys with the same name share it, however they were built.
     #[cfg(any(feature = "redis", test))]
     pub(crate) fn fence_key(&self) -> RecordName<'_> {
-        RecordName { lock: &self.text, suffix: FENCE_SUFFIX }
+        RecordName { lock: self.as_str(), suffix: FENCE_SUFFIX }
     }
 
     /// The record in which managers wait for the lock.
     #[cfg(any(feature = "redis", test))]
     pub(crate) fn waiting_key(&self) -> RecordName<'_> {
-        RecordName { lock: &self.text, suffix: WAITING_SUFFIX }
+        RecordName { lock: self.as_str(), suffix: WAITING_SUFFIX }
     }
 
     /// The record of a single flight's value.
     #[cfg(any(all(feature = "redis", feature = "serde"), test))]
     pub(crate) fn result_key(&self) -> RecordName<'_> {
-        RecordName { lock: &self.text, suffix: RESULT_SUFFIX }
+        RecordName { lock: self.as_str(), suffix: RESULT_SUFFIX }
     }
 }
 
@@ -176,7 +174,7 @@ fn hash_tag(key: &str) -> Option<&str> {
 
 impl PartialEq for LockKey {
     fn eq(&self, other: &Self) -> bool {
-        self.text == other.text
+        self.as_str() == other.as_str()
     }
 }
 
@@ -190,24 +188,24 @@ impl PartialOrd for LockKey {
 
 impl Ord for LockKey {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.text.cmp(&other.text)
+        self.as_str().cmp(other.as_str())
     }
 }
 
 impl Hash for LockKey {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.text.hash(state);
+        self.as_str().hash(state);
     }
 }
 
 impl fmt::Display for LockKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // A key that was refused for its length must not flood the log.
-        match self.text.char_indices().nth(80) {
-            Some((end, _)) if self.text.len() > MAX_LEN => {
-                write!(f, "{}…", &self.text[..end])
+        match self.as_str().char_indices().nth(80) {
+            Some((end, _)) if self.as_str().len() > MAX_LEN => {
+                write!(f, "{}…", &self.as_str()[..end])
             }
-            _ => f.write_str(&self.text),
+            _ => f.write_str(self.as_str()),
         }
     }
 }
@@ -220,7 +218,7 @@ impl fmt::Debug for LockKey {
 
 impl From<&str> for LockKey {
     fn from(prefix: &str) -> Self {
-        Self { text: prefix.into(), prefix: None }
+        Self::new(prefix)
     }
 }
 

@@ -60,6 +60,8 @@ impl Lane {
 pub enum Contention {
     /// One caller holds the lock.
     Holder,
+    /// The key has a value that cache-lock has not written: another library's lock, or other data.
+    ForeignValue,
     /// Readers hold the lock.
     Readers,
     /// Callers with permits hold the lock, and the caller needs another kind.

@@ -12,7 +12,11 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use super::{key::LockKey, kind::Lane};
+use super::{
+    key::LockKey,
+    kind::Lane,
+    label::{self, Label},
+};
 use crate::util::{clock::Instant, mutex::Mutex, number_hasher::BuildNumberHasher};
 
 #[cfg(test)]
@@ -47,6 +51,7 @@ pub(crate) struct TokenSource {
     issued: Mutex<Issued>,
     /// Hashes keys into the records of kept locks.
     kept_hasher: RandomState,
+    label: Option<Label>,
 }
 
 /// Why a manager cannot grant locks to other managers.
@@ -85,8 +90,8 @@ struct Issued {
 }
 
 impl Issued {
-    fn identity(&mut self) -> &Arc<Identity> {
-        self.identity.get_or_insert_with(|| Arc::new(Identity::draw()))
+    fn identity(&mut self, source: &TokenSource) -> &Arc<Identity> {
+        self.identity.get_or_insert_with(|| Arc::new(Identity::draw(source.label.as_ref())))
     }
 
     /// Discards the identity if no token is in use and no connection listens. A holder must keep its name, which is its channel.
@@ -104,8 +109,8 @@ impl Issued {
 
 #[derive(Debug)]
 struct Identity {
-    /// The host, the process ID, and a random number that separates managers with the same host and process ID. Operators read it
-    /// in records.
+    /// The host, the process ID, a random number that separates managers with the same host and process ID, and the label.
+    /// Operators read it in records.
     manager: String,
     random: RandomState,
     /// Randomness from the kernel. The hasher's keys are not enough: a thread draws them once, and a forked copy of that thread
@@ -114,12 +119,13 @@ struct Identity {
 }
 
 impl Identity {
-    fn draw() -> Self {
+    fn draw(label: Option<&Label>) -> Self {
         let seed = random().unwrap_or_else(seed_of_a_thread);
         let mut identity = Self { manager: String::new(), random: RandomState::new(), seed };
         // No token has this serial number.
         let nonce = identity.fresh(&Entropy::new(), u64::MAX);
         identity.manager = format!("{}.{}.{nonce:016x}", host(), process::id());
+        label.iter().for_each(|label| label::append(&mut identity.manager, label));
         identity
     }
 
@@ -163,7 +169,13 @@ impl TokenSource {
             shared: false,
             issued: Mutex::default(),
             kept_hasher: RandomState::new(),
+            label: None,
         }
+    }
+
+    #[cfg(feature = "redis")]
+    pub(crate) fn with_label(self, label: Option<Label>) -> Self {
+        Self { label, ..self }
     }
 
     /// An ID for a manager within its process. Tokens do not use it, since the process may still fork.
@@ -204,7 +216,7 @@ impl TokenSource {
         if issued.has_lost_inbox && issued.alive.is_empty() {
             issued.retire_name();
         }
-        let identity = issued.identity();
+        let identity = issued.identity(self);
         // The serial number makes the token unique in this manager, and the random part among all managers.
         let random = identity.fresh(&entropy, serial);
         let mut text = String::with_capacity(prefix.len() + identity.manager.len() + 36);
@@ -257,7 +269,7 @@ impl TokenSource {
     /// The manager's channel. Scripts derive it from a token, as the text before the last `:`.
     #[cfg(feature = "redis")]
     pub(crate) fn channel(&self) -> String {
-        format!("{NOTIFYING}:{}", self.issued.lock().identity().manager)
+        format!("{NOTIFYING}:{}", self.issued.lock().identity(self).manager)
     }
 
     /// Parses a token, and returns `None` unless this manager created it. A cloned machine may share the channel.
@@ -272,7 +284,7 @@ impl TokenSource {
         let written = match issued.alive.get(&serial).and_then(Weak::upgrade) {
             Some(written) => written,
             None => {
-                let manager = &issued.identity().manager;
+                let manager = &issued.identity(self).manager;
                 let is_ours =
                     [NOTIFYING, SILENT].iter().any(|prefix| name == format!("{prefix}:{manager}"));
                 if !is_ours || !issued.retired.contains(&(serial, random)) {
@@ -380,7 +392,7 @@ impl OwnerToken {
     /// Whether other managers can grant the lock to this token.
     #[cfg(feature = "redis")]
     pub(crate) fn can_be_granted(&self) -> bool {
-        self.as_str().starts_with(NOTIFYING)
+        is_notifying(self.as_str())
     }
 
     /// Whether the token is silent, although the manager no longer is.
@@ -428,6 +440,12 @@ pub(crate) fn is_retainable(token: &str) -> bool {
     token.ends_with(RETAINABLE)
 }
 
+/// Whether the manager of a token grants the lock to the waiting list, and receives demands.
+#[cfg(feature = "redis")]
+pub(crate) fn is_notifying(token: &str) -> bool {
+    token.starts_with(NOTIFYING)
+}
+
 impl PartialEq for Written {
     fn eq(&self, other: &Self) -> bool {
         self.serial == other.serial && Arc::ptr_eq(&self.source, &other.source)
@@ -455,18 +473,12 @@ impl fmt::Debug for Written {
     }
 }
 
-/// The host and process that a token names, as `host.4242`.
-#[cfg(feature = "redis")]
-pub(crate) fn process_of(token: &str) -> &str {
-    let manager = token.split(':').nth(1).unwrap_or(token);
-    manager.rsplit_once('.').map_or(manager, |(process, _)| process)
-}
-
-/// Like [`process_of`] for any record. Returns `None` if another library wrote the record.
+/// The host and process that a record names, as `host.4242`. Returns `None` if another library wrote the record.
 #[cfg(feature = "redis")]
 pub(crate) fn process_in(record: &str) -> Option<&str> {
     let is_ours = record.starts_with("cl") && record.split(':').count() == 3;
-    is_ours.then(|| process_of(record))
+    let manager = record.split(':').nth(1).filter(|_| is_ours)?;
+    Some(manager.rsplit_once('.').map_or(manager, |(process, _)| process))
 }
 
 /// Randomness from the kernel, if it is available.

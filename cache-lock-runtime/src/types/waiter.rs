@@ -10,14 +10,14 @@ use std::{
     time::Duration,
 };
 
-use super::{error::BackendError, kind::Contention, lease::Lease, options::Settings};
+use super::{error::BackendError, kind::Contention, label::Label, lease::Lease, options::Settings};
 use crate::util::{clock::Instant, mutex::Mutex};
 
 /// Why a waiter did not get the lock.
 #[derive(Clone, Debug)]
 pub(crate) enum Refusal {
     /// Another caller holds the lock. `holder` names its process, if that is known.
-    Busy { no_expiry: bool, holder: Option<Arc<str>>, cause: Contention },
+    Busy { no_expiry: bool, holder: Option<Arc<str>>, label: Option<Label>, cause: Contention },
     /// The request has failed.
     Backend(BackendError),
     /// The manager has shut down.
@@ -30,7 +30,7 @@ impl Refusal {
 
     /// The lock is taken, and no holder is known by name.
     pub(crate) const fn because(cause: Contention) -> Self {
-        Self::Busy { no_expiry: false, holder: None, cause }
+        Self::Busy { no_expiry: false, holder: None, label: None, cause }
     }
 }
 

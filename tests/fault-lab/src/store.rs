@@ -107,5 +107,6 @@ fn replicated_managers(url: Option<&str>) -> Result<Managers, LockError> {
 }
 
 fn builder() -> LockManagerBuilder {
-    LockManager::builder().attempt_timeout(ATTEMPT)
+    // In a mixed fleet, earlier releases have to hand over to a label with delimiters in it, and adopt its tickets.
+    LockManager::builder().attempt_timeout(ATTEMPT).label("a+b=c, 0.1:2")
 }

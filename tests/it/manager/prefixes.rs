@@ -2,9 +2,14 @@
 
 use std::time::Duration;
 
-use cache_lock::{LockError, LockManager, LockOptions, SingleFlight, SingleFlightError};
+use cache_lock::{
+    LockError, LockManager, LockOptions, MemoryStore, SingleFlight, SingleFlightError,
+};
 
-use crate::common::fleet::{Fleet, PATIENT, on_each_store};
+use crate::common::{
+    fleet::{Fleet, PATIENT, on_each_store},
+    log::Log,
+};
 
 on_each_store!(
     longest_prefix_sets_the_lease,
@@ -63,4 +68,16 @@ async fn lock_waits_and_try_lock_does_not(fleet: Fleet) {
     let _second = second.expect("the first holder released the lock");
     let holder = locks.holder("room:1").await.expect("no failure").expect("held");
     assert!(holder.remaining > Some(hours(1)), "the prefix sets the lease");
+}
+
+#[test]
+fn pattern_in_place_of_a_prefix_is_warned_of() {
+    let log = Log::record();
+    let builder =
+        LockManager::builder().options_for("suite:*", NONE).options_for("{suite}:eu", NONE);
+    builder.in_memory(MemoryStore::new()).expect("earlier releases accepted it");
+    let warnings = log.matching(|record| record.message().contains("suite"));
+    assert!(
+        matches!(&warnings[..], [only] if only.message().contains(r#"write `options_for("suite", ..)`"#))
+    );
 }

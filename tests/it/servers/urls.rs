@@ -113,3 +113,28 @@ async fn unknown_parameters_are_logged_once_without_values() {
 async fn sharded_takes_true_or_false() {
     assert!(refusal("redis://127.0.0.1:1/?sharded=perhaps").await.contains("`sharded=true`"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_of_redis_rs_supplies_the_address_the_password_and_the_database() {
+    let server = RedisServer::builder().password("hunter2").start();
+    let client = redis::Client::open(format!("redis://:hunter2@127.0.0.1:{}/3", server.port()))
+        .expect("a URL");
+    let locks =
+        LockManager::builder().connect_to(client.get_connection_info()).await.expect("it runs");
+    let _guard = locks.lock("room").await.expect("free");
+    assert!(server.cli(&["INFO", "keyspace"]).contains("db3:"));
+    assert!(
+        locks.receives_pushes().await.expect("it runs"),
+        "the client's RESP2 is not taken over"
+    );
+
+    let (host, port) = ("127.0.0.1".to_owned(), server.port());
+    let insecure = redis::ConnectionAddr::TcpTls { host, port, insecure: true, tls_params: None };
+    let insecure = client.get_connection_info().clone().set_addr(insecure);
+    let error =
+        LockManager::builder().connect_to(&insecure).await.expect_err("it would ignore that");
+    assert!(
+        error.to_string().contains("`LockManagerBuilder::tls`") && !error.is_retryable(),
+        "{error}"
+    );
+}

@@ -14,6 +14,7 @@ const SAMPLED: u32 = 256;
 
 /// Without a complete slot map, only redirects show whether the other primaries can be reached.
 pub(super) async fn check_redirects(locks: &LockManager, prefix: &str, report: &mut Report) {
+    let prefix = [locks.namespace().prefix(), prefix].concat();
     for number in 0..SAMPLED {
         match query::<Value>(locks, command(&["PTTL", &format!("{prefix}:doctor-{number}")])).await
         {

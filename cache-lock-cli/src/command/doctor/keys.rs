@@ -1,6 +1,6 @@
 //! Finds locks without an expiry, and estimates the memory that fences use.
 
-use cache_lock::private::records::ServerHandle;
+use cache_lock::private::records::{Namespace, ServerHandle};
 
 use super::{problem::Problem, report::Report};
 use crate::command::{
@@ -14,11 +14,16 @@ const NAMED: usize = 3;
 /// The size of a fence on a 64-bit server, without its name.
 const FENCE_BYTES: u64 = 105;
 
-pub(super) async fn check(server: &ServerHandle, most: u64, report: &mut Report) {
+pub(super) async fn check(
+    server: &ServerHandle,
+    namespace: &Namespace,
+    most: u64,
+    report: &mut Report,
+) {
     if most == 0 {
         return;
     }
-    let search = Search { pattern: "*", foreign: true, most: Some(most) };
+    let search = Search { namespace, pattern: "*", foreign: true, most: Some(most) };
     let found = match search.run(server).await {
         Ok(found) => found,
         Err(error) => return report.miss("locks without expiry, by SCAN", error),

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use serde_json::Value;
 
 use super::problem::{Problem, Severity};
@@ -34,7 +34,7 @@ struct Finding {
     severity: Severity,
     problem: String,
     /// The evidence for the problem.
-    fact: String,
+    fact: Fact,
     advice: &'static str,
 }
 
@@ -42,7 +42,23 @@ struct Finding {
 #[derive(Debug, Serialize)]
 struct Unseen {
     what: &'static str,
-    why: String,
+    why: Fact,
+}
+
+/// A sentence about the server, or about one of several nodes.
+#[derive(Debug)]
+struct Fact {
+    node: Option<String>,
+    text: String,
+}
+
+impl Serialize for Fact {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match &self.node {
+            Some(node) => serializer.collect_str(&format_args!("{node}: {}", self.text)),
+            None => serializer.serialize_str(&self.text),
+        }
+    }
 }
 
 impl Report {
@@ -86,8 +102,8 @@ impl Report {
         figures.insert(name, value.into());
     }
 
-    fn about_node(&self, text: String) -> String {
-        self.node.as_ref().map_or(text.clone(), |node| format!("{node}: {text}"))
+    fn about_node(&self, text: String) -> Fact {
+        Fact { node: self.node.clone(), text }
     }
 
     pub(super) fn has(&self, problem: Problem) -> bool {
@@ -101,14 +117,20 @@ impl Report {
 
     pub(super) fn text(&self) -> String {
         let mut text = format!("{}\n\n", self.server);
-        for Finding { severity, problem, fact, advice } in &self.findings {
-            let _ = writeln!(text, "{severity}: {} [{problem}]\n  {advice}", Shown(fact));
+        for same in grouped(&self.findings, |finding| &finding.problem) {
+            let Finding { severity, problem, advice, .. } = same[0];
+            for fact in merged(same.iter().map(|finding| &finding.fact)) {
+                let _ = writeln!(text, "{severity}: {} [{problem}]", Shown(&fact));
+            }
+            let _ = writeln!(text, "  {advice}");
         }
         if self.findings.is_empty() {
             text += "no problem was found\n";
         }
-        for Unseen { what, why } in &self.unseen {
-            let _ = writeln!(text, "not checked: {what} ({})", Shown(why));
+        for same in grouped(&self.unseen, |unseen| unseen.what) {
+            for why in merged(same.iter().map(|unseen| &unseen.why)) {
+                let _ = writeln!(text, "not checked: {} ({})", same[0].what, Shown(&why));
+            }
         }
         text += &listed(&self.figures);
         for (node, figures) in &self.nodes {
@@ -116,6 +138,31 @@ impl Report {
         }
         text
     }
+}
+
+/// Groups the items with the same key, in the order of their first appearance.
+fn grouped<'a, T>(
+    items: impl IntoIterator<Item = &'a T>,
+    key: impl Fn(&T) -> &str,
+) -> Vec<Vec<&'a T>> {
+    let mut groups: Vec<Vec<&T>> = Vec::new();
+    for item in items {
+        match groups.iter_mut().find(|group| key(group[0]) == key(item)) {
+            Some(group) => group.push(item),
+            None => groups.push(vec![item]),
+        }
+    }
+    groups
+}
+
+/// States each distinct fact once, followed by the nodes to which it applies.
+fn merged<'a>(facts: impl Iterator<Item = &'a Fact>) -> impl Iterator<Item = String> {
+    grouped(facts, |fact| &fact.text).into_iter().map(|same| {
+        match Vec::from_iter(same.iter().filter_map(|fact| fact.node.as_deref())).join(", ") {
+            nodes if nodes.is_empty() => same[0].text.clone(),
+            nodes => format!("{}; on {nodes}", same[0].text),
+        }
+    })
 }
 
 fn listed(figures: &Figures) -> String {

@@ -36,15 +36,19 @@ pub(super) async fn check(
     // The nodes of a cluster may have different users. A prefix with a hash tag leads to only one of them.
     let mut keys =
         (0..SEARCHED).map(|number| LockKey::new(prefix).part(format!("{}-{number}", unique())));
-    let Some(key) = keys.find(|key| node.has(key.as_str())) else { return };
-    let names = match RecordNames::of(&key) {
+    let Some(key) = keys.find(|key| node.has(locks.namespace().qualify(key).as_str())) else {
+        return;
+    };
+    let names = match RecordNames::of(locks.namespace(), &key) {
         Ok(names) => names,
         Err(error) => return report.miss("the user's permissions, by a test lock", error),
     };
     let lacks = match lacking_rules(node, &names).await {
         Ok(lacks) => lacks,
         Err(error) => {
-            let why = format!("{error}; set --prefix to a prefix of your locks");
+            let why = format!(
+                "{error}; set --namespace to the namespace of your locks, or --prefix to one of their prefixes"
+            );
             return report.miss("the user's permissions, by a test lock", why);
         }
     };
@@ -155,6 +159,6 @@ async fn polling(locks: &LockManager, lacks: &Lacks, report: &mut Report) {
 
 /// Deletes the test records. They all expire, but a fence would remain for a long time.
 async fn remove(locks: &LockManager, names: &RecordNames) {
-    let RecordNames { lock, fence, waiting } = names;
+    let RecordNames { lock, fence, waiting, .. } = names;
     let _ = query::<Value>(locks, command(&["DEL", lock, fence, waiting])).await;
 }

@@ -1,17 +1,28 @@
-//! The lock that `exec` holds, with or without a fencing token.
+//! The lock that `exec` holds, of any kind.
 
 use std::ops::Deref;
 
 use cache_lock::{
-    FencingToken, LockError, LockGuard, LockManager, LockOptions, ReleaseOutcome, UnfencedGuard,
+    FencingToken, LockError, LockGuard, LockManager, LockOptions, ReleaseOutcome, SharedGuard,
+    UnfencedGuard, private::lease_of,
 };
 
 use crate::error::Error;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Kind {
+    Fenced,
+    Unfenced,
+    Read,
+    /// One of this many permits.
+    Permit(usize),
+}
 
 #[derive(Debug)]
 pub(super) enum Guard {
     Fenced(LockGuard),
     Unfenced(UnfencedGuard),
+    Shared(SharedGuard),
 }
 
 impl Guard {
@@ -19,12 +30,17 @@ impl Guard {
         locks: &LockManager,
         key: &str,
         options: &LockOptions,
-        no_token: bool,
+        kind: Kind,
     ) -> Result<Self, Error> {
-        if no_token {
-            return Ok(Self::Unfenced(locks.acquire_unfenced(key, options).await?));
-        }
-        locks.acquire(key, options).await.map(Self::Fenced).map_err(|error| match &error {
+        let guard = match kind {
+            Kind::Fenced => locks.acquire(key, options).await.map(Self::Fenced),
+            Kind::Unfenced => locks.acquire_unfenced(key, options).await.map(Self::Unfenced),
+            Kind::Read => locks.acquire_read(key, options).await.map(Self::Shared),
+            Kind::Permit(permits) => {
+                locks.acquire_permit(key, permits, options).await.map(Self::Shared)
+            }
+        };
+        guard.map_err(|error| match &error {
             // This error has no kind of its own, so match its message.
             LockError::Backend { source, .. }
                 if source.to_string().contains("may not call TIME") =>
@@ -38,7 +54,7 @@ impl Guard {
     pub(super) fn token(&self) -> Option<FencingToken> {
         match self {
             Self::Fenced(guard) => Some(guard.token()),
-            Self::Unfenced(_) => None,
+            Self::Unfenced(_) | Self::Shared(_) => None,
         }
     }
 
@@ -46,6 +62,7 @@ impl Guard {
         match self {
             Self::Fenced(guard) => guard.release().await,
             Self::Unfenced(guard) => guard.release().await,
+            Self::Shared(guard) => guard.release().await,
         }
     }
 }
@@ -57,6 +74,7 @@ impl Deref for Guard {
         match self {
             Self::Fenced(guard) => guard,
             Self::Unfenced(guard) => guard,
+            Self::Shared(guard) => lease_of(guard),
         }
     }
 }

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use cache_lock::{
-    BackendErrorKind, LockKey,
-    private::records::{RecordNames, ServerHandle},
+    BackendErrorKind,
+    private::records::{Namespace, RecordNames, ServerHandle},
 };
 use futures_util::future::join_all;
 
@@ -25,7 +25,8 @@ const LONGEST: usize = 128;
 /// A scan of a server's keys.
 #[derive(Debug)]
 pub(crate) struct Search<'a> {
-    /// The pattern for `SCAN .. MATCH`.
+    pub(crate) namespace: &'a Namespace,
+    /// The pattern for `SCAN .. MATCH`, without the namespace.
     pub(crate) pattern: &'a str,
     /// Includes the locks of other libraries.
     pub(crate) foreign: bool,
@@ -72,9 +73,10 @@ impl Search<'_> {
         let mut found = Found::default();
         // A scan may return a key twice.
         let mut by_key = BTreeMap::new();
-        let mut cursor = "0".to_owned();
+        let (mut cursor, pattern) =
+            ("0".to_owned(), [self.namespace.prefix(), self.pattern].concat());
         while !found.complete && self.most.is_none_or(|most| found.keys < most) {
-            let mut scan = command(&["SCAN", &cursor, "MATCH", self.pattern, "TYPE", "string"]);
+            let mut scan = command(&["SCAN", &cursor, "MATCH", &pattern, "TYPE", "string"]);
             scan.arg("COUNT").arg(BATCH);
             let (next, strings): (String, Vec<Vec<u8>>) = query(server, scan).await?;
             found.strings += strings.len() as u64;
@@ -111,7 +113,7 @@ impl Search<'_> {
                 }
                 Ok(value) => {
                     if is_ours(&value) || self.foreign && (1..=LONGEST).contains(&value.len()) {
-                        candidates.extend(key_names(name));
+                        candidates.extend(key_names(self.namespace, &name));
                     }
                 }
                 Err(Error::Server(error)) if error.kind() == BackendErrorKind::Denied => {
@@ -142,9 +144,8 @@ fn is_ours(value: &[u8]) -> bool {
 }
 
 /// Returns the record names of the lock with this name, or `None` for the name of a fence or a recorded value.
-fn key_names(name: Vec<u8>) -> Option<RecordNames> {
-    let key = LockKey::new(String::from_utf8(name).ok()?);
-    RecordNames::of(&key).ok()
+fn key_names(namespace: &Namespace, name: &[u8]) -> Option<RecordNames> {
+    RecordNames::of(namespace, &namespace.strip(str::from_utf8(name).ok()?)?).ok()
 }
 
 /// Another library's string counts as a lock if it has an expiry, or if a manager has held a lock of the same name.

@@ -17,17 +17,19 @@ use crate::{
         call_lists::CallLists, key_queues::KeyQueues, lock_order::LockOrder, manager_core::Core,
         renewer::Renewer,
     },
-    store::{Store, memory::MemoryStore},
+    store::{Store, memory::MemoryStore, namespaced::Namespaced},
     telemetry::counts::Counts,
     types::{
         error::LockError,
+        label::{self, Label},
+        namespace::Namespace,
         options::{Defaults, LockOptions, PrefixOptions, check_lease, check_retain},
         owner::TokenSource,
     },
 };
 #[cfg(feature = "redis")]
 use crate::{
-    redis::{Credentials, CredentialsProvider, RedisSettings, RedisStore},
+    redis::{Credentials, CredentialsProvider, RedisSettings, RedisStore, Target},
     util::clock::Instant,
 };
 
@@ -53,6 +55,8 @@ pub struct LockManagerBuilder {
     retain: Duration,
     prefixes: PrefixOptions,
     strict: bool,
+    namespace: Namespace,
+    label: Option<Label>,
     #[cfg(feature = "redis")]
     redis: RedisSettings,
 }
@@ -71,6 +75,8 @@ impl Default for LockManagerBuilder {
             retain: Duration::ZERO,
             prefixes: PrefixOptions::default(),
             strict: false,
+            namespace: Namespace::default(),
+            label: None,
             #[cfg(feature = "redis")]
             redis: RedisSettings::default(),
         }
@@ -145,6 +151,50 @@ impl LockManagerBuilder {
     /// ```
     pub fn options_for(mut self, prefix: impl AsRef<str>, options: LockOptions) -> Self {
         self.prefixes.insert(prefix.as_ref(), options);
+        self
+    }
+
+    /// Sets a namespace, which keeps the locks apart from other keys and from other environments on
+    /// the same server.
+    ///
+    /// With `shop:locks`, the lock `user:7` is stored as `shop:locks:user:7`, and the ACL pattern
+    /// `~shop:locks:*` covers all records. Keys in calls, errors, tickets and metrics do not include
+    /// the namespace. It may have up to 128 printable ASCII characters, but no spaces, braces or
+    /// glob characters. Default: none, which an empty string also selects.
+    ///
+    /// **Managers with different namespaces do not exclude each other**, so stop all processes
+    /// before you change it.
+    ///
+    /// ```
+    /// use cache_lock::{LockManager, MemoryStore};
+    ///
+    /// let locks = LockManager::builder().namespace("shop:locks").in_memory(MemoryStore::new())?;
+    /// # Ok::<(), cache_lock::LockError>(())
+    /// ```
+    pub fn namespace(mut self, namespace: impl AsRef<str>) -> Self {
+        self.namespace = Namespace::new(namespace.as_ref());
+        self
+    }
+
+    /// Sets a short text that identifies this manager as a holder, such as a pod's name or a
+    /// leader's address.
+    ///
+    /// [`LockManager::holder`], [`LockError::Contended`] and the `cache-lock` command report it. It
+    /// may have up to 64 bytes of letters, digits, spaces and ASCII punctuation. It is stored in each
+    /// lock, so it must not be a secret. Default: none, which an empty string also selects.
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// use cache_lock::{LockManager, MemoryStore};
+    ///
+    /// let locks = LockManager::builder().label("10.0.0.7:8080").in_memory(MemoryStore::new())?;
+    /// let _guard = locks.lock("leader").await?;
+    /// let label = locks.holder("leader").await?.and_then(|holder| holder.label);
+    /// assert_eq!(label.as_deref(), Some("10.0.0.7:8080"));
+    /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
+    /// ```
+    pub fn label(mut self, label: impl Into<String>) -> Self {
+        self.label = Some(label.into()).filter(|label| !label.is_empty()).map(Label::new);
         self
     }
 
@@ -276,7 +326,7 @@ impl LockManagerBuilder {
     /// Builds a manager on an in-memory store.
     ///
     /// # Errors
-    /// [`LockError::InvalidOption`] if a setting is out of range.
+    /// [`LockError::InvalidOption`] if a setting is out of range, and [`LockError::InvalidName`].
     pub fn in_memory(self, store: MemoryStore) -> Result<LockManager, LockError> {
         self.check()?;
         Ok(self.build_in_memory(store).into())
@@ -285,15 +335,47 @@ impl LockManagerBuilder {
     /// Builds a manager and connects to a Redis server, like [`LockManager::connect`].
     ///
     /// # Errors
-    /// The same as [`LockManager::connect`], and [`LockError::InvalidOption`] if a setting is out
-    /// of range.
+    /// The same as [`LockManager::connect`], [`LockError::InvalidOption`] if a setting is out of
+    /// range, and [`LockError::InvalidName`].
     ///
     /// # Cancel safety
     /// Cancelling leaves nothing behind.
     #[cfg(feature = "redis")]
     pub async fn connect(self, url: &str) -> Result<LockManager, LockError> {
+        self.connect_checked(Target::Url(url)).await
+    }
+
+    /// Like [`connect`](Self::connect), with the address, credentials and database of a redis-rs 1.x
+    /// client.
+    ///
+    /// The manager opens its own connections, and prefers RESP3 whatever the client uses. It cannot
+    /// read the client's certificates, so pass those to `LockManagerBuilder::tls`.
+    ///
+    /// ```no_run
+    /// # async fn main_(client: redis::Client) -> Result<(), cache_lock::LockError> {
+    /// use cache_lock::LockManager;
+    ///
+    /// let locks = LockManager::builder().connect_to(client.get_connection_info()).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The same as [`connect`](Self::connect).
+    ///
+    /// # Cancel safety
+    /// Cancelling leaves nothing behind.
+    #[cfg(feature = "redis")]
+    pub async fn connect_to(
+        self,
+        server: &redis::ConnectionInfo,
+    ) -> Result<LockManager, LockError> {
+        self.connect_checked(Target::Info(server)).await
+    }
+
+    #[cfg(feature = "redis")]
+    async fn connect_checked(self, target: Target<'_>) -> Result<LockManager, LockError> {
         let connect_timeout = self.redis.connect_timeout;
-        let (core, store) = self.redis(url)?;
+        let (core, store) = self.redis(target)?;
         let error = |error| LockError::connect(store.server(), error);
         core.start().map_err(error)?;
         store.check(Instant::now() + connect_timeout).await.map_err(error)?;
@@ -305,22 +387,24 @@ impl LockManagerBuilder {
     /// Use it in programs that may start before their server.
     ///
     /// # Errors
-    /// [`LockError::Connect`] if the URL is invalid, and [`LockError::InvalidOption`] if a setting
-    /// is out of range.
+    /// [`LockError::Connect`] if the URL is invalid, [`LockError::InvalidOption`] if a setting is
+    /// out of range, and [`LockError::InvalidName`].
     #[cfg(feature = "redis")]
     pub fn connect_lazy(self, url: &str) -> Result<LockManager, LockError> {
-        Ok(self.redis(url)?.0.into())
+        Ok(self.redis(Target::Url(url))?.0.into())
     }
 
     #[cfg(feature = "redis")]
-    fn redis(self, url: &str) -> Result<(Arc<Core>, Arc<RedisStore>), LockError> {
+    fn redis(self, target: Target<'_>) -> Result<(Arc<Core>, Arc<RedisStore>), LockError> {
         self.check()?;
-        let (driver, tokens) = (Arc::new(Driver::new()), Arc::new(TokenSource::new()));
+        let (driver, tokens) =
+            (Arc::new(Driver::new()), Arc::new(TokenSource::new().with_label(self.label.clone())));
         let settings = RedisSettings { attempt: self.attempt_timeout, ..self.redis.clone() };
-        let store = RedisStore::new(url, settings, Arc::clone(&driver), Arc::clone(&tokens))
+        let store = RedisStore::new(target, settings, Arc::clone(&driver), Arc::clone(&tokens))
             .map_err(|error| LockError::connect("Redis", error))?;
         let store = Arc::new(store);
-        let mut core = self.build(Arc::clone(&store) as _, driver, tokens);
+        let namespaced = Namespaced::wrap(Arc::clone(&store) as _, None, &self.namespace);
+        let mut core = self.build(namespaced, driver, tokens);
         core.redis = Some(Arc::clone(&store));
         Ok((Arc::new(core), store))
     }
@@ -328,6 +412,8 @@ impl LockManagerBuilder {
     fn check(&self) -> Result<(), LockError> {
         check_lease("expire", self.expire)?;
         check_retain(self.retain, self.expire)?;
+        self.namespace.check()?;
+        self.label.iter().try_for_each(|label| label::check(label))?;
         self.prefixes.check(&self.defaults())?;
         let between = |option, value, least, most, limit| {
             let fits = (least..=most).contains(&value);
@@ -358,7 +444,9 @@ impl LockManagerBuilder {
                     core.queues.record_is_gone(key, token);
                 }
             });
-            self.build(Arc::new(store.of_manager(on_loss)), driver, tokens)
+            let store = store.of_manager(self.namespace.clone(), self.label.clone(), on_loss);
+            let store = Namespaced::wrap(Arc::new(store.clone()), Some(store), &self.namespace);
+            self.build(store, driver, tokens)
         })
     }
 
@@ -401,6 +489,7 @@ impl LockManagerBuilder {
             redis: None,
             defaults: self.defaults(),
             prefixes: self.prefixes,
+            namespace: self.namespace,
             order: LockOrder::new(self.strict),
             attempt_timeout,
             counts,

@@ -24,8 +24,9 @@ impl LockManager {
     /// unreachable, and log one warning for each outage. Each candidate sends one request per second.
     ///
     /// In a spawned task, the closure must own what it uses: clone the values and write
-    /// `async move`. Otherwise rustc reports that the implementation of `Send` or `AsyncFnMut` "is
-    /// not general enough".
+    /// `async move`. In a method, take `self: Arc<Self>` and move a clone of that. Otherwise rustc
+    /// reports that the implementation of `Send` or `AsyncFnMut` "is not general enough". See
+    /// `docs/recipes.md#a-leader-inside-a-service`.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_multi_thread().build().unwrap().block_on(async {

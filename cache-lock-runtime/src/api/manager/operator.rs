@@ -23,6 +23,8 @@ pub struct Holder {
     /// released lock, this is the process that released it. For a shared lock, it is the holder
     /// whose lease ends last.
     pub process: Option<String>,
+    /// The [label](crate::LockManagerBuilder::label) of that holder's manager, if it has one.
+    pub label: Option<String>,
     /// The time until the lease expires, unless it is extended. `None` if the key has no expiry.
     pub remaining: Option<Duration>,
     /// Whether a caller of this manager holds the lock.
@@ -59,8 +61,9 @@ impl LockManager {
     pub async fn holder(&self, key: impl Into<LockKey>) -> Result<Option<Holder>, LockError> {
         let key = key.into();
         let found = self.find(&key).await?;
-        Ok(found.map(|FoundRecord { process, remaining, kind, count, .. }| Holder {
+        Ok(found.map(|FoundRecord { process, label, remaining, kind, count, .. }| Holder {
             process,
+            label,
             remaining,
             is_here: self.core.queues.holds(&key, kind),
             kind,
@@ -160,6 +163,14 @@ impl LockManager {
     #[must_use]
     pub fn server(&self) -> Option<&str> {
         self.core.redis.is_some().then(|| self.core.store.server())
+    }
+
+    /// The manager's namespace, for the `cache-lock` command.
+    #[cfg(feature = "redis")]
+    #[doc(hidden)]
+    #[must_use]
+    pub fn namespace(&self) -> &crate::types::namespace::Namespace {
+        &self.core.namespace
     }
 
     async fn find(&self, key: &LockKey) -> Result<Option<FoundRecord>, LockError> {

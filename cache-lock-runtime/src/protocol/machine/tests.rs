@@ -81,6 +81,7 @@ impl Key {
 
 fn busy(listed: bool) -> Result<AcquireResponse, AcquireError> {
     Ok(AcquireResponse::Busy {
+        label: None,
         remaining: Some(EXPIRE),
         holder: Some("host.1".into()),
         listed,
@@ -335,6 +336,7 @@ fn holder_that_may_retain_the_lock_is_asked_twice() {
     let busy = || {
         let (remaining, holder) = (Some(EXPIRE), Some("host.1".into()));
         Ok(AcquireResponse::Busy {
+            label: None,
             remaining,
             holder,
             listed: false,
@@ -390,6 +392,7 @@ fn caller_whose_time_ends_on_the_way_leaves_the_list() {
     assert!(request.wait, "{request:?}");
     let (remaining, holder) = (Some(EXPIRE), Some("host.1".into()));
     let busy = AcquireResponse::Busy {
+        label: None,
         remaining,
         holder,
         listed: true,
@@ -410,6 +413,7 @@ fn caller_that_does_not_wait_is_told_that_the_lock_is_taken() {
     let token = key.request().token;
     let (remaining, holder) = (Some(EXPIRE), Some("host.1".into()));
     let busy = AcquireResponse::Busy {
+        label: None,
         remaining,
         holder,
         listed: false,

@@ -276,8 +276,8 @@ fn explain(error: &RedisError) -> BackendError {
         (_, "OOM") => (OutOfMemory, explain("the server is out of memory")),
         (_, "WRONGTYPE") => (
             ForeignRecord,
-            "the value of this key, or of its fence key, is not a lock; something else uses the \
-             same name"
+            "the value of this key, or of its fence key, is not a lock; the key may hold other \
+             data, and a namespace keeps locks apart from it"
                 .to_owned(),
         ),
         (_, "WRONGPASS" | "NOPERM") => (Denied, explain("the server does not allow it")),

@@ -31,6 +31,13 @@ pub(crate) struct RedisSettings {
 }
 
 impl RedisSettings {
+    pub(crate) fn has_tls(&self) -> bool {
+        #[cfg(feature = "tls-no-provider")]
+        return self.tls.is_some();
+        #[cfg(not(feature = "tls-no-provider"))]
+        false
+    }
+
     /// The longest time between sending a request and its execution.
     pub(crate) fn longest_flight(&self) -> Duration {
         self.attempt.saturating_mul(ATTEMPTS_IN_FLIGHT)

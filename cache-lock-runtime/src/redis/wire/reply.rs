@@ -13,7 +13,8 @@ use crate::{
         fence::TokenRange,
         key::LockKey,
         kind::{Contention, LockKind},
-        owner::{is_kept, is_retainable, process_in, process_of},
+        label,
+        owner::{is_kept, is_notifying, is_retainable, process_in},
         shares::Shares,
     },
     util::clock::Instant,
@@ -54,28 +55,27 @@ pub(crate) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
             acquired(read_token_range(high, *count)?, *others > 0)
         }
         [Value::Int(BUSY), Value::Int(remaining), holder, Value::Int(listed), cause @ ..] => {
+            let record = match holder {
+                // Any client may have written the record.
+                Value::BulkString(token) => String::from_utf8_lossy(token),
+                _ => "".into(),
+            };
+            let holder = process_in(&record).map(Into::into);
             let cause = match cause {
+                [] if holder.is_none() => Contention::ForeignValue,
                 [] => Contention::Holder,
                 [Value::Int(READERS_HOLD)] => Contention::Readers,
                 [Value::Int(PERMITS_HOLD)] => Contention::PermitHolders,
                 [Value::Int(WRITER_WAITS)] => Contention::WaitingWriter,
                 _ => return None,
             };
-            let remaining = u64::try_from(*remaining).ok().map(Duration::from_millis);
-            let token = match holder {
-                // Any client may have written the record.
-                Value::BulkString(token) => Some(String::from_utf8_lossy(token)),
-                _ => None,
-            };
-            let token = token.as_deref();
-            let (retains, kept) = (token.is_some_and(is_retainable), token.is_some_and(is_kept));
-            let holder = token.map(|token| process_of(token).into());
             Some(AcquireResponse::Busy {
-                remaining,
+                remaining: u64::try_from(*remaining).ok().map(Duration::from_millis),
                 holder,
+                label: label::of_token(&record).map(Into::into),
                 listed: *listed == 1,
-                retains,
-                kept,
+                retains: is_notifying(&record) && is_retainable(&record),
+                kept: is_kept(&record),
                 cause,
             })
         }
@@ -170,7 +170,8 @@ pub(crate) fn read_record(value: &Value) -> Option<FoundRecord> {
             None => (LockKind::Exclusive, 1, (text, remaining)),
         };
     let process = process_in(holder).map(str::to_owned);
-    Some(FoundRecord { token, process, remaining, kind, count })
+    let label = process.as_ref().and_then(|_| label::of_token(holder));
+    Some(FoundRecord { token, process, label, remaining, kind, count })
 }
 
 /// The reply to `recorded` for a value that exists. Gives back a reply that it cannot read.

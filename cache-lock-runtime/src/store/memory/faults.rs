@@ -1,6 +1,9 @@
 //! Simulated faults of the in-memory store, for users' tests: an unreachable server and a lost lock.
 
-use std::sync::{Arc, Weak, atomic::Ordering};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Weak, atomic::Ordering},
+};
 
 use tokio::sync::Notify;
 
@@ -10,6 +13,8 @@ use crate::{
     types::{
         error::{BackendError, BackendErrorKind},
         key::LockKey,
+        label::Label,
+        namespace::Namespace,
         owner::OwnerToken,
     },
 };
@@ -18,8 +23,15 @@ use crate::{
 pub(super) struct Faults {
     /// Releases that failed during an outage. They are executed when the store recovers.
     pub(super) unsent: Vec<(LockKey, ReleaseRequest)>,
-    /// How to notify each manager that records may have been lost.
-    managers: Vec<(Weak<Notify>, OnLoss)>,
+    managers: Vec<Manager>,
+}
+
+/// How to notify a manager that records may have been lost.
+#[derive(Clone)]
+struct Manager {
+    lost: Weak<Notify>,
+    namespace: Namespace,
+    on_loss: OnLoss,
 }
 
 /// Ends a manager's leases under a token.
@@ -63,6 +75,7 @@ impl MemoryStore {
     /// Deletes a lock, as if the server had restarted without its data.
     ///
     /// The holder's guard is lost when this returns, and another caller can acquire the lock.
+    /// The key is deleted in the namespace of each manager.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -76,39 +89,57 @@ impl MemoryStore {
     /// # Ok::<(), cache_lock::LockError>(()) }).unwrap();
     /// ```
     pub fn lose(&self, key: impl Into<LockKey>) {
-        let (key, mut records) = (key.into(), self.records.lock());
-        let token = records.by_key.remove(&key).and_then(|record| record.token);
-        let shares = records.shared.remove(&key).unwrap_or_default();
-        drop(records);
-        self.report_loss(&key, shares.into_tokens().chain(token));
+        let key = key.into();
+        let managers = self.managers();
+        let names = managers.iter().map(|manager| manager.namespace.qualify(&key));
+        for name in BTreeSet::from_iter(names.chain([key.clone()])) {
+            let mut records = self.records.lock();
+            let token = records.by_key.remove(&name).and_then(|record| record.token);
+            let shares = records.shared.remove(&name).unwrap_or_default();
+            drop(records);
+            self.report_loss(&name, shares.into_tokens().chain(token));
+        }
         self.tell_managers();
     }
 
     /// Ends the leases of these holders in all managers of the store.
-    pub(super) fn report_loss(&self, key: &LockKey, holders: impl IntoIterator<Item = OwnerToken>) {
-        let managers = self.records.lock().faults.managers.clone();
-        for token in holders {
-            managers.iter().for_each(|(_, on_loss)| on_loss(key, &token));
+    pub(super) fn report_loss(
+        &self,
+        name: &LockKey,
+        holders: impl IntoIterator<Item = OwnerToken>,
+    ) {
+        let holders = Vec::from_iter(holders);
+        for Manager { namespace, on_loss, .. } in self.managers() {
+            let Some(key) = namespace.strip(name.as_str()) else { continue };
+            holders.iter().for_each(|token| on_loss(&key, token));
         }
     }
 
     /// Registers a manager, and returns its own handle to the store.
-    pub(crate) fn of_manager(self, on_loss: OnLoss) -> Self {
+    pub(crate) fn of_manager(
+        self,
+        namespace: Namespace,
+        label: Option<Label>,
+        on_loss: OnLoss,
+    ) -> Self {
         let lost = Arc::new(Notify::new());
         let mut records = self.records.lock();
-        records.faults.managers.retain(|(manager, _)| manager.strong_count() > 0);
-        records.faults.managers.push((Arc::downgrade(&lost), on_loss));
+        records.faults.managers.retain(|manager| manager.lost.strong_count() > 0);
+        records.faults.managers.push(Manager { lost: Arc::downgrade(&lost), namespace, on_loss });
         drop(records);
-        Self { lost, ..self }
+        Self { lost, label, ..self }
+    }
+
+    fn managers(&self) -> Vec<Manager> {
+        self.records.lock().faults.managers.clone()
     }
 
     fn tell_managers(&self) {
-        let managers = self.records.lock().faults.managers.clone();
         // `notify_one` stores a permit for a manager that is busy.
-        managers
+        self.managers()
             .iter()
-            .filter_map(|(manager, _)| manager.upgrade())
-            .for_each(|manager| manager.notify_one());
+            .filter_map(|manager| manager.lost.upgrade())
+            .for_each(|lost| lost.notify_one());
     }
 
     pub(crate) async fn reconnected(&self) {

@@ -8,6 +8,7 @@ use crate::{
     types::{
         fence::TokenRange,
         kind::{Contention, Lane},
+        label::Label,
         owner::OwnerToken,
     },
     util::clock::Instant,
@@ -21,14 +22,20 @@ pub(super) const NAME: &[u8] = b"shared";
 
 #[derive(Default)]
 pub(super) struct Shares {
-    holders: Vec<(OwnerToken, Instant)>,
+    holders: Vec<Share>,
     /// The writer that waits, and the end of its bar.
     bar: Option<(OwnerToken, Instant)>,
 }
 
+struct Share {
+    token: OwnerToken,
+    ends: Instant,
+    label: Option<Label>,
+}
+
 impl Shares {
     pub(super) fn drop_expired(&mut self, now: Instant) {
-        self.holders.retain(|(_, ends)| now < *ends);
+        self.holders.retain(|share| now < share.ends);
         self.bar.take_if(|(_, ends)| *ends <= now);
     }
 
@@ -44,10 +51,12 @@ impl Shares {
     pub(super) fn acquire(
         &mut self,
         request: &AcquireRequest,
+        label: &Option<Label>,
         sent_at: Instant,
     ) -> AcquireResponse {
         let ends = sent_at + request.expire;
-        let count = request.tokens().take_while(|token| self.add(token, ends)).count();
+        let share = |token: &OwnerToken| Share { token: token.clone(), ends, label: label.clone() };
+        let count = request.tokens().take_while(|token| self.add(share(token))).count();
         let cause = if self.bar.is_some() { Contention::WaitingWriter } else { self.cause() };
         let busy = busy(request, false, cause);
         match (count, request.token.lane()) {
@@ -65,18 +74,20 @@ impl Shares {
     }
 
     /// Returns whether the token has a share now.
-    fn add(&mut self, token: &OwnerToken, ends: Instant) -> bool {
-        let is_alike = self.holders.first().is_none_or(|(other, _)| other.lane() == token.lane());
+    fn add(&mut self, share: Share) -> bool {
+        let token = &share.token;
+        let is_alike = self.holders.first().is_none_or(|other| other.token.lane() == token.lane());
         let is_full = token.lane() == Lane::Permit && self.holders.len() >= token.permits().into();
         let fits = self.remove(token) || self.bar.is_none() && is_alike && !is_full;
         if fits {
-            self.holders.push((token.clone(), ends));
+            self.holders.push(share);
         }
         fits
     }
 
     fn cause(&self) -> Contention {
-        let has_readers = self.holders.first().is_some_and(|(first, _)| first.lane() == Lane::Read);
+        let has_readers =
+            self.holders.first().is_some_and(|first| first.token.lane() == Lane::Read);
         if has_readers { Contention::Readers } else { Contention::PermitHolders }
     }
 
@@ -93,7 +104,8 @@ impl Shares {
     }
 
     pub(super) fn extend(&mut self, token: &OwnerToken, until: Instant) -> Extended {
-        let Some((_, ends)) = self.holders.iter_mut().find(|(holder, _)| holder == token) else {
+        let Some(Share { ends, .. }) = self.holders.iter_mut().find(|share| share.token == *token)
+        else {
             return Extended::Gone;
         };
         *ends = until.max(*ends);
@@ -103,19 +115,20 @@ impl Shares {
     /// Ends the token's share or bar. Returns whether it had a share.
     pub(super) fn remove(&mut self, token: &OwnerToken) -> bool {
         self.bar.take_if(|(writer, _)| writer == token);
-        let place = self.holders.iter().position(|(holder, _)| holder == token);
+        let place = self.holders.iter().position(|share| share.token == *token);
         place.map(|place| self.holders.swap_remove(place)).is_some()
     }
 
     pub(super) fn into_tokens(self) -> impl Iterator<Item = OwnerToken> {
-        self.holders.into_iter().map(|(token, _)| token)
+        self.holders.into_iter().map(|share| share.token)
     }
 
     pub(super) fn found(&self, now: Instant) -> Option<FoundRecord> {
-        let (token, ends) = self.holders.iter().max_by_key(|(_, ends)| *ends)?;
+        let Share { token, ends, label } = self.holders.iter().max_by_key(|share| share.ends)?;
         Some(FoundRecord {
             token: NAME.to_vec(),
             process: None,
+            label: label.as_deref().cloned(),
             remaining: Some(*ends - now),
             kind: token.lane().kind(),
             count: self.holders.len(),
@@ -125,5 +138,13 @@ impl Shares {
 
 fn busy(request: &AcquireRequest, listed: bool, cause: Contention) -> AcquireResponse {
     let remaining = Some(request.expire);
-    AcquireResponse::Busy { remaining, holder: None, listed, retains: false, kept: false, cause }
+    AcquireResponse::Busy {
+        remaining,
+        holder: None,
+        label: None,
+        listed,
+        retains: false,
+        kept: false,
+        cause,
+    }
 }

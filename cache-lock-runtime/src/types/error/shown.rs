@@ -8,6 +8,9 @@ use crate::types::kind::Contention;
 const NO_EXPIRY: &str =
     "; its key has no expiry, so it is either other data or a lock that was never released";
 
+const FOREIGN_VALUE: &str = " is held by another library, or the key holds other data such as a cached \
+                             value (a namespace keeps locks apart from other keys)";
+
 const NESTED: &str = "is already held by an enclosing body of this task, so waiting would \
                       deadlock; the inner call must be `reentrant`, and the outer body must hold the \
                       lock either exclusively or as the same kind";
@@ -48,11 +51,16 @@ const SHUT_DOWN: &str = "the lock manager was shut down and cannot be restarted;
 impl fmt::Display for LockError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Contended { key, waited, no_expiry, holder, cause } => {
-                let holder = holder.as_deref().unwrap_or("another caller");
+            Self::Contended { key, waited, no_expiry, holder, label, cause } => {
                 write!(f, "lock `{key}`")?;
                 match cause {
-                    Contention::Holder => write!(f, " is held by {holder}"),
+                    Contention::Holder => match (holder, label) {
+                        (Some(holder), Some(label)) => write!(f, " is held by {holder} ({label})"),
+                        (Some(holder), None) => write!(f, " is held by {holder}"),
+                        (None, Some(label)) => write!(f, " is held by {label}"),
+                        (None, None) => f.write_str(" is held by another caller"),
+                    },
+                    Contention::ForeignValue => f.write_str(FOREIGN_VALUE),
                     Contention::Readers => f.write_str(" is held by readers"),
                     Contention::PermitHolders => f.write_str(" is held by callers with permits"),
                     Contention::AllPermits(1) => f.write_str(": its only permit is in use"),
@@ -87,6 +95,7 @@ impl fmt::Display for LockError {
             Self::InvalidOption { option, value, limit, prefix: None } => {
                 write!(f, "`{option}` is {value:?}; {limit}")
             }
+            Self::InvalidName { option, limit } => write!(f, "`{option}` is invalid; {limit}"),
             Self::InvalidKey { key, problem } => write!(f, "lock key `{key}` {problem}"),
             Self::InvalidSet { locks } => {
                 write!(f, "a lock set must have 1 to 1000 distinct keys; this one has {locks}")
@@ -111,12 +120,13 @@ impl fmt::Debug for LockError {
             f.debug_tuple(name).field(&format_args!("{self}")).finish()
         };
         match self {
-            Self::Contended { key, waited, no_expiry, holder, cause } => f
+            Self::Contended { key, waited, no_expiry, holder, label, cause } => f
                 .debug_struct("Contended")
                 .field("key", key)
                 .field("waited", waited)
                 .field("no_expiry", no_expiry)
                 .field("holder", holder)
+                .field("label", label)
                 .field("cause", cause)
                 .finish(),
             Self::Backend { key, waited, source } => f
@@ -134,6 +144,7 @@ impl fmt::Debug for LockError {
             Self::NoRuntime => says(f, "NoRuntime"),
             Self::InAsyncCode => says(f, "InAsyncCode"),
             Self::InvalidOption { .. } => says(f, "InvalidOption"),
+            Self::InvalidName { .. } => says(f, "InvalidName"),
             Self::InvalidKey { .. } => says(f, "InvalidKey"),
             Self::InvalidSet { .. } => says(f, "InvalidSet"),
             Self::InvalidPermits { .. } => says(f, "InvalidPermits"),
@@ -214,6 +225,7 @@ pub(crate) mod tests {
                 waited,
                 no_expiry: true,
                 holder: None,
+                label: None,
                 cause: Contention::Holder,
             },
             LockError::backend(&key, waited, backend()),

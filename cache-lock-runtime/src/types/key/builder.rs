@@ -2,15 +2,14 @@
 
 use std::{fmt, sync::Arc};
 
-use super::{LockKey, LockKeyPart, PartWriter};
+use super::{Header, LockKey, LockKeyPart, PartWriter};
 
 /// Longer keys are rare, and take more allocations.
 const INLINE: usize = 256;
 
 /// A key that is being put together, on the stack: what is allocated is the finished key alone.
 pub struct KeyBuilder {
-    /// The length of the prefix.
-    prefix: usize,
+    /// The header, followed by the text.
     start: [u8; INLINE],
     len: usize,
     /// All of the text, if it is too long for the stack.
@@ -22,8 +21,14 @@ impl KeyBuilder {
     #[must_use]
     #[inline]
     pub fn new(prefix: &str) -> Self {
-        let mut key = Self { prefix: prefix.len(), start: [0; INLINE], len: 0, spilled: None };
-        key.push_str(prefix);
+        Self::with_header(Header::new(prefix.len()), prefix)
+    }
+
+    #[inline]
+    pub(super) fn with_header(header: Header, text: &str) -> Self {
+        let mut key = Self { start: [0; INLINE], len: Header::LEN, spilled: None };
+        key.start[..Header::LEN].copy_from_slice(&header.bytes());
+        key.push_str(text);
         key
     }
 
@@ -45,7 +50,7 @@ impl KeyBuilder {
     /// The key.
     #[must_use]
     pub fn finish(&self) -> LockKey {
-        LockKey { text: Arc::from(self.as_str()), prefix: u32::try_from(self.prefix).ok() }
+        LockKey { stored: Arc::from(self.stored()) }
     }
 
     pub(super) fn push(&mut self, c: char) {
@@ -69,13 +74,17 @@ impl KeyBuilder {
             spilled.push_str(text);
         } else {
             let mut spilled = String::with_capacity(2 * (self.len + text.len()));
-            spilled.push_str(self.as_str());
+            spilled.push_str(self.stored());
             spilled.push_str(text);
             self.spilled = Some(spilled);
         }
     }
 
-    pub(super) fn as_str(&self) -> &str {
+    fn as_str(&self) -> &str {
+        &self.stored()[Header::LEN..]
+    }
+
+    fn stored(&self) -> &str {
         match &self.spilled {
             Some(spilled) => spilled,
             None => str::from_utf8(&self.start[..self.len]).expect("strings were put there whole"),

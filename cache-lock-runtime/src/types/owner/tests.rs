@@ -10,7 +10,7 @@ fn tokens_are_unique_across_managers() {
     }
     assert_ne!(first.next(), second.next());
     let token = first.next();
-    let manager = first.issued.lock().identity().manager.clone();
+    let manager = first.issued.lock().identity(&first).manager.clone();
     assert_eq!(token, token.clone());
     assert!(token.to_string().starts_with(&format!("cl2:{manager}:")));
     assert_eq!(token.to_string().split(':').count(), 3);

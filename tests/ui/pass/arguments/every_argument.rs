@@ -57,7 +57,25 @@ async fn formatted(id: u64) -> Result<bool, LockError> {
     Ok(lock.is_some())
 }
 
+struct Limits {
+    calls: u32,
+    uploads: u16,
+}
+
+#[cache_lock(prefix = "calls", permits = limits.calls)]
+async fn permits_of_a_field(limits: &Limits) -> Result<(), LockError> {
+    Ok(())
+}
+
+#[cache_lock(prefix = "uploads", permits = limits.uploads.into())]
+async fn inferred_permits(limits: &Limits) -> Result<(), LockError> {
+    Ok(())
+}
+
 async fn check() {
+    let limits = Limits { calls: 8, uploads: 0 };
+    permits_of_a_field(&limits).await.unwrap();
+    assert!(inferred_permits(&limits).await.is_err());
     assert!(formatted(7).await.unwrap());
     let locks = LockManager::in_memory();
     assert_eq!(every(1, &locks).await.unwrap(), "every:1/{literal}");

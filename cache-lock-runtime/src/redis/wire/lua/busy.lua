@@ -3,12 +3,11 @@
 --
 -- `waits`: the token joins the waiting list. `listed`: it may be there already.
 --
--- Returns {BUSY, remaining milliseconds, the holder's token if its manager hands the lock over or keeps it after a section, the
--- result of `wait` or 0}. -1 milliseconds mean a record without an expiry.
+-- Returns {BUSY, remaining milliseconds, the holder's token unless another library wrote the record, the result of `wait`
+-- or 0}. -1 milliseconds mean a record without an expiry.
 local function busy(lock, list, token, holder, marked, waits, listed)
   local remaining = redis.call('PTTL', lock)
   local ours = holder:sub(1, 4) == 'cl2:'
-  local kept = not ours and holder:sub(1, 4) == 'cl0:' and holder:sub(-1) == 'k'
   -- A foreign holder never grants the lock, so joining the waiting list would be useless.
   local joins = waits and ours and (marked or mark(lock, holder))
   local retains = holder:sub(-1) == 'r'
@@ -18,5 +17,5 @@ local function busy(lock, list, token, holder, marked, waits, listed)
   if joins or retains then
     notify('demand', holder, lock, true)
   end
-  return {BUSY, remaining, (ours or kept) and holder, waiting}
+  return {BUSY, remaining, (ours or holder:find('^cl%d:') ~= nil) and holder, waiting}
 end

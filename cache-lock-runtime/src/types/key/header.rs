@@ -1,0 +1,47 @@
+//! The length of a key's prefix, which is stored in front of the key's text.
+//!
+//! Metrics and the check of the lock order need that length. As a field, it would make a key half as large again, and a
+//! `LockError` larger than its documented size.
+
+/// The length plus one, as two ASCII characters of seven bits each. Zero means that the key came as one string.
+#[derive(Clone, Copy)]
+pub(super) struct Header([u8; Self::LEN]);
+
+impl Header {
+    pub(super) const LEN: usize = 2;
+    pub(super) const NO_PREFIX: Self = Self([0, 0]);
+
+    /// A prefix whose length does not fit belongs to a key that is too long anyway.
+    #[inline]
+    pub(super) fn new(prefix_len: usize) -> Self {
+        match prefix_len + 1 {
+            stored @ ..0x4000 => Self([(stored >> 7) as u8, (stored & 0x7f) as u8]),
+            _ => Self::NO_PREFIX,
+        }
+    }
+
+    pub(super) fn bytes(self) -> [u8; Self::LEN] {
+        self.0
+    }
+
+    /// Reads the header at the start of `stored`.
+    pub(super) fn prefix_len(stored: &str) -> Option<usize> {
+        let [high, low] = stored.as_bytes().first_chunk()?.map(usize::from);
+        (high << 7 | low).checked_sub(1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::types::key::{LockKey, MAX_LEN};
+
+    #[test]
+    fn prefix_of_any_length_is_remembered() {
+        for len in 0..=MAX_LEN {
+            let prefix = "x".repeat(len);
+            assert_eq!(LockKey::new(&prefix).declared_prefix(), None);
+            assert_eq!(LockKey::new(&prefix).part(1).part(2).declared_prefix(), Some(&*prefix));
+        }
+        assert_eq!(LockKey::new("x".repeat(20_000)).part(1).as_str().len(), 20_002);
+    }
+}

@@ -1,0 +1,85 @@
+//! The label of a manager, and its form inside an owner token.
+//!
+//! The label follows the nonce of the manager's name, where earlier releases carry it along without reading it.
+
+#[cfg(feature = "redis")]
+use std::iter;
+use std::sync::Arc;
+
+use super::error::LockError;
+
+/// Escaping can double this. Release c7af817 accepts a ticket whose record has up to 256 bytes, and the other parts of that
+/// record take up to 124.
+const MAX_LEN: usize = 64;
+
+/// Begins the label, and each escape within it.
+const ESCAPE: char = '~';
+/// The characters that delimit the parts of a token, a record of shares, a push or a ticket, each with its code.
+const ESCAPED: [(char, char); 7] =
+    [('.', 'd'), (':', 'c'), ('+', 'p'), ('=', 'e'), (',', 'm'), (' ', 's'), (ESCAPE, 't')];
+
+/// A thin pointer, which keeps `LockError` small.
+pub(crate) type Label = Arc<String>;
+
+pub(crate) fn check(label: &str) -> Result<(), LockError> {
+    // Other characters may control a terminal, be invisible, or change the direction of text.
+    let is_plain = |c: char| c == ' ' || c.is_ascii_graphic() || c.is_alphanumeric();
+    let limit = if label.len() > MAX_LEN {
+        "it must have at most 64 bytes; use a short text such as a pod's name"
+    } else if !label.chars().all(is_plain) {
+        "it may contain only letters, digits, spaces and ASCII punctuation; if it comes from a file, remove the line break"
+    } else {
+        return Ok(());
+    };
+    Err(LockError::InvalidName { option: "label", limit })
+}
+
+/// Appends a label to a manager's name.
+pub(super) fn append(name: &mut String, label: &str) {
+    name.push(ESCAPE);
+    for character in label.chars() {
+        match ESCAPED.iter().find(|(plain, _)| *plain == character) {
+            Some((_, code)) => name.extend([ESCAPE, *code]),
+            None => name.push(character),
+        }
+    }
+}
+
+/// Reads the label of an owner token. Any client may have written the token, so an invalid label is left out.
+#[cfg(feature = "redis")]
+pub(crate) fn of_token(token: &str) -> Option<String> {
+    let (_, escaped) = token.split(':').nth(1)?.split_once(ESCAPE)?;
+    let mut characters = escaped.chars();
+    let next = || match characters.next()? {
+        ESCAPE => {
+            let code = characters.next();
+            Some(ESCAPED.iter().find(|(_, known)| Some(*known) == code).map(|(plain, _)| *plain))
+        }
+        plain => Some(Some(plain)),
+    };
+    let label: String = iter::from_fn(next).collect::<Option<_>>()?;
+    check(&label).is_ok().then_some(label)
+}
+
+#[cfg(all(test, feature = "redis"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_accepted_character_is_read_back_and_is_no_delimiter() {
+        for character in (' '..='~').chain(['é', '東']) {
+            let label = format!("{character}d{character}{character}");
+            let mut name = String::new();
+            append(&mut name, &label);
+            assert!(!name.contains(['.', ':', '+', '=', ',', ' ']), "{name}");
+            assert_eq!(of_token(&format!("cl2:host.7.00{name}:01")), Some(label));
+        }
+    }
+
+    #[test]
+    fn forged_label_is_left_out() {
+        for forged in ["a\u{1b}[2J", "a\u{202e}", "a~", "a~x", &"x".repeat(MAX_LEN + 1)] {
+            assert_eq!(of_token(&format!("cl2:host.7.00~{forged}:01")), None, "{forged:?}");
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The namespace of a manager, which precedes the name of each of its records.
+
+use std::sync::Arc;
+
+use super::{
+    error::LockError,
+    key::{KeyBuilder, LockKey},
+};
+
+const MAX_LEN: usize = 128;
+
+/// The text that precedes each key in the store: a name and a colon, or nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Namespace(Arc<str>);
+
+impl Namespace {
+    /// Ignores colons at the end of the name, since other libraries have the user write one.
+    pub(crate) fn new(name: &str) -> Self {
+        match name.trim_end_matches(':') {
+            "" => Self::default(),
+            name => Self(format!("{name}:").into()),
+        }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), LockError> {
+        let limit = if self.0.contains(['{', '}']) {
+            "it must not contain braces, which would put all locks into one cluster slot; put a hash tag into a lock's prefix instead"
+        } else if self.0.contains(['*', '?', '[', ']', '\\']) {
+            "it must not contain `*`, `?`, `[`, `]` or `\\`, which are special in ACL patterns; write a plain name such as `shop:locks`"
+        } else if self.0.len() > MAX_LEN + 1 || !self.0.bytes().all(|byte| byte.is_ascii_graphic())
+        {
+            "it must have at most 128 printable ASCII characters and no spaces, as in `shop:locks`"
+        } else {
+            return Ok(());
+        };
+        Err(LockError::InvalidName { option: "namespace", limit })
+    }
+
+    /// The text that precedes each key. It is empty if there is no namespace.
+    #[must_use]
+    pub fn prefix(&self) -> &str {
+        &self.0
+    }
+
+    /// Returns the name of a key in the store.
+    #[must_use]
+    pub fn qualify(&self, key: &LockKey) -> LockKey {
+        KeyBuilder::new(&self.0).text(key.as_str()).finish()
+    }
+
+    /// Returns the key of a name in the store, or `None` if the name lies outside the namespace.
+    #[must_use]
+    pub fn strip(&self, name: &str) -> Option<LockKey> {
+        name.strip_prefix(&*self.0).map(LockKey::new)
+    }
+}

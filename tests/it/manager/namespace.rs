@@ -1,0 +1,156 @@
+//! G12: a namespace covers all records of a manager, and appears nowhere in its API.
+
+use std::time::Duration;
+
+use cache_lock::{
+    Contention, LockError, LockManager, LockManagerBuilder, LockOptions, LockTicket, LostReason,
+    MemoryStore,
+};
+use test_support::{LONG_LEASE, RedisServer, wait_until};
+
+use crate::common::fleet::{Fleet, ONCE, PATIENT, guarded, loss, on_each_store, release};
+
+on_each_store!(
+    namespaces_exclude_only_themselves,
+    ticket_is_adopted_only_in_its_namespace,
+    lease_is_renewed_and_can_be_taken_away,
+    set_waits_for_its_last_lock,
+);
+
+fn within(namespace: &str) -> LockManagerBuilder {
+    LockManager::builder().expire(LONG_LEASE).namespace(namespace)
+}
+
+async fn namespaces_exclude_only_themselves(fleet: Fleet) {
+    let (here, same) =
+        (fleet.build(within("shop:locks")).await, fleet.build(within("shop:locks:")).await);
+    let (staging, plain) = (fleet.build(within("staging")).await, fleet.build(within("")).await);
+    for key in ["job", "user:7", "{eu}:user:7"] {
+        let guard = here.acquire(key, &ONCE).await.expect("free");
+        assert_eq!(guard.key().as_str(), key);
+        let error = same.acquire(key, &ONCE).await.expect_err("taken");
+        assert!(
+            error.is_contended() && error.to_string().starts_with(&format!("lock `{key}`")),
+            "{error}"
+        );
+        assert!(same.acquire_read(key, &ONCE).await.expect_err("taken").is_contended());
+        assert!(same.holder(key).await.expect("no failure").is_some());
+        for other in [&staging, &plain] {
+            assert_eq!(other.holder(key).await.expect("no failure"), None);
+            release(other.acquire(key, &ONCE).await.expect("another lock")).await;
+        }
+        // A release without namespaces can join by writing the whole name.
+        assert!(plain.try_lock(format!("shop:locks:{key}")).await.expect("no failure").is_none());
+        release(guard).await;
+        release(same.acquire(key, &PATIENT).await.expect("released")).await;
+    }
+}
+
+async fn ticket_is_adopted_only_in_its_namespace(fleet: Fleet) {
+    let (web, worker) = (fleet.build(within("shop")).await, fleet.build(within("shop")).await);
+    let guard = web.acquire("order:7", &PATIENT).await.expect("free");
+    let text = guard.into_ticket().await.expect("no failure").to_string();
+    assert!(text.ends_with(" order:7"), "{text}");
+    let ticket: LockTicket = text.parse().expect("a ticket");
+    let elsewhere = fleet.manager().await.adopt(&ticket, &PATIENT).await.expect_err("no such lock");
+    assert_eq!(loss(&elsewhere), Some(LostReason::TicketOver));
+    release(worker.adopt(&ticket, &PATIENT).await.expect("it is kept")).await;
+    release(web.acquire("order:7", &PATIENT).await.expect("released")).await;
+}
+
+async fn lease_is_renewed_and_can_be_taken_away(fleet: Fleet) {
+    let (here, operator) = (fleet.build(within("shop")).await, fleet.build(within("shop")).await);
+    let guard = here.acquire("job", &PATIENT).await.expect("free");
+    guard.extend(LONG_LEASE * 2).await.expect("it is held");
+    let holder = operator.holder("job").await.expect("no failure").expect("held");
+    assert!(holder.remaining > Some(LONG_LEASE), "{holder:?}");
+    operator.force_release("job").await.expect("no failure").expect("it was held");
+    let error = guard.extend(LONG_LEASE * 3).await.expect_err("taken away");
+    assert_eq!((loss(&error), error.key()), (Some(LostReason::Gone), Some(&"job".into())));
+}
+
+async fn set_waits_for_its_last_lock(fleet: Fleet) {
+    let (here, there) = (fleet.build(within("shop")).await, fleet.build(within("shop")).await);
+    let keys = ["{eu}:1", "{eu}:2", "{eu}:3"];
+    let taken = there.acquire(keys[2], &PATIENT).await.expect("free");
+    assert!(here.acquire_all(keys, &ONCE).await.expect_err("one is taken").is_contended());
+    let (set, ()) = tokio::join!(here.acquire_all(keys, &PATIENT), release(taken));
+    assert!(set.expect("released").guard(keys[0]).is_some());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_acl_pattern_covers_every_record_and_pushes_arrive() {
+    let server = RedisServer::builder().user("app", "word", "~shop:locks:* &cl2:* +@all").start();
+    let connect =
+        async || within("shop:locks").connect(&server.url_of_user("app")).await.expect("it runs");
+    let (here, there) = (connect().await, connect().await);
+    server.cli(&["SET", "user:7", "cached"]);
+    let guard = here.acquire("user:7", &PATIENT).await.expect("the cached value is no lock");
+    let _permit = here.acquire_permit("gateway", 2, &PATIENT).await.expect("free");
+    #[cfg(feature = "serde")]
+    for (locks, computed) in [(&here, 1), (&there, 2)] {
+        let flight = cache_lock::SingleFlight::new().record(LONG_LEASE).version(2);
+        let value =
+            locks.single_flight("rates", &flight, async || Ok::<_, LockError>(computed)).await;
+        assert_eq!(value.expect("no failure"), 1);
+    }
+    let waiter = tokio::spawn(async move { (there.acquire("user:7", &PATIENT).await, there) });
+    wait_until("it is listed", || {
+        server.cli(&["ZCARD", "shop:locks:user:{shop:locks:user:7}:waiting"]) == "1"
+    });
+    release(guard).await;
+    let (next, _there) = guarded(waiter).await.expect("no panic");
+    // The lease outlasts the test, so only a push can report this loss.
+    here.force_release("user:7").await.expect("no failure").expect("it was held");
+    assert_eq!(guarded(next.expect("released").lost()).await, LostReason::Gone);
+    assert_eq!(server.cli(&["GET", "user:7"]), "cached");
+    let refusals = server.cli(&["ACL", "LOG"]);
+    assert!(!["user:7", "gateway", "rates"].iter().any(|key| refusals.contains(key)), "{refusals}");
+}
+
+#[tokio::test]
+async fn cached_value_is_reported_as_other_data() {
+    let server = RedisServer::start();
+    let locks = LockManager::connect(&server.url()).await.expect("it runs");
+    server.cli(&["SET", "user:7", "{\"name\": \"Ann\"}", "EX", "3600"]);
+    for options in [ONCE, PATIENT.timeout(Duration::from_millis(300))] {
+        let unfenced = locks.acquire_unfenced("user:7", &options).await.expect_err("taken");
+        for error in [unfenced, locks.acquire_read("user:7", &options).await.expect_err("taken")] {
+            assert!(
+                matches!(error, LockError::Contended { cause: Contention::ForeignValue, .. }),
+                "{error:?}"
+            );
+            assert!(error.to_string().contains("the key holds other data"), "{error}");
+        }
+    }
+    // The holder of a ticket's lock grants it to no one, but is not foreign.
+    let ticket = locks.lock("order").await.expect("free").into_ticket().await.expect("no failure");
+    let _adopted = locks.adopt(&ticket, &PATIENT).await.expect("it is kept");
+    let error = locks.acquire("order", &ONCE).await.expect_err("taken");
+    assert!(matches!(error, LockError::Contended { cause: Contention::Holder, .. }), "{error:?}");
+}
+
+#[tokio::test]
+async fn simulated_loss_takes_the_key_without_its_namespace() {
+    let store = MemoryStore::new();
+    let locks = within("shop").in_memory(store.clone()).expect("valid");
+    let guard = locks.acquire("job", &LockOptions::new()).await.expect("free");
+    store.lose("job");
+    assert!(guard.is_lost() && store.is_empty());
+}
+
+#[test]
+fn invalid_namespace_is_explained() {
+    for (namespace, advice) in [
+        ("{shop}", "braces"),
+        ("shop:*", "ACL patterns"),
+        ("my shop", "no spaces"),
+        ("shop\n", "printable"),
+        (&"x".repeat(129), "at most 128"),
+    ] {
+        let error =
+            within(namespace).in_memory(MemoryStore::new()).expect_err(namespace).to_string();
+        assert!(error.starts_with("`namespace` is invalid") && error.contains(advice), "{error}");
+    }
+    within(&"x".repeat(128)).in_memory(MemoryStore::new()).expect("the longest one");
+}
