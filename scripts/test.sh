@@ -101,12 +101,10 @@ other_builds() {
     step "Packages" scripts/check-packages.sh
     step "The README's install lines" scripts/check-install.sh
 
-    local oldest
-    oldest=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-    if RUSTUP_AUTO_INSTALL=0 cargo "+$oldest" --version >/dev/null 2>&1; then
-        step "Oldest Rust" cargo "+$oldest" check --workspace --all-features --target-dir "$target/minimum-rust"
+    if command -v micromamba >/dev/null; then
+        step "Oldest Rust, macOS and Windows" scripts/check-platforms.sh
     else
-        leave_out "Oldest Rust" "it needs: rustup toolchain install $oldest"
+        leave_out "Oldest Rust, macOS and Windows" "it needs micromamba"
     fi
 }
 

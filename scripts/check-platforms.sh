@@ -1,0 +1,32 @@
+#!/usr/bin/env bash
+# Checks that the library and the command compile with the oldest supported Rust, and for macOS and Windows.
+# The toolchains come from conda-forge, and go into target/toolchains.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+oldest=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+toolchains=$PWD/target/toolchains
+
+fetch() { # NAME PACKAGE...
+    if ! [ -x "$toolchains/$1/bin/cargo" ]; then
+        micromamba create --yes --prefix "$toolchains/$1" --override-channels --channel conda-forge "${@:2}" >/dev/null
+    fi
+    "$toolchains/$1/bin/rustc" --version
+}
+
+check() { # NAME ARGUMENT...
+    PATH=$toolchains/$1/bin:$PATH cargo check --quiet --locked --target-dir "$toolchains/$1/target" \
+        --package cache-lock --package cache-lock-cli "${@:2}"
+}
+
+fetch "$oldest" "rust=$oldest"
+check "$oldest" --all-features
+
+# Not every version has the other standard libraries, so the solver chooses one.
+others=(aarch64-apple-darwin x86_64-pc-windows-msvc)
+fetch cross "rust>=$oldest" "${others[@]/#/rust-std-}"
+for target in "${others[@]}"; do
+    echo "$target"
+    # The other features need ring, whose build needs a C compiler for the target.
+    check cross --target "$target" --no-default-features --features cache-lock/tls-no-provider,cache-lock/metrics
+done
