@@ -12,6 +12,7 @@ mod message;
 mod model;
 pub mod permits;
 pub mod properties;
+pub mod quorum;
 mod scripts;
 pub mod shares;
 mod state;

@@ -1,0 +1,313 @@
+//! A model of two managers that lock one key on three independent servers.
+//!
+//! The network is not a part of the state: a request that has been sent may be executed at any later time, never, or several
+//! times. A reply arrives at once or not at all, since a lease counts from the sending and a later reply would only shorten it.
+
+use stateright::{Model, Property};
+
+const SERVERS: usize = 3;
+const MAJORITY: u32 = 2;
+/// A server's clock advances by this many fencing tokens in a tick.
+const TOKENS_PER_TICK: u8 = 6;
+
+/// The name of a property.
+pub const EXCLUSION: &str = "at most one manager has a valid lease";
+/// The name of a property.
+pub const TOKENS_RISE: &str = "fencing tokens rise";
+/// The name of a property that shows that the model is not stuck.
+pub const BOTH_HOLD: &str = "both managers get the lock";
+
+/// A shortcut that is taken on purpose, to show that the checker notices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shortcut {
+    /// A manager keeps its owner token after a failed attempt.
+    TokenIsKept,
+    /// A vote without a reply is taken back while its owner token is still in use.
+    EarlyTakeBack,
+    /// A vote that finds its own record sets the record's expiry.
+    VoteSetsExpiry,
+    /// A holder repairs and extends its record on a server that has just restarted.
+    RestartedServerIsRepaired,
+    /// A manager waits out a restart only for the length of its own lease.
+    WaitsForOwnLease,
+    /// A block of fencing tokens extends from the server's time into the future.
+    ForwardBlocks,
+    /// The fences are not raised to the highest reserved token.
+    NoRaise,
+}
+
+/// What a manager requests. Times are in ticks.
+#[derive(Clone, Copy, Debug)]
+pub struct Caller {
+    /// The length of its lease.
+    pub expire: u8,
+    /// The length of its one extension, or 0 if it makes none.
+    pub extension: u8,
+    /// How many fencing tokens it reserves.
+    pub block: u8,
+    /// How often it votes.
+    pub attempts: u8,
+}
+
+/// The configuration.
+#[derive(Clone, Debug)]
+pub struct QuorumModel {
+    /// The two managers.
+    pub callers: [Caller; 2],
+    /// No lease or extension is longer.
+    pub restart_wait: u8,
+    /// How many times a server restarts without its data.
+    pub restarts: u8,
+    /// How far each server's clock is ahead, in fencing tokens.
+    pub skew: [u8; SERVERS],
+    /// The last tick.
+    pub ticks: u8,
+    /// The shortcut to take.
+    pub shortcut: Option<Shortcut>,
+}
+
+/// A manager and the number of its attempt.
+type Token = (u8, u8);
+
+/// The servers and the managers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct QuorumState {
+    now: u8,
+    restarts: u8,
+    servers: [Server; SERVERS],
+    managers: [Manager; 2],
+    /// The highest fencing token that a holder has had.
+    highest: u8,
+    has_fallen: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct Server {
+    /// The lock's record and its end.
+    record: Option<(Token, u8)>,
+    fence: Option<u8>,
+    /// Forgotten once `restart_wait` has passed.
+    restarted_at: Option<u8>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct Manager {
+    /// The number of its attempts that have ended.
+    ended: u8,
+    phase: Phase,
+    has_held: bool,
+}
+
+/// Sets of servers are bit masks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+enum Phase {
+    #[default]
+    Idle,
+    Voting { until: u8, granted: u8, low: u8, high: u8 },
+    Raising { until: u8, granted: u8, raised: u8, low: u8, high: u8 },
+    /// `renewal`: the end that the extension requests, and the servers that have confirmed it.
+    Holding { until: u8, granted: u8, renewal: Option<(u8, u8)> },
+}
+
+/// One step, with the number of its manager and then of its server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QuorumAction {
+    /// Time passes.
+    Tick,
+    /// A server restarts without its data.
+    Restart(usize),
+    /// A manager sends its votes, or its extension.
+    Send(usize),
+    /// A server executes a vote. The reply counts if the manager is still voting.
+    Vote(usize, usize),
+    /// A server executes a raise.
+    Raise(usize, usize),
+    /// A server executes an extension.
+    Extend(usize, usize),
+    /// A server executes the repair of a missing record.
+    Repair(usize, usize),
+    /// A manager gives up an attempt, or ends its section.
+    End(usize),
+    /// A server executes the release of an owner token.
+    Release(usize, usize),
+}
+
+impl QuorumModel {
+    fn takes(&self, shortcut: Shortcut) -> bool {
+        self.shortcut == Some(shortcut)
+    }
+
+    fn token(&self, manager: usize, attempt: u8) -> Token {
+        (manager as u8, if self.takes(Shortcut::TokenIsKept) { 0 } else { attempt })
+    }
+
+    /// Whether a manager accepts a connection to the server.
+    fn admits(&self, state: &QuorumState, manager: usize, server: usize) -> bool {
+        let own = self.callers[manager].expire;
+        let wait = if self.takes(Shortcut::WaitsForOwnLease) { own } else { self.restart_wait };
+        let is_holder = matches!(state.managers[manager].phase, Phase::Holding { .. });
+        is_holder && self.takes(Shortcut::RestartedServerIsRepaired)
+            || state.servers[server].restarted_at.is_none_or(|at| at + wait <= state.now)
+    }
+
+    /// Returns the lowest and the highest token of a new block.
+    fn reserve(&self, state: &mut QuorumState, server: usize, block: u8) -> (u8, u8) {
+        let time = (state.now + 2) * TOKENS_PER_TICK + self.skew[server];
+        let fence = &mut state.servers[server].fence;
+        let high = fence.map_or(time, |fence| time.max(fence + 1));
+        let range = match *fence {
+            _ if self.takes(Shortcut::ForwardBlocks) => (high, high + block - 1),
+            Some(fence) => ((high + 1).saturating_sub(block).max(fence + 1), high),
+            None => (high, high),
+        };
+        *fence = Some(range.1);
+        range
+    }
+
+    fn vote(&self, state: &mut QuorumState, manager: usize, server: usize) -> Option<()> {
+        let Caller { expire, block, .. } = self.callers[manager];
+        let token = self.token(manager, state.managers[manager].ended);
+        let record = &mut state.servers[server].record;
+        let is_own = record.is_some_and(|(holder, _)| holder == token);
+        if record.is_some() && !(is_own && self.takes(Shortcut::VoteSetsExpiry)) {
+            return None;
+        }
+        *record = Some((token, state.now + expire));
+        let (least, most) = if block > 0 { self.reserve(state, server, block) } else { (0, 0) };
+        let Phase::Voting { until, granted, low, high } = state.managers[manager].phase else {
+            return Some(());
+        };
+        let (granted, low, high) = (granted | 1 << server, low.max(least), high.max(most));
+        state.managers[manager].phase = Phase::Voting { until, granted, low, high };
+        if granted.count_ones() >= MAJORITY {
+            state.managers[manager].phase = Phase::Raising { until, granted, raised: 0, low, high };
+            if block == 0 || self.takes(Shortcut::NoRaise) {
+                begin_section(state, manager);
+            }
+        }
+        Some(())
+    }
+}
+
+fn begin_section(state: &mut QuorumState, manager: usize) {
+    let manager = &mut state.managers[manager];
+    if let Phase::Raising { until, granted, low, high, .. } = manager.phase {
+        (manager.phase, manager.has_held) = (Phase::Holding { until, granted, renewal: None }, true);
+        state.has_fallen |= high > 0 && low <= state.highest;
+        state.highest = state.highest.max(high);
+    }
+}
+
+fn end_attempt(manager: &mut Manager) {
+    (manager.phase, manager.ended) = (Phase::Idle, manager.ended + 1);
+}
+
+impl Model for QuorumModel {
+    type State = QuorumState;
+    type Action = QuorumAction;
+
+    fn init_states(&self) -> Vec<QuorumState> {
+        vec![QuorumState::default()]
+    }
+
+    fn actions(&self, state: &QuorumState, actions: &mut Vec<QuorumAction>) {
+        use QuorumAction::{End, Extend, Raise, Release, Repair, Restart, Send, Tick, Vote};
+        actions.extend((state.now < self.ticks).then_some(Tick));
+        actions.extend((0..SERVERS).filter(|_| state.restarts < self.restarts).map(Restart));
+        for (manager, Manager { phase, .. }) in state.managers.iter().enumerate() {
+            actions.push(Send(manager));
+            let admitted = (0..SERVERS).filter(|server| self.admits(state, manager, *server));
+            actions.extend(admitted.clone().map(|server| Release(manager, server)));
+            if *phase != Phase::Idle {
+                actions.push(End(manager));
+                for server in admitted {
+                    actions.extend([Vote, Raise, Extend, Repair].map(|step| step(manager, server)));
+                }
+            }
+        }
+    }
+
+    fn next_state(&self, last: &QuorumState, action: QuorumAction) -> Option<QuorumState> {
+        let (mut state, now) = (last.clone(), last.now);
+        let current = |manager: usize| self.token(manager, last.managers[manager].ended);
+        let holds = |manager, server: usize| last.servers[server].record.is_some_and(|(holder, _)| holder == current(manager));
+        match action {
+            QuorumAction::Tick => {
+                state.now += 1;
+                for server in &mut state.servers {
+                    server.record.take_if(|(_, end)| *end <= now + 1);
+                    server.restarted_at.take_if(|at| *at + self.restart_wait <= now + 1);
+                }
+                for manager in &mut state.managers {
+                    if let Phase::Voting { until, .. } | Phase::Raising { until, .. } | Phase::Holding { until, .. } = manager.phase
+                        && until <= now + 1
+                    {
+                        end_attempt(manager);
+                    }
+                }
+            }
+            QuorumAction::Restart(server) => {
+                state.servers[server] = Server { restarted_at: Some(now), ..Server::default() };
+                state.restarts += 1;
+            }
+            QuorumAction::Send(manager) => {
+                let Caller { expire, extension, attempts, .. } = self.callers[manager];
+                let Manager { ended, phase, .. } = &mut state.managers[manager];
+                match phase {
+                    Phase::Idle if *ended < attempts => {
+                        *phase = Phase::Voting { until: now + expire, granted: 0, low: 0, high: 0 };
+                    }
+                    Phase::Holding { renewal: renewal @ None, .. } if extension > 0 => *renewal = Some((now + extension, 0)),
+                    _ => return None,
+                }
+            }
+            QuorumAction::Vote(manager, server) => self.vote(&mut state, manager, server)?,
+            QuorumAction::Raise(manager, server) => {
+                let Phase::Raising { granted, raised, high, .. } = &mut state.managers[manager].phase else { return None };
+                if *granted & 1 << server == 0 || !holds(manager, server) {
+                    return None;
+                }
+                state.servers[server].fence = last.servers[server].fence.max(Some(*high));
+                *raised |= 1 << server;
+                if raised.count_ones() >= MAJORITY {
+                    begin_section(&mut state, manager);
+                }
+            }
+            QuorumAction::Extend(manager, server) => {
+                let Phase::Holding { until, renewal: Some((requested, kept)), .. } = &mut state.managers[manager].phase else { return None };
+                let (_, end) = state.servers[server].record.as_mut().filter(|_| holds(manager, server))?;
+                *end = (*end).max(now + self.callers[manager].extension);
+                *kept |= 1 << server;
+                if kept.count_ones() >= MAJORITY {
+                    *until = (*until).max(*requested);
+                }
+            }
+            QuorumAction::Repair(manager, server) => {
+                let extension = self.callers[manager].extension;
+                if extension == 0 || !matches!(last.managers[manager].phase, Phase::Holding { .. }) {
+                    return None;
+                }
+                state.servers[server].record.get_or_insert((current(manager), now + extension));
+            }
+            QuorumAction::End(manager) => end_attempt(&mut state.managers[manager]),
+            QuorumAction::Release(manager, server) => {
+                let Manager { ended, phase, .. } = last.managers[manager];
+                let was_not_counted = matches!(phase, Phase::Holding { granted, .. } if granted & 1 << server == 0);
+                let released = ended + u8::from(was_not_counted && self.takes(Shortcut::EarlyTakeBack));
+                let is_released = |holder| (0..released).any(|attempt| self.token(manager, attempt) == holder);
+                state.servers[server].record.take_if(|(holder, _)| is_released(*holder))?;
+            }
+        }
+        Some(state)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always(EXCLUSION, |_, state: &QuorumState| {
+                !state.managers.iter().all(|manager| matches!(manager.phase, Phase::Holding { .. }))
+            }),
+            Property::always(TOKENS_RISE, |_, state: &QuorumState| !state.has_fallen),
+            Property::sometimes(BOTH_HOLD, |_, state: &QuorumState| state.managers.iter().all(|manager| manager.has_held)),
+        ]
+    }
+}
