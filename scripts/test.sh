@@ -5,7 +5,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 usage() {
     echo "usage: scripts/test.sh        tests the library, the attribute, the command and seckill"
-    echo "       scripts/test.sh --all  adds the cluster tests, lints, docs, the other applications, the fault lab and the release checks"
+    echo "       scripts/test.sh --all  adds the cluster and quorum tests, lints, docs, the other applications, the fault lab and the release checks"
 }
 case "$*" in
 "") all=false ;;
@@ -49,8 +49,8 @@ served() { # PROGRAM ARGUMENT...
 product() {
     step "Build" tests --lib --bins --tests --examples --no-run
     step "Unit tests" tests --lib --bins --examples
-    # Each of these tests starts its own cluster, and together they take half of the time of tests/it.
-    local skipped=(--skip ::cluster::)
+    # Each of these tests starts its own cluster or quorum, and together they take most of the time of tests/it.
+    local skipped=(--skip ::cluster:: --skip ::quorum::)
     if $all; then skipped=(); fi
     step "Integration tests" tests --test '*' -- ${skipped[@]+"${skipped[@]}"}
     # The expected messages are those of the default features.
@@ -118,7 +118,7 @@ applications_alone() {
 newest_redis() {
     local server
     server=$(scripts/fetch-server.sh redis-server=8.8)
-    REDIS_SERVER=$server tests --test it -- ::redis:: ::cluster:: servers::sharding::
+    REDIS_SERVER=$server tests --test it -- ::redis:: ::cluster:: servers::sharding:: servers::quorum::
 }
 
 faults() {
@@ -157,6 +157,7 @@ applications() {
     step "Booking: a storm on two replicas" served booking storm
     step "Booking: a storm on a cluster" scripts/with-services.sh --cluster "$target/debug/booking" storm
     step "Seckill on a cluster" scripts/with-services.sh --cluster "$target/debug/seckill" --processes 4
+    step "Seckill on a quorum" scripts/with-services.sh --quorum "$target/debug/seckill" --processes 4
     step "Single flight inside one process" embedded single-flight
     step "Single flight with four processes" served single-flight
     step "Single flight with a process that is killed" served single-flight --kill

@@ -1,21 +1,22 @@
 #!/usr/bin/env bash
 # Runs a command with a private Redis and MongoDB beside it:
 #   scripts/with-services.sh cargo run -p seckill
-# With --cluster, Redis is a cluster of three primaries with a replica each.
+# With --cluster, Redis is a cluster of three primaries with a replica each. With --quorum, it is three independent
+# servers; they are never restarted, so the URL has `restart_wait=0`.
 # MongoDB is a replica set of one, so it has transactions. Its stand-in has none.
 # The command finds them in REDIS_URL and MONGODB_URI. One that the environment already names is
-# used as it is, except with --cluster. Ends with the command's exit code and stops exactly what it started.
+# used as it is, except with those options. Ends with the command's exit code and stops exactly what it started.
 # shellcheck disable=SC2317,SC2329 # Traps and `ready` call the functions that look unreachable.
 set -euo pipefail
 scripts=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 
-cluster=false
-if [ "${1:-}" = --cluster ]; then
-    cluster=true
+topology=
+if [ "${1:-}" = --cluster ] || [ "${1:-}" = --quorum ]; then
+    topology=${1#--}
     shift
 fi
 if [ $# = 0 ]; then
-    echo "usage: $0 [--cluster] COMMAND [ARGUMENT...]" >&2
+    echo "usage: $0 [--cluster | --quorum] COMMAND [ARGUMENT...]" >&2
     exit 2
 fi
 
@@ -121,6 +122,16 @@ start_cluster() {
     ready "$started" 60 cluster_is_up "${nodes[@]}" || fail cluster
 }
 
+start_quorum() {
+    local number nodes=()
+    for number in 1 2 3; do
+        start_redis "redis-$number"
+        nodes+=("127.0.0.1:${REDIS_URL##*:}")
+    done
+    nodes=("${nodes[@]%/}")
+    REDIS_URL="redis-quorum://${nodes[0]}?node=${nodes[1]}&node=${nodes[2]}&restart_wait=0"
+}
+
 # The first line that the service has printed, once it is complete.
 mongodb_uri() {
     local uri
@@ -148,7 +159,11 @@ start_mongodb() {
     fail mongodb
 }
 
-if $cluster; then start_cluster; elif [ -z "${REDIS_URL:-}" ]; then start_redis redis; fi
+case $topology in
+cluster) start_cluster ;;
+quorum) start_quorum ;;
+*) [ -n "${REDIS_URL:-}" ] || start_redis redis ;;
+esac
 [ -n "${MONGODB_URI:-}" ] || start_mongodb
 
 # From here on a signal is the command's, and this script ends when the command has.

@@ -12,7 +12,7 @@ mod tls;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Server {
-    /// The server that stores the locks: redis://, rediss://, unix://, redis-sentinel:// or redis-cluster://
+    /// The server that stores the locks: redis://, rediss://, unix://, redis-sentinel://, redis-cluster:// or redis-quorum://
     #[arg(long, global = true, env = "REDIS_URL", hide_env_values = true, value_name = "URL")]
     pub(crate) redis: Option<String>,
     /// The namespace of the locks, as in the program's `LockManagerBuilder::namespace`

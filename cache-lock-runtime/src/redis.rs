@@ -1,9 +1,11 @@
 //! Locks on Redis.
 //!
-//! [`route`] finds the server, [`node`] talks to it, and [`wire`] is the format of what they exchange.
+//! [`route`] finds the server, [`node`] talks to it, and [`wire`] is the format of what they exchange. [`quorum`] is a
+//! separate store on several independent servers.
 
 mod handle;
 mod node;
+mod quorum;
 mod route;
 #[cfg(test)]
 mod tests;
@@ -17,7 +19,6 @@ use tokio::sync::mpsc;
 #[cfg(feature = "tls-no-provider")]
 pub use self::node::tls_config::TlsConfig;
 pub(crate) use self::node::{credentials::CredentialsProvider, settings::RedisSettings};
-pub(crate) use self::route::target::Target;
 pub use self::{handle::ServerHandle, node::credentials::Credentials};
 use self::{
     node::{
@@ -27,6 +28,10 @@ use self::{
     },
     route::{nodes::Nodes, sentinel::Sentinels, url::Parsed},
     wire::{call::Call, reply},
+};
+pub(crate) use self::{
+    quorum::QuorumStore,
+    route::target::{Servers, Target},
 };
 use crate::{
     driver::Driver,
@@ -59,16 +64,16 @@ pub(crate) struct RedisStore {
 impl RedisStore {
     /// The first request connects.
     pub(crate) fn new(
-        target: Target<'_>,
+        parsed: Parsed,
         settings: RedisSettings,
         driver: Arc<Driver>,
         tokens: Arc<TokenSource>,
-    ) -> Result<Self, BackendError> {
-        let Parsed { endpoint, sentinels, seeds } = target.parse(&settings)?;
+    ) -> Self {
+        let Parsed { endpoint, sentinels, seeds } = parsed;
         let (sender, events) = mpsc::unbounded_channel();
         let nodes =
             Nodes::new(Server::new(endpoint, settings, tokens), seeds, Arc::clone(&driver), sender);
-        Ok(Self { nodes, sentinels, driver, events: Mutex::new(events) })
+        Self { nodes, sentinels, driver, events: Mutex::new(events) }
     }
 
     /// Connects, and checks that the server can hold locks.
@@ -99,7 +104,7 @@ impl RedisStore {
         let handles = iter::zip(all, [false, true]).flat_map(|(links, is_replica)| {
             links.into_iter().map(move |link| ServerHandle {
                 link,
-                nodes: Arc::clone(&self.nodes),
+                nodes: Some(Arc::clone(&self.nodes)),
                 is_replica,
             })
         });

@@ -1,4 +1,4 @@
-//! Reaching a server: URLs, credentials, TLS, Sentinel, Cluster, proxies, and other clients on the same keys.
+//! Reaching a server: URLs, credentials, TLS, Sentinel, Cluster, a quorum, proxies, and other clients on the same keys.
 
 mod access;
 mod cluster;
@@ -9,6 +9,7 @@ mod foreign_records;
 mod imitated;
 mod interop;
 mod memory_store;
+mod quorum;
 mod secrets;
 mod sentinel;
 mod sharding;

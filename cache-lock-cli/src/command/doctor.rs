@@ -5,6 +5,7 @@ mod cluster;
 mod info;
 mod keys;
 mod problem;
+mod quorum;
 mod report;
 mod sentinels;
 mod settings;
@@ -12,18 +13,20 @@ mod trial;
 
 use std::process::ExitCode;
 
+use cache_lock::LockManager;
+
 use self::{
     problem::{Problem, Severity},
     report::Report,
 };
 use super::{
-    client::{command, connect},
+    client::{command, connect_to_any},
     text::{json, print},
 };
 use crate::{error::Error, server::Server};
 
 const AFTER_HELP: &str = "\
-It acquires and releases a test lock, and leaves nothing behind. On a cluster it checks each node. The report lists \
+It acquires and releases a test lock, and leaves nothing behind. On a cluster or a quorum it checks each server. The report lists \
 the checks that the user's ACL does not allow.
 
 Exit codes:
@@ -59,12 +62,26 @@ pub(crate) async fn run(server: &Server, options: Options) -> ExitCode {
 }
 
 async fn examine(server: &Server, options: &Options) -> Result<ExitCode, Error> {
-    let locks = connect(server).await?;
+    let locks = connect_to_any(server).await?;
     let mut report = Report::new(locks.server().unwrap_or_default(), &options.ignore);
+    match locks.restart_wait() {
+        Some(restart_wait) => {
+            quorum::check(&locks, restart_wait, &options.prefix, options.keys, &mut report).await
+        }
+        None => check_nodes(&locks, options, &mut report).await,
+    }
+    print(&if server.json { json(&report) } else { report.text() });
+    let counts = if options.strict { Severity::Warning } else { Severity::Error };
+    let is_sound = report.worst().is_none_or(|worst| worst > counts);
+    Ok(if is_sound { ExitCode::SUCCESS } else { ExitCode::from(UNSOUND) })
+}
+
+/// Checks the only server, or each node of a cluster.
+async fn check_nodes(locks: &LockManager, options: &Options, report: &mut Report) {
     let (nodes, unknown) = locks.servers().await;
     if let Some(error) = unknown {
         report.find(Problem::Cluster, format!("not all nodes are checked: {error}"));
-        cluster::check_redirects(&locks, &options.prefix, &mut report).await;
+        cluster::check_redirects(locks, &options.prefix, report).await;
     }
     let mut clocks = Vec::new();
     for node in &nodes {
@@ -78,23 +95,19 @@ async fn examine(server: &Server, options: &Options) -> Result<ExitCode, Error> 
             report.find(problem, error.to_string());
             continue;
         }
-        info::check(node, &mut report).await;
-        settings::check(node, &mut report).await;
-        clocks.extend(clock::check(node, &mut report).await);
+        info::check(node, report).await;
+        settings::check(node, report).await;
+        clocks.extend(clock::check(node, report).await);
         if node.is_replica {
             continue;
         }
         if node.is_node() {
-            cluster::check(node, &mut report).await;
+            cluster::check(node, report).await;
         }
-        trial::check(&locks, node, &options.prefix, &mut report).await;
-        keys::check(node, locks.namespace(), options.keys, &mut report).await;
+        trial::check(locks, node, &options.prefix, report).await;
+        keys::check(node, locks.namespace(), options.keys, report).await;
     }
     report.node = None;
-    clock::compare(&clocks, &mut report);
-    sentinels::check(&locks, &mut report).await;
-    print(&if server.json { json(&report) } else { report.text() });
-    let counts = if options.strict { Severity::Warning } else { Severity::Error };
-    let is_sound = report.worst().is_none_or(|worst| worst > counts);
-    Ok(if is_sound { ExitCode::SUCCESS } else { ExitCode::from(UNSOUND) })
+    clock::compare(&clocks, report);
+    sentinels::check(locks, report).await;
 }

@@ -70,9 +70,10 @@ pub(crate) struct Options {
     #[arg(short = 'E', long, value_name = "CODE", default_value_t = crate::error::CONTENDED)]
     conflict_exit_code: u8,
     /// Lease length. A crashed machine blocks the lock for up to this long, and the lock survives a
-    /// server outage of a little less than half of it (12s of 30s)
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
-    expire: Duration,
+    /// server outage of a little less than half of it (12s of 30s) [default: 30s, or a quorum's
+    /// restart_wait if that is shorter]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    expire: Option<Duration>,
     /// Holds the lock for at least this long, even if the command exits sooner. Use it for cron
     /// jobs on machines whose clocks differ
     #[arg(long, value_name = "TIME", default_value = "0s", hide_default_value = true, value_parser = duration)]
@@ -93,6 +94,8 @@ pub(crate) struct Options {
     #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
+
+const DEFAULT_EXPIRE: Duration = Duration::from_secs(30);
 
 const EXIT_CODES: &str = "\
 Exit codes:
@@ -150,10 +153,9 @@ async fn hold(
     signals.listen(signals::fatal())?;
     let wait =
         if options.nonblock { Duration::ZERO } else { options.wait.unwrap_or(Duration::MAX) };
-    let lock = LockOptions::new()
-        .timeout(wait)
-        .expire(options.expire)
-        .hold_at_least(options.hold_at_least);
+    let longest = locks.restart_wait().filter(|wait| !wait.is_zero()).unwrap_or(DEFAULT_EXPIRE);
+    let expire = options.expire.unwrap_or(DEFAULT_EXPIRE.min(longest));
+    let lock = LockOptions::new().timeout(wait).expire(expire).hold_at_least(options.hold_at_least);
     let kind = match options.permits {
         Some(permits) => Kind::Permit(permits.into()),
         None if options.shared => Kind::Read,
@@ -167,7 +169,7 @@ async fn hold(
     let setup = Setup {
         program: options.command[0].clone(),
         arguments: options.command[1..].to_vec(),
-        timing: Timing { lease: options.expire, grace: options.grace },
+        timing: Timing { lease: expire, grace: options.grace },
         needs_lock: options.on_lost == OnLost::Kill,
     };
     let ended = match Job::prepare(setup, &guard, signals, json) {

@@ -6,6 +6,7 @@ mod input;
 mod ls;
 mod namespace;
 mod other_servers;
+mod quorum;
 mod release;
 mod shares;
 mod show;

@@ -109,7 +109,9 @@ fn resolve(
     options: &LockOptions,
     fenced: bool,
 ) -> Result<Settings, LockError> {
-    manager.prefixes.refined(key, options).resolve(&manager.defaults, fenced)
+    manager
+        .limits
+        .apply(key, manager.prefixes.refined(key, options).resolve(&manager.defaults, fenced)?)
 }
 
 /// Starts the manager's thread, unless the manager was shut down.

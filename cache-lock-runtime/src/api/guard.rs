@@ -20,7 +20,7 @@ use crate::{
         manager_core::Core,
         reentry::Reentry,
     },
-    protocol::messages::{Extension, ReleaseOutcome, ReleaseRequest},
+    protocol::messages::{Extended, Extension, ReleaseOutcome, ReleaseRequest},
     store::{Deadline, Release},
     telemetry::metrics::Prefix,
     types::{
@@ -305,6 +305,7 @@ impl UnfencedGuard {
     /// After a cancelled call, the lease is either unchanged or extended.
     pub async fn extend(&self, duration: Duration) -> Result<(), LockError> {
         check_lease("extend", duration)?;
+        self.manager.limits.check_lease("extend", duration)?;
         let lease = &self.acquired.lease;
         let check = || lease.check(Instant::now());
         check()?;
@@ -322,10 +323,19 @@ impl UnfencedGuard {
         let extended = self.manager.store.extend(&extension, Deadline::at(give_up)).await;
         let (sent_at, kept) =
             extended.map_err(|source| LockError::backend(&lease.key, started.elapsed(), source))?;
-        if kept.iter().all(|extended| extended.is_kept()) {
-            lease.on_extended(Instant::now(), sent_at, duration);
-        } else {
-            self.manager.queues.gone(lease);
+        match kept[..] {
+            [Extended::Kept | Extended::Barred] => {
+                lease.on_extended(Instant::now(), sent_at, duration)
+            }
+            [Extended::Unconfirmed] => {
+                check()?;
+                return Err(LockError::backend(
+                    &lease.key,
+                    started.elapsed(),
+                    BackendError::unconfirmed(),
+                ));
+            }
+            _ => self.manager.queues.gone(lease),
         }
         check()
     }

@@ -75,6 +75,7 @@ impl LockManager {
     /// | Unix socket | `unix:///path` |
     /// | Sentinel | `redis-sentinel://[user[:password]@]host[:port][/database]?sentinelServiceName=NAME&node=host:port` |
     /// | Cluster | the URL of any node, or `redis-cluster://[user[:password]@]host[:port]?node=host:port` |
+    /// | [quorum](LockManagerBuilder::connect_quorum) (Redlock) | `redis-quorum://[user[:password]@]host[:port]?node=host:port&node=host:port` |
     ///
     /// With Sentinel, add one `node` for each sentinel after the first. The manager connects to the
     /// primary that the sentinels report.

@@ -155,6 +155,7 @@ impl LockGuard {
         let lease = Arc::clone(self.lease());
         let until = Instant::now() + lease.settings.expire;
         self.check_process()?;
+        self.manager().limits.require("tickets", &lease.key)?;
         let (manager, mut unissued) = (Arc::clone(self.manager()), None);
         if !self.is_lost() {
             lease.write_ticket(until);

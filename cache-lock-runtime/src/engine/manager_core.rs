@@ -12,6 +12,7 @@ use super::{
     call_lists::CallLists,
     flights::Flights,
     key_queues::{Acquired, Ending, KeyQueues},
+    limits::Limits,
     lock_order::LockOrder,
     renewer::Renewer,
 };
@@ -35,6 +36,9 @@ pub(crate) struct Core {
     /// The same store, for the operator's calls that only Redis has.
     #[cfg(feature = "redis")]
     pub(crate) redis: Option<Arc<crate::redis::RedisStore>>,
+    #[cfg(feature = "redis")]
+    pub(crate) quorum: Option<Arc<crate::redis::QuorumStore>>,
+    pub(crate) limits: Limits,
     pub(crate) namespace: Namespace,
     pub(crate) driver: Arc<Driver>,
     pub(crate) queues: Arc<KeyQueues>,

@@ -17,7 +17,7 @@ use crate::{
     store::{Deadline, Store},
     telemetry::counts::Counts,
     types::{
-        error::{BackendError, BackendErrorKind, LostReason},
+        error::{BackendError, LostReason},
         key::LockKey,
         kind::Lane,
         lease::{Lease, attempt, drift},
@@ -255,9 +255,7 @@ impl Renewer {
                 }
             }
             Extended::Unconfirmed => {
-                let message = "too few replicas have the lock";
-                let error = BackendError::new(BackendErrorKind::Unavailable, message);
-                self.retry_later(slice::from_ref(lease), &error);
+                self.retry_later(slice::from_ref(lease), &BackendError::unconfirmed());
             }
             Extended::Gone => self.queues.gone(lease),
         }

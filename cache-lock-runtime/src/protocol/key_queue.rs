@@ -22,6 +22,8 @@ pub(crate) struct KeyQueue {
     pub(super) backoff: Backoff,
     /// The outage that fails the requests has been reported.
     pub(super) has_reported_outage: bool,
+    /// The last response was a split vote.
+    pub(super) is_split: bool,
     /// The latest expiry of any record under a token that this queue has used. It excludes the tokens of unanswered requests,
     /// which the store takes back.
     pub(super) expires_by: Instant,
@@ -42,6 +44,7 @@ impl KeyQueue {
             refused_at: expires_by,
             backoff,
             has_reported_outage: false,
+            is_split: false,
             expires_by,
             adopted: None,
             permits: Permits::new(),

@@ -168,6 +168,7 @@ impl Machine<'_> {
         };
         let now = self.env.now;
         self.queue.has_reported_outage &= response.is_err();
+        self.queue.is_split = matches!(response, Ok(AcquireResponse::Split));
         match response {
             Ok(AcquireResponse::Acquired { fencing_tokens, sent_at, others }) => {
                 // A retainable lock is hardly ever free between its sections, so its cohort must still yield.
@@ -232,6 +233,15 @@ impl Machine<'_> {
                 self.refuse_timed_out(Some(Refusal::BUSY));
                 let due = self.queue.backoff.after_yield(now);
                 self.register(pending, listed, due);
+            }
+            // No waiter is refused, even if it does not wait. Otherwise all rivals could give up, and none would run.
+            Ok(AcquireResponse::Split) => {
+                let is_recent = now < self.queue.refused_at + self.env.attempt(pending.expire);
+                self.queue
+                    .refusal
+                    .take_if(|refusal| !is_recent || !matches!(refusal, Refusal::Busy { .. }));
+                let due = self.queue.backoff.slowly(now);
+                self.register(pending, false, due);
             }
             Err(failed) => self.on_failure(pending, failed),
         }

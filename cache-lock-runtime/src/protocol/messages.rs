@@ -117,6 +117,9 @@ pub(crate) enum AcquireResponse {
     Taken,
     /// A pass has left the lock free.
     Free { listed: bool },
+    /// A majority of a quorum has replied, but neither this request nor a rival has the votes of a majority.
+    #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has a quorum"))]
+    Split,
 }
 
 /// An acquisition that has failed.
@@ -155,7 +158,7 @@ pub(crate) enum Extended {
     Barred,
     /// The record is missing, or belongs to another holder.
     Gone,
-    /// The primary has extended the lease, but too few replicas have confirmed that.
+    /// Too few replicas, or too few servers of a quorum, have confirmed the extension. The lease is not lost.
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has replicas"))]
     Unconfirmed,
 }

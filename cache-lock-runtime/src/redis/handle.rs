@@ -11,10 +11,11 @@ use super::{
 };
 use crate::{types::error::BackendError, util::clock::Instant};
 
-/// The only server, or a node of a cluster.
+/// The only server, a node of a cluster, or a server of a quorum.
 pub struct ServerHandle {
     pub(super) link: Arc<Link>,
-    pub(super) nodes: Arc<Nodes>,
+    /// `None` in a quorum.
+    pub(super) nodes: Option<Arc<Nodes>>,
     /// The cluster lists it as a replica.
     pub is_replica: bool,
 }
@@ -29,7 +30,7 @@ impl ServerHandle {
     /// Whether it is a node of a cluster.
     #[must_use]
     pub fn is_node(&self) -> bool {
-        self.nodes.is_cluster()
+        self.nodes.as_ref().is_some_and(|nodes| nodes.is_cluster())
     }
 
     /// Whether one script may name the records of unrelated locks.
@@ -42,10 +43,10 @@ impl ServerHandle {
     #[must_use]
     pub fn has(&self, key: &str) -> bool {
         // The URL may lead to a replica, which redirects all requests to the only primary.
-        if self.nodes.is_direct() {
+        let Some(nodes) = self.nodes.as_ref().filter(|nodes| !nodes.is_direct()) else {
             return !self.is_replica;
-        }
-        self.nodes.link(key).server.endpoint.address.is_same(&self.link.server.endpoint.address)
+        };
+        nodes.link(key).server.endpoint.address.is_same(&self.link.server.endpoint.address)
     }
 
     /// Sends any command. It may be executed twice, and follows redirects.

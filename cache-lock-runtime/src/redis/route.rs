@@ -5,6 +5,7 @@ mod discovery;
 mod job;
 pub(super) mod nodes;
 mod query;
+pub(super) mod quorum_url;
 pub(super) mod sentinel;
 mod slot_map;
 pub(super) mod target;

@@ -4,7 +4,7 @@ use std::{sync::mpsc, time::Duration};
 
 use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
 
-use super::*;
+use super::{route::url, *};
 use crate::{
     protocol::messages::{AcquireError, AcquireRequest, AcquireResponse, Fate, RequestKind},
     store::Progress,
@@ -46,8 +46,12 @@ impl Setup {
         let (driver, tokens) = (Arc::new(Driver::new()), Arc::new(TokenSource::new()));
         driver.start(std::future::pending).expect("a thread");
         let settings = RedisSettings { attempt, ..RedisSettings::default() };
-        let store = RedisStore::new(Target::Url(url), settings, driver, Arc::clone(&tokens))
-            .expect("a URL");
+        let store = RedisStore::new(
+            url::parse(url, &settings).expect("a URL"),
+            settings,
+            driver,
+            Arc::clone(&tokens),
+        );
         store.check(Instant::now() + LONG).await.expect("the server runs");
         Self { store, tokens }
     }

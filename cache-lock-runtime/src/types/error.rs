@@ -3,7 +3,7 @@
 mod backend;
 mod shown;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, num::NonZeroU32, sync::Arc, time::Duration};
 
 pub use self::backend::{BackendError, BackendErrorKind};
 #[cfg(all(test, feature = "redis"))]
@@ -132,6 +132,8 @@ pub enum LockError {
         limit: &'static str,
         /// The prefix, if the option was passed to `options_for`.
         prefix: Option<Arc<String>>,
+        /// The `restart_wait` of a quorum in milliseconds, if the value exceeds it.
+        restart_wait_ms: Option<NonZeroU32>,
     },
 
     /// The manager's [namespace](crate::LockManagerBuilder::namespace) or
@@ -220,7 +222,7 @@ impl LockError {
         value: Duration,
         limit: &'static str,
     ) -> Self {
-        Self::InvalidOption { option, value, limit, prefix: None }
+        Self::InvalidOption { option, value, limit, prefix: None, restart_wait_ms: None }
     }
 
     pub(crate) fn backend(key: &LockKey, waited: Duration, source: BackendError) -> Self {

@@ -61,6 +61,17 @@ impl TokenRange {
         Self { next: low, last: high }
     }
 
+    /// The greatest lower end and the greatest upper end of two ranges. The result lies above the fences of both servers.
+    #[cfg(feature = "redis")]
+    pub(crate) fn max(self, other: Self) -> Self {
+        Self::new(self.next.max(other.next), self.last.max(other.last))
+    }
+
+    #[cfg(feature = "redis")]
+    pub(crate) fn highest(self) -> i64 {
+        self.last
+    }
+
     pub(crate) fn take(&mut self) -> Option<FencingToken> {
         let number = (self.next <= self.last).then_some(self.next)?;
         self.next += 1;

@@ -343,13 +343,18 @@ impl PrefixOptions {
         self.0.insert(prefix.trim_end_matches(':').to_owned(), options);
     }
 
-    pub(crate) fn check(&self, defaults: &Defaults) -> Result<(), LockError> {
+    /// `check_more` applies the limits of the store.
+    pub(crate) fn check(
+        &self,
+        defaults: &Defaults,
+        check_more: impl Fn(Settings) -> Result<(), LockError>,
+    ) -> Result<(), LockError> {
         for (prefix, options) in &self.0 {
             let key = LockKey::from(prefix.as_str());
             if let Err(problem) = key.validate() {
                 return Err(LockError::InvalidKey { key, problem });
             }
-            options.resolve(defaults, true).map_err(|mut error| {
+            options.resolve(defaults, true).and_then(&check_more).map_err(|mut error| {
                 if let LockError::InvalidOption { prefix: named, .. } = &mut error {
                     *named = Some(prefix.clone().into());
                 }
@@ -495,9 +500,9 @@ mod tests {
         assert_eq!(of("shop:eu:7", none), none.expire(seconds(2)));
         assert_eq!(of("shop:7", none.renew(true)), none.expire(seconds(1)).renew(true));
         assert_eq!(of("shops:7", none), none);
-        assert!(prefixes.check(&DEFAULTS).is_ok());
+        assert!(prefixes.check(&DEFAULTS, |_| Ok(())).is_ok());
         prefixes.insert("", none);
-        assert!(matches!(prefixes.check(&DEFAULTS), Err(LockError::InvalidKey { .. })));
+        assert!(matches!(prefixes.check(&DEFAULTS, |_| Ok(())), Err(LockError::InvalidKey { .. })));
     }
 
     #[test]

@@ -125,7 +125,13 @@ pub(crate) fn run(
         violations.extend(checks::check_shares(&history, schedule));
     }
     let changes_topology = store.kinds.contains(&Kind::Topology);
-    let run = Run { schedule, in_process: store.in_process, changes_topology, is_complete: !early };
+    let run = Run {
+        schedule,
+        in_process: store.in_process,
+        changes_topology,
+        is_quorum: store.is_quorum(),
+        is_complete: !early,
+    };
     let coverage = checks::coverage(&history, run);
     Outcome { history, violations, coverage }
 }

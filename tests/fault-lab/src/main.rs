@@ -97,11 +97,19 @@ fn schedules(options: &Options) -> Result<Vec<(Schedule, &'static StoreEntry)>, 
     let wanted = STORES.iter().filter(|store| {
         options.stores.is_empty() || options.stores.iter().any(|name| name == store.name)
     });
+    let suits_quorum =
+        options.beside.is_none() && options.sections.iter().all(|kind| kind.works_on_quorum());
     // A store in memory has one process.
-    let wanted: Vec<_> =
-        wanted.filter(|store| options.beside.is_none() || !store.in_process).collect();
+    let wanted = wanted.filter(|store| options.beside.is_none() || !store.in_process);
+    let wanted: Vec<_> = wanted.filter(|store| suits_quorum || !store.is_quorum()).collect();
     if options.beside.is_some() && (wanted.is_empty() || options.processes < 2) {
-        return Err("--beside needs a store on a server, and two processes or more".into());
+        return Err(
+            "--beside needs a store on a server other than a quorum, and two processes or more"
+                .into(),
+        );
+    }
+    if wanted.is_empty() {
+        return Err("a quorum has no readers, permits, tickets or recorded flights".into());
     }
     let schedules = wanted.into_iter().map(|store| {
         let chosen = |kind: &Kind| options.faults.is_empty() || options.faults.contains(kind);

@@ -28,6 +28,8 @@ pub(crate) const SLOW_ALONE: u64 = 4_000;
 const WITH_SLOW: f64 = 0.03;
 /// The lease of the group `Long`, in milliseconds.
 pub(crate) const LONG_LEASE: u64 = 60_000;
+/// A restarted server of a quorum takes part again after this many milliseconds: its `restart_wait`, and a second for rounding.
+pub(crate) const REJOINS_WITHIN: u64 = 4_000;
 /// The furthest jump of a clock, in milliseconds.
 pub(crate) const FURTHEST_JUMP: i64 = 3_000;
 
@@ -138,7 +140,11 @@ pub(crate) enum Fault {
         key: u8,
         is_atomic: bool,
     },
-    /// SIGSTOP for a node of a cluster, too briefly for a failover.
+    /// A server of a quorum is killed, and comes back empty. The fault lasts until the server takes part again.
+    RestartNode {
+        node: u8,
+    },
+    /// SIGSTOP for a server of a quorum, or for a node of a cluster, too briefly for a failover.
     StopNode {
         node: u8,
     },
@@ -200,6 +206,7 @@ pub(crate) enum Kind {
     FailOver,
     Migrate,
     StopNode,
+    RestartNode,
     /// Scale-out, scale-in and replaced primaries, with idle periods and reused addresses.
     Topology,
 }
@@ -369,6 +376,7 @@ fn draw_fault(kind: Kind, processes: u16, random: &mut ChaCha8Rng) -> (Fault, u6
             (Fault::Migrate { key: random.random(), is_atomic: random.random() }, short)
         }
         Kind::StopNode => (Fault::StopNode { node: random.random() }, short.min(1_000)),
+        Kind::RestartNode => (Fault::RestartNode { node: random.random() }, REJOINS_WITHIN),
         Kind::Topology => unreachable!("changes of the topology have fixed times"),
         Kind::FailOver => {
             let cause = [Cause::Command, Cause::Kill, Cause::Stop].choose(random);

@@ -12,6 +12,8 @@ use crate::{
 
 mod cluster;
 mod memory;
+mod network;
+mod quorum;
 mod records;
 mod redis;
 mod sentinel;
@@ -37,8 +39,21 @@ pub(crate) struct StoreEntry {
     pub(crate) start: fn(u16) -> Box<dyn Backend>,
 }
 
-pub(crate) const STORES: &[StoreEntry] =
-    &[memory::ENTRY, redis::ENTRY, sentinel::ENTRY, cluster::ENTRY];
+pub(crate) const STORES: &[StoreEntry] = &[
+    memory::ENTRY,
+    redis::ENTRY,
+    sentinel::ENTRY,
+    cluster::ENTRY,
+    quorum::OF_THREE,
+    quorum::OF_FIVE,
+];
+
+impl StoreEntry {
+    /// A quorum has only exclusive locks with short leases, and no earlier release has it.
+    pub(crate) fn is_quorum(&self) -> bool {
+        self.kinds.contains(&Kind::RestartNode)
+    }
+}
 
 pub(crate) fn named(name: &str) -> Option<&'static StoreEntry> {
     STORES.iter().find(|store| store.name == name)

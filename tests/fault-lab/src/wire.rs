@@ -189,6 +189,10 @@ impl Kind {
     pub(crate) fn is_shared(self) -> bool {
         matches!(self, Self::Read | Self::Permit)
     }
+
+    pub(crate) fn works_on_quorum(self) -> bool {
+        !matches!(self, Self::Read | Self::Permit | Self::Adopted | Self::Flight)
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

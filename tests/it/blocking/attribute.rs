@@ -129,8 +129,8 @@ fn lock_is_released_as_attribute_specifies(fleet: Fleet) {
         assert_eq!(wanted(&condition, &locks).expect("it is free"), condition);
         assert_eq!(fleet.records(), 0);
     }
-    // In memory no lease is retained.
-    if !fleet.is_in_memory() {
+    // These stores retain no lease.
+    if !fleet.is_in_memory() && !fleet.is_quorum() {
         wait_until("a retained lease is reused", || {
             retained(&locks).expect("it is free or ours");
             locks.stats().reused > 0

@@ -20,7 +20,8 @@ on_each_store_outside_of_tokio!(
     lease_is_renewed_while_body_blocks,
     body_runs_on_when_its_lease_is_lost,
     section_inside_of_its_own_is_refused,
-    manager_that_was_shut_down_refuses,
+    manager_that_was_shut_down_refuses;
+    without_quorum:
     lock_goes_from_thread_to_thread_with_its_ticket,
 );
 

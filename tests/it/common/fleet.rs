@@ -1,17 +1,18 @@
 //! Several managers on one store, like the processes of a fleet.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cache_lock::{
     LockError, LockGuard, LockManager, LockManagerBuilder, LockOptions, LostReason, MemoryStore,
 };
-use test_support::{Cluster, LONG_LEASE, RedisServer};
+use test_support::{Cluster, LONG_LEASE, RedisServer, quorum_url};
 
-/// A private server, cluster or memory store.
+/// A private server, cluster, quorum or memory store.
 pub(crate) enum Fleet {
     Memory(MemoryStore),
     Redis(RedisServer),
     Cluster(Cluster),
+    Quorum(Box<[RedisServer; 3]>),
 }
 
 impl Fleet {
@@ -25,6 +26,25 @@ impl Fleet {
 
     pub(crate) fn cluster() -> Self {
         Self::Cluster(Cluster::start())
+    }
+
+    pub(crate) fn quorum() -> Self {
+        Self::Quorum(Box::new([(); 3].map(|()| RedisServer::start())))
+    }
+
+    pub(crate) fn is_quorum(&self) -> bool {
+        matches!(self, Self::Quorum(_))
+    }
+
+    /// Takes a lock away from its holder. A quorum has no `force_release`, so there the record is deleted on each server.
+    pub(crate) async fn take_away(&self, operator: &LockManager, key: &str) {
+        if let Self::Quorum(servers) = self {
+            let record = format!("{}{key}", operator.namespace().prefix());
+            let deleted = servers.iter().filter(|server| server.cli(&["DEL", &record]) == "1");
+            assert!(deleted.count() >= 2, "it was held");
+        } else {
+            operator.force_release(key).await.expect("no failure").expect("it was held");
+        }
     }
 
     pub(crate) fn is_in_memory(&self) -> bool {
@@ -41,6 +61,7 @@ impl Fleet {
             Self::Memory(store) => builder.in_memory(store.clone()),
             Self::Redis(server) => builder.connect(&server.url()).await,
             Self::Cluster(cluster) => builder.connect(&cluster.url()).await,
+            Self::Quorum(servers) => builder.connect(&url_of(&**servers)).await,
         }
         .expect("the store is there")
     }
@@ -51,21 +72,22 @@ impl Fleet {
             Self::Memory(store) => builder.in_memory(store.clone()),
             Self::Redis(server) => builder.connect_lazy(&server.url()),
             Self::Cluster(cluster) => builder.connect_lazy(&cluster.url()),
+            Self::Quorum(servers) => builder.connect_lazy(&url_of(&**servers)),
         }
         .expect("the settings are valid")
     }
 
     pub(crate) fn server(&self) -> Option<&RedisServer> {
         match self {
-            Self::Memory(_) | Self::Cluster(_) => None,
+            Self::Memory(_) | Self::Cluster(_) | Self::Quorum(_) => None,
             Self::Redis(server) => Some(server),
         }
     }
 
     /// The connections that a manager has beside those to a key's server. On a cluster, one leads to the URL's node and one
-    /// may be checking the URL.
+    /// may be checking the URL. A quorum has two further servers.
     pub(crate) fn other_connections(&self) -> usize {
-        if matches!(self, Self::Cluster(_)) { 2 } else { 0 }
+        if matches!(self, Self::Cluster(_) | Self::Quorum(_)) { 2 } else { 0 }
     }
 
     /// The number of lock records.
@@ -74,6 +96,7 @@ impl Fleet {
             Self::Memory(store) => store.len(),
             Self::Redis(server) => records(server),
             Self::Cluster(cluster) => cluster.nodes().iter().map(records).sum(),
+            Self::Quorum(servers) => records_of_quorum(servers),
         }
     }
 }
@@ -84,6 +107,23 @@ pub(crate) fn records(server: &RedisServer) -> usize {
         for _, key in ipairs(redis.call('KEYS', '*')) do \
         if not key:find(':fence$') then records = records + 1 end end return records";
     server.cli(&["EVAL", COUNT, "0"]).parse().expect("it is a number")
+}
+
+/// The most records that any server has. A caller waits only for a majority, so the third server gets time to catch up.
+fn records_of_quorum(servers: &[RedisServer; 3]) -> usize {
+    let start = Instant::now();
+    loop {
+        let mut counts = servers.each_ref().map(records);
+        counts.sort_unstable();
+        if counts[1] == counts[2] || start.elapsed() > Duration::from_secs(5) {
+            return counts[2];
+        }
+    }
+}
+
+/// The URL of a quorum that does not wait after a restart, and so allows any lease.
+pub(crate) fn url_of(servers: &[RedisServer]) -> String {
+    quorum_url(servers.iter().map(RedisServer::port), "0")
 }
 
 /// A long timeout, and a lease that outlasts it.
@@ -131,37 +171,42 @@ macro_rules! on_store {
 pub(crate) use on_store;
 
 /// Makes a test of each function, for each store: `async fn(Fleet)`. The functions after `with_requests:` are left out in
-/// memory, where no request is ever in flight.
+/// memory, where no request is ever in flight. Those after `without_quorum:` need a feature that a quorum lacks.
 macro_rules! on_each_store {
+    ($($test:ident),+ $(,)? $(; with_requests: $($remote:ident),+ $(,)?)? $(; without_quorum: $($other:ident),+ $(,)?)?) => {
+        crate::common::fleet::on_store!(memory: $($test),+ $($(, $other)+)?);
+        crate::common::fleet::on_store!(redis: $($test),+ $($(, $remote)+)? $($(, $other)+)?);
+        crate::common::fleet::on_store!(cluster: $($test),+ $($(, $remote)+)? $($(, $other)+)?);
+        crate::common::fleet::on_store!(quorum: $($test),+ $($(, $remote)+)?);
+    };
+}
+pub(crate) use on_each_store;
+
+/// Like `on_each_store!`, for the tests of a feature that a quorum lacks.
+macro_rules! on_each_store_but_quorum {
     ($($test:ident),+ $(,)? $(; with_requests: $($remote:ident),+ $(,)?)?) => {
         crate::common::fleet::on_store!(memory: $($test),+);
         crate::common::fleet::on_store!(redis: $($test),+ $($(, $remote)+)?);
         crate::common::fleet::on_store!(cluster: $($test),+ $($(, $remote)+)?);
     };
 }
-pub(crate) use on_each_store;
+pub(crate) use on_each_store_but_quorum;
 
 /// Makes a test of each function, for each store: `fn(Fleet)`.
 macro_rules! on_each_store_outside_of_tokio {
-    ($($test:ident),+ $(,)?) => {
-        mod memory {
+    (@ $store:ident: $($test:ident),+) => {
+        mod $store {
             $(#[test]
             fn $test() {
-                super::$test(crate::common::fleet::Fleet::memory());
+                super::$test(crate::common::fleet::Fleet::$store());
             })+
         }
-        mod redis {
-            $(#[test]
-            fn $test() {
-                super::$test(crate::common::fleet::Fleet::redis());
-            })+
-        }
-        mod cluster {
-            $(#[test]
-            fn $test() {
-                super::$test(crate::common::fleet::Fleet::cluster());
-            })+
-        }
+    };
+    ($($test:ident),+ $(,)? $(; without_quorum: $($other:ident),+ $(,)?)?) => {
+        on_each_store_outside_of_tokio!(@ memory: $($test),+ $($(, $other)+)?);
+        on_each_store_outside_of_tokio!(@ redis: $($test),+ $($(, $other)+)?);
+        on_each_store_outside_of_tokio!(@ cluster: $($test),+ $($(, $other)+)?);
+        on_each_store_outside_of_tokio!(@ quorum: $($test),+);
     };
 }
 pub(crate) use on_each_store_outside_of_tokio;

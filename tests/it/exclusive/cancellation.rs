@@ -18,13 +18,14 @@ on_each_store! {
     cancelled_acquire_of_held_lock_leaves_nothing,
     cancelled_acquire_of_released_lock_leaves_nothing,
     cancelled_release_leaves_nothing,
-    cancelled_adoption_leaves_nothing,
     cancelled_acquire_of_several_locks_leaves_nothing,
     cancelled_release_of_several_locks_leaves_nothing,
     cancelled_extend_leaves_nothing,
     cancelled_lost_leaves_nothing,
     cancelled_run_with_body_that_ends_leaves_nothing,
-    cancelled_run_with_body_that_never_ends_leaves_nothing,
+    cancelled_run_with_body_that_never_ends_leaves_nothing;
+    without_quorum:
+    cancelled_adoption_leaves_nothing,
 }
 
 /// Longer than any test, so a record that disappears was released and did not expire.

@@ -23,10 +23,11 @@ on_each_store!(
     lock_is_taken_after_shutdown_inside_its_section,
     waiters_get_lock_when_its_minimum_hold_ends,
     local_waiters_follow_each_other_at_the_known_end,
-    waiter_tries_once_more_before_it_reports_contention,
     lock_whose_minimum_hold_has_passed_is_free_after_its_section,
     expired_minimum_hold_leaves_nothing,
-    lost_lease_keeps_nothing,
+    lost_lease_keeps_nothing;
+    without_quorum:
+    waiter_tries_once_more_before_it_reports_contention,
 );
 
 async fn lock_is_taken_after_its_section(fleet: Fleet) {

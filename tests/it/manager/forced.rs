@@ -5,9 +5,9 @@ use std::time::Duration;
 use cache_lock::{LockManager, LostReason};
 use test_support::RedisServer;
 
-use crate::common::fleet::{Fleet, PATIENT, on_each_store, release};
+use crate::common::fleet::{Fleet, PATIENT, on_each_store_but_quorum, release};
 
-on_each_store!(
+on_each_store_but_quorum!(
     readers_are_notified,
     permits_are_notified,
     exclusive_holder_is_notified,

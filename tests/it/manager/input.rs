@@ -15,7 +15,7 @@ use cache_lock::{
 use test_support::{Data, Proxy, RedisServer, Verdict, wait_until};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, guarded, on_each_store, release},
+    fleet::{Fleet, PATIENT, guarded, on_each_store_but_quorum, release},
     log::Log,
 };
 
@@ -136,7 +136,7 @@ async fn ticket_is_adopted_with_whitespace_around_it(fleet: Fleet) {
     }
 }
 
-on_each_store!(ticket_is_adopted_with_whitespace_around_it);
+on_each_store_but_quorum!(ticket_is_adopted_with_whitespace_around_it);
 
 #[test]
 fn huge_ticket_is_refused_when_it_is_parsed() {

@@ -8,7 +8,11 @@ use crate::common::{
     waiters::wait_until_listed,
 };
 
-on_each_store!(holder_and_error_report_the_label, shared_holder_reports_its_label);
+on_each_store!(
+    holder_and_error_report_the_label;
+    without_quorum:
+    shared_holder_reports_its_label,
+);
 
 /// It has every character that delimits something in a record.
 const LABEL: &str = "café, a+b=c at 10.0.0.7:80 ~%1";
@@ -28,6 +32,9 @@ async fn holder_and_error_report_the_label(fleet: Fleet) {
     };
     assert!(**label == LABEL && error.to_string().contains(LABEL), "{error}");
     assert_eq!(process.as_deref(), holder.process.as_deref());
+    if fleet.is_quorum() {
+        return;
+    }
 
     let ticket = guard.into_ticket().await.expect("no failure").to_string();
     let _adopted =

@@ -21,11 +21,12 @@ on_each_store!(
     calls_count_by_their_outcomes,
     waiters_and_hand_overs_count,
     cancelled_waiter_leaves_the_gauge,
-    shares_count_by_their_kind,
     groups_count_with_their_items,
     shutdown_leaves_no_waiter_and_counts_lost_locks,
     renewals_count_by_their_outcomes,
-    label_values_are_bounded,
+    label_values_are_bounded;
+    without_quorum:
+    shares_count_by_their_kind,
 );
 
 /// A real recorder, which each test installs for its own thread only.
@@ -177,6 +178,7 @@ async fn renewals_count_by_their_outcomes(fleet: Fleet) {
     match &fleet {
         Fleet::Memory(store) => store.fail(),
         Fleet::Redis(server) => server.kill(),
+        Fleet::Quorum(servers) => servers.iter().for_each(RedisServer::kill),
         Fleet::Cluster(cluster) => cluster.nodes().iter().for_each(RedisServer::kill),
     }
     wait_until("it is not renewed", || count("failed") > 0.0);

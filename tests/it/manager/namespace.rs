@@ -12,9 +12,10 @@ use crate::common::fleet::{Fleet, ONCE, PATIENT, guarded, loss, on_each_store, r
 
 on_each_store!(
     namespaces_exclude_only_themselves,
-    ticket_is_adopted_only_in_its_namespace,
     lease_is_renewed_and_can_be_taken_away,
-    set_waits_for_its_last_lock,
+    set_waits_for_its_last_lock;
+    without_quorum:
+    ticket_is_adopted_only_in_its_namespace,
 );
 
 fn within(namespace: &str) -> LockManagerBuilder {
@@ -33,7 +34,9 @@ async fn namespaces_exclude_only_themselves(fleet: Fleet) {
             error.is_contended() && error.to_string().starts_with(&format!("lock `{key}`")),
             "{error}"
         );
-        assert!(same.acquire_read(key, &ONCE).await.expect_err("taken").is_contended());
+        if !fleet.is_quorum() {
+            assert!(same.acquire_read(key, &ONCE).await.expect_err("taken").is_contended());
+        }
         assert!(same.holder(key).await.expect("no failure").is_some());
         for other in [&staging, &plain] {
             assert_eq!(other.holder(key).await.expect("no failure"), None);
@@ -64,7 +67,7 @@ async fn lease_is_renewed_and_can_be_taken_away(fleet: Fleet) {
     guard.extend(LONG_LEASE * 2).await.expect("it is held");
     let holder = operator.holder("job").await.expect("no failure").expect("held");
     assert!(holder.remaining > Some(LONG_LEASE), "{holder:?}");
-    operator.force_release("job").await.expect("no failure").expect("it was held");
+    fleet.take_away(&operator, "job").await;
     let error = guard.extend(LONG_LEASE * 3).await.expect_err("taken away");
     assert_eq!((loss(&error), error.key()), (Some(LostReason::Gone), Some(&"job".into())));
 }

@@ -12,10 +12,11 @@ const WATCHED: LockOptions = PATIENT.expire(Duration::from_millis(600));
 
 on_each_store!(
     holder_is_found,
-    lock_is_taken_away_from_its_holder,
     callee_sees_that_its_lock_is_held,
     leader_is_followed,
-    leader_that_lost_its_lock_stands_again,
+    leader_that_lost_its_lock_stands_again;
+    without_quorum:
+    lock_is_taken_away_from_its_holder,
 );
 
 async fn holder_is_found(fleet: Fleet) {
@@ -101,7 +102,7 @@ async fn leader_that_lost_its_lock_stands_again(fleet: Fleet) {
     let led = here.lead("scheduler", &WATCHED, async |_| {
         terms += 1;
         if terms == 1 {
-            there.force_release("scheduler").await.expect("no failure").expect("it was held");
+            fleet.take_away(&there, "scheduler").await;
             std::future::pending::<()>().await;
         }
         ControlFlow::Break(())

@@ -15,11 +15,11 @@ use tokio::{
 };
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store, release},
+    fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store_but_quorum, release},
     waiters::wait_until_idle,
 };
 
-on_each_store!(
+on_each_store_but_quorum!(
     readers_overlap_and_exclude_a_writer,
     permits_stay_within_their_bound,
     dead_share_ends_while_another_is_renewed,

@@ -15,11 +15,11 @@ use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
 use tokio::{task::JoinSet, time::sleep};
 
 use crate::common::{
-    fleet::{Fleet, ONCE, PATIENT, guarded, on_each_store},
+    fleet::{Fleet, ONCE, PATIENT, guarded, on_each_store_but_quorum},
     waiters::{assert_released, listed, wait_until_idle, wait_until_listed},
 };
 
-on_each_store!(
+on_each_store_but_quorum!(
     parked_callers_lose_their_turns,
     callers_are_served_in_order,
     raised_limit_applies_to_earlier_waiters,

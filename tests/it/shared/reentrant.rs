@@ -12,11 +12,12 @@ use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, loss, on_each_store};
 on_each_store!(
     inner_call_shares_the_lease_and_its_token,
     inner_calls_take_turns_at_each_depth,
+    inner_call_names_a_missing_token,
+    loss_cancels_a_reentrant_body;
+    without_quorum:
     reader_cannot_become_a_writer,
     inner_reader_ignores_a_waiting_writer,
     inner_call_uses_the_outer_permit,
-    inner_call_names_a_missing_token,
-    loss_cancels_a_reentrant_body,
     plain_functions_have_all_kinds,
 );
 

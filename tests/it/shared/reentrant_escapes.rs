@@ -287,7 +287,7 @@ async fn loss_during_a_shutdown_cancels_the_inner_body(fleet: Fleet) {
     let outer = async |_: &_| {
         locks.shutdown().await;
         let inner = started(cancelled(locks.clone(), body)).await?;
-        other.force_release("cart").await?;
+        fleet.take_away(&other, "cart").await;
         inner.await
     };
     let inner = locks.run("cart", &options, outer).await.expect("the outer body finishes");

@@ -9,10 +9,11 @@ use super::{LOCAL, LOCKED, Outcome, PATIENT, RECORDED, Work, call, calling, is_c
 use crate::common::fleet::{Fleet, guarded, on_each_store};
 
 on_each_store!(
+    shutdown_ends_local_flights;
+    without_quorum:
     waiter_gives_up_at_its_deadline,
     caller_with_no_time_tries_once,
     manager_that_was_shut_down_computes_nothing,
-    shutdown_ends_local_flights,
 );
 
 const SOON: Duration = Duration::from_millis(50);

@@ -10,9 +10,12 @@ use std::{
 use cache_lock::single_flight::{Kind, Recorded};
 
 use super::RECORDED;
-use crate::common::fleet::{Fleet, on_each_store};
+use crate::common::fleet::{Fleet, on_each_store_but_quorum};
 
-on_each_store!(value_that_json_keeps_is_recorded, value_that_json_loses_stays_in_its_process);
+on_each_store_but_quorum!(
+    value_that_json_keeps_is_recorded,
+    value_that_json_loses_stays_in_its_process
+);
 
 /// Two processes each request a value three times. Returns the number of computations, and the results.
 async fn round_trip<T>(fleet: &Fleet, value: &T) -> (usize, Vec<T>)

@@ -19,10 +19,11 @@ use crate::common::{
 };
 
 on_each_store!(
+    later_caller_starts_afresh,
+    error_of_another_type_is_not_taken;
+    without_quorum:
     error_is_its_callers_alone,
     shared_error_reaches_all_earlier_callers,
-    later_caller_starts_afresh,
-    error_of_another_type_is_not_taken,
     error_stays_in_its_process,
     panic_is_its_callers_alone,
     next_computes_when_first_is_dropped,

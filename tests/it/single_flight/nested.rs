@@ -7,8 +7,9 @@ use super::{LOCAL, LOCKED, Outcome, PATIENT, RECORDED, SingleFlight, Work, call}
 use crate::common::fleet::{Fleet, on_each_store};
 
 on_each_store!(
+    local_flight_takes_no_lock;
+    without_quorum:
     caller_that_would_wait_for_itself_fails_at_once,
-    local_flight_takes_no_lock,
     flights_inside_of_other_locks,
 );
 

@@ -6,9 +6,9 @@ use cache_lock::{LockError, LockManager, OnLost, SingleFlight, SingleFlightError
 use test_support::wait_until;
 
 use super::{HOUR, RECORDED, Work, all, call, calling, sorted};
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store};
+use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store_but_quorum};
 
-on_each_store!(
+on_each_store_but_quorum!(
     record_is_found_by_others,
     record_ends_with_its_time,
     value_that_is_too_large_is_not_recorded,

@@ -14,12 +14,13 @@ use crate::common::{
 on_each_store!(
     one_of_many_computes,
     one_of_many_computes_under_lock,
-    one_of_many_computes_and_records,
     later_caller_computes_again,
     processes_take_turns,
+    other_types_are_computed_apart;
+    without_quorum:
+    one_of_many_computes_and_records,
     fleet_computes_once,
     other_keys_are_computed_apart,
-    other_types_are_computed_apart,
     token_is_that_of_lock,
 );
 

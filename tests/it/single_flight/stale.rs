@@ -6,9 +6,9 @@ use cache_lock::{LockManager, SingleFlight, single_flight::Recorded};
 use test_support::{Direction, Fault, Proxy, wait_until};
 
 use super::{HOUR, LOCKED, RECORDED, Work, call, calling};
-use crate::common::fleet::{Fleet, PATIENT, on_each_store};
+use crate::common::fleet::{Fleet, PATIENT, on_each_store_but_quorum};
 
-on_each_store!(
+on_each_store_but_quorum!(
     one_refreshes_and_others_do_not_wait,
     refresh_that_fails_leaves_stale_value,
     refresh_that_is_dropped_leaves_stale_value,

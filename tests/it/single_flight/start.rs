@@ -11,9 +11,9 @@ use cache_lock::{
     single_flight::{Local, Recorded},
 };
 
-use crate::common::fleet::{Fleet, on_each_store};
+use crate::common::fleet::{Fleet, on_each_store_but_quorum};
 
-on_each_store!(each_process_connects_once_and_one_migrates);
+on_each_store_but_quorum!(each_process_connects_once_and_one_migrates);
 
 type Pool = usize;
 type Schema = i64;

@@ -9,9 +9,9 @@ use std::{
 use cache_lock::{LockManager, SingleFlight, single_flight::Recorded};
 
 use super::{HOUR, RECORDED, Work, call};
-use crate::common::fleet::{Fleet, on_each_store};
+use crate::common::fleet::{Fleet, on_each_store_but_quorum};
 
-on_each_store!(
+on_each_store_but_quorum!(
     each_program_computes_once_beside_record_it_cannot_read,
     each_program_computes_once_beside_stale_record_it_cannot_read,
     own_value_lasts_no_longer_than_record,

@@ -6,11 +6,11 @@ use cache_lock::{LockError, LockTicket, LostReason};
 use test_support::wait_until;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_store, release},
+    fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_store_but_quorum, release},
     poll::poll_once,
 };
 
-on_each_store!(
+on_each_store_but_quorum!(
     lock_goes_to_process_with_its_ticket,
     ticket_is_adopted_once,
     ticket_expires_with_its_lease,

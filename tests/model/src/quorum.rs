@@ -103,10 +103,25 @@ struct Manager {
 enum Phase {
     #[default]
     Idle,
-    Voting { until: u8, granted: u8, low: u8, high: u8 },
-    Raising { until: u8, granted: u8, raised: u8, low: u8, high: u8 },
+    Voting {
+        until: u8,
+        granted: u8,
+        low: u8,
+        high: u8,
+    },
+    Raising {
+        until: u8,
+        granted: u8,
+        raised: u8,
+        low: u8,
+        high: u8,
+    },
     /// `renewal`: the end that the extension requests, and the servers that have confirmed it.
-    Holding { until: u8, granted: u8, renewal: Option<(u8, u8)> },
+    Holding {
+        until: u8,
+        granted: u8,
+        renewal: Option<(u8, u8)>,
+    },
 }
 
 /// One step, with the number of its manager and then of its server.
@@ -192,7 +207,8 @@ impl QuorumModel {
 fn begin_section(state: &mut QuorumState, manager: usize) {
     let manager = &mut state.managers[manager];
     if let Phase::Raising { until, granted, low, high, .. } = manager.phase {
-        (manager.phase, manager.has_held) = (Phase::Holding { until, granted, renewal: None }, true);
+        (manager.phase, manager.has_held) =
+            (Phase::Holding { until, granted, renewal: None }, true);
         state.has_fallen |= high > 0 && low <= state.highest;
         state.highest = state.highest.max(high);
     }
@@ -230,7 +246,9 @@ impl Model for QuorumModel {
     fn next_state(&self, last: &QuorumState, action: QuorumAction) -> Option<QuorumState> {
         let (mut state, now) = (last.clone(), last.now);
         let current = |manager: usize| self.token(manager, last.managers[manager].ended);
-        let holds = |manager, server: usize| last.servers[server].record.is_some_and(|(holder, _)| holder == current(manager));
+        let holds = |manager, server: usize| {
+            last.servers[server].record.is_some_and(|(holder, _)| holder == current(manager))
+        };
         match action {
             QuorumAction::Tick => {
                 state.now += 1;
@@ -239,7 +257,9 @@ impl Model for QuorumModel {
                     server.restarted_at.take_if(|at| *at + self.restart_wait <= now + 1);
                 }
                 for manager in &mut state.managers {
-                    if let Phase::Voting { until, .. } | Phase::Raising { until, .. } | Phase::Holding { until, .. } = manager.phase
+                    if let Phase::Voting { until, .. }
+                    | Phase::Raising { until, .. }
+                    | Phase::Holding { until, .. } = manager.phase
                         && until <= now + 1
                     {
                         end_attempt(manager);
@@ -257,13 +277,19 @@ impl Model for QuorumModel {
                     Phase::Idle if *ended < attempts => {
                         *phase = Phase::Voting { until: now + expire, granted: 0, low: 0, high: 0 };
                     }
-                    Phase::Holding { renewal: renewal @ None, .. } if extension > 0 => *renewal = Some((now + extension, 0)),
+                    Phase::Holding { renewal: renewal @ None, .. } if extension > 0 => {
+                        *renewal = Some((now + extension, 0))
+                    }
                     _ => return None,
                 }
             }
             QuorumAction::Vote(manager, server) => self.vote(&mut state, manager, server)?,
             QuorumAction::Raise(manager, server) => {
-                let Phase::Raising { granted, raised, high, .. } = &mut state.managers[manager].phase else { return None };
+                let Phase::Raising { granted, raised, high, .. } =
+                    &mut state.managers[manager].phase
+                else {
+                    return None;
+                };
                 if *granted & 1 << server == 0 || !holds(manager, server) {
                     return None;
                 }
@@ -274,8 +300,13 @@ impl Model for QuorumModel {
                 }
             }
             QuorumAction::Extend(manager, server) => {
-                let Phase::Holding { until, renewal: Some((requested, kept)), .. } = &mut state.managers[manager].phase else { return None };
-                let (_, end) = state.servers[server].record.as_mut().filter(|_| holds(manager, server))?;
+                let Phase::Holding { until, renewal: Some((requested, kept)), .. } =
+                    &mut state.managers[manager].phase
+                else {
+                    return None;
+                };
+                let (_, end) =
+                    state.servers[server].record.as_mut().filter(|_| holds(manager, server))?;
                 *end = (*end).max(now + self.callers[manager].extension);
                 *kept |= 1 << server;
                 if kept.count_ones() >= MAJORITY {
@@ -284,7 +315,8 @@ impl Model for QuorumModel {
             }
             QuorumAction::Repair(manager, server) => {
                 let extension = self.callers[manager].extension;
-                if extension == 0 || !matches!(last.managers[manager].phase, Phase::Holding { .. }) {
+                if extension == 0 || !matches!(last.managers[manager].phase, Phase::Holding { .. })
+                {
                     return None;
                 }
                 state.servers[server].record.get_or_insert((current(manager), now + extension));
@@ -292,9 +324,12 @@ impl Model for QuorumModel {
             QuorumAction::End(manager) => end_attempt(&mut state.managers[manager]),
             QuorumAction::Release(manager, server) => {
                 let Manager { ended, phase, .. } = last.managers[manager];
-                let was_not_counted = matches!(phase, Phase::Holding { granted, .. } if granted & 1 << server == 0);
-                let released = ended + u8::from(was_not_counted && self.takes(Shortcut::EarlyTakeBack));
-                let is_released = |holder| (0..released).any(|attempt| self.token(manager, attempt) == holder);
+                let was_not_counted =
+                    matches!(phase, Phase::Holding { granted, .. } if granted & 1 << server == 0);
+                let released =
+                    ended + u8::from(was_not_counted && self.takes(Shortcut::EarlyTakeBack));
+                let is_released =
+                    |holder| (0..released).any(|attempt| self.token(manager, attempt) == holder);
                 state.servers[server].record.take_if(|(holder, _)| is_released(*holder))?;
             }
         }
@@ -307,7 +342,9 @@ impl Model for QuorumModel {
                 !state.managers.iter().all(|manager| matches!(manager.phase, Phase::Holding { .. }))
             }),
             Property::always(TOKENS_RISE, |_, state: &QuorumState| !state.has_fallen),
-            Property::sometimes(BOTH_HOLD, |_, state: &QuorumState| state.managers.iter().all(|manager| manager.has_held)),
+            Property::sometimes(BOTH_HOLD, |_, state: &QuorumState| {
+                state.managers.iter().all(|manager| manager.has_held)
+            }),
         ]
     }
 }

@@ -13,6 +13,7 @@ mod port;
 mod process;
 mod prometheus;
 mod proxy;
+mod quorum;
 mod redis;
 mod resp;
 mod temp_dir;
@@ -27,6 +28,7 @@ pub use crate::namespace::unshare;
 pub use crate::process::{Process, signal};
 pub use crate::prometheus::Prometheus;
 pub use crate::proxy::{Direction, Fault, Proxy, Verdict};
+pub use crate::quorum::quorum_url;
 pub use crate::redis::{
     Cluster, Data, Migration, PatternSubscriber, RedisBuilder, RedisServer, ReplicatedRedis,
 };

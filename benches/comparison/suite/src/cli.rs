@@ -64,12 +64,14 @@ pub(crate) enum Workload {
     Cluster,
     /// Readers, a writer among them, and permits
     Shared,
+    /// Three of these on a quorum of three servers, beside rslock
+    Quorum,
     /// 1 to 1000 buyers of one item on MongoDB, with and without `combine`; needs mongod
     Sale,
 }
 
 impl Workload {
-    pub(crate) const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::Uncontended,
         Self::Seckill,
         Self::HandOff,
@@ -83,6 +85,7 @@ impl Workload {
         Self::Sets,
         Self::Cluster,
         Self::Shared,
+        Self::Quorum,
         Self::Sale,
     ];
 
@@ -102,6 +105,7 @@ impl Workload {
             Self::Sets => "sets",
             Self::Cluster => "cluster",
             Self::Shared => "shared",
+            Self::Quorum => "quorum",
             Self::Sale => "sale",
         }
     }

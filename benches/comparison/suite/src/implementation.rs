@@ -60,6 +60,8 @@ pub(crate) enum Kind {
     Peer(Peer, Tuning),
     /// A lock on a Redis Cluster.
     OnCluster(Clustered),
+    /// A lock on a majority of three servers.
+    OnQuorum(Voter),
     /// tokio's semaphore, which loses no time between two holders.
     LocalSemaphore,
     /// A way to sell on MongoDB, with or without a lock.
@@ -89,6 +91,16 @@ pub(crate) enum Clustered {
     CacheLock,
     Unfenced,
     Rslock,
+}
+
+/// The locks that run on a quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) enum Voter {
+    Rslock,
+    Fenced,
+    Unfenced,
+    /// `Fenced`, while one server is stopped with SIGSTOP.
+    BesideStopped,
 }
 
 /// The other crates.
@@ -144,6 +156,10 @@ impl Kind {
             Self::OnCluster(Clustered::CacheLock) => "cache-lock, cluster",
             Self::OnCluster(Clustered::Unfenced) => "cache-lock, unfenced, cluster",
             Self::OnCluster(Clustered::Rslock) => "rslock, cluster",
+            Self::OnQuorum(Voter::Rslock) => "rslock, quorum",
+            Self::OnQuorum(Voter::Fenced) => "cache-lock, quorum",
+            Self::OnQuorum(Voter::Unfenced) => "cache-lock, unfenced, quorum",
+            Self::OnQuorum(Voter::BesideStopped) => "cache-lock, quorum, one server stopped",
             Self::Sale(way) => way.name(),
         }
     }
@@ -163,6 +179,7 @@ impl Kind {
             | Self::RawSet
             | Self::Set
             | Self::OnCluster(_)
+            | Self::OnQuorum(_)
             | Self::LocalSemaphore
             | Self::Sale(_)
             | Self::InMemory => String::new(),
@@ -195,6 +212,7 @@ impl Kind {
             Self::Raw { .. } | Self::Unfenced => true,
             Self::Peer(peer, _) => peer != Peer::AsyncRedisLock,
             Self::Sale(way) => matches!(way, Way::Locked | Way::Combined),
+            Self::OnQuorum(voter) => voter == Voter::Rslock,
             Self::OnCluster(lock) => lock != Clustered::CacheLock,
             Self::Numbered
             | Self::DirectGrant { .. }
@@ -240,6 +258,7 @@ pub(crate) enum Implementation {
 }
 
 impl Implementation {
+    /// For a quorum, `url` has the servers' URLs, separated by spaces.
     pub(crate) async fn connect(kind: Kind, url: &str) -> Result<Self, Error> {
         Ok(match kind {
             Kind::Raw { retry_ms } => Self::Raw(raw::Raw::connect(url, retry_ms).await?),
@@ -265,6 +284,11 @@ impl Implementation {
             Kind::Unfenced | Kind::OnCluster(Clustered::Unfenced) => {
                 Self::Unfenced(cache_lock::CacheLock::connect(url, false).await?)
             }
+            Kind::OnQuorum(Voter::Rslock) => Self::Rslock(rslock::Rslock::on_quorum(url, RETRY)?),
+            Kind::OnQuorum(Voter::Unfenced) => {
+                Self::Unfenced(cache_lock::CacheLock::on_quorum(url).await?)
+            }
+            Kind::OnQuorum(_) => Self::CacheLock(cache_lock::CacheLock::on_quorum(url).await?),
             Kind::LocalSemaphore => Self::LocalSemaphore(Arc::new(Semaphore::new(PERMITS))),
             Kind::Sale(_) => return Err("a sale has its own task".into()),
             Kind::InMemory => Self::CacheLock(cache_lock::CacheLock::in_memory()),

@@ -8,7 +8,7 @@ use test_support::{Cluster, Proxy, RedisServer};
 use crate::{
     Error,
     cli::Workload,
-    implementation::{FOREIGN_RELEASE_RUNS, Kind},
+    implementation::{FOREIGN_RELEASE_RUNS, Kind, Voter},
     sale::Stock,
     section::{Interval, overlaps},
     server::{Counters, Spent},
@@ -106,6 +106,7 @@ pub(crate) async fn all(plans: &[Plan]) -> Result<Vec<Results<'_>>, Error> {
                 runs += 1;
                 let nodes = match &cluster {
                     Some(cluster) if is_on_cluster(case) => cluster.nodes(),
+                    _ if plan.workload == Workload::Quorum => &servers[..],
                     _ => &servers[case.server..=case.server],
                 };
                 if plan.servers[case.server] == 0 {
@@ -160,6 +161,10 @@ async fn run(
     let sentinel = (case.kind == Kind::BehindSentinel)
         .then(|| RedisServer::builder().sentinel_of(server, 1).start());
     let url = sentinel.as_ref().map_or(url.clone(), |sentinel| sentinel.sentinel_url(&url));
+    let url = match case.kind {
+        Kind::OnQuorum(_) => Vec::from_iter(nodes.iter().map(RedisServer::url)).join(" "),
+        _ => url,
+    };
     let mut workers = Vec::new();
     // Start a few at a time, because many processes that start together delay each other.
     for tasks in case.tasks.chunks(8) {
@@ -180,6 +185,7 @@ async fn run(
         }
     }
     let before = Counters::read(nodes);
+    let stopped = (case.kind == Kind::OnQuorum(Voter::BesideStopped)).then(|| Stopped::new(server));
     for worker in &workers {
         worker.send(&())?;
     }
@@ -187,6 +193,7 @@ async fn run(
     for worker in &mut workers {
         outcomes.push(worker::outcome(worker).await?);
     }
+    drop(stopped);
     let sends_set = case.kind.sends_set();
     let mut spent = Counters::read(nodes).since(&before, sends_set);
     for outcome in &outcomes {
@@ -198,6 +205,22 @@ async fn run(
         stock.audit(sample.acquired).await?;
     }
     Ok(sample)
+}
+
+/// A server that is stopped until this is dropped.
+struct Stopped<'a>(&'a RedisServer);
+
+impl<'a> Stopped<'a> {
+    fn new(server: &'a RedisServer) -> Self {
+        server.stop();
+        Self(server)
+    }
+}
+
+impl Drop for Stopped<'_> {
+    fn drop(&mut self) {
+        self.0.cont();
+    }
 }
 
 /// Subtracts the commands that a foreign program has sent.

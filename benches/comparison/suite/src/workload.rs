@@ -5,6 +5,7 @@ mod between_processes;
 mod cluster;
 mod crowds;
 mod leases;
+mod quorum;
 mod sale;
 mod shared;
 
@@ -114,6 +115,7 @@ pub(crate) fn plan(options: &Options, directory: &Path) -> Vec<Plan> {
             Workload::Sets => alone::sets(options),
             Workload::Cluster => cluster::cluster(options, directory),
             Workload::Shared => shared::shared(options),
+            Workload::Quorum => quorum::quorum(options),
             Workload::Sale => sale::sale(options),
         };
         let mut first = true;

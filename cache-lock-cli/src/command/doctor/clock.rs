@@ -55,14 +55,19 @@ pub(super) async fn check(server: &ServerHandle, report: &mut Report) -> Option<
     Some((ahead - doubt, ahead + doubt))
 }
 
-/// Compares the results of [`check`] for the nodes of a cluster.
-pub(super) fn compare(clocks: &[(f64, f64)], report: &mut Report) {
+/// The least difference between the clocks that [`check`] has read, in seconds.
+pub(super) fn spread(clocks: &[(f64, f64)]) -> f64 {
     let latest = clocks.iter().map(|(least, _)| *least).fold(f64::MIN, f64::max);
     let earliest = clocks.iter().map(|(_, most)| *most).fold(f64::MAX, f64::min);
-    if latest - earliest > NODES_APART {
+    latest - earliest
+}
+
+/// Compares the clocks of a cluster's nodes.
+pub(super) fn compare(clocks: &[(f64, f64)], report: &mut Report) {
+    let spread = spread(clocks);
+    if spread > NODES_APART {
         let fact = format!(
-            "the nodes' clocks differ by {:.1} s, so a failover or an atomic migration can end leases that much early",
-            latest - earliest
+            "the nodes' clocks differ by {spread:.1} s, so a failover or an atomic migration can end leases that much early"
         );
         report.find(Problem::Clock, fact);
     }

@@ -43,6 +43,12 @@ pub(super) enum Problem {
     SilentNode,
     /// Slots of the cluster are migrating
     OpenSlots,
+    /// A server of the quorum does not respond, or has just started
+    QuorumServer,
+    /// The clocks of the quorum's servers differ by `restart_wait` or more
+    QuorumClocks,
+    /// The quorum does not wait after a restart
+    RestartWait,
     /// The server is a replica
     ReadOnly,
     /// A test lock fails
@@ -113,6 +119,17 @@ impl Problem {
             Self::OpenSlots => {
                 (Warning, "Wait for the migration, or finish it with `redis-cli --cluster fix`.")
             }
+            Self::QuorumServer => {
+                (Warning, "Start the server or wait for it, before you stop another one.")
+            }
+            Self::QuorumClocks => (
+                Error,
+                "Synchronize the clocks with NTP. Otherwise fencing tokens can fall after a restart without data.",
+            ),
+            Self::RestartWait => (
+                Warning,
+                "Remove `restart_wait=0`, unless every server has `appendonly yes` and `appendfsync always`.",
+            ),
             Self::ReadOnly => {
                 (Error, "Connect to the primary, or through the sentinels: `redis-sentinel://..`.")
             }

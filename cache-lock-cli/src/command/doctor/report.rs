@@ -16,7 +16,7 @@ pub(super) struct Report {
     unseen: Vec<Unseen>,
     /// The server's statistics. Each name includes its unit.
     figures: Figures,
-    /// The statistics of each node of a cluster.
+    /// The statistics of each server of a cluster or quorum.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     nodes: BTreeMap<String, Figures>,
     /// The node that is being checked.
@@ -72,6 +72,10 @@ impl Report {
             node: None,
             ignored: ignored.to_vec(),
         }
+    }
+
+    pub(super) fn ignore(&mut self, problems: &[Problem]) {
+        self.ignored.extend(problems);
     }
 
     pub(super) fn find(&mut self, problem: Problem, fact: impl Into<String>) {

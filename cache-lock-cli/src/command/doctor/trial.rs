@@ -30,35 +30,9 @@ pub(super) async fn check(
     prefix: &str,
     report: &mut Report,
 ) {
-    if report.has(Problem::ReadOnly) {
-        return;
-    }
-    // The nodes of a cluster may have different users. A prefix with a hash tag leads to only one of them.
-    let mut keys =
-        (0..SEARCHED).map(|number| LockKey::new(prefix).part(format!("{}-{number}", unique())));
-    let Some(key) = keys.find(|key| node.has(locks.namespace().qualify(key).as_str())) else {
-        return;
-    };
-    let names = match RecordNames::of(locks.namespace(), &key) {
-        Ok(names) => names,
-        Err(error) => return report.miss("the user's permissions, by a test lock", error),
-    };
-    let lacks = match lacking_rules(node, &names).await {
-        Ok(lacks) => lacks,
-        Err(error) => {
-            let why = format!(
-                "{error}; set --namespace to the namespace of your locks, or --prefix to one of their prefixes"
-            );
-            return report.miss("the user's permissions, by a test lock", why);
-        }
-    };
-    if !lacks.to_lock.is_empty() {
-        report.find(
-            Problem::Rights,
-            format!("the user cannot lock without `{}`", lacks.to_lock.join(" ")),
-        );
-    } else if let Err(error) = cycle(locks, &key).await {
-        report.find(Problem::CannotLock, format!("a test lock failed: {error}"));
+    let Some((key, lacks)) = check_rights(locks, node, prefix, report).await else { return };
+    if lacks.to_lock.is_empty() {
+        try_lock(locks, &[node], &key, report).await;
     }
     if lacks.to_count {
         report.find(
@@ -67,7 +41,64 @@ pub(super) async fn check(
         );
     }
     polling(locks, &lacks, report).await;
-    remove(locks, &names).await;
+}
+
+pub(super) async fn check_quorum(
+    locks: &LockManager,
+    servers: &[&ServerHandle],
+    prefix: &str,
+    report: &mut Report,
+) {
+    try_lock(locks, servers, &LockKey::new(prefix).part(unique()), report).await;
+}
+
+/// Reports the rights that every lock needs and the user lacks. Returns a key of this node, and all that the user lacks.
+pub(super) async fn check_rights(
+    locks: &LockManager,
+    node: &ServerHandle,
+    prefix: &str,
+    report: &mut Report,
+) -> Option<(LockKey, Lacks)> {
+    const WHAT: &str = "the user's permissions, by a test lock";
+    if report.has(Problem::ReadOnly) {
+        return None;
+    }
+    // The nodes of a cluster may have different users. A prefix with a hash tag leads to only one of them.
+    let mut keys =
+        (0..SEARCHED).map(|number| LockKey::new(prefix).part(format!("{}-{number}", unique())));
+    let key = keys.find(|key| node.has(locks.namespace().qualify(key).as_str()))?;
+    let names =
+        RecordNames::of(locks.namespace(), &key).map_err(|error| report.miss(WHAT, error)).ok()?;
+    let advice =
+        "set --namespace to the namespace of your locks, or --prefix to one of their prefixes";
+    let lacks = lacking_rules(node, &names)
+        .await
+        .map_err(|error| report.miss(WHAT, format!("{error}; {advice}")))
+        .ok()?;
+    remove(node, &names).await;
+    if !lacks.to_lock.is_empty() {
+        report.find(
+            Problem::Rights,
+            format!("the user cannot lock without `{}`", lacks.to_lock.join(" ")),
+        );
+    }
+    Some((key, lacks))
+}
+
+async fn try_lock(
+    locks: &LockManager,
+    servers: &[&ServerHandle],
+    key: &LockKey,
+    report: &mut Report,
+) {
+    if let Err(error) = cycle(locks, key).await {
+        report.find(Problem::CannotLock, format!("a test lock failed: {error}"));
+    }
+    for server in servers {
+        if let Ok(names) = RecordNames::of(locks.namespace(), key) {
+            remove(server, &names).await;
+        }
+    }
 }
 
 /// Returns a name that no other trial uses.
@@ -78,7 +109,7 @@ fn unique() -> String {
 
 /// The ACL rules that the user lacks.
 #[derive(Debug, Default)]
-struct Lacks {
+pub(super) struct Lacks {
     to_lock: Vec<&'static str>,
     to_wait: Vec<&'static str>,
     to_count: bool,
@@ -138,7 +169,7 @@ async fn is_denied(node: &ServerHandle, words: &[&str]) -> Result<bool, BackendE
 /// Acquires, extends and releases a lock.
 async fn cycle(locks: &LockManager, key: &LockKey) -> Result<(), LockError> {
     let guard = locks.acquire(key.clone(), &LockOptions::new().timeout(Duration::ZERO)).await?;
-    guard.extend(Duration::from_secs(10)).await?;
+    guard.extend(guard.remaining().max(Duration::from_millis(100))).await?;
     guard.release().await.map(drop)
 }
 
@@ -158,7 +189,7 @@ async fn polling(locks: &LockManager, lacks: &Lacks, report: &mut Report) {
 }
 
 /// Deletes the test records. They all expire, but a fence would remain for a long time.
-async fn remove(locks: &LockManager, names: &RecordNames) {
+async fn remove(server: &ServerHandle, names: &RecordNames) {
     let RecordNames { lock, fence, waiting, .. } = names;
-    let _ = query::<Value>(locks, command(&["DEL", lock, fence, waiting])).await;
+    let _ = query::<Value>(server, command(&["DEL", lock, fence, waiting])).await;
 }

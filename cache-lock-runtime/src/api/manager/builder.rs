@@ -11,11 +11,13 @@ use std::{
 use super::LockManager;
 #[cfg(feature = "tls-no-provider")]
 use crate::redis::TlsConfig;
+#[cfg(feature = "redis")]
+use crate::redis::{Credentials, CredentialsProvider, RedisSettings};
 use crate::{
     driver::Driver,
     engine::{
-        call_lists::CallLists, key_queues::KeyQueues, lock_order::LockOrder, manager_core::Core,
-        renewer::Renewer,
+        call_lists::CallLists, key_queues::KeyQueues, limits::Limits, lock_order::LockOrder,
+        manager_core::Core, renewer::Renewer,
     },
     store::{Store, memory::MemoryStore, namespaced::Namespaced},
     telemetry::counts::Counts,
@@ -27,11 +29,11 @@ use crate::{
         owner::TokenSource,
     },
 };
+
 #[cfg(feature = "redis")]
-use crate::{
-    redis::{Credentials, CredentialsProvider, RedisSettings, RedisStore, Target},
-    util::clock::Instant,
-};
+mod connect;
+
+const DEFAULT_EXPIRE: Duration = Duration::from_secs(10);
 
 /// Builds a [`LockManager`]; see [`LockManager::builder`].
 ///
@@ -49,7 +51,8 @@ use crate::{
 #[must_use]
 pub struct LockManagerBuilder {
     timeout: Duration,
-    expire: Duration,
+    /// `None` is the default, which a quorum may shorten.
+    expire: Option<Duration>,
     attempt_timeout: Duration,
     background_release: bool,
     retain: Duration,
@@ -69,7 +72,7 @@ impl Default for LockManagerBuilder {
     fn default() -> Self {
         Self {
             timeout: Duration::from_secs(2),
-            expire: Duration::from_secs(10),
+            expire: None,
             attempt_timeout: Duration::from_secs(1),
             background_release: false,
             retain: Duration::ZERO,
@@ -94,9 +97,10 @@ impl LockManagerBuilder {
 
     /// Sets the lease length, unless a call or attribute overrides it.
     ///
-    /// A crashed holder blocks the key for up to this long. Default: 10 s. Range: 100 ms to 24 h.
+    /// A crashed holder blocks the key for up to this long. Default: 10 s, or a quorum's `restart_wait` if
+    /// that is shorter. Range: 100 ms to 24 h.
     pub fn expire(mut self, expire: Duration) -> Self {
-        self.expire = expire;
+        self.expire = Some(expire);
         self
     }
 
@@ -275,6 +279,19 @@ impl LockManagerBuilder {
         self
     }
 
+    /// Sets how long a restarted server of a [quorum](Self::connect_quorum) takes no part in locks.
+    ///
+    /// The server may have forgotten its votes, so it has to stay out until they have expired. No
+    /// `expire` or extension may therefore be longer, and all processes must use the same value.
+    /// Zero removes both the wait and that limit; use it only in tests, or with `appendfsync always`.
+    /// It has no effect on other stores. Default: the URL's `restart_wait`, or 10 s. Range: 0, or
+    /// 100 ms to 24 h.
+    #[cfg(feature = "redis")]
+    pub fn restart_wait(mut self, restart_wait: Duration) -> Self {
+        self.redis.restart_wait = Some(restart_wait);
+        self
+    }
+
     /// Selects the database, overriding the one in the URL.
     #[cfg(feature = "redis")]
     pub fn database(mut self, database: u32) -> Self {
@@ -328,93 +345,18 @@ impl LockManagerBuilder {
     /// # Errors
     /// [`LockError::InvalidOption`] if a setting is out of range, and [`LockError::InvalidName`].
     pub fn in_memory(self, store: MemoryStore) -> Result<LockManager, LockError> {
-        self.check()?;
+        self.check(&Limits::default())?;
         Ok(self.build_in_memory(store).into())
     }
 
-    /// Builds a manager and connects to a Redis server, like [`LockManager::connect`].
-    ///
-    /// # Errors
-    /// The same as [`LockManager::connect`], [`LockError::InvalidOption`] if a setting is out of
-    /// range, and [`LockError::InvalidName`].
-    ///
-    /// # Cancel safety
-    /// Cancelling leaves nothing behind.
-    #[cfg(feature = "redis")]
-    pub async fn connect(self, url: &str) -> Result<LockManager, LockError> {
-        self.connect_checked(Target::Url(url)).await
-    }
-
-    /// Like [`connect`](Self::connect), with the address, credentials and database of a redis-rs 1.x
-    /// client.
-    ///
-    /// The manager opens its own connections, and prefers RESP3 whatever the client uses. It cannot
-    /// read the client's certificates, so pass those to `LockManagerBuilder::tls`.
-    ///
-    /// ```no_run
-    /// # async fn main_(client: redis::Client) -> Result<(), cache_lock::LockError> {
-    /// use cache_lock::LockManager;
-    ///
-    /// let locks = LockManager::builder().connect_to(client.get_connection_info()).await?;
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    /// The same as [`connect`](Self::connect).
-    ///
-    /// # Cancel safety
-    /// Cancelling leaves nothing behind.
-    #[cfg(feature = "redis")]
-    pub async fn connect_to(
-        self,
-        server: &redis::ConnectionInfo,
-    ) -> Result<LockManager, LockError> {
-        self.connect_checked(Target::Info(server)).await
-    }
-
-    #[cfg(feature = "redis")]
-    async fn connect_checked(self, target: Target<'_>) -> Result<LockManager, LockError> {
-        let connect_timeout = self.redis.connect_timeout;
-        let (core, store) = self.redis(target)?;
-        let error = |error| LockError::connect(store.server(), error);
-        core.start().map_err(error)?;
-        store.check(Instant::now() + connect_timeout).await.map_err(error)?;
-        Ok(core.into())
-    }
-
-    /// Builds a manager that connects on its first acquisition.
-    ///
-    /// Use it in programs that may start before their server.
-    ///
-    /// # Errors
-    /// [`LockError::Connect`] if the URL is invalid, [`LockError::InvalidOption`] if a setting is
-    /// out of range, and [`LockError::InvalidName`].
-    #[cfg(feature = "redis")]
-    pub fn connect_lazy(self, url: &str) -> Result<LockManager, LockError> {
-        Ok(self.redis(Target::Url(url))?.0.into())
-    }
-
-    #[cfg(feature = "redis")]
-    fn redis(self, target: Target<'_>) -> Result<(Arc<Core>, Arc<RedisStore>), LockError> {
-        self.check()?;
-        let (driver, tokens) =
-            (Arc::new(Driver::new()), Arc::new(TokenSource::new().with_label(self.label.clone())));
-        let settings = RedisSettings { attempt: self.attempt_timeout, ..self.redis.clone() };
-        let store = RedisStore::new(target, settings, Arc::clone(&driver), Arc::clone(&tokens))
-            .map_err(|error| LockError::connect("Redis", error))?;
-        let store = Arc::new(store);
-        let namespaced = Namespaced::wrap(Arc::clone(&store) as _, None, &self.namespace);
-        let mut core = self.build(namespaced, driver, tokens);
-        core.redis = Some(Arc::clone(&store));
-        Ok((Arc::new(core), store))
-    }
-
-    fn check(&self) -> Result<(), LockError> {
-        check_lease("expire", self.expire)?;
-        check_retain(self.retain, self.expire)?;
+    fn check(&self, limits: &Limits) -> Result<(), LockError> {
+        let defaults = self.defaults();
+        check_lease("expire", defaults.expire)?;
+        limits.check_lease("expire", defaults.expire)?;
+        check_retain(self.retain, defaults.expire)?;
         self.namespace.check()?;
         self.label.iter().try_for_each(|label| label::check(label))?;
-        self.prefixes.check(&self.defaults())?;
+        self.prefixes.check(&defaults, |settings| limits.check_lease("expire", settings.expire))?;
         let between = |option, value, least, most, limit| {
             let fits = (least..=most).contains(&value);
             if fits { Ok(()) } else { Err(LockError::invalid_option(option, value, limit)) }
@@ -453,7 +395,7 @@ impl LockManagerBuilder {
     fn defaults(&self) -> Defaults {
         Defaults {
             timeout: self.timeout,
-            expire: self.expire,
+            expire: self.expire.unwrap_or(DEFAULT_EXPIRE),
             background_release: self.background_release,
             retain: self.retain,
         }
@@ -487,6 +429,9 @@ impl LockManagerBuilder {
             flights: Arc::default(),
             #[cfg(feature = "redis")]
             redis: None,
+            #[cfg(feature = "redis")]
+            quorum: None,
+            limits: Limits::default(),
             defaults: self.defaults(),
             prefixes: self.prefixes,
             namespace: self.namespace,

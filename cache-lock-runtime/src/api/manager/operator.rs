@@ -91,6 +91,7 @@ impl LockManager {
         key: impl Into<LockKey>,
     ) -> Result<Option<FencingToken>, LockError> {
         let key = key.into();
+        self.core.limits.require("`force_release`", &key)?;
         match self.find(&key).await? {
             Some(FoundRecord { token, .. }) => self.force_release_of(&key, &token).await,
             None => Ok(None),
@@ -123,15 +124,23 @@ impl LockManager {
         Some(store.command(command, self.reply_deadline()).await)
     }
 
-    /// The only server, or all nodes of a cluster, for the `cache-lock` command. If the nodes are not known, returns the URL's
+    /// The only server, or all servers of a cluster or quorum, for the `cache-lock` command. If the nodes are not known, returns the URL's
     /// server and why.
     #[cfg(feature = "redis")]
     #[doc(hidden)]
     pub async fn servers(&self) -> (Vec<crate::redis::ServerHandle>, Option<BackendError>) {
-        match (&self.core.redis, self.core.start()) {
-            (Some(store), Ok(())) => store.servers(self.reply_deadline()).await,
-            (_, started) => (Vec::new(), started.err()),
+        match (&self.core.redis, &self.core.quorum, self.core.start()) {
+            (Some(store), _, Ok(())) => store.servers(self.reply_deadline()).await,
+            (_, Some(quorum), Ok(())) => (quorum.servers(), None),
+            (.., started) => (Vec::new(), started.err()),
         }
+    }
+
+    /// The `restart_wait` of a quorum, for the `cache-lock` command. `None` for any other store.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn restart_wait(&self) -> Option<Duration> {
+        self.core.limits.restart_wait
     }
 
     /// Returns each sentinel's address, and its reply to `SENTINEL <question> <service>`.
@@ -162,7 +171,7 @@ impl LockManager {
     #[doc(hidden)]
     #[must_use]
     pub fn server(&self) -> Option<&str> {
-        self.core.redis.is_some().then(|| self.core.store.server())
+        (self.core.redis.is_some() || self.core.quorum.is_some()).then(|| self.core.store.server())
     }
 
     /// The manager's namespace, for the `cache-lock` command.

@@ -30,6 +30,12 @@ use std::{
 
 use tokio::sync::{Notify, mpsc};
 
+pub(crate) use self::{
+    calls::Submitted,
+    redirect::Router,
+    request::{Exchange, Priority},
+    take_back::{Order, Proof},
+};
 use self::{
     pipeline::{Finished, Pipeline},
     queue::{Queue, Queued},
@@ -37,7 +43,6 @@ use self::{
     request::Request,
     supervisor::Connectivity,
 };
-pub(crate) use self::{redirect::Router, request::Priority};
 use super::{failure::Failure, inbox::Inbox, replicas::Replicas, server::Server};
 use crate::{
     driver::Driver,
@@ -120,7 +125,16 @@ impl Link {
     }
 
     pub(crate) fn watch(&self) {
-        self.inbox.watch();
+        if !self.server.tokens.is_for_quorum() {
+            self.inbox.watch();
+        }
+    }
+
+    /// Whether the link is connected, and has not been waiting for a reply since `time`.
+    pub(crate) fn is_responsive(&self, time: Instant) -> bool {
+        let is_working =
+            |pipeline: &Pipeline| pipeline.end.is_none() && !pipeline.is_stalled_since(time);
+        self.pipeline.lock().as_ref().is_some_and(is_working)
     }
 
     pub(crate) fn pushes(&self) -> Pushes {

@@ -55,6 +55,11 @@ pub(crate) trait Failover: Send + Sync {
     fn why_unknown(&self) -> Option<BackendError>;
 }
 
+/// Decides whether a new connection may carry requests.
+pub(crate) trait Admission: Send + Sync {
+    fn check<'a>(&'a self, session: &'a mut Session) -> Response<'a, ()>;
+}
+
 /// What a URL says about its server.
 pub(crate) struct Endpoint {
     /// The URL without a password.
@@ -70,6 +75,7 @@ pub(crate) struct Server {
     pub(crate) endpoint: Endpoint,
     pub(crate) settings: RedisSettings,
     pub(crate) capabilities: Capabilities,
+    pub(crate) admission: Option<Box<dyn Admission>>,
     pub(super) tokens: Arc<TokenSource>,
     pub(super) metrics: ConnectionMetrics,
     /// The port has replied on some connection, so it speaks the protocol.
@@ -122,6 +128,7 @@ impl Server {
         let protocol = endpoint.address.info.redis_settings().protocol();
         Self {
             capabilities: Capabilities::new(endpoint.sharded, protocol == ProtocolVersion::RESP2),
+            admission: None,
             endpoint,
             settings,
             tokens,
@@ -200,7 +207,11 @@ impl Server {
 
     async fn connect_to_primary(&self) -> Result<Session, BackendError> {
         let Some(failover) = &self.endpoint.failover else {
-            return self.connect_to(&self.endpoint.address).await;
+            let mut session = self.connect_to(&self.endpoint.address).await?;
+            if let Some(admission) = &self.admission {
+                admission.check(&mut session).await?;
+            }
+            return Ok(session);
         };
         loop {
             let primary = failover.primary().await?;

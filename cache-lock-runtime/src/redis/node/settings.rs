@@ -28,6 +28,8 @@ pub(crate) struct RedisSettings {
     pub(crate) replicas: u32,
     /// How long the server keeps a lock's last fencing token.
     pub(crate) fence_lifetime: Duration,
+    /// For a quorum. `None` leaves it to the URL.
+    pub(crate) restart_wait: Option<Duration>,
 }
 
 impl RedisSettings {
@@ -57,6 +59,7 @@ impl Default for RedisSettings {
             #[cfg(feature = "tls-no-provider")]
             tls: None,
             replicas: 0,
+            restart_wait: None,
             fence_lifetime: Duration::from_secs(24 * 3600),
         }
     }

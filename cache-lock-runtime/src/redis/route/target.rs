@@ -1,8 +1,11 @@
-//! How the user names the servers: by a URL, or by the connection settings of redis-rs.
+//! How the user names the servers: by a URL, by the URLs of a quorum, or by the connection settings of redis-rs.
 
 use redis::{ConnectionAddr, ConnectionInfo, ProtocolVersion};
 
-use super::url::{self, Parsed};
+use super::{
+    quorum_url::QuorumServers,
+    url::{self, Parsed},
+};
 use crate::{
     redis::node::{address::Address, server::Endpoint, settings::RedisSettings},
     types::error::{BackendError, BackendErrorKind},
@@ -11,13 +14,28 @@ use crate::{
 #[derive(Clone, Copy)]
 pub(crate) enum Target<'a> {
     Url(&'a str),
+    Quorum(&'a [String]),
     Info(&'a ConnectionInfo),
 }
 
+pub(crate) enum Servers {
+    /// One server has each key: the only one, a primary behind sentinels, or a node of a cluster.
+    Single(Box<Parsed>),
+    Quorum(QuorumServers),
+}
+
 impl Target<'_> {
-    pub(crate) fn parse(self, settings: &RedisSettings) -> Result<Parsed, BackendError> {
+    pub(crate) fn parse(self, settings: &RedisSettings) -> Result<Servers, BackendError> {
         let info = match self {
-            Self::Url(url) => return url::parse(url, settings),
+            Self::Url(url) => {
+                return match QuorumServers::of_url(url, settings) {
+                    Some(quorum) => quorum.map(Servers::Quorum),
+                    None => Ok(Servers::Single(url::parse(url, settings)?.into())),
+                };
+            }
+            Self::Quorum(urls) => {
+                return QuorumServers::of_urls(urls, settings).map(Servers::Quorum);
+            }
             Self::Info(info) => info,
         };
         let has_tls_settings = matches!(
@@ -37,6 +55,6 @@ impl Target<'_> {
         }
         let address = Address::new(info.clone().set_redis_settings(redis), settings)?;
         let endpoint = Endpoint { name: address.name(), address, failover: None, sharded: None };
-        Ok(Parsed { endpoint, sentinels: None, seeds: Vec::new() })
+        Ok(Servers::Single(Parsed { endpoint, sentinels: None, seeds: Vec::new() }.into()))
     }
 }

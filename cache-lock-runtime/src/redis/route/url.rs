@@ -64,7 +64,7 @@ pub(crate) fn parse(url: &str, settings: &RedisSettings) -> Result<Parsed, Backe
 }
 
 /// Without the whitespace and quotes that a .env file leaves around it, and with its scheme in lower case.
-fn normalized(url: &str) -> String {
+pub(super) fn normalized(url: &str) -> String {
     let url = url.trim();
     let url = ['"', '\'']
         .iter()
@@ -104,7 +104,7 @@ fn cluster(written: &str, url: &str, settings: &RedisSettings) -> Result<Parsed,
 }
 
 /// The connection settings for `url`, which is derived from the URL that the user has `written`.
-fn connection_info(
+pub(super) fn connection_info(
     written: &str,
     url: &str,
     settings: &RedisSettings,
@@ -122,8 +122,10 @@ fn connection_info(
             },
         )
     })?;
-    let kind =
-        [SENTINEL, CLUSTER].into_iter().find(|kind| written.contains(kind)).unwrap_or_default();
+    let kind = [SENTINEL, CLUSTER, QUORUM]
+        .into_iter()
+        .find(|kind| written.contains(kind))
+        .unwrap_or_default();
     let tls_scheme = format!("rediss{}", kind.trim_end_matches("://"));
     query::check(url, &info, &tls_scheme, settings.database.is_some()).map_err(refused_url)?;
     let mut redis = info.redis_settings().clone();
@@ -137,7 +139,7 @@ fn connection_info(
     Ok(info.set_redis_settings(redis))
 }
 
-fn address(
+pub(super) fn address(
     url: &str,
     info: ConnectionInfo,
     settings: &RedisSettings,
@@ -157,8 +159,9 @@ fn refused_url(why: String) -> BackendError {
 const SENTINEL: &str = "-sentinel://";
 const SENTINEL_PORT: u16 = 26379;
 const CLUSTER: &str = "-cluster://";
-const SERVER_PORT: u16 = 6379;
-const ONE_NODE: &str = "each `node` must be one `host:port`";
+pub(super) const QUORUM: &str = "-quorum://";
+pub(super) const SERVER_PORT: u16 = 6379;
+pub(super) const ONE_NODE: &str = "each `node` must be one `host:port`";
 const PARAMETERS: &str = "it has an unknown parameter; the parameters are `sentinelServiceName`, \
                           `node`, `sentinelUsername`, `sentinelPassword`, `sentinelTls` and `protocol`";
 
@@ -223,7 +226,7 @@ fn behind_sentinels(
     Ok(Sentinels::new(service, sentinels, primary, settings))
 }
 
-fn node(text: &str, default_port: u16) -> Option<(String, u16)> {
+pub(super) fn node(text: &str, default_port: u16) -> Option<(String, u16)> {
     let (host, port) = match text.rsplit_once(':') {
         Some((host, port)) if !text.ends_with(']') => (host, port.parse().ok()?),
         _ => (text, default_port),
@@ -241,7 +244,7 @@ fn node(text: &str, default_port: u16) -> Option<(String, u16)> {
 }
 
 /// Detects a user or password with an unescaped delimiter. The rest of it would be parsed as another part of the URL, and shown.
-fn unescaped(url: &str) -> Option<&'static str> {
+pub(super) fn unescaped(url: &str) -> Option<&'static str> {
     // Neither character belongs in a host or a port.
     let address = url.split_once("://").map_or(url, |(_, rest)| rest);
     let host = address.split(['/', '?']).next().unwrap_or_default();
@@ -284,30 +287,35 @@ fn unescaped(url: &str) -> Option<&'static str> {
 
 /// The error for an invalid URL. If the URL may contain a password, only its scheme is shown, since the password could be
 /// anywhere.
-fn unreadable(url: &str, why: &str) -> BackendError {
+pub(super) fn unreadable(url: &str, why: &str) -> BackendError {
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
     // Without an `@` what follows a colon is a port, or else a password that lacks its `@`.
     let is_port =
         |text: &str| text.split('/').next().is_none_or(|port| port.parse::<u16>().is_ok());
     let is_plain = !url.contains(['@', '?', '#', '=']) && rest.split(':').skip(1).all(is_port);
     let hint = match scheme {
-        "rediss" | "rediss-sentinel" | "rediss-cluster" if !cfg!(feature = "tls-no-provider") => {
+        "rediss" | "rediss-sentinel" | "rediss-cluster" | "rediss-quorum"
+            if !cfg!(feature = "tls-no-provider") =>
+        {
             "for TLS, build cache-lock with the feature `tls`"
         }
         _ if scheme.contains("sentinel") => {
             "expected `redis-sentinel://[user[:password]@]host[:port][/database]?sentinelServiceName=NAME[&node=host:port]..`, with a `node` for each further sentinel"
         }
+        _ if scheme.contains("quorum") || scheme.contains("redlock") => {
+            "expected `redis-quorum://[user[:password]@]host[:port][/database]?node=host:port&node=host:port[&restart_wait=10s]`"
+        }
         _ if scheme.contains("cluster") => {
             "expected `redis-cluster://[user[:password]@]host[:port][?node=host:port[&node=host:port]..]`"
         }
         _ => {
-            "expected `redis://[user[:password]@]host[:port][/database]`, `rediss://..`, `unix:///path`, `redis-sentinel://..` or `redis-cluster://..`"
+            "expected `redis://[user[:password]@]host[:port][/database]`, `rediss://..`, `unix:///path`, `redis-sentinel://..`, `redis-cluster://..` or `redis-quorum://..`"
         }
     };
     let shown = match scheme {
         _ if is_plain => format!("`{url}`"),
         "redis" | "rediss" | "unix" | "redis+unix" | "redis-sentinel" | "rediss-sentinel"
-        | "redis-cluster" | "rediss-cluster" => {
+        | "redis-cluster" | "rediss-cluster" | "redis-quorum" | "rediss-quorum" => {
             format!("this `{scheme}://` URL")
         }
         _ => "this URL".to_owned(),

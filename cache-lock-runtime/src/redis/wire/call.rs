@@ -214,11 +214,26 @@ impl Call {
     }
 
     /// Takes the lock if it is free.
-    fn set(key: &LockKey, token: &OwnerToken, expire: Duration) -> Self {
+    pub(crate) fn set(key: &LockKey, token: &OwnerToken, expire: Duration) -> Self {
         let mut call = Self::plain(Cmd::with_capacity(CAPACITY.0, CAPACITY.1));
         call.arg("SET").arg(key.as_str()).arg(token.as_str());
         call.arg("NX").arg("PX").arg(milliseconds(expire));
         call
+    }
+
+    pub(crate) fn vote(request: &AcquireRequest, fence_lifetime: Duration) -> Self {
+        let AcquireRequest { key, token, expire, block, .. } = request;
+        let mut call = Self::new(&script::VOTE, 2);
+        call.arg(key.as_str()).record_names([key.fence_key()]);
+        call.arg(token.as_str()).arg(milliseconds(*expire)).arg(*block);
+        call.with_fence_lifetime(fence_lifetime)
+    }
+
+    pub(crate) fn raise(request: &AcquireRequest, fence: i64, fence_lifetime: Duration) -> Self {
+        let mut call = Self::new(&script::RAISE, 2);
+        call.arg(request.key.as_str()).record_names([request.key.fence_key()]);
+        call.arg(request.token.as_str()).arg(fence);
+        call.with_fence_lifetime(fence_lifetime)
     }
 
     pub(crate) fn extend(leases: &[Extension]) -> Self {

@@ -34,6 +34,7 @@ const RELEASED: i64 = 1;
 const GRANT_DENIED: i64 = 2;
 const EXTENDED: i64 = 1;
 const BARRED: i64 = 2;
+const RAISED: i64 = 1;
 
 /// The reply to `acquire`.
 pub(crate) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireResponse> {
@@ -116,6 +117,19 @@ pub(crate) fn read_extended(value: &Value, leases: usize) -> Option<Vec<Extended
         Value::Array(kept) if kept.len() == leases => kept.iter().map(extended).collect(),
         _ => None,
     }
+}
+
+/// The rival's record in a reply to `vote`. A manager with a single server may have marked it.
+pub(crate) fn read_rival(value: &Value) -> Option<&[u8]> {
+    let [Value::Int(BUSY), _, Value::BulkString(record), ..] = value.as_sequence()? else {
+        return None;
+    };
+    Some(record.strip_suffix(b"+").unwrap_or(record))
+}
+
+/// Whether a reply to `raise` confirms it.
+pub(crate) fn is_raised(value: &Value) -> bool {
+    *value == Value::Int(RAISED)
 }
 
 /// The reply to `release`: whether the lock was the owner's.

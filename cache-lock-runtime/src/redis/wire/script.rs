@@ -41,6 +41,8 @@ scripts! {
     FIND: find;
     FORCE: drop notify grant fence force;
     ADOPT: fence adopt;
+    VOTE: drop fence vote;
+    RAISE: raise;
     #[cfg(feature = "serde")]
     RECORD: record;
     #[cfg(feature = "serde")]

@@ -28,6 +28,22 @@ impl BackendError {
         Self::new(BackendErrorKind::Overloaded, message)
     }
 
+    /// An extension has not reached enough servers.
+    pub(crate) fn unconfirmed() -> Self {
+        Self::new(
+            BackendErrorKind::Unavailable,
+            "too few replicas or servers have confirmed the lock",
+        )
+    }
+
+    /// A quorum lacks a feature.
+    pub(crate) fn not_on_quorum(feature: &str) -> Self {
+        let message = format!(
+            "a quorum does not support {feature}; use a manager on one server, Sentinel or a cluster for that"
+        );
+        Self::new(BackendErrorKind::Configuration, message)
+    }
+
     /// Names the node of a cluster that the error came from.
     #[cfg(feature = "redis")]
     pub(crate) fn at_node(self, name: &str) -> Self {
@@ -121,7 +137,7 @@ pub enum BackendErrorKind {
     Credentials,
     /// The Redis key of the lock, or of its fencing token, holds unrelated data.
     ForeignRecord,
-    /// The URL or the TLS settings are invalid, or the URL points to an unsupported server.
+    /// The URL or the TLS settings are invalid, the URL points to an unsupported server, or a quorum lacks the feature.
     Configuration,
     /// The process was forked after the manager had started, so the manager's thread exists only in
     /// the parent.

@@ -89,11 +89,18 @@ impl fmt::Display for LockError {
                 write!(f, "`reentrant` is set; {limit}")
             }
             Self::InAsyncCode => f.write_str(IN_ASYNC_CODE),
-            Self::InvalidOption { option, value, limit, prefix: Some(prefix) } => {
-                write!(f, "`{option}` of the prefix `{prefix}` is {value:?}; {limit}")
-            }
-            Self::InvalidOption { option, value, limit, prefix: None } => {
-                write!(f, "`{option}` is {value:?}; {limit}")
+            Self::InvalidOption { option, value, limit, prefix, restart_wait_ms } => {
+                write!(f, "`{option}`")?;
+                prefix.iter().try_for_each(|prefix| write!(f, " of the prefix `{prefix}`"))?;
+                write!(f, " is {value:?}")?;
+                if let Some(wait) = restart_wait_ms.map(|ms| Duration::from_millis(ms.get().into()))
+                {
+                    write!(
+                        f,
+                        ", but a lease on this quorum may not exceed its `restart_wait` of {wait:?}"
+                    )?;
+                }
+                write!(f, "; {limit}")
             }
             Self::InvalidName { option, limit } => write!(f, "`{option}` is invalid; {limit}"),
             Self::InvalidKey { key, problem } => write!(f, "lock key `{key}` {problem}"),

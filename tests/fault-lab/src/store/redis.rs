@@ -9,9 +9,9 @@ use std::{
 };
 
 use cache_lock::LockError;
-use test_support::{Data, Direction, Fault as ProxyFault, Proxy, RedisServer, Reply, Session};
+use test_support::{Data, Proxy, RedisServer, Reply, Session};
 
-use super::{Backend, Managers, StoreEntry, builder, records};
+use super::{Backend, Managers, StoreEntry, builder, network, records};
 use crate::{
     clock,
     history::Loss,
@@ -245,36 +245,7 @@ impl Backend for Redis {
                 self.control(&[&["ACL", "SETUSER", "worker"], rule].concat());
             }
             Fault::ServerClock { millis } => return self.jump(millis),
-            Fault::Cut { process } => self.proxy(process).cut(),
-            Fault::Refuse { process } => self.proxy(process).refuse(),
-            Fault::Delay { process, requests, replies } => {
-                for (direction, time) in
-                    [(Direction::Requests, requests), (Direction::Replies, replies)]
-                {
-                    let delay = ProxyFault::Delay(Duration::from_millis(time));
-                    let fault = if time == 0 { ProxyFault::Pass } else { delay };
-                    self.proxy(process).set(direction, fault);
-                }
-            }
-            Fault::Hold { process } => {
-                self.proxy(process).set(Direction::Requests, ProxyFault::Hold);
-            }
-            Fault::Mute { process } => self.proxy(process).swallow(),
-            Fault::LoseReplies { process } => {
-                self.proxy(process).set(Direction::Replies, ProxyFault::Swallow);
-            }
-            Fault::Kill { .. }
-            | Fault::Stop { .. }
-            | Fault::Block { .. }
-            | Fault::Slow { .. }
-            | Fault::ProcessClock { .. }
-            | Fault::FailOver { .. }
-            | Fault::Migrate { .. }
-            | Fault::StopNode { .. }
-            | Fault::ScaleOut(_)
-            | Fault::ScaleIn(_)
-            | Fault::ReplacePrimary(_)
-            | Fault::Spin => {}
+            fault => network::begin(self.proxy(network::process(fault)?), fault),
         }
         None
     }
@@ -293,13 +264,7 @@ impl Backend for Redis {
                 self.control(&["ACL", "SETUSER", "worker", "+@all", "~*", "&*"]);
             }
             Fault::ServerClock { .. } => return self.jump(0),
-            Fault::Refuse { process }
-            | Fault::Delay { process, .. }
-            | Fault::Mute { process }
-            | Fault::LoseReplies { process } => self.proxy(process).pass(),
-            // Hang up, so that a release cannot follow the held request on the same connection.
-            Fault::Hold { process } => self.proxy(process).hang_up(),
-            _ => {}
+            fault => network::end(self.proxy(network::process(fault)?), fault),
         }
         None
     }

@@ -8,6 +8,7 @@ use rand_chacha::ChaCha8Rng;
 use crate::{
     key::{Group, Key, PAIRED},
     schedule::LONG_LEASE,
+    store::{self, StoreEntry},
     wire::{Assignment, Kind},
 };
 
@@ -60,13 +61,17 @@ impl Plan {
 
     /// `slow`: the caller holds its locks for long.
     pub(super) fn draw(assignment: &Assignment, slow: bool, random: &mut ChaCha8Rng) -> Self {
-        let Some(&kind) = assignment.work.sections.choose(random).filter(|_| !slow) else {
-            return Self::draw_any(assignment, slow, random);
-        };
+        let kind = assignment.work.sections.choose(random).filter(|_| !slow);
+        let is_quorum = store::named(&assignment.store).is_some_and(StoreEntry::is_quorum);
         loop {
             let plan = Self::draw_any(assignment, slow, random);
+            if is_quorum && (plan.key.group == Group::Long || !plan.kind.works_on_quorum()) {
+                continue;
+            }
             // The few hot keys would bound the number of sections.
-            if plan.kind == kind && (plan.key.group != Group::Hot || random.random_bool(0.1)) {
+            if kind.is_none_or(|kind| {
+                plan.kind == *kind && (plan.key.group != Group::Hot || random.random_bool(0.1))
+            }) {
                 return plan;
             }
         }

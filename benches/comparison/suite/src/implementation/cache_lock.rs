@@ -25,6 +25,16 @@ impl CacheLock {
         Ok(Self(LockManager::builder().retain(retain).connect(url).await?))
     }
 
+    /// The servers are new, and the wait after a restart has no effect on a request.
+    pub(super) async fn on_quorum(urls: &str) -> Result<Self, Error> {
+        Ok(Self(
+            LockManager::builder()
+                .restart_wait(Duration::ZERO)
+                .connect_quorum(urls.split(' '))
+                .await?,
+        ))
+    }
+
     pub(super) fn in_memory() -> Self {
         Self(LockManager::in_memory())
     }

@@ -26,6 +26,11 @@ impl Rslock {
         Ok(Self(retrying(LockManager::from_cluster_client(cluster_client(url)?), retry_ms)))
     }
 
+    pub(super) fn on_quorum(urls: &str, retry_ms: u64) -> Result<Self, Error> {
+        let clients = urls.split(' ').map(client).collect::<Result<_, _>>()?;
+        Ok(Self(retrying(LockManager::from_clients(clients), retry_ms)))
+    }
+
     pub(super) async fn section(&self, name: &str, body: Body) -> Result<Interval, Error> {
         let guard = self.0.acquire(name.as_bytes(), EXPIRE).await?;
         let interval = body.run().await;

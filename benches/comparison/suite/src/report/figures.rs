@@ -85,6 +85,7 @@ pub(super) fn draw_all(results: &[Results<'_>], directory: &Path) -> Result<(), 
             | Workload::OwnKeys
             | Workload::Sets
             | Workload::Shared
+            | Workload::Quorum
             | Workload::Cluster => {}
         }
     }
@@ -115,6 +116,7 @@ pub(super) fn of(workload: Workload) -> &'static [(&'static str, &'static str)] 
         | Workload::Sets
         | Workload::Shared
         | Workload::Sale
+        | Workload::Quorum
         | Workload::Cluster => &[],
     }
 }

@@ -140,6 +140,9 @@ fn about(workload: Workload) -> &'static str {
              processes each have eight readers with sections of 5 ms; its commands and CPU include \
              theirs. tokio's timer adds about 1 ms to each section."
         }
+        Workload::Quorum => {
+            "Rows of (a) and (d). The commands and the CPU time are those of all three servers."
+        }
         Workload::Sale => unreachable!("it has a page of its own"),
         Workload::Cluster => {
             "Rows of (a), (b), (c) and (i). Those without `cluster` in their name run on one server."

@@ -26,7 +26,8 @@ fn name(workload: Workload) -> &'static str {
         Workload::Sets => "(k) Eight locks at once, without contention",
         Workload::Cluster => "(l) Redis Cluster",
         Workload::Shared => "(m) Readers and permits",
-        Workload::Sale => "(n) A sale of one item on MongoDB",
+        Workload::Quorum => "(n) A quorum",
+        Workload::Sale => "(o) A sale of one item on MongoDB",
     }
 }
 
@@ -45,7 +46,7 @@ fn waits(results: &Results<'_>, rows: &[Row]) -> Table {
             "time per cycle"
         }
         Workload::HandOff | Workload::ForeignHolder => "time per hand-off",
-        Workload::Cluster | Workload::Shared => "time",
+        Workload::Cluster | Workload::Shared | Workload::Quorum => "time",
         _ => "total time",
     };
     let heads = [

@@ -3,7 +3,7 @@
 use super::table::{Table, digits, time};
 use crate::{
     cli::Workload,
-    implementation::{Clustered, Kind, RETRY},
+    implementation::{Clustered, Kind, RETRY, Voter},
     run::{Measured, Results, Sample, median},
 };
 
@@ -28,10 +28,11 @@ const SERVER_CPU: fn(&Sample) -> f64 =
 
 const FENCED: Kind = Kind::CacheLock { background: false };
 const ON_CLUSTER: Kind = Kind::OnCluster(Clustered::CacheLock);
+const RSLOCK_ON_QUORUM: Option<Kind> = Some(Kind::OnQuorum(Voter::Rslock));
 const RAW: Option<Kind> = Some(Kind::Raw { retry_ms: RETRY });
 
 #[rustfmt::skip]
-const TARGETS: [Target; 21] = {
+const TARGETS: [Target; 25] = {
     use {Kind::*, Workload::*};
     [
         Target { measure: TIME, what: "1,000 callers on two keys", workload: Seckill, variant: "", ours: FENCED, other: None, limit: 0.05 },
@@ -55,6 +56,10 @@ const TARGETS: [Target; 21] = {
         Target { measure: TIME, what: "1,000 overlapping readers", workload: Shared, variant: "1000 readers", ours: FENCED, other: None, limit: 0.1 },
         Target { measure: TIME, what: "8 permits among 4 processes", workload: Shared, variant: "8 permits", ours: FENCED, other: Some(LocalSemaphore), limit: 1.18 },
         Target { measure: TIME, what: "the same with sections of 1 ms", workload: Shared, variant: "8 permits, 1 ms", ours: FENCED, other: Some(LocalSemaphore), limit: 1.18 },
+        Target { measure: TIME, what: "one caller on a quorum of three, unfenced", workload: Quorum, variant: "one caller", ours: OnQuorum(Voter::Unfenced), other: RSLOCK_ON_QUORUM, limit: 1.2 },
+        Target { measure: TIME, what: "the same, fenced", workload: Quorum, variant: "one caller", ours: OnQuorum(Voter::Fenced), other: RSLOCK_ON_QUORUM, limit: 2.0 },
+        Target { measure: TIME, what: "the same, with one server stopped", workload: Quorum, variant: "one caller", ours: OnQuorum(Voter::BesideStopped), other: Some(OnQuorum(Voter::Fenced)), limit: 1.5 },
+        Target { measure: TIME, what: "4 processes with 250 callers each on a quorum", workload: Quorum, variant: "4 processes", ours: OnQuorum(Voter::Fenced), other: RSLOCK_ON_QUORUM, limit: 0.1 },
     ]
 };
 

@@ -21,17 +21,22 @@ use crate::{
 };
 
 /// A call that was submitted. Dropping it withdraws the call if it is still queued.
-pub(super) struct Submitted(Arc<PendingCall>);
+pub(crate) struct Submitted(Arc<PendingCall>);
 
 impl Submitted {
     /// Returns true if the call had not been sent, and now never will be.
-    pub(super) fn withdraw(&self) -> bool {
+    pub(crate) fn withdraw(&self) -> bool {
         self.0.progress.withdraw()
     }
 
     /// Waits for the reply, or until the call is overdue. After that, it waits for the late reply.
-    pub(super) async fn exchange(&self) -> Exchange {
+    pub(crate) async fn exchange(&self) -> Exchange {
         self.0.exchange.take().await
+    }
+
+    /// Returns the outcome if it is known already.
+    pub(crate) fn try_exchange(&self) -> Option<Exchange> {
+        self.0.exchange.try_take()
     }
 }
 
@@ -78,7 +83,7 @@ impl Retries {
 }
 
 impl Link {
-    pub(super) fn submit_call(
+    pub(crate) fn submit_call(
         self: &Arc<Self>,
         call: Call,
         priority: Priority,
@@ -110,7 +115,7 @@ impl Link {
     }
 
     /// Waits for a call, and withdraws it if it is still queued at `give_up`.
-    pub(super) async fn wait_for(&self, submitted: &Submitted, give_up: Instant) -> Exchange {
+    pub(crate) async fn wait_for(&self, submitted: &Submitted, give_up: Instant) -> Exchange {
         match self.driver.within(give_up, submitted.exchange()).await {
             Some(exchange) => exchange,
             None if submitted.withdraw() => Exchange {

@@ -162,6 +162,11 @@ impl Pipeline {
         !self.in_flight.is_empty() && self.last_reply < time
     }
 
+    /// A request has been waiting since then, and no reply has come meanwhile.
+    pub(super) fn is_stalled_since(&self, time: Instant) -> bool {
+        self.in_flight.front().is_some_and(|oldest| oldest.sent_at.max(self.last_reply) < time)
+    }
+
     pub(super) fn awaits_reply(&self) -> bool {
         self.in_flight.iter().any(|sent| sent.request.is_some())
     }

@@ -87,9 +87,9 @@ pub(super) struct PendingCall {
 
 /// The outcome of a request.
 #[derive(Clone)]
-pub(super) struct Exchange {
-    pub(super) reply: Result<Value, Failure>,
-    pub(super) sent_at: Instant,
+pub(crate) struct Exchange {
+    pub(crate) reply: Result<Value, Failure>,
+    pub(crate) sent_at: Instant,
     /// The number of the connection, which is unique in the process, or 0 if the request was not sent.
     pub(super) connection: u64,
 }

@@ -150,7 +150,7 @@ impl Link {
     }
 
     /// Makes the link reconnect on its own until then, so that holders learn soon whether the server has lost their leases.
-    pub(super) fn keep_trying_until(self: &Arc<Self>, until: Instant) {
+    pub(crate) fn keep_trying_until(self: &Arc<Self>, until: Instant) {
         let mut state = self.state.lock();
         state.connectivity.wanted_until = state.connectivity.wanted_until.max(until);
         self.wake_supervisor(state);

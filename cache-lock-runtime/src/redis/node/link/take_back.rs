@@ -21,7 +21,7 @@ use crate::{
 
 /// Whether a release is executed after the request that it undoes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Order {
+pub(crate) enum Order {
     /// Yes, since the request has been executed.
     Executed,
     /// Yes, if it is sent over the connection with this number.
@@ -32,18 +32,18 @@ pub(super) enum Order {
 
 /// What shows that the request has arrived, so that the release need not be repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Proof {
+pub(crate) enum Proof {
     /// A record with one of its tokens.
     AnyRecord,
     /// A record with its first token. The other token is the old one of a pass.
     FirstRecord,
-    /// Nothing does: its token was on the waiting list, so a grant may have written the record.
+    /// Nothing does, since a grant or a repair may have written the record.
     None,
 }
 
 impl Order {
     /// `None` if the request is known not to have been executed.
-    pub(super) fn after(exchange: &Exchange) -> Option<Self> {
+    pub(crate) fn after(exchange: &Exchange) -> Option<Self> {
         match exchange.reply {
             Err(Failure::NotSent(_) | Failure::Refused(_)) => None,
             Ok(_) | Err(Failure::Aborted(_)) => Some(Self::Executed),
@@ -55,7 +55,7 @@ impl Order {
 
 impl Link {
     /// Queues one request for all tokens before it returns, so the next request for these keys follows it.
-    pub(super) fn take_back(self: &Arc<Self>, mut tokens: Vec<Ended>, order: Order, proof: Proof) {
+    pub(crate) fn take_back(self: &Arc<Self>, mut tokens: Vec<Ended>, order: Order, proof: Proof) {
         let (settings, now) = (&self.server.settings, Instant::now());
         let Some(expire) = tokens.iter().map(|(_, release)| release.expire).max() else { return };
         let arrived = now + expire.min(settings.longest_flight()) + settings.attempt;

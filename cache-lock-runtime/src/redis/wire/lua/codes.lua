@@ -10,4 +10,6 @@ local LIST_DENIED = -1
 local NOT_HELD, RELEASED, GRANT_DENIED = 0, 1, 2
 -- The reply to an extension, if it is not NOT_HELD.
 local EXTENDED, BARRED = 1, 2
+-- The reply to a raise, if it is not NOT_HELD.
+local RAISED = 1
 

@@ -1,0 +1,97 @@
+//! Checks each server of a quorum, and then the quorum as a whole.
+
+use std::time::Duration;
+
+use cache_lock::{LockManager, private::records::ServerHandle};
+use redis::InfoDict;
+
+use super::{clock, info, keys, problem::Problem, report::Report, settings, trial};
+use crate::command::client::{command, query};
+
+pub(super) async fn check(
+    locks: &LockManager,
+    restart_wait: Duration,
+    prefix: &str,
+    most_keys: u64,
+    report: &mut Report,
+) {
+    if restart_wait.is_zero() {
+        report.find(
+            Problem::RestartWait,
+            "`restart_wait` is 0, so a server that restarts without its data votes again at once",
+        );
+    } else {
+        // The wait makes up for lost data.
+        report.ignore(&[Problem::Persistence, Problem::Fsync, Problem::FsyncDelay]);
+    }
+    let (servers, _) = locks.servers().await;
+    let (mut clocks, mut reached, mut ready) = (Vec::new(), Vec::new(), 0);
+    for server in &servers {
+        report.node = Some(server.name().to_owned());
+        let Some(is_ready) = is_ready(server, restart_wait, report).await else { continue };
+        ready += usize::from(is_ready);
+        reached.push(server);
+        info::check(server, report).await;
+        settings::check(server, report).await;
+        clocks.extend(clock::check(server, report).await);
+        trial::check_rights(locks, server, prefix, report).await;
+        keys::check(server, locks.namespace(), most_keys, report).await;
+    }
+    report.node = None;
+    compare_clocks(clock::spread(&clocks), restart_wait, report);
+    if ready > servers.len() / 2 {
+        trial::check_quorum(locks, &reached, prefix, report).await;
+    } else {
+        report.find(
+            Problem::CannotLock,
+            format!("only {ready} of {} servers take part in locks now", servers.len()),
+        );
+    }
+}
+
+/// Whether the server takes part in locks. `None` if it does not respond.
+async fn is_ready(
+    server: &ServerHandle,
+    restart_wait: Duration,
+    report: &mut Report,
+) -> Option<bool> {
+    let info = query::<InfoDict>(server, command(&["INFO", "server"])).await;
+    let uptime = info
+        .map_err(|error| report.find(Problem::QuorumServer, error.to_string()))
+        .ok()?
+        .get("uptime_in_seconds");
+    let remaining = (restart_wait + Duration::from_secs(1))
+        .saturating_sub(Duration::from_secs(uptime.unwrap_or(0)));
+    let is_ready = restart_wait.is_zero() || remaining.is_zero();
+    if !is_ready {
+        report.find(Problem::QuorumServer, format!("the server has just started, and takes part in locks in {remaining:?} (`restart_wait`)"));
+    }
+    Some(is_ready)
+}
+
+/// `spread` is the least difference between the clocks, in seconds.
+fn compare_clocks(spread: f64, restart_wait: Duration, report: &mut Report) {
+    // Without a wait, a restart takes about this long.
+    let allowed = restart_wait.max(Duration::from_millis(100));
+    if spread >= allowed.as_secs_f64() {
+        report.find(Problem::QuorumClocks, format!("the servers' clocks differ by {spread:.1} s, and `restart_wait` is {restart_wait:?}"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clocks_must_differ_by_less_than_restart_wait() {
+        for (ahead, is_reported) in [(9.0, false), (11.0, true)] {
+            let mut report = Report::new("", &[]);
+            compare_clocks(
+                clock::spread(&[(0.0, 0.01), (ahead, ahead + 0.01)]),
+                Duration::from_secs(10),
+                &mut report,
+            );
+            assert_eq!(report.has(Problem::QuorumClocks), is_reported);
+        }
+    }
+}

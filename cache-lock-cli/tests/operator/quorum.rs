@@ -1,0 +1,63 @@
+//! The commands on a quorum.
+
+use test_support::{RedisServer, Running, quorum_url};
+
+use crate::{cache_lock, json};
+
+#[test]
+fn exec_waits_for_fresh_servers_with_a_lease_that_fits() {
+    let servers = [(); 3].map(|()| RedisServer::start());
+    let url = quorum_url(servers.iter().map(RedisServer::port), "3s");
+    let script = "echo holds $CACHE_LOCK_TOKEN; exec sleep 600";
+    let holder = Running::start(
+        env!("CARGO_BIN_EXE_cache-lock"),
+        &["--redis", &url, "exec", "job", "--", "sh", "-c", script],
+    );
+    assert!(holder.wait_for_line("holds ").parse::<i64>().is_ok());
+    assert_eq!(cache_lock(&url, &["exec", "job", "-n", "--", "true"]).code, Some(75));
+    let long = cache_lock(&url, &["exec", "other", "--expire", "30s", "--", "true"]);
+    assert!(long.code == Some(64) && long.stderr.contains("`restart_wait` of 3s"), "{long:?}");
+    let listed = cache_lock(&url, &["ls"]);
+    assert!(listed.code == Some(64) && listed.stderr.contains("one server"), "{listed:?}");
+    let shown =
+        servers.iter().filter(|server| cache_lock(&server.url(), &["show", "job"]).code == Some(0));
+    assert!(shown.count() >= 2);
+    holder.process.signal("TERM");
+    assert_eq!(holder.finish().code, Some(143));
+}
+
+#[test]
+fn doctor_checks_every_server() {
+    let servers = [(); 3].map(|()| RedisServer::start());
+    let problems = |restart_wait: &str| {
+        let (code, report) =
+            json(&quorum_url(servers.iter().map(RedisServer::port), restart_wait), &["doctor"]);
+        let findings = report[0]["findings"].as_array().expect("a list").iter();
+        let line =
+            |finding: &serde_json::Value| format!("{} {}\n", finding["problem"], finding["fact"]);
+        (code, findings.map(line).collect::<String>())
+    };
+    let (code, fresh) = problems("1h");
+    assert!(
+        code == Some(1)
+            && fresh.matches("has just started").count() == 3
+            && !fresh.contains("persistence"),
+        "{fresh}"
+    );
+
+    servers[1].cli(&["CONFIG", "SET", "maxmemory", "100mb"]);
+    servers[1].cli(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    servers[2].kill();
+    let (code, found) = problems("0");
+    for (problem, server) in [("eviction", &servers[1]), ("quorum-server", &servers[2])] {
+        assert!(
+            found.contains(&format!("\"{problem}\" \"redis://127.0.0.1:{}", server.port())),
+            "{found}"
+        );
+    }
+    assert!(
+        code == Some(1) && found.contains("restart-wait") && !found.contains("cannot-lock"),
+        "{found}"
+    );
+    assert!(servers[..2].iter().all(|server| server.cli(&["DBSIZE"]) == "0"));
+}

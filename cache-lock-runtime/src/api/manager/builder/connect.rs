@@ -1,0 +1,159 @@
+//! Builds a manager on Redis.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{DEFAULT_EXPIRE, LockManager, LockManagerBuilder};
+use crate::{
+    driver::Driver,
+    engine::{limits::Limits, manager_core::Core},
+    redis::{QuorumStore, RedisSettings, RedisStore, Servers, Target},
+    store::{Store, namespaced::Namespaced},
+    types::{
+        error::LockError,
+        options::{MAX_EXPIRE, MIN_EXPIRE},
+        owner::TokenSource,
+    },
+    util::clock::Instant,
+};
+
+impl LockManagerBuilder {
+    /// Builds a manager and connects to a Redis server, like [`LockManager::connect`].
+    ///
+    /// # Errors
+    /// The same as [`LockManager::connect`], [`LockError::InvalidOption`] if a setting is out of
+    /// range, and [`LockError::InvalidName`].
+    ///
+    /// # Cancel safety
+    /// Cancelling leaves nothing behind.
+    pub async fn connect(self, url: &str) -> Result<LockManager, LockError> {
+        self.connect_checked(Target::Url(url)).await
+    }
+
+    /// Like [`connect`](Self::connect), with the address, credentials and database of a redis-rs 1.x
+    /// client.
+    ///
+    /// The manager opens its own connections, and prefers RESP3 whatever the client uses. It cannot
+    /// read the client's certificates, so pass those to `LockManagerBuilder::tls`.
+    ///
+    /// ```no_run
+    /// # async fn main_(client: redis::Client) -> Result<(), cache_lock::LockError> {
+    /// use cache_lock::LockManager;
+    ///
+    /// let locks = LockManager::builder().connect_to(client.get_connection_info()).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The same as [`connect`](Self::connect).
+    ///
+    /// # Cancel safety
+    /// Cancelling leaves nothing behind.
+    pub async fn connect_to(
+        self,
+        server: &redis::ConnectionInfo,
+    ) -> Result<LockManager, LockError> {
+        self.connect_checked(Target::Info(server)).await
+    }
+
+    /// Builds a manager that locks on a majority of independent servers (Redlock), and connects to them.
+    ///
+    /// Each URL may have its own credentials. If all have the same, you can also pass
+    /// `redis-quorum://a?node=b&node=c` to [`connect`](Self::connect). A quorum has only exclusive
+    /// locks, and its leases are limited by [`restart_wait`](Self::restart_wait). See
+    /// `docs/redis.md#a-quorum`.
+    ///
+    /// ```no_run
+    /// # async fn main_() -> Result<(), cache_lock::LockError> {
+    /// use cache_lock::LockManager;
+    ///
+    /// let locks = LockManager::builder().connect_quorum(["redis://a", "redis://b", "redis://c"]).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The same as [`connect`](Self::connect). [`LockError::Connect`] also reports that no majority
+    /// can be reached, that a server is a cluster node, or that two URLs lead to the same server.
+    ///
+    /// # Cancel safety
+    /// Cancelling leaves nothing behind.
+    pub async fn connect_quorum(
+        self,
+        urls: impl IntoIterator<Item: AsRef<str>>,
+    ) -> Result<LockManager, LockError> {
+        let urls = Vec::from_iter(urls.into_iter().map(|url| url.as_ref().to_owned()));
+        self.connect_checked(Target::Quorum(&urls)).await
+    }
+
+    /// Builds a manager that connects on its first acquisition.
+    ///
+    /// Use it in programs that may start before their server.
+    ///
+    /// # Errors
+    /// [`LockError::Connect`] if the URL is invalid, [`LockError::InvalidOption`] if a setting is
+    /// out of range, and [`LockError::InvalidName`].
+    pub fn connect_lazy(self, url: &str) -> Result<LockManager, LockError> {
+        Ok(Arc::new(self.build_on_redis(Target::Url(url))?).into())
+    }
+
+    async fn connect_checked(self, target: Target<'_>) -> Result<LockManager, LockError> {
+        let give_up = Instant::now() + self.redis.connect_timeout;
+        let core = Arc::new(self.build_on_redis(target)?);
+        let error = |error| LockError::connect(core.store.server(), error);
+        core.start().map_err(error)?;
+        if let Some(store) = &core.redis {
+            store.check(give_up).await.map_err(error)?;
+        }
+        if let Some(quorum) = &core.quorum {
+            quorum.check(give_up).await.map_err(error)?;
+        }
+        Ok(core.into())
+    }
+
+    fn build_on_redis(mut self, target: Target<'_>) -> Result<Core, LockError> {
+        let settings = RedisSettings { attempt: self.attempt_timeout, ..self.redis.clone() };
+        let servers =
+            target.parse(&settings).map_err(|error| LockError::connect("Redis", error))?;
+        let limits = match &servers {
+            Servers::Single(_) => Limits::default(),
+            Servers::Quorum(quorum) => self.fit_to_quorum(quorum.restart_wait)?,
+        };
+        self.check(&limits)?;
+        let (driver, tokens) =
+            (Arc::new(Driver::new()), Arc::new(TokenSource::new().with_label(self.label.clone())));
+        let (store, redis, quorum): (Arc<dyn Store>, _, _) = match servers {
+            Servers::Single(parsed) => {
+                let store = Arc::new(RedisStore::new(
+                    *parsed,
+                    settings,
+                    Arc::clone(&driver),
+                    Arc::clone(&tokens),
+                ));
+                (Arc::clone(&store) as _, Some(store), None)
+            }
+            Servers::Quorum(servers) => {
+                let store = Arc::new(QuorumStore::new(
+                    servers,
+                    settings,
+                    Arc::clone(&driver),
+                    Arc::clone(&tokens),
+                ));
+                (Arc::clone(&store) as _, None, Some(store))
+            }
+        };
+        let store = Namespaced::wrap(store, None, &self.namespace);
+        let mut core = self.build(store, driver, tokens);
+        (core.redis, core.quorum, core.limits) = (redis, quorum, limits);
+        Ok(core)
+    }
+
+    /// Checks `restart_wait`, and shortens the default lease to it.
+    fn fit_to_quorum(&mut self, restart_wait: Duration) -> Result<Limits, LockError> {
+        if (MIN_EXPIRE..=MAX_EXPIRE).contains(&restart_wait) {
+            self.expire.get_or_insert(DEFAULT_EXPIRE.min(restart_wait));
+        } else if !restart_wait.is_zero() {
+            let limit = "it must be 0, or from 100ms to 24h like a lease";
+            return Err(LockError::invalid_option("restart_wait", restart_wait, limit));
+        }
+        Ok(Limits::of_quorum(restart_wait))
+    }
+}

@@ -1,0 +1,168 @@
+//! The servers of a quorum: their links, which of them get a request, and how their errors add up.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use smallvec::SmallVec;
+use tokio::sync::mpsc;
+
+use super::admission::Register;
+use crate::{
+    driver::Driver,
+    redis::{
+        node::{
+            address::Address,
+            link::Link,
+            server::{Endpoint, Server},
+            settings::RedisSettings,
+        },
+        route::quorum_url::QuorumServers,
+    },
+    store::Event,
+    types::{
+        error::{BackendError, BackendErrorKind},
+        owner::TokenSource,
+    },
+    util::{clock::Instant, log},
+};
+
+/// A server that has owed a reply for this long gets no further request while a majority responds. That bounds its backlog.
+const STALLED: Duration = Duration::from_millis(100);
+
+/// One item for each server, or for some of them.
+pub(super) type PerServer<T> = SmallVec<[T; 5]>;
+
+pub(super) struct Members {
+    pub(super) links: Vec<Arc<Link>>,
+    /// The addresses, without a password.
+    pub(super) name: String,
+    register: Arc<Register>,
+    tokens: Arc<TokenSource>,
+    events: mpsc::UnboundedSender<Event>,
+}
+
+impl Members {
+    pub(super) fn new(
+        servers: QuorumServers,
+        settings: &RedisSettings,
+        driver: &Arc<Driver>,
+        tokens: Arc<TokenSource>,
+        events: mpsc::UnboundedSender<Event>,
+    ) -> Self {
+        let QuorumServers { addresses, restart_wait } = servers;
+        let names = Vec::from_iter(addresses.iter().map(|address| address.name()));
+        let name = format!("the quorum of {}", names.join(", "));
+        let register = Register::new(names.into_iter(), restart_wait);
+        let link = |(number, address)| {
+            let mut server = server(address, settings, &tokens);
+            server.admission = Some(register.admission(number));
+            Arc::new(Link::new(server, Arc::clone(driver), events.clone(), None))
+        };
+        Self {
+            links: addresses.into_iter().enumerate().map(link).collect(),
+            name,
+            register,
+            tokens,
+            events,
+        }
+    }
+
+    /// New links without the check of their connections.
+    pub(super) fn unchecked_links(&self, driver: &Arc<Driver>) -> impl Iterator<Item = Arc<Link>> {
+        self.links.iter().map(|link| {
+            let server =
+                server(link.server.endpoint.address.clone(), &link.server.settings, &self.tokens);
+            Arc::new(Link::new(server, Arc::clone(driver), self.events.clone(), None))
+        })
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.links.len()
+    }
+
+    pub(super) fn majority(&self) -> usize {
+        self.len() / 2 + 1
+    }
+
+    /// Whether a majority is impossible without this many servers.
+    pub(super) fn is_blocking(&self, servers: usize) -> bool {
+        self.len() - servers < self.majority()
+    }
+
+    /// The servers that get the next request: those that respond if they are a majority, and otherwise all.
+    pub(super) fn to_ask(&self, now: Instant) -> PerServer<usize> {
+        let (responsive, others): (PerServer<_>, PerServer<_>) =
+            (0..self.len()).partition(|server| self.links[*server].is_responsive(now - STALLED));
+        if responsive.len() < self.majority() {
+            return (0..self.len()).collect();
+        }
+        for link in others.into_iter().map(|server| &self.links[server]) {
+            link.keep_trying_until(now + link.server.settings.attempt);
+        }
+        responsive
+    }
+
+    pub(super) fn locate(&self, server: usize, error: BackendError) -> BackendError {
+        error.at("server", self.links[server].server.name())
+    }
+
+    /// One error for the failures of several servers. It is permanent only if the permanent ones alone prevent a majority.
+    pub(super) fn summarize(&self, errors: Vec<BackendError>) -> BackendError {
+        let is_permanent =
+            self.is_blocking(errors.iter().filter(|error| !error.is_transient()).count());
+        let cause = errors.iter().find(|error| error.is_transient() != is_permanent);
+        let kind = cause.map_or(BackendErrorKind::Unavailable, BackendError::kind);
+        let cause = cause
+            .or(errors.first())
+            .map_or_else(|| "the servers disagree".to_owned(), ToString::to_string);
+        BackendError::new(kind, format!("no majority of the {} servers: {cause}", self.len()))
+    }
+
+    /// Connects to all servers. A majority must respond, and none may be misconfigured.
+    pub(super) async fn connect(
+        &self,
+        driver: &Driver,
+        mut give_up: Instant,
+    ) -> Result<(), BackendError> {
+        let connect =
+            move |server: usize| async move { (server, self.links[server].connect(give_up).await) };
+        let mut results: FuturesUnordered<_> = (0..self.len()).map(connect).collect();
+        let (mut errors, mut reached) = (Vec::new(), 0);
+        while let Some(Some((server, result))) =
+            driver.within(give_up + STALLED, results.next()).await
+        {
+            match result.map_err(|error| self.locate(server, error)) {
+                Err(error) if !error.is_transient() => return Err(error),
+                Err(error) if !self.register.is_waiting(server) => {
+                    errors.push(error);
+                    continue;
+                }
+                Err(error) => log::warn!(%error, "a server of the quorum is not ready yet"),
+                Ok(()) => {}
+            }
+            reached += 1;
+            if reached == self.majority() {
+                // A silent minority must not hold up the start for long.
+                give_up = give_up.min(Instant::now() + self.links[server].server.settings.attempt);
+            }
+        }
+        if reached < self.majority() {
+            return Err(self.summarize(errors));
+        }
+        if reached < self.len() {
+            let error = errors.first().map(ToString::to_string);
+            log::warn!(
+                reached,
+                servers = self.len(),
+                error,
+                "some servers of the quorum cannot be reached"
+            );
+        }
+        Ok(())
+    }
+}
+
+fn server(address: Address, settings: &RedisSettings, tokens: &Arc<TokenSource>) -> Server {
+    let endpoint = Endpoint { name: address.name(), address, failover: None, sharded: Some(false) };
+    Server::new(endpoint, settings.clone(), Arc::clone(tokens))
+}

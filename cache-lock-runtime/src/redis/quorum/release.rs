@@ -1,0 +1,206 @@
+//! The end of an owner token: a release on each server that may have its record, followed by a take-back where a request is still
+//! unanswered. The caller waits only for a majority.
+
+use std::{mem, sync::Arc};
+
+use super::{
+    Quorum,
+    ballot::{Ballot, Seat},
+};
+use crate::{
+    driver::{Driver, Running},
+    protocol::messages::{ReleaseOutcome, ReleaseRequest},
+    redis::node::link::{Link, Order, Proof},
+    store::Release,
+    types::{error::BackendError, key::LockKey},
+    util::mutex::Mutex,
+};
+
+impl Quorum {
+    pub(super) fn release(&self, release: &Arc<dyn Release>) {
+        let (key, request) = (release.key(), release.request());
+        match self.held.remove(key, &request.token) {
+            Some(ballot) => self.release_ballot(key, request, ballot, Some(Arc::clone(release))),
+            // A pass has released the token, or a renewal has found it gone.
+            None => release.complete(Some(ReleaseOutcome::AlreadyExpired)),
+        }
+    }
+
+    /// Releases a token for which no caller waits, if it still holds a lock.
+    pub(super) fn end(&self, key: &LockKey, request: &ReleaseRequest) {
+        if let Some(ballot) = self.held.remove(key, &request.token) {
+            self.release_ballot(key, request, ballot, None);
+        }
+    }
+
+    pub(super) fn release_ballot(
+        &self,
+        key: &LockKey,
+        request: &ReleaseRequest,
+        mut ballot: Ballot,
+        caller: Option<Arc<dyn Release>>,
+    ) {
+        for seat in &mut ballot {
+            seat.open.retain(|request| !request.withdraw());
+            seat.collect();
+        }
+        let is_needed = |seat: &Seat| seat.may_hold || !seat.open.is_empty();
+        let outcomes = Outcomes {
+            pending: ballot.iter().filter(|seat| is_needed(seat)).count(),
+            without_record: ballot
+                .iter()
+                .filter(|seat| !is_needed(seat) && seat.has_replied)
+                .count(),
+            caller,
+            ..Outcomes::default()
+        };
+        let ending = Arc::new(Ending {
+            key: key.clone(),
+            // There is no waiting list to yield to.
+            request: ReleaseRequest { yields: false, ..request.clone() },
+            majority: self.members.majority(),
+            outcomes: Mutex::new(outcomes),
+            driver: Arc::clone(&self.driver),
+            _running: self.driver.running(),
+        });
+        for (seat, link) in
+            ballot.into_iter().zip(&self.members.links).filter(|(seat, _)| is_needed(seat))
+        {
+            let state = Mutex::new((seat, false));
+            link.release(&[Arc::new(ServerRelease {
+                ending: Arc::clone(&ending),
+                link: Arc::clone(link),
+                state,
+            })]);
+        }
+    }
+}
+
+/// What the releases of one token share.
+struct Ending {
+    key: LockKey,
+    request: ReleaseRequest,
+    majority: usize,
+    outcomes: Mutex<Outcomes>,
+    driver: Arc<Driver>,
+    /// A shutdown also waits for the releases of the minority.
+    _running: Running,
+}
+
+/// Numbers of servers.
+#[derive(Default)]
+struct Outcomes {
+    /// The release has not completed.
+    pending: usize,
+    /// The release has not completed, and has failed at least once.
+    failing: usize,
+    /// The release has found the record, or may have found it in an attempt without a reply.
+    released: usize,
+    unknown: usize,
+    /// The server has reported that it lacks the record.
+    without_record: usize,
+    /// `None` once it has been completed.
+    caller: Option<Arc<dyn Release>>,
+}
+
+impl Outcomes {
+    /// How many servers are as the request wants them. A kept lock needs records, and a released one needs their absence.
+    fn done(&self, request: &ReleaseRequest) -> usize {
+        self.released + self.unknown + if request.keeps.is_some() { 0 } else { self.without_record }
+    }
+
+    fn outcome(&self, request: &ReleaseRequest, majority: usize) -> Option<ReleaseOutcome> {
+        let has_replies = self.released + self.unknown + self.without_record > 0;
+        match (self.done(request) >= majority, self.released, self.unknown) {
+            (true, 1.., _) => Some(ReleaseOutcome::Released),
+            (true, 0, 1..) => Some(ReleaseOutcome::Unknown),
+            _ => has_replies.then_some(ReleaseOutcome::AlreadyExpired),
+        }
+    }
+}
+
+/// The release of a token on one server.
+struct ServerRelease {
+    ending: Arc<Ending>,
+    link: Arc<Link>,
+    /// The server's seat, and whether the release has failed before.
+    state: Mutex<(Seat, bool)>,
+}
+
+impl Release for ServerRelease {
+    fn key(&self) -> &LockKey {
+        &self.ending.key
+    }
+
+    fn request(&self) -> &ReleaseRequest {
+        &self.ending.request
+    }
+
+    fn failed(&self, error: &BackendError) {
+        if !mem::replace(&mut self.state.lock().1, true) {
+            self.ending.update(Some(error), |outcomes| outcomes.failing += 1);
+        }
+    }
+
+    fn complete(&self, outcome: Option<ReleaseOutcome>) {
+        let (seat, has_failed) = mem::take(&mut *self.state.lock());
+        // Without an outcome, the server has been unreachable until the record expired.
+        if let Some(outcome) = outcome {
+            self.take_back(seat, outcome == ReleaseOutcome::Released);
+        }
+        self.ending.update(None, |outcomes| {
+            outcomes.pending -= 1;
+            outcomes.failing -= usize::from(has_failed);
+            match outcome {
+                Some(ReleaseOutcome::Released) => outcomes.released += 1,
+                Some(ReleaseOutcome::Unknown) => outcomes.unknown += 1,
+                Some(ReleaseOutcome::AlreadyExpired) => outcomes.without_record += 1,
+                None => {}
+            }
+        });
+    }
+}
+
+impl Ending {
+    /// Records one server's news, and notifies the caller once a majority is done or cannot be reached.
+    fn update(&self, error: Option<&BackendError>, change: impl FnOnce(&mut Outcomes)) {
+        let mut outcomes = self.outcomes.lock();
+        change(&mut outcomes);
+        let outcome = outcomes.outcome(&self.request, self.majority);
+        let done = outcomes.done(&self.request);
+        let is_stuck =
+            done + outcomes.pending - outcomes.failing < self.majority && outcomes.failing > 0;
+        if done >= self.majority || outcomes.pending == 0 {
+            let caller = outcomes.caller.take();
+            drop(outcomes);
+            caller.inspect(|caller| caller.complete(outcome));
+        } else if is_stuck && let Some(caller) = outcomes.caller.clone() {
+            drop(outcomes);
+            caller.failed(error.unwrap_or(&BackendError::unconfirmed()));
+        }
+    }
+}
+
+impl ServerRelease {
+    /// Undoes the votes and repairs that the server may execute after the release. It comes after the release, since it would
+    /// otherwise delete a record that is to be kept.
+    fn take_back(&self, mut seat: Seat, was_released: bool) {
+        seat.may_hold = false;
+        seat.collect();
+        if seat.open.is_empty() && seat.unanswered.is_none() && (was_released || !seat.may_hold) {
+            return;
+        }
+        let (ending, link) = (Arc::clone(&self.ending), Arc::clone(&self.link));
+        self.ending.driver.spawn(async move {
+            for request in mem::take(&mut seat.open) {
+                seat.note(&request.exchange().await);
+            }
+            // A vote that was resent with its script's text may have been executed after the release.
+            let overtaken = (seat.may_hold && !was_released).then_some(Order::Executed);
+            if let Some(order) = seat.unanswered.or(overtaken) {
+                let release = ReleaseRequest { keeps: None, ..ending.request.clone() };
+                link.take_back(vec![(ending.key.clone(), release)], order, Proof::None);
+            }
+        });
+    }
+}

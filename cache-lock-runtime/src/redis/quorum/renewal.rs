@@ -1,0 +1,118 @@
+//! Extends leases on a majority, and repairs the records that a minority lacks.
+//!
+//! A server lacks a record if it was down, was restarted, or had a rival's vote at the time. Without a repair, the lock would be lost
+//! with the next server that fails. A repaired record counts from the next renewal on.
+
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+
+use super::{Quorum, members::PerServer};
+use crate::{
+    protocol::messages::{Extended, Extension, ReleaseRequest},
+    redis::{node::link::Priority, wire::call::Call},
+    store::Deadline,
+    types::error::BackendError,
+    util::{clock::Instant, slot::Slot},
+};
+
+/// The replies for one lease.
+#[derive(Clone, Default)]
+struct Count {
+    kept: usize,
+    missing: usize,
+    /// The servers that lack the record, and have not been sent a repair.
+    to_repair: PerServer<usize>,
+}
+
+impl Quorum {
+    /// Delivers the result as soon as it is certain, and then handles the remaining replies.
+    pub(super) async fn extend(
+        &self,
+        leases: &[Extension],
+        give_up: Instant,
+        result: &Slot<Result<Vec<Extended>, BackendError>>,
+    ) {
+        let members = &self.members;
+        let extend = |server: usize| async move {
+            (server, members.links[server].extend(leases, Deadline::at(give_up)).await)
+        };
+        let mut replies: FuturesUnordered<_> =
+            members.to_ask(Instant::now()).into_iter().map(extend).collect();
+        let (mut counts, mut errors, mut replied) =
+            (vec![Count::default(); leases.len()], Vec::new(), 0);
+        let mut result = Some(result);
+        while let Some((server, reply)) = replies.next().await {
+            match reply {
+                Ok((_, extended)) => {
+                    replied += 1;
+                    counts
+                        .iter_mut()
+                        .zip(extended)
+                        .for_each(|(count, extended)| count.add(server, extended));
+                }
+                Err(error) => {
+                    // Once the link has reconnected, all leases are renewed, and so repaired.
+                    members.links[server].keep_trying_until(give_up + self.settings.attempt);
+                    errors.push(members.locate(server, error));
+                }
+            }
+            if replied < members.majority() {
+                continue;
+            }
+            leases
+                .iter()
+                .zip(&mut counts)
+                .for_each(|(lease, count)| self.repair_or_end(lease, count));
+            let outcomes = Vec::from_iter(counts.iter().map(|count| self.outcome(count)));
+            let is_final = replies.is_empty() || !outcomes.contains(&Extended::Unconfirmed);
+            if let Some(result) = result.take_if(|_| is_final) {
+                result.put(Ok(outcomes));
+            }
+        }
+        if let Some(result) = result {
+            result.put(Err(members.summarize(errors)));
+        }
+    }
+
+    fn outcome(&self, count: &Count) -> Extended {
+        if count.kept >= self.members.majority() {
+            Extended::Kept
+        } else if self.members.is_blocking(count.missing) {
+            Extended::Gone
+        } else {
+            Extended::Unconfirmed
+        }
+    }
+
+    fn repair_or_end(&self, lease: &Extension, count: &mut Count) {
+        let Extension { key, token, expire } = lease;
+        if self.outcome(count) == Extended::Gone {
+            // The holder sends no release for a lease that is gone, but a minority may still have its record.
+            return self
+                .end(key, &ReleaseRequest::new(token.clone(), *expire, Instant::now() + *expire));
+        }
+        for server in count.to_repair.drain(..) {
+            let repair = Call::set(key, token, (*expire).max(Duration::from_millis(1)));
+            self.held.update(key, token, |ballot| {
+                ballot[server].collect();
+                ballot[server].open.push(self.members.links[server].submit_call(
+                    repair,
+                    Priority::Urgent,
+                    self.settings.attempt,
+                ));
+            });
+        }
+    }
+}
+
+impl Count {
+    fn add(&mut self, server: usize, extended: Extended) {
+        if extended.is_kept() {
+            self.kept += 1;
+        } else {
+            self.missing += 1;
+            self.to_repair.push(server);
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Reads the servers of a quorum, from a `redis-quorum://` URL or from one URL for each.
+
+use std::time::Duration;
+
+use super::{
+    query::Query,
+    url::{self, ONE_NODE, Parsed, QUORUM, SERVER_PORT, unreadable},
+};
+use crate::{
+    redis::node::{address::Address, settings::RedisSettings},
+    types::error::{BackendError, BackendErrorKind},
+};
+
+const DEFAULT_RESTART_WAIT: Duration = Duration::from_secs(10);
+
+/// The servers of a quorum.
+pub(crate) struct QuorumServers {
+    pub(crate) addresses: Vec<Address>,
+    pub(crate) restart_wait: Duration,
+}
+
+impl QuorumServers {
+    /// Returns `None` if the URL has another scheme.
+    pub(super) fn of_url(
+        url: &str,
+        settings: &RedisSettings,
+    ) -> Option<Result<Self, BackendError>> {
+        let written = url::normalized(url);
+        let (scheme @ ("redis" | "rediss"), rest) = written.split_once(QUORUM)? else {
+            return None;
+        };
+        Some(Self::parse(&written, &format!("{scheme}://{rest}"), settings))
+    }
+
+    fn parse(written: &str, url: &str, settings: &RedisSettings) -> Result<Self, BackendError> {
+        let refused = |why| unreadable(written, why);
+        url::unescaped(written).map_or(Ok(()), |why| Err(refused(why)))?;
+        let first = url::address(url, url::connection_info(written, url, settings)?, settings)?;
+        let (mut addresses, mut restart_wait) = (vec![first.clone()], settings.restart_wait);
+        for (name, value) in Query::of(url).pairs() {
+            match name {
+                "node" => {
+                    let (host, port) =
+                        url::node(value, SERVER_PORT).ok_or_else(|| refused(ONE_NODE))?;
+                    addresses.push(first.at(host, port));
+                }
+                "restart_wait" => {
+                    let wait = duration(value).ok_or_else(|| refused("`restart_wait` is 0, or a whole number with the unit `ms`, `s`, `m` or `h`"))?;
+                    if restart_wait.replace(wait).is_some_and(|other| other != wait) {
+                        return Err(invalid(
+                            "`restart_wait` is set twice, with different values; set it only in the URL",
+                        ));
+                    }
+                }
+                "protocol" => {}
+                // It may be a part of a password, and is not shown.
+                _ => {
+                    return Err(refused(
+                        "it has an unknown parameter; the parameters are `node`, `restart_wait` and `protocol`",
+                    ));
+                }
+            }
+        }
+        Self::new(addresses, restart_wait, settings)
+    }
+
+    pub(super) fn of_urls(urls: &[String], settings: &RedisSettings) -> Result<Self, BackendError> {
+        let address = |url: &String| match url::parse(url, settings)? {
+            _ if Query::of(url).get("restart_wait").is_some() => Err(invalid(
+                "`restart_wait` does not belong in the URL of one server; use `LockManagerBuilder::restart_wait`",
+            )),
+            Parsed { endpoint, sentinels: None, seeds } if seeds.is_empty() => Ok(endpoint.address),
+            _ => Err(invalid(
+                "each URL of a quorum must name one independent server, without Sentinel or a cluster",
+            )),
+        };
+        Self::new(
+            urls.iter().map(address).collect::<Result<_, _>>()?,
+            settings.restart_wait,
+            settings,
+        )
+    }
+
+    fn new(
+        addresses: Vec<Address>,
+        restart_wait: Option<Duration>,
+        settings: &RedisSettings,
+    ) -> Result<Self, BackendError> {
+        if addresses.len() < 2 {
+            return Err(invalid(
+                "a quorum needs at least two servers, and three to survive a failure; for one server, use its `redis://` URL",
+            ));
+        }
+        if let Some((_, twice)) = addresses
+            .iter()
+            .enumerate()
+            .find(|(at, one)| addresses[..*at].iter().any(|other| other.is_same(one)))
+        {
+            return Err(invalid(&format!(
+                "{} is listed twice; a quorum needs independent servers",
+                twice.name()
+            )));
+        }
+        if settings.replicas > 0 {
+            return Err(BackendError::not_on_quorum("`replicas`"));
+        }
+        Ok(Self { addresses, restart_wait: restart_wait.unwrap_or(DEFAULT_RESTART_WAIT) })
+    }
+}
+
+fn invalid(message: &str) -> BackendError {
+    BackendError::new(BackendErrorKind::Configuration, message)
+}
+
+fn duration(text: &str) -> Option<Duration> {
+    let (number, unit) =
+        text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+    let number: u64 = number.parse().ok()?;
+    let unit = match unit {
+        "" if number == 0 => 0,
+        "ms" => 1,
+        "s" => 1_000,
+        "m" => 60_000,
+        "h" => 3_600_000,
+        _ => return None,
+    };
+    number.checked_mul(unit).map(Duration::from_millis)
+}

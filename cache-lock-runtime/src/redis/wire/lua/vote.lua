@@ -1,0 +1,26 @@
+
+-- One server's vote for a quorum lock. It never touches an existing record, not even the requester's own: a late vote would
+-- otherwise shorten a lease that has been extended since.
+--
+-- KEYS[1]  the lock
+-- KEYS[2]  the fence
+-- ARGV[1]  the owner token of the requester
+-- ARGV[2]  how long the lease lasts, in milliseconds
+-- ARGV[3]  how many fencing tokens to reserve, 0 if none are wanted
+--
+-- Returns {ACQUIRED, highest fencing token or nil, count of fencing tokens, 0}, or {BUSY, remaining milliseconds, the start of the
+-- rival's record, 0}.
+
+if not redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then
+  local rival = redis.pcall('GET', KEYS[1])
+  return type(rival) == 'table' and rival or {BUSY, redis.call('PTTL', KEYS[1]), rival:sub(1, 256), 0}
+end
+if ARGV[3] == '0' then
+  return {ACQUIRED, false, 0, 0}
+end
+local high, count = reserve(KEYS[2], tonumber(ARGV[3]))
+if not count then
+  drop(KEYS[1])
+  return high
+end
+return {ACQUIRED, high, count, 0}

@@ -1,0 +1,168 @@
+//! What a quorum refuses, and how it explains that.
+
+use std::time::Duration;
+
+use cache_lock::{BackendErrorKind, LockError, LockManager, LockOptions};
+use test_support::{Proxy, RedisServer, quorum_url};
+
+use super::{KEY, manager, manager_that_waits, servers};
+use crate::common::{
+    fleet::{ONCE, PATIENT, guarded, release},
+    log::Log,
+};
+
+async fn refusal(url: &str) -> String {
+    let error = LockManager::connect(url).await.expect_err(url);
+    assert!(!error.is_retryable(), "{error}");
+    error.to_string()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fresh_servers_state_the_remaining_time() {
+    let (servers, log) = (servers(), Log::record());
+    let locks = manager_that_waits(&servers, "1h").await;
+    let port = format!(":{})", servers[0].port());
+    assert_eq!(log.matching(|record| record.field("error").contains(&port)).len(), 1);
+    let error = locks.lock(KEY).await.expect_err("they have just started");
+    let text = error.to_string();
+    assert!(
+        error.is_retryable()
+            && text.contains("for another 3")
+            && text.contains("`restart_wait` is 3600s"),
+        "{text}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lease_above_restart_wait_is_refused_with_both_values() {
+    let servers = servers();
+    let (locks, long) = (manager_that_waits(&servers, "2s").await, Duration::from_secs(5));
+    let guard = guarded(locks.acquire(KEY, &LockOptions::new().timeout(Duration::MAX)))
+        .await
+        .expect("the default fits");
+    let url = quorum_url(servers.iter().map(RedisServer::port), "2s");
+    for error in [
+        guard.extend(long).await.expect_err("too long"),
+        locks.acquire("other", &ONCE.expire(long)).await.expect_err("too long"),
+        locks.acquire_all(["a", "b"], &ONCE.expire(long)).await.expect_err("too long"),
+        LockManager::builder().expire(long).connect_lazy(&url).expect_err("too long"),
+        LockManager::builder()
+            .options_for("a", ONCE.expire(long))
+            .connect_lazy(&url)
+            .expect_err("too long"),
+    ] {
+        let text = error.to_string();
+        assert!(
+            matches!(error, LockError::InvalidOption { .. })
+                && text.contains("is 5s")
+                && text.contains("`restart_wait` of 2s"),
+            "{text}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_node_and_second_name_are_refused() {
+    let (a, b) = (RedisServer::start(), RedisServer::start());
+    let (alias, node) =
+        (Proxy::start(a.port()), RedisServer::builder().config("cluster-enabled", "yes").start());
+    // Fresh servers must not hide the mistake.
+    for restart_wait in ["0", "1h"] {
+        for (third, advice) in [
+            (alias.port(), "is the same as"),
+            (a.port(), "listed twice"),
+            (node.port(), "cluster mode"),
+        ] {
+            let text = refusal(&quorum_url([a.port(), b.port(), third], restart_wait)).await;
+            assert!(text.contains(advice), "{text}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn mistakes_in_the_url_are_explained_without_the_password() {
+    for (query, advice) in [
+        ("", "at least two servers"),
+        ("?node=b,c", "one `host:port`"),
+        ("?node=b&restart_wait=10", "with the unit"),
+        ("?node=b&restart_wait=1ms", "from 100ms to 24h"),
+        ("?node=b&restart_wait=1s&restart_wait=2s", "set twice"),
+        ("?nodes=b", "unknown parameter"),
+        ("?node=b&ssl=true", "`rediss-quorum://`"),
+    ] {
+        let url = format!("redis-quorum://:hunter2@a{query}");
+        let text = LockManager::builder().connect_lazy(&url).expect_err(&url).to_string();
+        assert!(text.contains(advice) && !text.contains("hunter2"), "{text}");
+    }
+    let error = LockManager::builder()
+        .replicas(1)
+        .connect_lazy("redis-quorum://a?node=b")
+        .expect_err("no replicas");
+    assert!(error.to_string().contains("does not support `replicas`"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_server_has_its_own_user_with_minimal_rights() {
+    let rights =
+        "resetchannels ~room ~room:* +eval +evalsha +set +get +del +pttl +pexpire +time +info";
+    let servers = ["one", "two", "three"]
+        .map(|password| RedisServer::builder().user("app", password, rights).start());
+    let connect = || {
+        LockManager::builder()
+            .restart_wait(Duration::ZERO)
+            .connect_quorum(servers.iter().map(|server| server.url_of_user("app")))
+    };
+    let locks = connect().await.expect("they run");
+    for _ in 0..2 {
+        let guard = guarded(locks.acquire(KEY, &PATIENT)).await.expect("free");
+        guard.extend(Duration::from_secs(1)).await.expect("it is held");
+        guard.release().await.expect("no failure");
+    }
+    servers[1].cli(&["ACL", "SETUSER", "app", "-info"]);
+    let text = connect().await.expect_err("it could not detect a restart").to_string();
+    assert!(text.contains("`+info`") && !text.contains("two"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn missing_features_are_named_and_retain_warns_once() {
+    let (servers, log) = (servers(), Log::record());
+    let locks = manager(&servers).await;
+    let guard = locks.lock(KEY).await.expect("free");
+    let ticket = "cl0:host.1.0:0k room".parse().expect("a ticket");
+    let mut errors = vec![
+        ("read locks", locks.acquire_read("doc", &PATIENT).await.map(drop)),
+        ("permits", locks.acquire_permit("gateway", 2, &PATIENT).await.map(drop)),
+        ("`force_release`", locks.force_release("free").await.map(drop)),
+        ("tickets", locks.adopt(&ticket, &PATIENT).await.map(drop)),
+    ];
+    errors.push(("tickets", guard.into_ticket().await.map(drop)));
+    #[cfg(feature = "serde")]
+    {
+        let flight = cache_lock::SingleFlight::new().record(Duration::from_secs(1));
+        let value = locks.single_flight("rates", &flight, async || Ok::<_, LockError>(())).await;
+        errors.push(("recorded single flights", value.map_err(|error| error.into_inner())));
+    }
+    for (feature, result) in errors {
+        let Err(LockError::Backend { source, .. }) = &result else {
+            panic!("{feature}: {result:?}")
+        };
+        assert!(
+            source.kind() == BackendErrorKind::Configuration
+                && source.to_string().contains(feature),
+            "{source}"
+        );
+    }
+    for _ in 0..3 {
+        release(
+            guarded(locks.acquire("retained", &PATIENT.retain(Duration::from_secs(1))))
+                .await
+                .expect("free"),
+        )
+        .await;
+    }
+    assert_eq!(locks.stats().retained, 0);
+    let warnings = log.matching(|record| {
+        record.message().contains("`retain` has no effect") && record.field("key") == "retained"
+    });
+    assert_eq!(warnings.len(), 1);
+}

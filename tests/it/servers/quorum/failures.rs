@@ -1,0 +1,154 @@
+//! A quorum whose servers fail or disagree.
+
+use std::time::Duration;
+
+use cache_lock::{BackendErrorKind, LockError, LockManager, LostReason};
+use futures_util::future::join_all;
+use test_support::{Direction, Fault, LONG_LEASE, Proxy, wait_until};
+
+use super::{KEY, Recorder, connect, execute, has_lock, manager, occupy, servers, wait_until_free};
+use crate::common::fleet::{ONCE, PATIENT, guarded, loss, release, url_of};
+
+fn kind(error: &LockError) -> Option<BackendErrorKind> {
+    match error {
+        LockError::Backend { source, .. } => Some(source.kind()),
+        _ => None,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stopped_server_builds_no_backlog_and_is_used_again() {
+    let servers = servers();
+    let [a, b, c] = &servers;
+    let proxy = Proxy::start(c.port());
+    let locks = connect([a.port(), b.port(), proxy.port()]).await;
+    c.stop();
+    for _ in 0..3_000 {
+        release(locks.acquire(KEY, &PATIENT).await.expect("two servers run")).await;
+    }
+    let (in_hand, commands) = (locks.in_hand(), proxy.commands());
+    assert!(in_hand.tasks < 2_000 && commands < 2_000, "{in_hand:?} after {commands} commands");
+    c.cont();
+    wait_until("it has caught up", || locks.in_hand().tasks == 0);
+    wait_until_free(&servers);
+    let guard = locks.acquire(KEY, &PATIENT).await.expect("free");
+    guarded(async {
+        while !has_lock(c) {
+            guard.extend(LONG_LEASE).await.expect("it is held");
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stopped_majority_ends_the_lease_and_grants_nothing() {
+    let servers = servers();
+    let locks = manager(&servers).await;
+    let guard = locks.acquire(KEY, &PATIENT.expire(Duration::from_secs(1))).await.expect("free");
+    servers[..2].iter().for_each(|server| server.stop());
+    assert_eq!(guarded(guard.lost()).await, LostReason::Expired);
+    let error = locks.acquire("other", &ONCE).await.expect_err("one server is no majority");
+    assert!(error.is_retryable() && !error.is_contended(), "{error}");
+    assert!(locks.ping().await.is_err() && locks.holder("other").await.is_err());
+    wait_until("the lone vote is released", || servers[2].cli(&["EXISTS", "other"]) == "0");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn exactly_one_of_ten_callers_that_do_not_wait_runs_while_a_server_is_down() {
+    let servers = servers();
+    servers[2].kill();
+    // A split is retried for one attempt, which has to be enough on a busy machine.
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
+    let url = url_of(&servers);
+    let managers = join_all((0..10).map(|_| builder.clone().connect(&url))).await;
+    for round in 0..20 {
+        let key = format!("job:{round}");
+        let tries = managers
+            .iter()
+            .map(|locks| locks.as_ref().expect("two run").try_acquire(&*key, &PATIENT));
+        let guards: Result<Vec<_>, _> = join_all(tries).await.into_iter().collect();
+        assert_eq!(guards.expect("no failure").iter().flatten().count(), 1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lasting_split_is_an_error_and_not_contention() {
+    let servers = servers();
+    let locks = manager(&servers).await;
+    occupy(&servers[0], "first");
+    occupy(&servers[1], "second");
+    let error = locks.try_acquire(KEY, &PATIENT).await.expect_err("no one holds it");
+    assert!(
+        error.is_retryable() && error.to_string().contains("no caller has the lock on a majority"),
+        "{error}"
+    );
+    assert_eq!(locks.holder(KEY).await.expect("no failure"), None);
+    wait_until_free(&servers[2..]);
+    occupy(&servers[1], "first");
+    assert!(locks.try_acquire(KEY, &PATIENT).await.expect("it is held").is_none());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unconfirmed_extension_repairs_the_lock_and_a_missing_majority_ends_it() {
+    let servers = servers();
+    let [a, b, c] = &servers;
+    let proxy = Proxy::start(c.port());
+    let locks = connect([a.port(), b.port(), proxy.port()]).await;
+    occupy(b, "rival");
+    let guard = locks.acquire(KEY, &PATIENT).await.expect("two servers are free");
+    proxy.set(Direction::Requests, Fault::Hold);
+    b.cli(&["DEL", KEY]);
+    let error = guard.extend(LONG_LEASE).await.expect_err("only one server confirms it");
+    assert!(kind(&error) == Some(BackendErrorKind::Unavailable) && !guard.is_lost(), "{error}");
+    wait_until("it is repaired", || has_lock(b));
+    guard.extend(LONG_LEASE).await.expect("the repaired record counts");
+
+    proxy.pass();
+    [a, b].iter().for_each(|server| drop(server.cli(&["DEL", KEY])));
+    let error = guard.extend(LONG_LEASE).await.expect_err("a rival may have had the lock");
+    assert_eq!(loss(&error), Some(LostReason::Gone));
+    wait_until_free(&servers);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn vote_that_arrives_after_its_release_is_taken_back() {
+    let servers = servers();
+    let [a, b, c] = &servers;
+    let recorder = Recorder::before(c);
+    let locks = connect([a.port(), b.port(), recorder.proxy.port()]).await;
+    release(locks.acquire(KEY, &PATIENT).await.expect("free")).await;
+    wait_until("the third server knows the scripts", || {
+        c.calls("del") == 1 && locks.in_hand().tasks == 0
+    });
+    recorder.scripts.lock().expect("no panic").clear();
+    recorder.proxy.set(Direction::Requests, Fault::Swallow);
+    let guard = locks.acquire(KEY, &PATIENT).await.expect("two servers reply");
+    wait_until("the vote is sent", || recorder.first(":fence").is_some());
+    recorder.proxy.cut();
+    recorder.proxy.pass();
+    let reads = c.calls("get");
+    release(guard).await;
+    wait_until("the release is executed", || c.calls("get") > reads);
+    let reservations = c.calls("time");
+    execute(c, &recorder.first(":fence").expect("it was seen"));
+    assert!(c.calls("time") > reservations, "the late vote is granted");
+    wait_until_free(&servers);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn consecutive_configurations_exclude_each_other() {
+    let servers = servers();
+    let mut last = None;
+    for pair in [servers[0].url(), url_of(&servers[..2]), url_of(&servers)].windows(2) {
+        for [holder, rival] in [[&pair[0], &pair[1]], [&pair[1], &pair[0]]] {
+            let (holder, rival) =
+                tokio::try_join!(LockManager::connect(holder), LockManager::connect(rival))
+                    .expect("they run");
+            let guard = holder.acquire(KEY, &PATIENT).await.expect("free");
+            assert!(rival.acquire(KEY, &ONCE).await.expect_err("it is held").is_retryable());
+            assert!(last.replace(guard.token()) < last);
+            release(guard).await;
+            wait_until_free(&servers);
+        }
+    }
+}
