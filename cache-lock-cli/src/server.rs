@@ -39,6 +39,12 @@ impl Server {
         Ok(builder)
     }
 
+    /// Says where a lock was looked for, after a text that says that it was not found.
+    pub(crate) fn place(&self) -> String {
+        let namespace = self.namespace.as_ref().filter(|name| !name.is_empty());
+        namespace.map_or_else(String::new, |name| format!(" in the namespace {name}"))
+    }
+
     /// An empty variable counts as unset, since that is how a shell clears one for a single command.
     pub(crate) fn url(&self) -> Result<&str, Error> {
         self.redis.as_deref().filter(|url| !url.is_empty()).ok_or(Error::NoServer)

@@ -57,7 +57,7 @@ pub(crate) struct Options {
     /// CACHE_LOCK_TOKEN is unset
     #[arg(long, value_name = "NUMBER", conflicts_with = "hold_at_least", value_parser = clap::value_parser!(u16).range(1..=1000))]
     permits: Option<u16>,
-    /// A short text that `ls`, `show` and errors report beside the holder, such as a job's name
+    /// A short text that `ls` and `show` report beside the holder, such as a job's name
     #[arg(long, value_name = "TEXT")]
     label: Option<String>,
     /// Fails immediately, without a message, if the lock is held

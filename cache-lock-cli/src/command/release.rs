@@ -64,7 +64,7 @@ async fn release(server: &Server, options: &Options) -> Result<ExitCode, Error> 
     }
     let locks = connect(server).await?;
     let Some(lease) = read(&locks, &key).await?.lease else {
-        return Ok(unchanged(server, options, "is free"));
+        return Ok(unchanged(server, options, &format!("is free{}", server.place())));
     };
     if !options.yes && !confirmed(&options.key, &lease)? {
         return Ok(unchanged(server, options, "was not released"));

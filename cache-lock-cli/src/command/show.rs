@@ -46,11 +46,11 @@ pub(crate) async fn run(server: &Server, options: Options) -> ExitCode {
 async fn show(server: &Server, options: &Options) -> Result<ExitCode, Error> {
     let locks = connect(server).await?;
     let lock = read(&locks, &LockKey::new(&*options.key)).await?;
-    print(&if server.json { json(&lock) } else { described(&lock) });
+    print(&if server.json { json(&lock) } else { described(&lock, server) });
     Ok(if lock.lease.is_some() { ExitCode::SUCCESS } else { ExitCode::from(FREE) })
 }
 
-fn described(lock: &LockRecords) -> String {
+fn described(lock: &LockRecords, server: &Server) -> String {
     let key = Shown(&lock.key);
     let mut lines = String::new();
     let mut line = |name: &str, value: &str| {
@@ -78,7 +78,8 @@ fn described(lock: &LockRecords) -> String {
             }
         }
     }
-    let state = if lock.lease.is_some() { "held" } else { "free" };
+    let state =
+        if lock.lease.is_some() { "held".to_owned() } else { format!("free{}", server.place()) };
     let endless = lock.lease.as_ref().is_some_and(|lease| lease.remaining_ms.is_none());
     let advice =
         lock.lease.as_ref().and_then(Lease::doubt).unwrap_or(if endless { ENDLESS } else { "" });

@@ -22,16 +22,21 @@ const ESCAPED: [(char, char); 7] =
 pub(crate) type Label = Arc<String>;
 
 pub(crate) fn check(label: &str) -> Result<(), LockError> {
-    // Other characters may control a terminal, be invisible, or change the direction of text.
-    let is_plain = |c: char| c == ' ' || c.is_ascii_graphic() || c.is_alphanumeric();
     let limit = if label.len() > MAX_LEN {
         "it must have at most 64 bytes; use a short text such as a pod's name"
-    } else if !label.chars().all(is_plain) {
-        "it may contain only letters, digits, spaces and ASCII punctuation; if it comes from a file, remove the line break"
+    } else if !is_printable(label) {
+        "it may contain only printable characters; if it comes from a file, remove the line break"
     } else {
         return Ok(());
     };
     Err(LockError::InvalidName { option: "label", limit })
+}
+
+/// Whether a text lacks characters that control a terminal, break a line or change the direction of text.
+pub(crate) fn is_printable(text: &str) -> bool {
+    // `escape_debug` escapes those, and also a combining mark at the start of a string.
+    let is_unescaped = |c: char| format!("a{c}").escape_debug().count() == 2;
+    text.chars().all(|c| c == ' ' || c.is_ascii_graphic() || is_unescaped(c))
 }
 
 /// Appends a label to a manager's name.
@@ -67,7 +72,7 @@ mod tests {
 
     #[test]
     fn every_accepted_character_is_read_back_and_is_no_delimiter() {
-        for character in (' '..='~').chain(['é', '東']) {
+        for character in (' '..='~').chain(['é', '東', '\u{94d}', '\u{e48}']) {
             let label = format!("{character}d{character}{character}");
             let mut name = String::new();
             append(&mut name, &label);

@@ -16,14 +16,16 @@ pub struct Namespace(Arc<str>);
 impl Namespace {
     /// Ignores colons at the end of the name, since other libraries have the user write one.
     pub(crate) fn new(name: &str) -> Self {
-        match name.trim_end_matches(':') {
+        match name {
             "" => Self::default(),
-            name => Self(format!("{name}:").into()),
+            name => Self(format!("{}:", name.trim_end_matches(':')).into()),
         }
     }
 
     pub(crate) fn check(&self) -> Result<(), LockError> {
-        let limit = if self.0.contains(['{', '}']) {
+        let limit = if &*self.0 == ":" {
+            "it consists only of colons; if it comes from a template, set the template's variables"
+        } else if self.0.contains(['{', '}']) {
             "it must not contain braces, which would put all locks into one cluster slot; put a hash tag into a lock's prefix instead"
         } else if self.0.contains(['*', '?', '[', ']', '\\']) {
             "it must not contain `*`, `?`, `[`, `]` or `\\`, which are special in ACL patterns; write a plain name such as `shop:locks`"

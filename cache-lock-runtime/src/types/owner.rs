@@ -488,7 +488,8 @@ impl fmt::Debug for Written {
 /// The host and process that a record names, as `host.4242`. Returns `None` if another library wrote the record.
 #[cfg(feature = "redis")]
 pub(crate) fn process_in(record: &str) -> Option<&str> {
-    let is_ours = record.starts_with("cl") && record.split(':').count() == 3;
+    let is_ours = matches!(record.as_bytes(), [b'c', b'l', b'0'..=b'9', b':', ..])
+        && record.split(':').count() == 3;
     let manager = record.split(':').nth(1).filter(|_| is_ours)?;
     Some(manager.rsplit_once('.').map_or(manager, |(process, _)| process))
 }

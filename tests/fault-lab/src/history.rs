@@ -20,6 +20,8 @@ pub(crate) const AFTERMATH: u64 = millis(2_000);
 /// Times are nanoseconds of CLOCK_MONOTONIC.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct History {
+    /// The store has no tickets and no recorded flights, and its waiters poll.
+    pub(crate) is_quorum: bool,
     pub(crate) began: u64,
     pub(crate) ended: u64,
     /// The offset from these times to the wall clock, in microseconds.

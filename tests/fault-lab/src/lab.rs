@@ -118,20 +118,14 @@ pub(crate) fn run(
         bar: bar(schedule),
     };
     let early = lab.execute();
-    let history = lab.end(early);
+    let history = History { is_quorum: store.is_quorum(), ..lab.end(early) };
     let mut violations = checks::check(&history);
     if !early {
         violations.extend(checks::check_recovery(&history, processes));
         violations.extend(checks::check_shares(&history, schedule));
     }
     let changes_topology = store.kinds.contains(&Kind::Topology);
-    let run = Run {
-        schedule,
-        in_process: store.in_process,
-        changes_topology,
-        is_quorum: store.is_quorum(),
-        is_complete: !early,
-    };
+    let run = Run { schedule, in_process: store.in_process, changes_topology, is_complete: !early };
     let coverage = checks::coverage(&history, run);
     Outcome { history, violations, coverage }
 }

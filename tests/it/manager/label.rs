@@ -85,8 +85,8 @@ async fn longest_label_gets_pushes_and_fits_the_tickets_of_earlier_releases() {
 fn invalid_label_is_explained_and_not_shown() {
     for (label, advice) in [
         ("pod-7\n", "line break"),
-        ("\u{1b}[2J", "only letters"),
-        ("pod\u{202e}", "only letters"),
+        ("\u{1b}[2J", "only printable"),
+        ("pod\u{202e}", "only printable"),
         (&"é".repeat(33), "at most 64 bytes"),
     ] {
         let error = labelled(label).in_memory(MemoryStore::new()).expect_err(label).to_string();

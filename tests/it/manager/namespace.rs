@@ -145,6 +145,7 @@ async fn simulated_loss_takes_the_key_without_its_namespace() {
 #[test]
 fn invalid_namespace_is_explained() {
     for (namespace, advice) in [
+        ("::", "only of colons"),
         ("{shop}", "braces"),
         ("shop:*", "ACL patterns"),
         ("my shop", "no spaces"),

@@ -35,9 +35,11 @@ async fn holder_is_found(fleet: Fleet) {
     release(guard).await;
     assert_eq!(here.holder("job").await.expect("no failure"), None);
     if let Some(server) = fleet.server() {
-        server.cli(&["SET", "job", "another library"]);
-        let holder = here.holder("job").await.expect("no failure").expect("it is held");
-        assert_eq!((holder.process, holder.remaining), (None, None));
+        for foreign in ["another library", "client:7:active", "cl2:\u{1b}[31m.1.x:y"] {
+            server.cli(&["SET", "job", foreign]);
+            let holder = here.holder("job").await.expect("no failure").expect("it is held");
+            assert_eq!((holder.process, holder.remaining), (None, None), "{foreign:?}");
+        }
     }
 }
 

@@ -184,7 +184,7 @@ impl LockManagerBuilder {
     /// leader's address.
     ///
     /// [`LockManager::holder`], [`LockError::Contended`] and the `cache-lock` command report it. It
-    /// may have up to 64 bytes of letters, digits, spaces and ASCII punctuation. It is stored in each
+    /// may have up to 64 bytes of printable characters. It is stored in each
     /// lock, so it must not be a secret. Default: none, which an empty string also selects.
     ///
     /// ```

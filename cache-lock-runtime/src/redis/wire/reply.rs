@@ -61,7 +61,8 @@ pub(crate) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
                 Value::BulkString(token) => String::from_utf8_lossy(token),
                 _ => "".into(),
             };
-            let holder = process_in(&record).map(Into::into);
+            let holder =
+                process_in(&record).filter(|process| label::is_printable(process)).map(Into::into);
             let cause = match cause {
                 [] if holder.is_none() => Contention::ForeignValue,
                 [] => Contention::Holder,
@@ -183,7 +184,8 @@ pub(crate) fn read_record(value: &Value) -> Option<FoundRecord> {
             ),
             None => (LockKind::Exclusive, 1, (text, remaining)),
         };
-    let process = process_in(holder).map(str::to_owned);
+    let process =
+        process_in(holder).filter(|process| label::is_printable(process)).map(str::to_owned);
     let label = process.as_ref().and_then(|_| label::of_token(holder));
     Some(FoundRecord { token, process, label, remaining, kind, count })
 }

@@ -44,8 +44,6 @@ pub(crate) struct Run<'a> {
     pub(crate) in_process: bool,
     /// The store supports topology changes.
     pub(crate) changes_topology: bool,
-    /// The store has no tickets and no recorded flights.
-    pub(crate) is_quorum: bool,
     /// No violation has ended the run early.
     pub(crate) is_complete: bool,
 }
@@ -55,7 +53,11 @@ pub(crate) fn coverage(history: &History, run: Run<'_>) -> Vec<Coverage> {
     let of_rule = |rule| {
         let samples = samples(rule, history, &successions, run);
         let needed = if rule == Rule::SlowHandOvers { HAND_OVERS } else { 1 };
-        let status = if samples >= needed {
+        let is_void = history.is_quorum
+            && matches!(rule, Rule::SlowHandOvers | Rule::TicketLeft | Rule::WrongValue);
+        let status = if is_void {
+            Status::NotApplicable
+        } else if samples >= needed {
             Status::Checked
         } else if applies(rule, run) {
             Status::NotChecked
@@ -70,7 +72,6 @@ pub(crate) fn coverage(history: &History, run: Run<'_>) -> Vec<Coverage> {
 fn applies(rule: Rule, run: Run<'_>) -> bool {
     match rule {
         Rule::SlowHandOvers => !run.in_process && run.schedule.work.processes > 1,
-        Rule::TicketLeft | Rule::WrongValue if run.is_quorum => false,
         // In memory, `into_ticket` completes in its first poll.
         Rule::TicketLeft => !run.in_process,
         Rule::Starved => run.schedule.beside.is_some(),

@@ -115,7 +115,7 @@ fn is_missed(history: &History, free: u64, until: u64) -> bool {
 /// The usual hand-off is by a push. A timer makes up for a lost push, so a single hand-off shows nothing.
 pub(super) fn check_hand_overs(history: &History, found: &mut Vec<Violation>) {
     for HandOvers { group, count, most } in hand_overs(history) {
-        if count >= HAND_OVERS && most > HAND_OVER {
+        if !history.is_quorum && count >= HAND_OVERS && most > HAND_OVER {
             let text = format!(
                 "one in ten of {count} hand-offs of the {} keys took {} ms or more",
                 group.name(),

@@ -48,13 +48,8 @@ fn schedule() -> Schedule {
 }
 
 fn status(history: &History, rule: Rule) -> Status {
-    let run = Run {
-        schedule: &schedule(),
-        in_process: false,
-        changes_topology: true,
-        is_quorum: false,
-        is_complete: true,
-    };
+    let run =
+        Run { schedule: &schedule(), in_process: false, changes_topology: true, is_complete: true };
     let found = coverage(history, run).into_iter().find(|coverage| coverage.rule == rule);
     found.expect("every rule is listed").status
 }
