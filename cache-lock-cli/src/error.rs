@@ -118,6 +118,8 @@ pub(crate) enum Warning {
     Lost { key: String, reason: LostReason },
     #[error("{0}; the lock becomes free when its lease expires")]
     NotReleased(LockError),
+    #[error("waiting for the quorum: {0}")]
+    NoQuorum(LockError),
     #[error(
         "the command has exited, but processes that it started are still running; lock `{key}` is held until they exit"
     )]

@@ -19,10 +19,15 @@ pub(super) async fn connect(server: &Server) -> Result<LockManager, Error> {
     connect_to_any(server).await
 }
 
-/// Like `connect`, but also accepts a quorum.
+/// Like `connect`, but also accepts a quorum, even one that has no majority now.
 pub(super) async fn connect_to_any(server: &Server) -> Result<LockManager, Error> {
-    let locks = server.builder()?.attempt_timeout(RESPONSE_TIMEOUT);
-    Ok(locks.connect(server.url()?).await?)
+    let (builder, url) = (server.builder()?.attempt_timeout(RESPONSE_TIMEOUT), server.url()?);
+    let error = match builder.clone().connect(url).await {
+        Ok(locks) => return Ok(locks),
+        Err(error) => Error::from(error),
+    };
+    let quorum = builder.connect_lazy(url).ok().filter(|locks| locks.restart_wait().is_some());
+    quorum.filter(|_| error.exit_code() != crate::error::USAGE).ok_or(error)
 }
 
 /// The recipient of a command: one server, or a manager, which picks any primary of a cluster.

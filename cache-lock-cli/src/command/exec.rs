@@ -149,6 +149,16 @@ async fn hold(
     json: bool,
     options: &Options,
 ) -> Result<Ended, Error> {
+    if locks.restart_wait().is_some() && (options.shared || options.permits.is_some()) {
+        return Err(Error::Usage("a quorum supports neither --shared nor --permits".to_owned()));
+    }
+    // The error says how long fresh servers of a quorum still need.
+    if locks.restart_wait().is_some()
+        && !options.nonblock
+        && let Err(error) = locks.ping().await
+    {
+        Warning::NoQuorum(error).report(json);
+    }
     // From here on a signal must not leave a lock behind.
     signals.listen(signals::fatal())?;
     let wait =

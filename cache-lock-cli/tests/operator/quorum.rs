@@ -17,13 +17,15 @@ fn exec_waits_for_fresh_servers_with_a_lease_that_fits() {
     assert_eq!(cache_lock(&url, &["exec", "job", "-n", "--", "true"]).code, Some(75));
     let long = cache_lock(&url, &["exec", "other", "--expire", "30s", "--", "true"]);
     assert!(long.code == Some(64) && long.stderr.contains("`restart_wait` of 3s"), "{long:?}");
+    assert_eq!(cache_lock(&url, &["exec", "other", "--shared", "--", "true"]).code, Some(64));
     let listed = cache_lock(&url, &["ls"]);
     assert!(listed.code == Some(64) && listed.stderr.contains("one server"), "{listed:?}");
     let shown =
         servers.iter().filter(|server| cache_lock(&server.url(), &["show", "job"]).code == Some(0));
     assert!(shown.count() >= 2);
     holder.process.signal("TERM");
-    assert_eq!(holder.finish().code, Some(143));
+    let ended = holder.finish();
+    assert!(ended.code == Some(143) && ended.stderr.contains("has just started"), "{ended:?}");
 }
 
 #[test]
@@ -60,4 +62,11 @@ fn doctor_checks_every_server() {
         "{found}"
     );
     assert!(servers[..2].iter().all(|server| server.cli(&["DBSIZE"]) == "0"));
+
+    servers[0].kill();
+    let (code, found) = problems("0");
+    assert!(
+        code == Some(1) && found.contains("eviction") && found.contains("cannot-lock"),
+        "{found}"
+    );
 }

@@ -11,6 +11,7 @@ mod admission;
 mod ballot;
 mod holder;
 mod members;
+mod presence;
 mod release;
 mod renewal;
 mod vote;

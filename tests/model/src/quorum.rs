@@ -285,12 +285,10 @@ impl Model for QuorumModel {
             }
             QuorumAction::Vote(manager, server) => self.vote(&mut state, manager, server)?,
             QuorumAction::Raise(manager, server) => {
-                let Phase::Raising { granted, raised, high, .. } =
-                    &mut state.managers[manager].phase
-                else {
+                let Phase::Raising { raised, high, .. } = &mut state.managers[manager].phase else {
                     return None;
                 };
-                if *granted & 1 << server == 0 || !holds(manager, server) {
+                if !holds(manager, server) {
                     return None;
                 }
                 state.servers[server].fence = last.servers[server].fence.max(Some(*high));

@@ -56,10 +56,15 @@ impl Register {
                 "the server runs in {mode} mode; a quorum needs independent servers without failover"
             ));
         }
+        if info.get::<String>("role").is_some_and(|role| role != "master") {
+            return refused(
+                "the server is a replica; a quorum needs independent servers".to_owned(),
+            );
+        }
         let (Some(run_id), Some(uptime)) =
             (info.get::<String>("run_id"), info.get::<i64>("uptime_in_seconds"))
         else {
-            return refused("`INFO server` lacks `run_id` or `uptime_in_seconds`, which a quorum needs; connect without a proxy".to_owned());
+            return refused("`INFO` lacks `run_id` or `uptime_in_seconds`, which a quorum needs; connect without a proxy".to_owned());
         };
         let mut servers = self.servers.lock();
         servers[server].run_id = None;
@@ -98,14 +103,14 @@ impl Admission for Entry {
     fn check<'a>(&'a self, session: &'a mut Session) -> Response<'a, ()> {
         Box::pin(async move {
             let reply =
-                session.connection.request(cmd("INFO").arg("server")).await.map_err(|error| {
-                    match is_denied(&error) {
-                        true => BackendError::new(
-                            BackendErrorKind::Denied,
-                            "a quorum needs `INFO` to detect restarts; add the ACL rule `+info`",
-                        ),
-                        false => describe(error),
-                    }
+                session.connection.request(&cmd("INFO")).await.map_err(|error| match is_denied(
+                    &error,
+                ) {
+                    true => BackendError::new(
+                        BackendErrorKind::Denied,
+                        "a quorum needs `INFO` to detect restarts; add the ACL rule `+info`",
+                    ),
+                    false => describe(error),
                 })?;
             self.register.admit(
                 self.server,

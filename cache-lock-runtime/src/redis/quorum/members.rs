@@ -6,7 +6,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use smallvec::SmallVec;
 use tokio::sync::mpsc;
 
-use super::admission::Register;
+use super::{admission::Register, presence::Presence};
 use crate::{
     driver::Driver,
     redis::{
@@ -23,11 +23,11 @@ use crate::{
         error::{BackendError, BackendErrorKind},
         owner::TokenSource,
     },
-    util::{clock::Instant, log},
+    util::{clock::Instant, log, mutex::Mutex},
 };
 
-/// A server that has owed a reply for this long gets no further request while a majority responds. That bounds its backlog.
-const STALLED: Duration = Duration::from_millis(100);
+/// A server that has owed a reply for this long gets no further vote while a majority responds. That bounds its backlog.
+pub(super) const STALLED: Duration = Duration::from_millis(100);
 
 /// One item for each server, or for some of them.
 pub(super) type PerServer<T> = SmallVec<[T; 5]>;
@@ -37,6 +37,7 @@ pub(super) struct Members {
     /// The addresses, without a password.
     pub(super) name: String,
     register: Arc<Register>,
+    presence: Mutex<Vec<Presence>>,
     tokens: Arc<TokenSource>,
     events: mpsc::UnboundedSender<Event>,
 }
@@ -52,6 +53,7 @@ impl Members {
         let QuorumServers { addresses, restart_wait } = servers;
         let names = Vec::from_iter(addresses.iter().map(|address| address.name()));
         let name = format!("the quorum of {}", names.join(", "));
+        let presence = Mutex::new(vec![Presence::Responsive; names.len()]);
         let register = Register::new(names.into_iter(), restart_wait);
         let link = |(number, address)| {
             let mut server = server(address, settings, &tokens);
@@ -62,6 +64,7 @@ impl Members {
             links: addresses.into_iter().enumerate().map(link).collect(),
             name,
             register,
+            presence,
             tokens,
             events,
         }
@@ -89,10 +92,19 @@ impl Members {
         self.len() - servers < self.majority()
     }
 
-    /// The servers that get the next request: those that respond if they are a majority, and otherwise all.
-    pub(super) fn to_ask(&self, now: Instant) -> PerServer<usize> {
+    /// The servers that respond, and the others. Logs the changes.
+    pub(super) fn survey(&self, now: Instant) -> (PerServer<usize>, PerServer<usize>) {
         let (responsive, others): (PerServer<_>, PerServer<_>) =
             (0..self.len()).partition(|server| self.links[*server].is_responsive(now - STALLED));
+        for (server, presence) in self.presence.lock().iter_mut().enumerate() {
+            presence.update(responsive.contains(&server), now, self.links[server].server.name());
+        }
+        (responsive, others)
+    }
+
+    /// The servers that get the next vote at once: those that respond if they are a majority, and otherwise all.
+    pub(super) fn to_ask(&self, now: Instant) -> PerServer<usize> {
+        let (responsive, others) = self.survey(now);
         if responsive.len() < self.majority() {
             return (0..self.len()).collect();
         }
@@ -115,7 +127,7 @@ impl Members {
         let cause = cause
             .or(errors.first())
             .map_or_else(|| "the servers disagree".to_owned(), ToString::to_string);
-        BackendError::new(kind, format!("no majority of the {} servers: {cause}", self.len()))
+        no_majority(kind, self.len(), &cause)
     }
 
     /// Connects to all servers. A majority must respond, and none may be misconfigured.
@@ -160,6 +172,10 @@ impl Members {
         }
         Ok(())
     }
+}
+
+pub(super) fn no_majority(kind: BackendErrorKind, servers: usize, cause: &str) -> BackendError {
+    BackendError::new(kind, format!("no majority of the {servers} servers: {cause}"))
 }
 
 fn server(address: Address, settings: &RedisSettings, tokens: &Arc<TokenSource>) -> Server {

@@ -6,6 +6,7 @@ use std::{mem, sync::Arc};
 use super::{
     Quorum,
     ballot::{Ballot, Seat},
+    members::no_majority,
 };
 use crate::{
     driver::{Driver, Running},
@@ -13,7 +14,7 @@ use crate::{
     redis::node::link::{Link, Order, Proof},
     store::Release,
     types::{error::BackendError, key::LockKey},
-    util::mutex::Mutex,
+    util::{log, mutex::Mutex},
 };
 
 impl Quorum {
@@ -58,6 +59,7 @@ impl Quorum {
             key: key.clone(),
             // There is no waiting list to yield to.
             request: ReleaseRequest { yields: false, ..request.clone() },
+            servers: self.members.len(),
             majority: self.members.majority(),
             outcomes: Mutex::new(outcomes),
             driver: Arc::clone(&self.driver),
@@ -80,6 +82,7 @@ impl Quorum {
 struct Ending {
     key: LockKey,
     request: ReleaseRequest,
+    servers: usize,
     majority: usize,
     outcomes: Mutex<Outcomes>,
     driver: Arc<Driver>,
@@ -99,6 +102,8 @@ struct Outcomes {
     unknown: usize,
     /// The server has reported that it lacks the record.
     without_record: usize,
+    /// The last failure, until it is reported.
+    error: Option<BackendError>,
     /// `None` once it has been completed.
     caller: Option<Arc<dyn Release>>,
 }
@@ -138,7 +143,11 @@ impl Release for ServerRelease {
 
     fn failed(&self, error: &BackendError) {
         if !mem::replace(&mut self.state.lock().1, true) {
-            self.ending.update(Some(error), |outcomes| outcomes.failing += 1);
+            let error = error.clone().at("server", self.link.server.name());
+            self.ending.update(|outcomes| {
+                outcomes.failing += 1;
+                outcomes.error = Some(error);
+            });
         }
     }
 
@@ -148,7 +157,7 @@ impl Release for ServerRelease {
         if let Some(outcome) = outcome {
             self.take_back(seat, outcome == ReleaseOutcome::Released);
         }
-        self.ending.update(None, |outcomes| {
+        self.ending.update(|outcomes| {
             outcomes.pending -= 1;
             outcomes.failing -= usize::from(has_failed);
             match outcome {
@@ -163,7 +172,7 @@ impl Release for ServerRelease {
 
 impl Ending {
     /// Records one server's news, and notifies the caller once a majority is done or cannot be reached.
-    fn update(&self, error: Option<&BackendError>, change: impl FnOnce(&mut Outcomes)) {
+    fn update(&self, change: impl FnOnce(&mut Outcomes)) {
         let mut outcomes = self.outcomes.lock();
         change(&mut outcomes);
         let outcome = outcomes.outcome(&self.request, self.majority);
@@ -174,9 +183,14 @@ impl Ending {
             let caller = outcomes.caller.take();
             drop(outcomes);
             caller.inspect(|caller| caller.complete(outcome));
-        } else if is_stuck && let Some(caller) = outcomes.caller.clone() {
+        } else if is_stuck
+            && let Some(caller) = outcomes.caller.clone()
+            && let Some(cause) = outcomes.error.take()
+        {
             drop(outcomes);
-            caller.failed(error.unwrap_or(&BackendError::unconfirmed()));
+            let error = no_majority(cause.kind(), self.servers, &cause.to_string());
+            log::warn!(key = %self.key, %error, "lock not released yet; trying again");
+            caller.failed(&error);
         }
     }
 }

@@ -37,12 +37,24 @@ impl Quorum {
         let extend = |server: usize| async move {
             (server, members.links[server].extend(leases, Deadline::at(give_up)).await)
         };
-        let mut replies: FuturesUnordered<_> =
-            members.to_ask(Instant::now()).into_iter().map(extend).collect();
+        let now = Instant::now();
+        members.survey(now);
+        let mut replies: FuturesUnordered<_> = (0..members.len()).map(extend).collect();
         let (mut counts, mut errors, mut replied) =
             (vec![Count::default(); leases.len()], Vec::new(), 0);
-        let mut result = Some(result);
-        while let Some((server, reply)) = replies.next().await {
+        // A silent server must leave time for the next renewal, which counts the repaired records.
+        let (mut result, halfway) = (Some(result), now + (give_up - now) / 2);
+        let outcomes =
+            |counts: &[Count]| Vec::from_iter(counts.iter().map(|count| self.outcome(count)));
+        while !replies.is_empty() {
+            let next = match result.is_some() && replied >= members.majority() {
+                true => self.driver.within(halfway, replies.next()).await.flatten(),
+                false => replies.next().await,
+            };
+            let Some((server, reply)) = next else {
+                result.take().inspect(|result| result.put(Ok(outcomes(&counts))));
+                continue;
+            };
             match reply {
                 Ok((_, extended)) => {
                     replied += 1;
@@ -64,7 +76,7 @@ impl Quorum {
                 .iter()
                 .zip(&mut counts)
                 .for_each(|(lease, count)| self.repair_or_end(lease, count));
-            let outcomes = Vec::from_iter(counts.iter().map(|count| self.outcome(count)));
+            let outcomes = outcomes(&counts);
             let is_final = replies.is_empty() || !outcomes.contains(&Extended::Unconfirmed);
             if let Some(result) = result.take_if(|_| is_final) {
                 result.put(Ok(outcomes));

@@ -1,16 +1,13 @@
 //! An attempt to acquire a lock: collect the votes of a majority, and then raise their fences.
 
-use std::time::Duration;
+use std::{sync::OnceLock, time::Duration};
 
-use futures_util::{
-    future::try_join_all,
-    stream::{FuturesUnordered, StreamExt as _},
-};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 
 use super::{
     Quorum,
     ballot::{Ballot, Seat},
-    members::PerServer,
+    members::{PerServer, STALLED},
 };
 use crate::{
     protocol::messages::{
@@ -113,36 +110,40 @@ impl Quorum {
 
     /// Sends each vote once, and collects replies until they decide the attempt.
     async fn vote(&self, request: &AcquireRequest, ballot: &mut Ballot) -> Tally {
-        let (members, now) = (&self.members, Instant::now());
-        let (timeout, majority) =
-            (attempt(self.settings.attempt, request.expire), members.majority());
+        let (members, majority, now) = (&self.members, self.members.majority(), Instant::now());
+        let (fall_back, give_up) = self.deadlines(request, now);
         let call = Call::vote(request, self.settings.fence_lifetime);
-        let submit = |server: usize| {
-            (
-                server,
-                members.links[server].submit_call(call.clone(), Priority::Acquisition, timeout),
-            )
+        let submit = |server: usize, now: Instant| {
+            members.links[server].submit_call(call.clone(), Priority::Acquisition, give_up - now)
         };
-        let votes: PerServer<_> = members.to_ask(now).into_iter().map(submit).collect();
+        let votes: PerServer<_> = members.links.iter().map(|_| OnceLock::new()).collect();
+        for server in members.to_ask(now) {
+            votes[server].get_or_init(|| submit(server, now));
+        }
+        let reply = |server: usize| {
+            let vote = &votes[server];
+            async move {
+                if vote.get().is_none() {
+                    self.driver.sleep_until(fall_back).await;
+                }
+                let vote = vote.get_or_init(|| submit(server, Instant::now()));
+                (server, members.links[server].wait_for(vote, give_up).await)
+            }
+        };
 
         let (mut tally, mut answered, mut end) = (Tally::default(), PerServer::new(), None);
-        let mut replies: FuturesUnordered<_> = votes
-            .iter()
-            .map(|(server, vote)| async move {
-                (*server, members.links[*server].wait_for(vote, now + timeout).await)
-            })
-            .collect();
+        let mut replies: FuturesUnordered<_> = (0..members.len()).map(reply).collect();
         while tally.granted.len() < majority
             && tally.rival_with(majority, request.kind.old()).is_none()
             && tally.replies() + replies.len() >= majority
         {
-            let next = match tally.replies() >= majority {
-                true => self
-                    .driver
-                    .within(*end.get_or_insert_with(|| Instant::now() + STRAGGLERS), replies.next())
-                    .await
-                    .flatten(),
-                false => replies.next().await,
+            let next = if tally.replies() < majority {
+                replies.next().await
+            } else if votes.iter().filter_map(OnceLock::get).count() > answered.len() {
+                let end = *end.get_or_insert_with(|| Instant::now() + STRAGGLERS);
+                self.driver.within(end, replies.next()).await.flatten()
+            } else {
+                None
             };
             let Some((server, exchange)) = next else { break };
             answered.push(server);
@@ -152,10 +153,17 @@ impl Quorum {
             }
         }
         drop(replies);
-        for (server, vote) in votes.into_iter().filter(|(server, _)| !answered.contains(server)) {
-            ballot[server].open.push(vote);
+        for (server, vote) in votes.into_iter().enumerate() {
+            ballot[server].open.extend(vote.into_inner().filter(|_| !answered.contains(&server)));
         }
         tally
+    }
+
+    /// When a round falls back on the servers that it has left out, and when it ends. It ends shortly before its caller gives up,
+    /// so that the caller gets an error that names a server.
+    fn deadlines(&self, request: &AcquireRequest, now: Instant) -> (Instant, Instant) {
+        let timeout = attempt(self.settings.attempt, request.expire);
+        (now + STALLED.min(timeout / 4), now + (timeout - timeout / 10))
     }
 
     async fn decide(
@@ -184,23 +192,31 @@ impl Quorum {
     async fn raise(
         &self,
         request: &AcquireRequest,
-        servers: &[usize],
+        granted: &[usize],
         tokens: TokenRange,
     ) -> Result<(), BackendError> {
-        let call = Call::raise(request, tokens.highest(), self.settings.fence_lifetime);
-        let give_up = Instant::now() + attempt(self.settings.attempt, request.expire);
-        let raise = |server: &usize| {
-            let (server, call) = (*server, call.clone());
-            async move {
-                let reply = self.members.links[server].call(call, Priority::Release, give_up).await;
-                let raised = reply.and_then(|reply| {
-                    is_raised(&reply.value).then_some(()).ok_or_else(BackendError::unconfirmed)
-                });
-                raised.map_err(|error| {
-                    self.members.summarize(vec![self.members.locate(server, error)])
-                })
+        let members = &self.members;
+        let call = &Call::raise(request, tokens.highest(), self.settings.fence_lifetime);
+        let (fall_back, give_up) = self.deadlines(request, Instant::now());
+        let raise = |server: usize| async move {
+            if !granted.contains(&server) {
+                self.driver.sleep_until(fall_back).await;
             }
+            let reply = members.links[server].call(call.clone(), Priority::Release, give_up).await;
+            let raised = reply.and_then(|reply| {
+                is_raised(&reply.value).then_some(()).ok_or_else(BackendError::unconfirmed)
+            });
+            raised.map_err(|error| members.locate(server, error))
         };
-        try_join_all(servers.iter().map(raise)).await.map(drop)
+        let mut replies: FuturesUnordered<_> = (0..members.len()).map(raise).collect();
+        let (mut raised, mut errors) = (0, Vec::new());
+        while raised < members.majority() && !members.is_blocking(errors.len()) {
+            match replies.next().await {
+                Some(Ok(())) => raised += 1,
+                Some(Err(error)) => errors.push(error),
+                None => break,
+            }
+        }
+        if raised < members.majority() { Err(members.summarize(errors)) } else { Ok(()) }
     }
 }

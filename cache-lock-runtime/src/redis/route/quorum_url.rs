@@ -34,6 +34,21 @@ impl QuorumServers {
 
     fn parse(written: &str, url: &str, settings: &RedisSettings) -> Result<Self, BackendError> {
         let refused = |why| unreadable(written, why);
+        if Query::of(url).pairs().any(|(name, value)| name == "node" && value.contains('@')) {
+            return Err(refused(
+                "its servers share one user and password; for separate ones, use `LockManagerBuilder::connect_quorum`",
+            ));
+        }
+        if url
+            .split('?')
+            .next()
+            .and_then(|first| first.rsplit('@').next())
+            .is_some_and(|host| host.contains(','))
+        {
+            return Err(refused(
+                "name each further server in a parameter, as in `redis-quorum://a?node=b&node=c`",
+            ));
+        }
         url::unescaped(written).map_or(Ok(()), |why| Err(refused(why)))?;
         let first = url::address(url, url::connection_info(written, url, settings)?, settings)?;
         let (mut addresses, mut restart_wait) = (vec![first.clone()], settings.restart_wait);
@@ -65,6 +80,11 @@ impl QuorumServers {
     }
 
     pub(super) fn of_urls(urls: &[String], settings: &RedisSettings) -> Result<Self, BackendError> {
+        if urls.iter().any(|url| url.contains(QUORUM)) {
+            return Err(invalid(
+                "`connect_quorum` takes one URL for each server; pass a quorum's URL to `connect`",
+            ));
+        }
         let address = |url: &String| match url::parse(url, settings)? {
             _ if Query::of(url).get("restart_wait").is_some() => Err(invalid(
                 "`restart_wait` does not belong in the URL of one server; use `LockManagerBuilder::restart_wait`",

@@ -59,6 +59,12 @@ pub(crate) fn parse(url: &str, settings: &RedisSettings) -> Result<Parsed, Backe
             "unknown URL parameters are ignored"
         );
     }
+    if query.get("node").is_some() {
+        log::warn!(
+            server = &*name,
+            "only this server is used; for several, write `redis-quorum://` or `redis-cluster://`"
+        );
+    }
     let endpoint = Endpoint { name, address, failover: None, sharded };
     Ok(Parsed { endpoint, sentinels: None, seeds: Vec::new() })
 }

@@ -62,16 +62,18 @@ async fn lease_above_restart_wait_is_refused_with_both_values() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cluster_node_and_second_name_are_refused() {
+async fn cluster_node_replica_and_second_name_are_refused() {
     let (a, b) = (RedisServer::start(), RedisServer::start());
     let (alias, node) =
         (Proxy::start(a.port()), RedisServer::builder().config("cluster-enabled", "yes").start());
+    let replica = RedisServer::builder().replica_of(&a).start();
     // Fresh servers must not hide the mistake.
     for restart_wait in ["0", "1h"] {
         for (third, advice) in [
             (alias.port(), "is the same as"),
             (a.port(), "listed twice"),
             (node.port(), "cluster mode"),
+            (replica.port(), "is a replica"),
         ] {
             let text = refusal(&quorum_url([a.port(), b.port(), third], restart_wait)).await;
             assert!(text.contains(advice), "{text}");
@@ -87,6 +89,8 @@ async fn mistakes_in_the_url_are_explained_without_the_password() {
         ("?node=b&restart_wait=10", "with the unit"),
         ("?node=b&restart_wait=1ms", "from 100ms to 24h"),
         ("?node=b&restart_wait=1s&restart_wait=2s", "set twice"),
+        (",b", "each further server in a parameter"),
+        ("?node=:hunter2@b", "connect_quorum"),
         ("?nodes=b", "unknown parameter"),
         ("?node=b&ssl=true", "`rediss-quorum://`"),
     ] {

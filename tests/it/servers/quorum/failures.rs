@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use cache_lock::{BackendErrorKind, LockError, LockManager, LostReason};
 use futures_util::future::join_all;
-use test_support::{Direction, Fault, LONG_LEASE, Proxy, wait_until};
+use test_support::{Data, Direction, Fault, LONG_LEASE, Proxy, quorum_url, wait_until};
 
 use super::{KEY, Recorder, connect, execute, has_lock, manager, occupy, servers, wait_until_free};
-use crate::common::fleet::{ONCE, PATIENT, guarded, loss, release, url_of};
+use crate::common::{
+    fleet::{ONCE, PATIENT, guarded, loss, release, url_of},
+    log::Log,
+};
 
 fn kind(error: &LockError) -> Option<BackendErrorKind> {
     match error {
@@ -38,6 +41,67 @@ async fn stopped_server_builds_no_backlog_and_is_used_again() {
         }
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn server_that_drops_out_is_logged_once() {
+    let (servers, log) = (servers(), Log::record());
+    let locks = manager(&servers).await;
+    let port = format!(":{}", servers[2].port());
+    let count = |text: &str| {
+        log.matching(|record| {
+            record.message().contains(text) && record.field("server").contains(&port)
+        })
+        .len()
+    };
+    servers[2].kill();
+    for awaited in ["takes no part", "has rejoined"] {
+        guarded(async {
+            while count(awaited) == 0 {
+                release(locks.acquire(KEY, &PATIENT).await.expect("two run")).await;
+            }
+        })
+        .await;
+        if !servers[2].is_running() {
+            servers[2].restart(Data::Lose);
+        }
+    }
+    assert_eq!(count("takes no part"), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn vote_falls_back_on_a_server_that_had_no_connection() {
+    let servers = servers();
+    let [a, _, c] = &servers;
+    c.kill();
+    // The first connection has to be made within the attempt, even on a busy machine.
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(60));
+    let locks = builder.connect(&url_of(&servers)).await.expect("two run");
+    c.restart(Data::Lose);
+    a.stop();
+    let guard = guarded(locks.try_acquire(KEY, &PATIENT)).await.expect("two run");
+    assert!(guard.is_some() && has_lock(c));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn raise_falls_back_on_a_server_that_has_voted_late() {
+    let [a, b, c] = &servers();
+    let (first, late) = (Proxy::start(a.port()), Proxy::start(c.port()));
+    let url = quorum_url([first.port(), b.port(), late.port()], "0");
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(60));
+    let locks = builder.connect(&url).await.expect("they run");
+    release(locks.acquire(KEY, &PATIENT).await.expect("free")).await;
+    wait_until("all servers are idle", || locks.in_hand().tasks == 0);
+
+    [&first, &late].iter().for_each(|proxy| proxy.set(Direction::Replies, Fault::Hold));
+    let caller = tokio::spawn(async move { (locks.try_acquire(KEY, &PATIENT).await, locks) });
+    wait_until("all have voted", || [a, b, c].into_iter().all(has_lock));
+    a.stop();
+    let reads = b.calls("get");
+    first.pass();
+    wait_until("the raise has begun", || b.calls("get") > reads);
+    late.pass();
+    assert!(guarded(caller).await.expect("no panic").0.expect("two run").is_some());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -129,7 +129,9 @@ impl Link {
     ) -> Option<Outcomes> {
         let key = &ended.first()?.0;
         let expires_by = ended.iter().map(|(_, release)| release.expires_by).max()?;
-        let (mut pauses, mut has_warned) = (PAUSES, false);
+        // A quorum warns only if a majority fails.
+        let warns = self.server.admission.is_none();
+        let (mut pauses, mut has_warned) = (PAUSES, !warns);
         loop {
             let error = match self.release_once(ended, std::mem::take(&mut retries)).await {
                 Ok(outcomes) => return Some(outcomes),
@@ -137,7 +139,9 @@ impl Link {
             };
             on_failure(&error);
             if Instant::now() >= expires_by {
-                log::warn!(%key, %error, "lock not released; its lease has expired");
+                if warns {
+                    log::warn!(%key, %error, "lock not released; its lease has expired");
+                }
                 return None;
             }
             if !std::mem::replace(&mut has_warned, true) {
