@@ -62,3 +62,11 @@ int gettimeofday(struct timeval *time, void *zone) {
     time->tv_usec = now.tv_nsec / 1000;
     return 0;
 }
+
+// Redis notes its start with this function, and subtracts the result from `gettimeofday` to get its uptime.
+time_t time(time_t *result) {
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    if (result) *result = now.tv_sec;
+    return now.tv_sec;
+}

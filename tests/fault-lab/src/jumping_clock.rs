@@ -76,6 +76,19 @@ mod tests {
     use super::*;
     use crate::clock::wall_micros;
 
+    /// A quorum relies on the uptime to keep a restarted server out.
+    #[test]
+    fn uptime_of_a_server_does_not_include_the_offset() {
+        let mut clock = JumpingClock::new().expect("there is a C compiler");
+        clock.set(2 * 86_400_000);
+        let mut server = test_support::RedisServer::builder();
+        for (name, value) in clock.variables() {
+            server = server.variable(&name, &value);
+        }
+        let info = server.start().cli(&["INFO", "server"]);
+        assert!(info.contains("uptime_in_days:0"), "{info}");
+    }
+
     #[test]
     fn clock_of_another_program_jumps() {
         let mut clock = JumpingClock::new().expect("there is a C compiler");

@@ -27,7 +27,7 @@ fn crowd(kind: Kind, processes: u32, callers: u32, keys: u32, variant: String) -
 
 /// The two most expensive workloads take as long as all others.
 fn few_rounds(options: &Options) -> u32 {
-    options.rounds().min(3)
+    options.rounds().min(5)
 }
 
 pub(super) fn seckill(options: &Options) -> Plan {
