@@ -163,6 +163,7 @@ pub(crate) enum Extended {
     Unconfirmed,
 }
 
+#[cfg(feature = "redis")]
 impl Extended {
     pub(crate) fn is_kept(self) -> bool {
         matches!(self, Self::Kept | Self::Barred)

@@ -1,5 +1,8 @@
 //! The namespace of a manager, which precedes the name of each of its records.
 
+// Only the command uses the type from outside.
+#![cfg_attr(not(feature = "redis"), allow(unreachable_pub))]
+
 use std::sync::Arc;
 
 use super::{
