@@ -2,7 +2,8 @@ use std::{any::Any, collections::BTreeSet, thread};
 
 use serde_json::Value;
 use test_support::{
-    Cluster, Proxy, RedisBuilder, RedisServer, ReplicatedRedis, Running, Verdict, wait_until,
+    Cluster, Proxy, RedisBuilder, RedisServer, ReplicatedRedis, Running, Verdict, quorum_url,
+    wait_until,
 };
 
 use crate::{cache_lock, json, unreachable::announce_dead_end};
@@ -70,11 +71,21 @@ fn after(harm: impl FnOnce(&RedisServer)) -> Stage {
     server.into()
 }
 
+/// A quorum of two sound servers and this one.
+fn in_quorum(mut third: Stage) -> Stage {
+    let others = [sound().start(), sound().start()];
+    let port =
+        third.url.trim_end_matches('/').rsplit(':').next().and_then(|port| port.parse().ok());
+    third.url = quorum_url(others.iter().map(RedisServer::port).chain(port), "0");
+    third._running.push(Box::new(others));
+    third
+}
+
 /// The problems that `doctor` must find, and the setup that causes them.
 type Case = (&'static [&'static str], fn() -> Stage);
 
 /// Each case causes its problems deliberately.
-const CASES: [Case; 30] = [
+const CASES: [Case; 32] = [
     (&["version"], || {
         replying(
             "INFO",
@@ -189,6 +200,10 @@ const CASES: [Case; 30] = [
         Stage { url: servers.url(), _running: vec![Box::new(servers)] }
     }),
     (&["clock"], || replying("TIME", "return {'1', '0'}")),
+    (&["restart-wait", "clock", "quorum-clocks"], || {
+        in_quorum(replying("TIME", "return {'1', '0'}"))
+    }),
+    (&["restart-wait", "quorum-server"], || in_quorum(after(RedisServer::kill))),
     (&["slow-commands"], || {
         after(|server| {
             server.cli(&["CONFIG", "SET", "slowlog-log-slower-than", "10000"]);
