@@ -131,7 +131,7 @@ impl Quorum {
             }
         };
 
-        let (mut tally, mut answered, mut end) = (Tally::default(), PerServer::new(), None);
+        let (mut tally, mut replied, mut end) = (Tally::default(), PerServer::new(), None);
         let mut replies: FuturesUnordered<_> = (0..members.len()).map(reply).collect();
         while tally.granted.len() < majority
             && tally.rival_with(majority, request.kind.old()).is_none()
@@ -139,14 +139,14 @@ impl Quorum {
         {
             let next = if tally.replies() < majority {
                 replies.next().await
-            } else if votes.iter().filter_map(OnceLock::get).count() > answered.len() {
+            } else if votes.iter().filter_map(OnceLock::get).count() > replied.len() {
                 let end = *end.get_or_insert_with(|| Instant::now() + STRAGGLERS);
                 self.driver.within(end, replies.next()).await.flatten()
             } else {
                 None
             };
             let Some((server, exchange)) = next else { break };
-            answered.push(server);
+            replied.push(server);
             ballot[server].note(&exchange);
             if let Err(error) = tally.add(server, exchange) {
                 tally.errors.push(members.locate(server, error));
@@ -154,7 +154,7 @@ impl Quorum {
         }
         drop(replies);
         for (server, vote) in votes.into_iter().enumerate() {
-            ballot[server].open.extend(vote.into_inner().filter(|_| !answered.contains(&server)));
+            ballot[server].open.extend(vote.into_inner().filter(|_| !replied.contains(&server)));
         }
         tally
     }
