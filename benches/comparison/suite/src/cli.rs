@@ -64,7 +64,7 @@ pub(crate) enum Workload {
     Cluster,
     /// Readers, a writer among them, and permits
     Shared,
-    /// Three of these on a quorum of three servers, beside rslock
+    /// Two of these on a quorum of three servers, beside rslock
     Quorum,
     /// 1 to 1000 buyers of one item on MongoDB, with and without `combine`; needs mongod
     Sale,

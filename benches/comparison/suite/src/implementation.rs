@@ -284,7 +284,7 @@ impl Implementation {
             Kind::Unfenced | Kind::OnCluster(Clustered::Unfenced) => {
                 Self::Unfenced(cache_lock::CacheLock::connect(url, false).await?)
             }
-            Kind::OnQuorum(Voter::Rslock) => Self::Rslock(rslock::Rslock::on_quorum(url, RETRY)?),
+            Kind::OnQuorum(Voter::Rslock) => Self::Rslock(rslock::Rslock::on_quorum(url)?),
             Kind::OnQuorum(Voter::Unfenced) => {
                 Self::Unfenced(cache_lock::CacheLock::on_quorum(url).await?)
             }

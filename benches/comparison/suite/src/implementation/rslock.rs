@@ -26,9 +26,10 @@ impl Rslock {
         Ok(Self(retrying(LockManager::from_cluster_client(cluster_client(url)?), retry_ms)))
     }
 
-    pub(super) fn on_quorum(urls: &str, retry_ms: u64) -> Result<Self, Error> {
+    /// Keeps the default delay. With a short one, the callers of a crowd split the votes and take many times as long.
+    pub(super) fn on_quorum(urls: &str) -> Result<Self, Error> {
         let clients = urls.split(' ').map(client).collect::<Result<_, _>>()?;
-        Ok(Self(retrying(LockManager::from_clients(clients), retry_ms)))
+        Ok(Self(LockManager::from_clients(clients)))
     }
 
     pub(super) async fn section(&self, name: &str, body: Body) -> Result<Interval, Error> {

@@ -1,6 +1,6 @@
 //! A lone caller and a crowd on three independent servers, compared with rslock on the same servers.
 
-use super::{Case, Plan, RETRY, alone, crowds};
+use super::{Case, Plan, alone, crowds};
 use crate::{
     cli::{Options, Workload},
     implementation::{Kind, Voter},
@@ -33,7 +33,7 @@ pub(super) fn quorum(options: &Options) -> Plan {
     Plan {
         workload: Workload::Quorum,
         rounds: options.rounds() * 2 + 1,
-        size: format!("three servers; rslock pauses for up to {RETRY} ms"),
+        size: "three servers; rslock has its default pauses".to_owned(),
         servers: vec![0; 3],
         cases: cases.collect(),
     }
