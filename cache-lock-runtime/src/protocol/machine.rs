@@ -185,6 +185,12 @@ impl Machine<'_> {
             Ok(AcquireResponse::Permitted { count, sent_at, others, next }) => {
                 self.on_permitted(pending, count, sent_at, others, next);
             }
+            // On a quorum the token has ended, and no waiter is refused yet, since the votes may only be split.
+            Ok(AcquireResponse::Taken) if pending.token.is_outdated() => {
+                if !self.queue.waiters.is_empty() {
+                    self.request_under_new_token(None);
+                }
+            }
             // A plain `SET` has failed, which says nothing about the holder. A script has to follow.
             Ok(AcquireResponse::Taken) => {
                 self.refuse_timed_out(Some(Refusal::BUSY));

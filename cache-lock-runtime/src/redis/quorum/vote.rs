@@ -38,7 +38,7 @@ struct Tally {
     granted: PerServer<usize>,
     /// The greatest ends of their blocks of fencing tokens, and the earliest time at which one of their votes was sent.
     grant: Option<(TokenRange, Instant)>,
-    /// The record and the `Busy` response of each server that has refused.
+    /// The record and the response of each server that has refused. A plain `SET` returns no record.
     rivals: Vec<(Vec<u8>, AcquireResponse)>,
     errors: Vec<BackendError>,
 }
@@ -53,6 +53,7 @@ impl Tally {
                 self.granted.push(server);
             }
             (Some(busy), Some(record)) => self.rivals.push((record.to_vec(), busy)),
+            (Some(taken @ AcquireResponse::Taken), _) => self.rivals.push((Vec::new(), taken)),
             _ => return Err(unexpected(&reply)),
         }
         Ok(())
@@ -112,7 +113,10 @@ impl Quorum {
     async fn vote(&self, request: &AcquireRequest, ballot: &mut Ballot) -> Tally {
         let (members, majority, now) = (&self.members, self.members.majority(), Instant::now());
         let (fall_back, give_up) = self.deadlines(request, now);
-        let call = Call::vote(request, self.settings.fence_lifetime);
+        let call = match request.kind {
+            RequestKind::Plain => Call::set(&request.key, &request.token, request.expire),
+            _ => Call::vote(request, self.settings.fence_lifetime),
+        };
         let submit = |server: usize, now: Instant| {
             members.links[server].submit_call(call.clone(), Priority::Acquisition, give_up - now)
         };

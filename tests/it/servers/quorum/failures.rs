@@ -153,6 +153,19 @@ async fn lasting_split_is_an_error_and_not_contention() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn split_of_plain_sets_is_not_contention() {
+    let servers = servers();
+    // The timeout ends before the first replies.
+    let (timeout, latency) = (Duration::from_millis(50), Duration::from_millis(50));
+    let proxies = servers.each_ref().map(|server| Proxy::with_latency(server.port(), latency));
+    let locks = connect(proxies.each_ref().map(Proxy::port)).await;
+    occupy(&servers[0], "first");
+    occupy(&servers[1], "second");
+    let error = locks.acquire_unfenced(KEY, &PATIENT.timeout(timeout)).await.expect_err("a split");
+    assert!(error.is_retryable() && !error.is_contended(), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unconfirmed_extension_repairs_the_lock_and_a_missing_majority_ends_it() {
     let servers = servers();
     let [a, b, c] = &servers;

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use cache_lock::LockOptions;
-use test_support::{Data, Direction, Fault, LONG_LEASE, Proxy, RedisServer, wait_until};
+use cache_lock::{LockManager, LockOptions};
+use test_support::{
+    Data, Direction, Fault, LONG_LEASE, Proxy, RedisServer, quorum_url, wait_until,
+};
 
 use super::{
     KEY, Recorder, connect, execute, has_lock, manager, manager_that_waits, occupy, servers,
@@ -36,6 +38,27 @@ async fn late_release_of_a_failed_attempt_leaves_the_next_vote_alone() {
         execute(a, &recorder.first(":waiting").expect("it was seen"));
         assert!(has_lock(a), "a rival could now win with the third server");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_release_of_a_plain_set_leaves_the_next_vote_alone() {
+    let [a, b, c] = &servers();
+    let (recorder, late) = (Recorder::before(a), Proxy::start(b.port()));
+    let url = quorum_url([recorder.proxy.port(), late.port(), c.port()], "0");
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(60));
+    let locks = builder.connect(&url).await.expect("they run");
+    [b, c].into_iter().for_each(|server| occupy(server, "rival"));
+    // Two servers refuse the `SET`, and one of them is free before the next attempt.
+    [&recorder.proxy, &late].iter().for_each(|proxy| proxy.set(Direction::Replies, Fault::Hold));
+    let waiter = tokio::spawn(async move { locks.acquire_unfenced(KEY, &PATIENT).await });
+    wait_until("all have voted", || has_lock(a) && b.calls("set") == 2);
+    b.cli(&["DEL", KEY]);
+    late.pass();
+    wait_until("the vote is released", || recorder.first(":waiting").is_some());
+    recorder.proxy.pass();
+    let _guard = guarded(waiter).await.expect("no panic").expect("two servers are free");
+    execute(a, &recorder.first(":waiting").expect("it was seen"));
+    assert!(has_lock(a), "a rival could now win with the third server");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
