@@ -186,7 +186,7 @@ impl Machine<'_> {
                 self.on_permitted(pending, count, sent_at, others, next);
             }
             // On a quorum the token has ended, and no waiter is refused yet, since the votes may only be split.
-            Ok(AcquireResponse::Taken) if pending.token.is_outdated() => {
+            Ok(AcquireResponse::Taken) if self.env.tokens.is_for_quorum() => {
                 if !self.queue.waiters.is_empty() {
                     self.request_under_new_token(None);
                 }

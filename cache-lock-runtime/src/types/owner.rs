@@ -271,7 +271,6 @@ impl TokenSource {
         self.silent.load(Ordering::Relaxed) != 0
     }
 
-    #[cfg(feature = "redis")]
     pub(crate) fn is_for_quorum(&self) -> bool {
         self.silent.load(Ordering::Relaxed) & QUORUM != 0
     }

@@ -143,6 +143,23 @@ fn a_lock_without_a_number_goes_to_no_waiter_that_needs_one() {
     assert!(second.leave().is_none(), "it was handed the lock");
 }
 
+/// The votes may only be split, and their late release would delete a new vote under the same token.
+#[cfg(feature = "redis")]
+#[test]
+fn refused_plain_set_on_a_quorum_ends_the_token_and_refuses_no_waiter() {
+    let mut key = Key::new();
+    key.tokens.set_silent(crate::types::owner::SilenceReason::Quorum, true);
+    let waiter = waiter_with(EXPIRE, Duration::from_millis(1), false);
+    key.at(START, |machine| machine.join(&waiter));
+    let plain = key.request();
+    assert!(matches!(plain.kind, RequestKind::Plain), "{plain:?}");
+
+    let timed_out = START + Duration::from_millis(2);
+    key.at(timed_out, |machine| machine.on_response(&plain.token, Ok(AcquireResponse::Taken)));
+    let next = key.request();
+    assert!(matches!(next.kind, RequestKind::New) && next.token != plain.token, "{next:?}");
+}
+
 /// A refusal for waiters that have cancelled says nothing about the pending request.
 #[test]
 fn a_waiter_that_comes_later_is_not_told_an_old_refusal() {
