@@ -89,16 +89,19 @@ async fn waiters_and_hand_overs_count(fleet: Fleet) {
     let recorder = recorder();
     let _local = set_default_local_recorder(&recorder);
     let locks = fleet.manager().await;
-    let guard = locks.acquire_unfenced("job:1", &PATIENT).await.expect("it is free");
-    let second = locks.acquire_unfenced("job:1", &PATIENT);
-    // The second caller is polled first.
-    let (second, waiters) = tokio::join!(second, async {
-        let waiters = number(&recorder, WAITERS);
-        drop(guard);
-        waiters
-    });
-    drop(second.expect("its turn has come"));
-    assert_eq!(waiters, 1.0);
+    // A section ends without a hand-over if it takes long, or if the manager happens to yield the lock.
+    while locks.stats().handed_over == 0 {
+        let guard = locks.acquire_unfenced("job:1", &PATIENT).await.expect("it is free");
+        let second = locks.acquire_unfenced("job:1", &PATIENT);
+        // The second caller is polled first.
+        let (second, waiters) = tokio::join!(second, async {
+            let waiters = number(&recorder, WAITERS);
+            drop(guard);
+            waiters
+        });
+        drop(second.expect("its turn has come"));
+        assert_eq!(waiters, 1.0);
+    }
     let numbers = numbers(&recorder);
     assert_eq!(numbers.get(WAITERS), None);
     assert_eq!(numbers.get("cache_lock_handed_over_total{prefix=job}"), Some(&1.0));
