@@ -24,6 +24,7 @@ use super::{
 };
 use crate::{
     driver::race,
+    redis::wire::call::Rights,
     store::{BoxFuture, Response},
     telemetry::metrics::{ConnectionMetrics, Counted},
     types::{
@@ -57,7 +58,7 @@ pub(crate) trait Failover: Send + Sync {
 
 /// Decides whether a new connection may carry requests.
 pub(crate) trait Admission: Send + Sync {
-    fn check<'a>(&'a self, session: &'a mut Session) -> Response<'a, ()>;
+    fn check<'a>(&'a self, session: &'a mut Session, rights: Rights) -> Response<'a, ()>;
 }
 
 /// What a URL says about its server.
@@ -209,7 +210,7 @@ impl Server {
         let Some(failover) = &self.endpoint.failover else {
             let mut session = self.connect_to(&self.endpoint.address).await?;
             if let Some(admission) = &self.admission {
-                admission.check(&mut session).await?;
+                admission.check(&mut session, self.capabilities.rights()).await?;
             }
             return Ok(session);
         };

@@ -8,9 +8,12 @@ use std::{sync::Arc, time::Duration};
 use redis::{FromRedisValue as _, InfoDict, cmd};
 
 use crate::{
-    redis::node::{
-        failure::{describe, is_denied},
-        server::{Admission, Session},
+    redis::{
+        node::{
+            failure::{describe, is_denied},
+            server::{Admission, Session},
+        },
+        wire::call::Rights,
     },
     store::Response,
     types::error::{BackendError, BackendErrorKind},
@@ -100,8 +103,13 @@ struct Entry {
 }
 
 impl Admission for Entry {
-    fn check<'a>(&'a self, session: &'a mut Session) -> Response<'a, ()> {
+    fn check<'a>(&'a self, session: &'a mut Session, rights: Rights) -> Response<'a, ()> {
         Box::pin(async move {
+            // An unfenced vote reads nothing, so it would succeed.
+            if !rights.reads {
+                let message = "a lock cannot be released without `GET`; add the ACL rule `+get`";
+                return Err(BackendError::new(BackendErrorKind::Denied, message));
+            }
             let reply =
                 session.connection.request(&cmd("INFO")).await.map_err(|error| match is_denied(
                     &error,

@@ -7,7 +7,7 @@ use test_support::{Proxy, RedisServer, quorum_url};
 
 use super::{KEY, manager, manager_that_waits, servers};
 use crate::common::{
-    fleet::{ONCE, PATIENT, guarded, release},
+    fleet::{ONCE, PATIENT, guarded, release, url_of},
     log::Log,
 };
 
@@ -125,6 +125,26 @@ async fn each_server_has_its_own_user_with_minimal_rights() {
     servers[1].cli(&["ACL", "SETUSER", "app", "-info"]);
     let text = connect().await.expect_err("it could not detect a restart").to_string();
     assert!(text.contains("`+info`") && !text.contains("two"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn user_without_get_takes_no_lock() {
+    let servers =
+        [(); 3].map(|()| RedisServer::builder().user("app", "word", "~* +@all -get").start());
+    let url = url_of(&servers).replace("://", "://app:word@");
+    let locks = LockManager::builder().connect_lazy(&url).expect("the URL is valid");
+    for options in [PATIENT, ONCE] {
+        let error = guarded(locks.acquire_unfenced(KEY, &options)).await.expect_err("forbidden");
+        assert!(!error.is_retryable() && error.to_string().contains("`+get`"), "{error}");
+    }
+    assert!(servers.iter().all(|server| server.calls("set") == 0));
+    servers.iter().for_each(|server| drop(server.cli(&["ACL", "SETUSER", "app", "+get"])));
+    guarded(async {
+        while locks.acquire_unfenced(KEY, &PATIENT).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
