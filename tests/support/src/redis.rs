@@ -6,7 +6,7 @@ mod tls;
 
 use std::env;
 use std::fs;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -327,9 +327,12 @@ impl RedisServer {
         self.kill();
         if data == Data::Lose {
             let directory = self.dir.join(builder::DATA);
-            fs::remove_dir_all(&directory)
-                .and_then(|()| fs::create_dir(&directory))
-                .expect("the data can be removed");
+            // A background save may outlive the server, and add a file during the removal.
+            wait_until("the data is removed", || match fs::remove_dir_all(&directory) {
+                Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => false,
+                result => result.map(|()| true).expect("the data can be removed"),
+            });
+            fs::create_dir(&directory).expect("the directory is writable");
         }
         self.launch();
     }
