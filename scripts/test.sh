@@ -134,8 +134,9 @@ faults() {
     # The link lends its socket to a caller's runtime only while it has little to do.
     step "Fault lab with few callers, 30 s" embedded fault-lab --minutes 0.5 --seed 1 --stores redis \
         --callers 4 --sections guard,unfenced,body
+    # Unoptimised, these callers saturate two cores. More would hardly enlarge the batches, and each hand-off would queue behind them.
     step "Fault lab with batches, 30 s" embedded fault-lab --minutes 0.5 --seed 1 --stores redis \
-        --processes 2 --callers 500 --keys 3000 --sections guard,body
+        --processes 2 --callers 125 --keys 3000 --sections guard,body
 }
 
 releases() {
