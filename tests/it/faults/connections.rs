@@ -415,6 +415,10 @@ async fn proxy_that_runs_only_scripts_is_enough() {
     let waiter = tokio::spawn(async move { waiter.run("room", &LONG, async |_| ()).await });
     assert_eq!(guarded(guard.release()).await.ok(), Some(ReleaseOutcome::Released));
     guarded(waiter).await.expect("no panic").expect("it gets its turn");
+    // The inbox warns from the manager's thread, and is certain to open only once the server has refused a lock.
+    server.cli(&["SET", "taken", "rival", "PX", "3600000"]);
+    assert!(guarded(locks.try_acquire("taken", &LONG)).await.expect("it runs").is_none());
+    wait_until("it warns", || log.count(front.port(), "no push notifications") > 0);
     assert_eq!(log.count(front.port(), "no push notifications"), 1);
 }
 
