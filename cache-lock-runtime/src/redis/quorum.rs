@@ -8,6 +8,7 @@
 //! [released](release) or taken back before the token has ended. There is no waiting list, so waiters poll.
 
 mod admission;
+mod backlog;
 mod ballot;
 mod holder;
 mod members;
@@ -24,7 +25,7 @@ use std::{
 
 use tokio::sync::mpsc;
 
-use self::{ballot::Ballots, members::Members};
+use self::{backlog::Backlog, ballot::Ballots, members::Members};
 use super::{ServerHandle, node::settings::RedisSettings, route::quorum_url::QuorumServers};
 use crate::{
     driver::Driver,
@@ -56,6 +57,7 @@ pub(crate) struct QuorumStore {
 /// What the store shares with its tasks on the driver.
 struct Quorum {
     members: Members,
+    backlog: Mutex<Backlog>,
     /// The ballots of the owner tokens that hold a lock.
     held: Ballots,
     settings: RedisSettings,
@@ -73,7 +75,13 @@ impl QuorumStore {
         tokens.set_silent(SilenceReason::Quorum, true);
         let (sender, events) = mpsc::unbounded_channel();
         let members = Members::new(servers, &settings, &driver, tokens, sender);
-        let quorum = Quorum { members, held: Ballots::default(), settings, driver };
+        let quorum = Quorum {
+            members,
+            backlog: Mutex::default(),
+            held: Ballots::default(),
+            settings,
+            driver,
+        };
         Self { quorum: Arc::new(quorum), events: Mutex::new(events) }
     }
 
@@ -98,8 +106,7 @@ impl Store for QuorumStore {
         for acquisition in acquisitions.iter().cloned() {
             let feature = match acquisition.request().token.lane() {
                 Lane::Exclusive => {
-                    let quorum = Arc::clone(&self.quorum);
-                    self.quorum.driver.spawn(async move { quorum.acquire(&*acquisition).await });
+                    self.quorum.submit(acquisition);
                     continue;
                 }
                 Lane::Read => "read locks",

@@ -58,6 +58,11 @@ impl Progress {
         self.leave_queue(WITHDRAWN)
     }
 
+    #[cfg(feature = "redis")]
+    pub(crate) fn is_withdrawn(&self) -> bool {
+        self.0.load(Ordering::Acquire) == WITHDRAWN
+    }
+
     pub(crate) fn sent_at(&self) -> Option<Instant> {
         let state = self.0.load(Ordering::Acquire);
         (state != QUEUED && state != WITHDRAWN).then(|| Instant::from_nanos(state))

@@ -2,11 +2,12 @@
 
 mod connecting;
 mod failures;
+mod load;
 mod shortcuts;
 
 use std::sync::{Arc, Mutex};
 
-use cache_lock::LockManager;
+use cache_lock::{BackendErrorKind, LockError, LockManager};
 use test_support::{LONG_LEASE, Proxy, RedisServer, Verdict, quorum_url, wait_until};
 
 const KEY: &str = "room";
@@ -31,6 +32,13 @@ async fn manager_that_waits(servers: &[RedisServer; 3], restart_wait: &str) -> L
     LockManager::connect(&quorum_url(servers.iter().map(RedisServer::port), restart_wait))
         .await
         .expect("they run")
+}
+
+fn kind(error: &LockError) -> Option<BackendErrorKind> {
+    match error {
+        LockError::Backend { source, .. } => Some(source.kind()),
+        _ => None,
+    }
 }
 
 fn has_lock(server: &RedisServer) -> bool {

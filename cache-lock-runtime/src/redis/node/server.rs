@@ -78,7 +78,7 @@ pub(crate) struct Server {
     pub(crate) capabilities: Capabilities,
     pub(crate) admission: Option<Box<dyn Admission>>,
     pub(super) tokens: Arc<TokenSource>,
-    pub(super) metrics: ConnectionMetrics,
+    pub(crate) metrics: ConnectionMetrics,
     /// The port has replied on some connection, so it speaks the protocol.
     pub(super) has_replied: AtomicBool,
     /// The last connection attempt is waiting for the credentials provider.

@@ -2,22 +2,17 @@
 
 use std::time::Duration;
 
-use cache_lock::{BackendErrorKind, LockError, LockManager, LostReason};
+use cache_lock::{BackendErrorKind, LockManager, LostReason};
 use futures_util::future::join_all;
 use test_support::{Data, Direction, Fault, LONG_LEASE, Proxy, quorum_url, wait_until};
 
-use super::{KEY, Recorder, connect, execute, has_lock, manager, occupy, servers, wait_until_free};
+use super::{
+    KEY, Recorder, connect, execute, has_lock, kind, manager, occupy, servers, wait_until_free,
+};
 use crate::common::{
     fleet::{ONCE, PATIENT, guarded, loss, release, url_of},
     log::Log,
 };
-
-fn kind(error: &LockError) -> Option<BackendErrorKind> {
-    match error {
-        LockError::Backend { source, .. } => Some(source.kind()),
-        _ => None,
-    }
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopped_server_builds_no_backlog_and_is_used_again() {

@@ -1,0 +1,122 @@
+//! A quorum with more callers than it can serve at once, and with callers that are parked.
+
+use std::{pin::pin, time::Duration};
+
+use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager, LockOptions};
+use futures_util::{FutureExt as _, future::join_all};
+use test_support::{RedisServer, quorum_url, wait_until};
+
+use super::{KEY, Recorder, kind, manager, servers};
+use crate::common::{
+    fleet::{ONCE, PATIENT, guarded, release},
+    waiters::{wait_until_clean, wait_until_idle},
+};
+
+/// Locks and releases a key of its own. Every second caller is unfenced, and votes with a plain `SET` if it can wait.
+async fn call(locks: LockManager, number: usize, options: LockOptions) -> Result<(), LockError> {
+    let key = LockKey::new("burst").part(number);
+    if number.is_multiple_of(2) {
+        locks.acquire(key, &options).await.map(drop)
+    } else {
+        locks.acquire_unfenced(key, &options).await.map(drop)
+    }
+}
+
+async fn burst(locks: &LockManager, callers: usize, options: LockOptions) -> Vec<LockError> {
+    let tasks = (0..callers).map(|number| tokio::spawn(call(locks.clone(), number, options)));
+    join_all(tasks).await.into_iter().filter_map(|task| task.expect("no panic").err()).collect()
+}
+
+/// Its attempts outlast the test, so they stay under way while the servers are stopped.
+async fn patient_manager(ports: impl IntoIterator<Item = u16>) -> LockManager {
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(60));
+    builder.connect(&quorum_url(ports, "0")).await.expect("they run")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn burst_is_served_while_leases_are_renewed() {
+    let servers = servers();
+    let locks = manager(&servers).await;
+    let held = locks.acquire(KEY, &PATIENT.expire(Duration::from_secs(4))).await.expect("free");
+    let errors = burst(&locks, 20_000, PATIENT.timeout(Duration::from_secs(120))).await;
+    assert!(errors.is_empty(), "{} errors, such as: {}", errors.len(), errors[0]);
+    assert!(!held.is_lost());
+    drop(held);
+    wait_until_idle(&locks);
+    servers.iter().for_each(wait_until_clean);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn caller_whose_attempt_has_not_started_gets_overloaded() {
+    let servers = servers();
+    let locks = manager(&servers).await;
+    servers[1..].iter().for_each(RedisServer::stop);
+    let errors = guarded(burst(&locks, 6_000, ONCE)).await;
+    // The error of an attempt names a server.
+    let unsent = errors.iter().filter(|error| !error.to_string().contains("(server "));
+    let overloaded =
+        unsent.filter(|error| kind(error) == Some(BackendErrorKind::Overloaded)).count();
+    assert!(errors.len() == 6_000 && errors.iter().all(LockError::is_retryable));
+    assert!(overloaded > 3_000, "{overloaded} overloaded");
+    servers[1..].iter().for_each(RedisServer::cont);
+    wait_until_idle(&locks);
+    servers.iter().for_each(wait_until_clean);
+    guarded(call(locks, 0, PATIENT)).await.expect("the servers respond again");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn shutdown_withdraws_the_backlog_of_parked_callers() {
+    let servers = servers();
+    let locks = patient_manager(servers.iter().map(RedisServer::port)).await;
+    servers[1..].iter().for_each(RedisServer::stop);
+    let mut parked = Vec::from_iter((0..3_000).map(|n| Box::pin(call(locks.clone(), n, PATIENT))));
+    assert!(parked.iter_mut().all(|call| call.as_mut().now_or_never().is_none()));
+    wait_until("votes are sent", || servers[0].calls("time") > 200);
+    let mut shutdown = pin!(locks.shutdown());
+    assert!(shutdown.as_mut().now_or_never().is_none());
+    servers[1..].iter().for_each(RedisServer::cont);
+    wait_until("all attempts have ended", || locks.in_hand().keys == 0);
+    servers.iter().for_each(wait_until_clean);
+    let results = guarded(join_all(parked)).await;
+    guarded(shutdown).await;
+    assert!(results.iter().all(|result| matches!(result, Err(LockError::ShutDown { .. }))));
+    let votes = servers[0].calls("time");
+    assert!(votes < 500, "{votes} fenced votes");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pass_goes_ahead_of_the_backlog() {
+    let servers = servers();
+    let recorder = Recorder::before(&servers[0]);
+    let locks = patient_manager([recorder.proxy.port(), servers[1].port()]).await;
+    let first = locks.acquire_unfenced(KEY, &PATIENT).await.expect("free");
+    // It needs a fencing token, so it cannot be handed the lock.
+    let mut next = pin!(locks.acquire(KEY, &PATIENT));
+    assert!(next.as_mut().now_or_never().is_none());
+    servers[1].stop();
+    let acquire = |number| Box::pin(locks.acquire(LockKey::new("burst").part(number), &PATIENT));
+    let mut parked = Vec::from_iter((0..4_000_usize).map(acquire));
+    assert!(parked.iter_mut().all(|call| call.as_mut().now_or_never().is_none()));
+    drop(first);
+    servers[1].cont();
+    release(guarded(next).await.expect("two run")).await;
+    let scripts = recorder.scripts.lock().expect("no panic");
+    let position = scripts.iter().position(|script| script.iter().any(|word| word == KEY));
+    assert!(
+        position.is_some_and(|position| position < 2_500),
+        "released after {position:?} scripts"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn parked_caller_loses_the_lock_of_its_plain_set() {
+    let servers = servers();
+    let (locks, rival) = (manager(&servers).await, manager(&servers).await);
+    let mut parked = pin!(locks.acquire_unfenced(KEY, &PATIENT));
+    assert!(parked.as_mut().now_or_never().is_none());
+    wait_until("all have voted", || servers.iter().all(|server| server.calls("set") > 0));
+    let guard = guarded(rival.acquire(KEY, &PATIENT)).await.expect("it is released");
+    assert!(parked.as_mut().now_or_never().is_none());
+    release(guard).await;
+    drop(guarded(parked).await.expect("it has requested the lock again"));
+}
