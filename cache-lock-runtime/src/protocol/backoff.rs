@@ -45,7 +45,23 @@ impl Backoff {
 
     /// When to poll a taken lock again. `remaining` is the rest of the holder's lease, if that has an expiry.
     pub(crate) fn polling(&mut self, now: Instant, remaining: Option<Duration>) -> Instant {
-        let pause = (self.waited(now) / WAIT_DIVISOR).clamp(SHORTEST, LONGEST);
+        self.poll_after(SHORTEST, now, remaining)
+    }
+
+    /// The same on a quorum, where every waiting process polls every server. The pause soon grows to the longest one that cannot
+    /// miss a yield.
+    pub(crate) fn polling_quorum(&mut self, now: Instant, remaining: Option<Duration>) -> Instant {
+        let shortest = (self.waited(now) / 2).clamp(SHORTEST, IN_YIELD);
+        self.poll_after(shortest, now, remaining)
+    }
+
+    fn poll_after(
+        &mut self,
+        shortest: Duration,
+        now: Instant,
+        remaining: Option<Duration>,
+    ) -> Instant {
+        let pause = (self.waited(now) / WAIT_DIVISOR).clamp(shortest, LONGEST);
         // `PTTL` rounds down to a millisecond.
         let end = remaining.map_or(pause, |left| left + Duration::from_millis(1));
         now + self.upper_half(pause).min(end)

@@ -229,6 +229,8 @@ impl Machine<'_> {
                     self.queue.backoff.listed(now, remaining)
                 } else if self.queue.permits.limit > SLOW_POLLING_ABOVE {
                     self.queue.backoff.slowly(now)
+                } else if self.env.tokens.is_for_quorum() {
+                    self.queue.backoff.polling_quorum(now, remaining)
                 } else {
                     self.queue.backoff.polling(now, remaining)
                 };

@@ -43,7 +43,7 @@ pub struct Caller {
     pub expire: u8,
     /// The length of its one extension, or 0 if it makes none.
     pub extension: u8,
-    /// How many fencing tokens it reserves.
+    /// How many fencing tokens it reserves. With 0, its vote is a plain `SET NX PX`.
     pub block: u8,
     /// How often it votes.
     pub attempts: u8,

@@ -160,6 +160,25 @@ fn refused_plain_set_on_a_quorum_ends_the_token_and_refuses_no_waiter() {
     assert!(matches!(next.kind, RequestKind::New) && next.token != plain.token, "{next:?}");
 }
 
+#[cfg(feature = "redis")]
+#[test]
+fn waiter_on_a_quorum_polls_slowly_but_within_each_yield() {
+    let mut key = Key::new();
+    key.tokens.set_silent(crate::types::owner::SilenceReason::Quorum, true);
+    key.at(START, |machine| machine.join(&waiter(EXPIRE)));
+    let (mut now, mut pauses) = (START, Vec::new());
+    while now < START + Duration::from_secs(1) {
+        let token = key.request().token;
+        key.at(now, |machine| machine.on_response(&token, busy(false)));
+        pauses.push(key.due() - now);
+        now = key.due();
+        key.at(now, |machine| machine.on_timer());
+    }
+    assert!(pauses.len() < 500, "{} polls", pauses.len());
+    assert!(pauses[0] < Duration::from_millis(1));
+    assert!(pauses.iter().all(|pause| *pause <= Duration::from_millis(4)));
+}
+
 /// A refusal for waiters that have cancelled says nothing about the pending request.
 #[test]
 fn a_waiter_that_comes_later_is_not_told_an_old_refusal() {
