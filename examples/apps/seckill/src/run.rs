@@ -63,10 +63,10 @@ impl Run {
     pub fn header(&self) -> String {
         let Options { buyers, items, stock, think, processes, .. } = &self.options;
         let locks = match self.options.servers.redis() {
-            Some(url) => {
-                let version = self.redis_version.as_deref().unwrap_or("(unknown version)");
-                format!("Redis {version} at {url}")
-            }
+            Some(url) => match &self.redis_version {
+                Some(version) => format!("Redis {version} at {url}"),
+                None => format!("Redis at {url}"),
+            },
             None => "in memory; use --redis URL to share them between processes".to_owned(),
         };
         let inventory = match (self.options.servers.mongodb(), &self.mongodb) {

@@ -90,6 +90,8 @@ async fn connect(url: &str) -> mongodb::error::Result<Mongo> {
     // The server is reachable, so later requests may wait long enough for a failover.
     options.server_selection_timeout = None;
     let client = Client::with_options(options.clone())?;
+    // The drop of the last clone spawns a task, which panics in the driver if the runtime is just ending.
+    std::mem::forget(client.clone());
     Ok(Mongo { options, client, version: version(&build_info) })
 }
 
