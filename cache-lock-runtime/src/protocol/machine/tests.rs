@@ -1,8 +1,13 @@
-use std::time::Duration;
+use std::{mem, time::Duration};
 
 use super::*;
 use crate::{
-    protocol::{cohort::YieldTimes, effects::LeaseEvent, waiter_queue::WaiterQueue},
+    protocol::{
+        cohort::YieldTimes,
+        effects::LeaseEvent,
+        messages::{AcquireError, AcquireRequest, AcquireResponse},
+        waiter_queue::WaiterQueue,
+    },
     types::{
         error::LostReason, fence::TokenRange, key::LockKey, lease::Lease, options::Settings,
         owner::TokenSource,

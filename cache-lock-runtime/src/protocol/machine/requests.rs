@@ -1,0 +1,121 @@
+//! The requests that a manager sends for a key, and those that it abandons.
+
+use std::mem;
+
+use super::Machine;
+use crate::{
+    protocol::{
+        messages::{AcquireRequest, ReleaseRequest, RequestKind},
+        phase::{Pending, Phase, Registered, Releasing},
+        tenure::Tenure,
+    },
+    types::{options::MIN_EXPIRE, owner::OwnerToken},
+};
+
+impl Machine<'_> {
+    /// Sends the request for a waiter that found the queue empty. `old` is a token to release with it.
+    pub(super) fn request_first(&mut self, old: Option<OwnerToken>) {
+        self.queue.refusal = None;
+        if old.is_none() && self.can_use_plain_set() {
+            self.request(self.new_token(), RequestKind::Plain);
+        } else {
+            self.request_under_new_token(old);
+        }
+    }
+
+    /// Requests the lock under a new token. If there is an `old` token, the same request releases it.
+    pub(super) fn request_under_new_token(&mut self, old: Option<OwnerToken>) {
+        match old {
+            Some(old) if self.env.lane.is_shared() => {
+                // The store has no pass for a share.
+                self.effects.release =
+                    Some(ReleaseRequest::new(old, self.env.attempt, self.queue.expires_by));
+                self.request_under_new_token(None);
+            }
+            Some(old) => self.pass(old, false),
+            None => self.request(self.new_token(), RequestKind::New),
+        }
+    }
+
+    /// Whether `SET NX` is enough for the first request. It returns no fencing token and joins no waiting list, so the waiter
+    /// must be unfenced, and have time for a second request.
+    fn can_use_plain_set(&self) -> bool {
+        let unfenced = self.queue.waiters.front().is_some_and(|front| !front.settings.fenced);
+        unfenced && !self.env.lane.is_shared() && self.queue.waiters.can_wait(self.env.now)
+    }
+
+    /// Releases `old` and requests the lock again, in one script. With `yields`, the script leaves the lock free.
+    pub(super) fn pass(&mut self, old: OwnerToken, yields: bool) {
+        let old = ReleaseRequest {
+            yields,
+            ..ReleaseRequest::new(old, MIN_EXPIRE, self.queue.expires_by)
+        };
+        self.request(self.new_token(), RequestKind::Pass(old));
+    }
+
+    pub(super) fn request(&mut self, token: OwnerToken, mut kind: RequestKind) {
+        let (block, further) = (self.tokens_to_reserve(), self.further_tokens());
+        let (now, queue) = (self.env.now, &mut *self.queue);
+        let expire = queue.waiters.front().map_or(MIN_EXPIRE, |leader| leader.settings.expire);
+        if let RequestKind::Pass(old) = &mut kind {
+            // If the script grants the lock to another manager, the time to claim it depends on this lease length.
+            (old.expire, old.expires_by) = (expire, queue.expires_by);
+        }
+        self.effects.acquire = Some(AcquireRequest {
+            key: self.env.key.clone(),
+            token: token.clone(),
+            further: further.clone(),
+            kind: kind.clone(),
+            expire,
+            block,
+            wait: queue.waiters.can_wait(now),
+        });
+        queue.expires_by = queue.expires_by.max(now + expire);
+        let phase =
+            if matches!(kind, RequestKind::Pass(_)) { Phase::Passing } else { Phase::Requesting };
+        queue.phase = phase(Pending {
+            token,
+            further,
+            kind,
+            expire,
+            repeated: false,
+            is_last_try: false,
+            granted: None,
+            others: false,
+            is_revoked: false,
+        });
+    }
+
+    pub(super) fn release(&mut self, tenure: Tenure, yields: bool) {
+        let Tenure { token, expire, cohort, .. } = tenure;
+        let expires_by = self.queue.expires_by;
+        self.queue.phase = Phase::Releasing(Releasing { token: token.clone(), yields });
+        let request = ReleaseRequest::new(token, expire, expires_by);
+        let likely_marked = request.likely_marked || cohort.others;
+        self.effects.release = Some(ReleaseRequest { yields, likely_marked, ..request });
+    }
+
+    pub(super) fn stop_waiting(&mut self) {
+        if matches!(self.queue.phase, Phase::Registered(_)) {
+            self.drop_request();
+        }
+    }
+
+    /// Abandons a request that has not been sent. Releases its token if that token may hold the lock or be on the waiting list.
+    pub(crate) fn drop_request(&mut self) {
+        let (token, kind, expire) = match mem::replace(&mut self.queue.phase, Phase::Idle) {
+            Phase::Registered(Registered { token, kind, expire, .. })
+            | Phase::Requesting(Pending { token, kind, expire, .. })
+            | Phase::Passing(Pending { token, kind, expire, .. }) => (token, kind, expire),
+            _ => return,
+        };
+        let retired = match kind {
+            RequestKind::Plain | RequestKind::New | RequestKind::Demanded => return,
+            RequestKind::Again | RequestKind::Claim => token,
+            // The abandoned pass would have released the old token.
+            RequestKind::Pass(old) => old.token,
+        };
+        let expires_by = self.queue.expires_by.max(self.env.now + expire);
+        self.effects.release = Some(ReleaseRequest::new(retired, expire, expires_by));
+    }
+}

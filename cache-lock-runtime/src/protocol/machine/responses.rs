@@ -1,0 +1,258 @@
+//! The store's responses to acquisitions and releases.
+
+use std::mem;
+
+use super::Machine;
+use crate::{
+    protocol::{
+        cohort::Cohort,
+        effects::Env,
+        messages::{AcquireError, AcquireResponse, Fate, RequestKind},
+        phase::{Pending, Phase, Registered},
+        tenure::Tenure,
+    },
+    types::{
+        error::{BackendError, BackendErrorKind},
+        kind::{Contention, Lane},
+        owner::OwnerToken,
+        waiter::Refusal,
+    },
+    util::clock::Instant,
+};
+
+/// With more permits than this, each request costs the server so much that a manager without pushes polls slowly.
+const SLOW_POLLING_ABOVE: u16 = 100;
+
+impl Machine<'_> {
+    /// Handles the response to an acquisition. A response for any token but the pending one is ignored.
+    pub(crate) fn on_response(
+        &mut self,
+        token: &OwnerToken,
+        response: Result<AcquireResponse, AcquireError>,
+    ) {
+        let pending = match mem::replace(&mut self.queue.phase, Phase::Idle) {
+            Phase::Requesting(pending) | Phase::Passing(pending) if pending.token == *token => {
+                pending
+            }
+            other => {
+                self.queue.phase = other;
+                return;
+            }
+        };
+        let now = self.env.now;
+        self.queue.has_reported_outage &= response.is_err();
+        self.queue.is_split = matches!(response, Ok(AcquireResponse::Split));
+        match response {
+            Ok(AcquireResponse::Acquired { fencing_tokens, sent_at, others }) => {
+                // A retainable lock is hardly ever free between its sections, so its cohort must still yield.
+                let was_free = pending.would_find_it_free() && !pending.token.is_retainable();
+                let cohort = self.new_cohort(sent_at, others || pending.others, was_free);
+                self.on_acquired(
+                    Tenure::new(pending.token, pending.expire, fencing_tokens, cohort),
+                    sent_at,
+                );
+                if pending.is_revoked {
+                    self.on_revoke(token.clone());
+                }
+            }
+            Ok(AcquireResponse::Permitted { count, sent_at, others, next }) => {
+                self.on_permitted(pending, count, sent_at, others, next);
+            }
+            // On a quorum the token has ended, and no waiter is refused yet, since the votes may only be split.
+            Ok(AcquireResponse::Taken) if self.env.tokens.is_for_quorum() => {
+                if !self.queue.waiters.is_empty() {
+                    self.request_under_new_token(None);
+                }
+            }
+            // A plain `SET` has failed, which says nothing about the holder. A script has to follow.
+            Ok(AcquireResponse::Taken) => {
+                self.refuse_timed_out(Some(Refusal::BUSY));
+                // The token is not on the waiting list, so there is nothing to clean up if no waiter is left.
+                if !self.queue.waiters.is_empty() {
+                    self.request(pending.token, RequestKind::New);
+                }
+            }
+            Ok(AcquireResponse::Busy {
+                remaining,
+                holder,
+                label,
+                listed,
+                retains,
+                kept,
+                cause,
+            }) => {
+                // The holder may have no section, and only retain the lock. This request has then made it release the lock.
+                if retains && !listed && self.retry_after_demand(&pending) {
+                    return;
+                }
+                let hands_over = holder.is_some();
+                self.refuse_timed_out(Some(Refusal::Busy {
+                    no_expiry: remaining.is_none(),
+                    holder,
+                    label,
+                    cause: match (cause, self.env.lane) {
+                        (Contention::PermitHolders, Lane::Permit) => {
+                            Contention::AllPermits(self.queue.permits.limit)
+                        }
+                        _ => cause,
+                    },
+                }));
+                // Polling is useless if the lock is kept until a fixed time, or if its release will send a push.
+                let due = if kept || listed && hands_over {
+                    self.queue.backoff.listed(now, remaining)
+                } else if self.queue.permits.limit > SLOW_POLLING_ABOVE {
+                    self.queue.backoff.slowly(now)
+                } else if self.env.tokens.is_for_quorum() {
+                    self.queue.backoff.polling_quorum(now, remaining)
+                } else {
+                    self.queue.backoff.polling(now, remaining)
+                };
+                self.register(pending, listed, due);
+            }
+            // This manager's pass has yielded the lock, or could not grant it.
+            Ok(AcquireResponse::Free { listed }) => {
+                self.refuse_timed_out(Some(Refusal::BUSY));
+                let due = self.queue.backoff.after_yield(now);
+                self.register(pending, listed, due);
+            }
+            // No waiter is refused, even if it does not wait. Otherwise all rivals could give up, and none would run.
+            Ok(AcquireResponse::Split) => {
+                let is_recent = now < self.queue.refused_at + self.env.attempt(pending.expire);
+                self.queue
+                    .refusal
+                    .take_if(|refusal| !is_recent || !matches!(refusal, Refusal::Busy { .. }));
+                let due = self.queue.backoff.slowly(now);
+                self.register(pending, false, due);
+            }
+            Err(failed) => self.on_failure(pending, failed),
+        }
+        if self.env.lane == Lane::Permit {
+            self.request_permits();
+        }
+    }
+
+    /// Starts a tenure that the server has granted. The first waiter's hold time counts from `acquired`.
+    fn on_acquired(&mut self, tenure: Tenure, acquired: Instant) {
+        let now = self.env.now;
+        self.queue.backoff.reset();
+        // This response also settles the old token of a pass, so only the new record is left.
+        self.queue.expires_by = now + tenure.expire;
+        if now >= tenure.valid_until {
+            let message = "the lease expired before the server's response arrived";
+            let error = BackendError::new(BackendErrorKind::Timeout, message);
+            self.refuse_timed_out(Some(Refusal::Backend(error)));
+            if self.queue.waiters.is_empty() {
+                return self.release(tenure, false);
+            }
+            return self.request(tenure.token, RequestKind::Again);
+        }
+        if self.env.lane == Lane::Read {
+            return self.on_share_acquired(tenure);
+        }
+        match self.queue.waiters.front() {
+            Some(front) if front.settings.expire == tenure.expire => {
+                self.hand_over(tenure, acquired);
+            }
+            // The first waiter has changed since the request, and wants another lease length.
+            Some(_) => self.pass_on(tenure),
+            None => self.release(tenure, false),
+        }
+        self.refuse_timed_out(Some(Refusal::BUSY));
+    }
+
+    /// Schedules a retry. A permanent error refuses all waiters, and a transient one only those that have timed out.
+    fn on_failure(&mut self, pending: Pending, failed: AcquireError) {
+        let AcquireError { error, fate } = failed;
+        if matches!(pending.kind, RequestKind::Demanded) {
+            // The first response said that the lock is taken.
+            self.refuse_timed_out(Some(Refusal::BUSY));
+        }
+        // The connection may have died long ago although the server is healthy. So retry once on a new connection before any
+        // waiter gets the error.
+        if fate == Fate::Broken && !pending.repeated && !self.queue.waiters.is_empty() {
+            self.request_under_new_token(None);
+            if let Some(pending) = self.queue.phase.pending_mut() {
+                pending.repeated = true;
+            }
+            return;
+        }
+        let is_transient = error.is_transient();
+        // A caller without a timeout, such as a candidate for leadership, would never report the failure.
+        let has_no_timeout =
+            self.queue.waiters.front().is_some_and(|front| front.response_deadline == Instant::FAR);
+        if is_transient
+            && has_no_timeout
+            && !mem::replace(&mut self.queue.has_reported_outage, true)
+        {
+            self.effects.outage = Some(Box::new(error.clone()));
+        }
+        let refusal = Refusal::Backend(error);
+        if !is_transient {
+            self.refuse_all(&refusal);
+        }
+        self.refuse_timed_out(Some(refusal));
+        let due = self.queue.backoff.slowly(self.env.now);
+        let Pending { token, kind, expire, .. } = pending;
+        let (token, kind) = match fate {
+            Fate::NotExecuted => (token, kind.retried()),
+            Fate::Unanswered | Fate::Broken => (self.new_token(), RequestKind::New),
+        };
+        self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
+        if self.queue.waiters.is_empty() {
+            self.stop_waiting();
+        }
+    }
+
+    /// `was_free`: this request found the lock free, so clients that poll have just had their chance.
+    pub(super) fn new_cohort(&self, requested_at: Instant, others: bool, was_free: bool) -> Cohort {
+        let Env { may_receive_pushes, yield_times, .. } = *self.env;
+        let from = match self.env.lane {
+            Lane::Exclusive | Lane::Permit => {
+                Cohort::yields_from(requested_at, may_receive_pushes, was_free, yield_times)
+            }
+            Lane::Read => Instant::FAR,
+        };
+        Cohort::new(requested_at, others, from)
+    }
+
+    /// Handles the response to a release. Returns false if the key has moved on to another token meanwhile.
+    pub(crate) fn on_released(&mut self, token: &OwnerToken) -> bool {
+        if self.queue.adopted.take_if(|tenure| tenure.token == *token).is_some() {
+            // The lock came by a ticket, outside this queue, so the waiters get no push for its release.
+            self.end_pause();
+            return true;
+        }
+        match &self.queue.phase {
+            Phase::Releasing(releasing) if releasing.token == *token => {
+                self.queue.phase = if releasing.yields {
+                    Phase::Yielded(self.queue.backoff.after_yield(self.env.now))
+                } else {
+                    Phase::Idle
+                };
+                true
+            }
+            // The request has left the lock taken without a holder, for `hold_at_least` or a ticket.
+            Phase::Keeping(kept, until) if kept == token => {
+                self.on_kept(*until);
+                true
+            }
+            // Permits have no such phase, and no pass that could have released the token first.
+            _ => self.env.lane == Lane::Permit,
+        }
+    }
+
+    /// Waits for a push, or until `due`, after a response that found the lock taken.
+    fn register(&mut self, pending: Pending, listed: bool, due: Instant) {
+        let Pending { token, kind, expire, granted, .. } = pending;
+        if granted.as_ref() == Some(&token) && !self.queue.waiters.is_empty() {
+            return self.request(token, RequestKind::Claim);
+        }
+        // A request that does not join the waiting list leaves an earlier entry of its token there.
+        let kind =
+            if listed || kind.may_be_listed() { RequestKind::Again } else { RequestKind::New };
+        self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
+        if self.queue.waiters.is_empty() {
+            self.stop_waiting();
+        }
+    }
+}
