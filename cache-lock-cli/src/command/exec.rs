@@ -157,6 +157,9 @@ async fn hold(
         && !options.nonblock
         && let Err(error) = locks.ping().await
     {
+        if !error.is_retryable() {
+            return Err(error.into());
+        }
         Warning::NoQuorum(error).report(json);
     }
     // From here on a signal must not leave a lock behind.

@@ -29,6 +29,16 @@ fn exec_waits_for_fresh_servers_with_a_lease_that_fits() {
 }
 
 #[test]
+fn exec_runs_nothing_for_a_user_who_may_not_run_scripts() {
+    let rights = "~* +@all -eval -evalsha";
+    let servers = [(); 3].map(|()| RedisServer::builder().user("app", "word", rights).start());
+    let url = quorum_url(servers.iter().map(RedisServer::port), "0").replace("://", "://app:word@");
+    let ended = cache_lock(&url, &["exec", "job", "--no-token", "--", "true"]);
+    assert!(ended.code == Some(69) && !ended.stderr.contains("waiting"), "{ended:?}");
+    assert!(servers.iter().all(|server| server.calls("set") == 0));
+}
+
+#[test]
 fn doctor_checks_every_server() {
     let servers = [(); 3].map(|()| RedisServer::start());
     let problems = |restart_wait: &str| {

@@ -133,9 +133,10 @@ impl Problem {
             Self::ReadOnly => {
                 (Error, "Connect to the primary, or through the sentinels: `redis-sentinel://..`.")
             }
-            Self::CannotLock => {
-                (Error, "Fix the reported error. Until then, no lock can be acquired.")
-            }
+            Self::CannotLock => (
+                Error,
+                "Fix the reported error, or wait if it is temporary. Until then, no lock can be acquired.",
+            ),
             Self::Rights => (Error, "Give the user these ACL rules."),
             Self::Eviction => (
                 Error,
