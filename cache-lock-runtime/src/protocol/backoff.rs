@@ -48,8 +48,8 @@ impl Backoff {
         self.poll_after(SHORTEST, now, remaining)
     }
 
-    /// The same on a quorum, where every waiting process polls every server. The pause soon grows to the longest one that cannot
-    /// miss a yield.
+    /// The same on a quorum, where every waiting process polls every server. The pause soon grows to just below the time
+    /// for which a holder [stays away after a yield](Self::after_yield). After a second it grows further, as on one server.
     pub(crate) fn polling_quorum(&mut self, now: Instant, remaining: Option<Duration>) -> Instant {
         let shortest = (self.waited(now) / 2).clamp(SHORTEST, IN_YIELD);
         self.poll_after(shortest, now, remaining)

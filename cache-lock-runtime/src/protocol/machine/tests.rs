@@ -167,7 +167,7 @@ fn refused_plain_set_on_a_quorum_ends_the_token_and_refuses_no_waiter() {
 
 #[cfg(feature = "redis")]
 #[test]
-fn waiter_on_a_quorum_polls_slowly_but_within_each_yield() {
+fn waiter_on_a_quorum_soon_polls_only_every_few_milliseconds() {
     let mut key = Key::new();
     key.tokens.set_silent(crate::types::owner::SilenceReason::Quorum, true);
     key.at(START, |machine| machine.join(&waiter(EXPIRE)));

@@ -9,7 +9,8 @@ use std::{collections::VecDeque, sync::Arc};
 use super::Quorum;
 use crate::{protocol::messages::RequestKind, store::Acquisition, telemetry::metrics::Counted};
 
-/// The most attempts at once. The links' limits would be too high, since they measure the servers' load and not the driver's.
+/// How many attempts may run at once. It is fixed because the driver's CPU is the bottleneck, which a link's adaptive limit
+/// does not measure.
 const LIMIT: usize = 512;
 
 /// An acquisition, and its share of the gauge of queued requests.
@@ -25,7 +26,7 @@ pub(super) struct Backlog {
 
 impl Backlog {
     /// Ends an attempt, and returns the acquisition that takes its place.
-    fn next(&mut self) -> Option<Queued> {
+    fn end_attempt(&mut self) -> Option<Queued> {
         let next = self.releasing.pop_front().or_else(|| self.others.pop_front());
         if next.is_none() {
             // This also frees the memory of a burst.
@@ -64,7 +65,7 @@ struct Attempt(Arc<Quorum>);
 impl Drop for Attempt {
     fn drop(&mut self) {
         loop {
-            let Some((next, _gauge)) = self.0.backlog.lock().next() else { return };
+            let Some((next, _gauge)) = self.0.backlog.lock().end_attempt() else { return };
             if !next.progress().is_withdrawn() {
                 return self.0.start(next);
             }

@@ -8,7 +8,7 @@ use test_support::{RedisServer, quorum_url, wait_until};
 
 use super::{KEY, Recorder, kind, manager, servers};
 use crate::common::{
-    fleet::{ONCE, PATIENT, guarded, release},
+    fleet::{ONCE, PATIENT, guarded, records, release},
     waiters::{wait_until_clean, wait_until_idle},
 };
 
@@ -28,7 +28,7 @@ async fn burst(locks: &LockManager, callers: usize, options: LockOptions) -> Vec
 }
 
 /// Its attempts outlast the test, so they stay under way while the servers are stopped.
-async fn patient_manager(ports: impl IntoIterator<Item = u16>) -> LockManager {
+async fn manager_with_long_attempts(ports: impl IntoIterator<Item = u16>) -> LockManager {
     let builder = LockManager::builder().attempt_timeout(Duration::from_secs(60));
     builder.connect(&quorum_url(ports, "0")).await.expect("they run")
 }
@@ -38,9 +38,12 @@ async fn burst_is_served_while_leases_are_renewed() {
     let servers = servers();
     let locks = manager(&servers).await;
     let held = locks.acquire(KEY, &PATIENT.expire(Duration::from_secs(4))).await.expect("free");
-    let errors = burst(&locks, 20_000, PATIENT.timeout(Duration::from_secs(120))).await;
-    assert!(errors.is_empty(), "{} errors, such as: {}", errors.len(), errors[0]);
-    assert!(!held.is_lost());
+    // Four renewals take longer than the lease.
+    while servers[0].calls("pexpire") < 4 {
+        let errors = burst(&locks, 20_000, PATIENT.timeout(Duration::from_secs(120))).await;
+        assert!(errors.is_empty(), "{} errors, such as: {}", errors.len(), errors[0]);
+        assert!(!held.is_lost());
+    }
     drop(held);
     wait_until_idle(&locks);
     servers.iter().for_each(wait_until_clean);
@@ -49,15 +52,18 @@ async fn burst_is_served_while_leases_are_renewed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn caller_whose_attempt_has_not_started_gets_overloaded() {
     let servers = servers();
-    let locks = manager(&servers).await;
+    let locks = manager_with_long_attempts(servers.iter().map(RedisServer::port)).await;
     servers[1..].iter().for_each(RedisServer::stop);
-    let errors = guarded(burst(&locks, 6_000, ONCE)).await;
-    // The error of an attempt names a server.
-    let unsent = errors.iter().filter(|error| !error.to_string().contains("(server "));
-    let overloaded =
-        unsent.filter(|error| kind(error) == Some(BackendErrorKind::Overloaded)).count();
-    assert!(errors.len() == 6_000 && errors.iter().all(LockError::is_retryable));
-    assert!(overloaded > 3_000, "{overloaded} overloaded");
+    let mut parked = Vec::from_iter((0..512).map(|n| Box::pin(call(locks.clone(), n, PATIENT))));
+    assert!(parked.iter_mut().all(|call| call.as_mut().now_or_never().is_none()));
+    wait_until("all have voted", || records(&servers[0]) == 512);
+    let sets = servers[0].calls("set");
+    // A short lease shortens the attempt.
+    let options = ONCE.expire(Duration::from_secs(1));
+    let error = guarded(locks.acquire(KEY, &options)).await.expect_err("there is no room");
+    assert!(kind(&error) == Some(BackendErrorKind::Overloaded) && error.is_retryable(), "{error}");
+    assert_eq!(servers[0].calls("set"), sets, "it has sent no vote");
+    drop(parked);
     servers[1..].iter().for_each(RedisServer::cont);
     wait_until_idle(&locks);
     servers.iter().for_each(wait_until_clean);
@@ -67,7 +73,7 @@ async fn caller_whose_attempt_has_not_started_gets_overloaded() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shutdown_withdraws_the_backlog_of_parked_callers() {
     let servers = servers();
-    let locks = patient_manager(servers.iter().map(RedisServer::port)).await;
+    let locks = manager_with_long_attempts(servers.iter().map(RedisServer::port)).await;
     servers[1..].iter().for_each(RedisServer::stop);
     let mut parked = Vec::from_iter((0..3_000).map(|n| Box::pin(call(locks.clone(), n, PATIENT))));
     assert!(parked.iter_mut().all(|call| call.as_mut().now_or_never().is_none()));
@@ -79,7 +85,7 @@ async fn shutdown_withdraws_the_backlog_of_parked_callers() {
     servers.iter().for_each(wait_until_clean);
     let results = guarded(join_all(parked)).await;
     guarded(shutdown).await;
-    assert!(results.iter().all(|result| matches!(result, Err(LockError::ShutDown { .. }))));
+    assert!(results.iter().all(|result| matches!(result, Err(LockError::ShutDown))));
     let votes = servers[0].calls("time");
     assert!(votes < 500, "{votes} fenced votes");
 }
@@ -88,7 +94,7 @@ async fn shutdown_withdraws_the_backlog_of_parked_callers() {
 async fn pass_goes_ahead_of_the_backlog() {
     let servers = servers();
     let recorder = Recorder::before(&servers[0]);
-    let locks = patient_manager([recorder.proxy.port(), servers[1].port()]).await;
+    let locks = manager_with_long_attempts([recorder.proxy.port(), servers[1].port()]).await;
     let first = locks.acquire_unfenced(KEY, &PATIENT).await.expect("free");
     // It needs a fencing token, so it cannot be handed the lock.
     let mut next = pin!(locks.acquire(KEY, &PATIENT));
