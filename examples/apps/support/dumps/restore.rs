@@ -8,7 +8,7 @@ use mongodb::{Client, Database};
 use test_support::{MongoServer, RedisServer};
 
 /// The releases that have dumps.
-pub(crate) const RELEASES: [&str; 2] = ["af5cf83", "07581bf"];
+pub(crate) const RELEASES: [&str; 3] = ["af5cf83", "07581bf", "7eca1ca"];
 
 /// The data that a released example stored, restored to test servers.
 pub(crate) struct Restored {

@@ -8,8 +8,10 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 import pymongo
 import redis
@@ -23,7 +25,7 @@ FIRST_RELEASE = RELEASE == "af5cf83"
 
 
 @contextmanager
-def running(program, *arguments, **variables):
+def running(program: str, *arguments: str, **variables: str) -> Iterator[subprocess.Popen[str]]:
     """A program that is killed with its workers at the end of the block, as in a crash."""
     process = subprocess.Popen(
         [BINARIES / program, *arguments],
@@ -39,19 +41,19 @@ def running(program, *arguments, **variables):
         process.wait()
 
 
-def run(program, *arguments, **variables):
+def run(program: str, *arguments: str, **variables: str) -> str:
     command = [BINARIES / program, *arguments]
     return subprocess.check_output(command, env=os.environ | variables, text=True)
 
 
-def wait_until(condition):
+def wait_until(condition: Callable[[], object]) -> None:
     deadline = time.monotonic() + 60
     while not condition():
         assert time.monotonic() < deadline
         time.sleep(0.05)
 
 
-def dump(name, database):
+def dump(name: str, database: str) -> None:
     """Writes the database and the fences of Redis, one document a line, and removes both."""
     lines = [{"database": database}]
     for collection in sorted(MONGO[database].list_collection_names()):
@@ -69,7 +71,7 @@ def dump(name, database):
     REDIS.delete(*fences)
 
 
-def booking():
+def booking() -> None:
     database = ["--database", "dumped"]
     olga = "olga@example.org"
     run("booking", *database, "create-organiser", olga, BOOKING_ORGANISER_PASSWORD=PASSWORD)
@@ -79,7 +81,7 @@ def booking():
     with running("booking", *arguments, BOOKING_JWT_SECRET=secrets.token_hex(32)) as service:
         address = service.stdout.readline().split("http://")[1].strip()
 
-        def call(method, path, token=None, body=None, key=None):
+        def call(method: str, path: str, token: str = "", body: Any = None, key: str = "") -> Any:
             headers = {"Content-Type": "application/json"}
             headers |= {"Authorization": f"Bearer {token}"} if token else {}
             headers |= {"Idempotency-Key": key} if key else {}
@@ -89,15 +91,15 @@ def booking():
             assert response.status < 300, (path, response.read())
             return json.load(response)
 
-        def login(email, password):
+        def login(email: str, password: str) -> str:
             return call("POST", "/login", body={"email": email, "password": password})["token"]
 
-        def register(name, password):
+        def register(name: str, password: str) -> str:
             email = f"{name}@example.org"
             call("POST", "/register", body={"email": email, "password": password})
             return login(email, password)
 
-        def slot(title, day, key=None):
+        def slot(title: str, day: str, key: str = "") -> str:
             body = {"title": title, "starts": f"{day}T09:00:00Z", "ends": f"{day}T10:00:00Z"}
             return "/slots/" + call("POST", "/slots", organiser, body, key)["id"]
 
@@ -124,7 +126,7 @@ def booking():
     dump("booking", "dumped")
 
 
-def hostel():
+def hostel() -> None:
     arguments = ["--database", "dumped", "--rooms", "3", "--capacity", "4"]
     run("hostel", *arguments, "--students", "8", "--chaos", "0.4")
     with running("hostel", *arguments, "--students", "12", "--seed", "2", "--payment-time", "1s"):
@@ -132,23 +134,29 @@ def hostel():
     dump("hostel", "dumped")
 
 
-def seckill():
-    def database():
-        return next((name for name in MONGO.list_database_names() if "seckill_" in name), None)
-
-    def pending():
-        return database() and MONGO[database()].items.find_one({"pending": {"$exists": True}})
-
+def seckill() -> None:
     arguments = ["--keep", "--buyers", "4", "--items", "2", "--stock", "5"]
+
+    def database() -> str:
+        return next((name for name in MONGO.list_database_names() if "seckill_" in name), "")
+
+    def dump_crash(name: str, mode: str, field: str) -> None:
+        def pending() -> object:
+            return database() and MONGO[database()].items.find_one({field: {"$exists": True}})
+
+        crash = ["--mode", mode, "--processes", "2", "--crash-after", "item-update"]
+        with running("seckill", *arguments, *crash):
+            wait_until(pending)
+            # A sale that is under way is complete by then; that of the crashed worker is not.
+            time.sleep(1)
+            assert pending()
+        dump(name, database())
+
     run("seckill", *arguments)
     dump("seckill", database())
-    crash = ["--mode", "fenced", "--processes", "2", "--crash-after", "item-update"]
-    with running("seckill", *arguments, *crash):
-        wait_until(pending)
-        # A sale that is under way is complete by then; that of the crashed worker is not.
-        time.sleep(1)
-        assert pending()
-    dump("seckill-crashed", database())
+    dump_crash("seckill-crashed", "fenced", "pending")
+    if "combined" in run("seckill", "--help"):
+        dump_crash("seckill-crashed-group", "combined", "pending_group")
 
 
 booking()

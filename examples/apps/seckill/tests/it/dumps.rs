@@ -10,7 +10,10 @@ use seckill::shop::{Pause, Purchase, Shop};
 
 use crate::restore::{RELEASES, Restored};
 
-const DUMPS: [&str; 2] = ["seckill", "seckill-crashed"];
+fn dumps(release: &str) -> impl Iterator<Item = &'static str> {
+    let has_groups = !["af5cf83", "07581bf"].contains(&release);
+    ["seckill", "seckill-crashed"].into_iter().chain(has_groups.then_some("seckill-crashed-group"))
+}
 
 fn id(document: &Document) -> &str {
     document.get_str("_id").expect("it has an id")
@@ -18,7 +21,9 @@ fn id(document: &Document) -> &str {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_stored_document_is_read_with_all_of_its_fields() {
-    for (release, dump) in RELEASES.into_iter().flat_map(|release| DUMPS.map(|d| (release, d))) {
+    for (release, dump) in
+        RELEASES.into_iter().flat_map(|release| dumps(release).map(move |d| (release, d)))
+    {
         let restored = Restored::from_dump(release, dump).await;
         let inventory = MongoInventory::new(restored.database.clone());
         let items = restored.documents("items").await;
@@ -41,7 +46,7 @@ async fn a_stored_sale_goes_on_under_rising_fences_and_completes_pending_orders(
     let modes = [Mode::Fenced, Mode::Combined];
     for (release, mode) in RELEASES.into_iter().flat_map(|release| modes.map(|m| (release, m))) {
         let mut completed = 0;
-        for dump in DUMPS {
+        for dump in dumps(release) {
             let restored = Restored::from_dump(release, dump).await;
             let locks = LockManager::connect(&restored.redis.url()).await.expect("it connects");
             let inventory = MongoInventory::new(restored.database.clone());
@@ -50,13 +55,14 @@ async fn a_stored_sale_goes_on_under_rising_fences_and_completes_pending_orders(
                 let before = shop.inventory.item(id(&stored)).await.expect("it reads");
                 let mut orders = shop.inventory.orders_of(&before.id).await.expect("it reads");
                 completed += before.pending.iter().count();
-                orders.extend(before.pending);
+                orders.extend(before.pending.into_iter().chain(before.pending_group));
 
                 let buy = shop.buy(mode, &before.id, 1000, Pause::Think);
                 assert_eq!(locks.scope(buy).await.expect("it is free"), Purchase::Bought);
 
                 let after = shop.inventory.item(&before.id).await.expect("it reads");
                 assert_eq!((after.stock, after.pending), (before.stock - 1, None), "{stored}");
+                assert_eq!(after.pending_group, [], "{stored}");
                 assert!(after.fence > before.fence, "{stored}");
                 let now = shop.inventory.orders_of(&before.id).await.expect("it reads");
                 assert_eq!(now.len(), orders.len() + 1, "{stored}");
