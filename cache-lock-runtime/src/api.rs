@@ -9,4 +9,6 @@ pub(crate) mod lock_set;
 pub(crate) mod manager;
 mod reentry;
 pub(crate) mod shared;
+#[cfg(all(test, feature = "redis"))]
+mod tests;
 pub(crate) mod ticket;

@@ -2,4 +2,5 @@
 
 mod acquisition;
 mod faults;
+mod slow_callers;
 mod times;

@@ -391,6 +391,9 @@ impl KeyQueues {
         if let Some(event) = effects.lease_event {
             self.counts.lease_event(&entry.key, event);
         }
+        if effects.subscribe {
+            self.store.watch(&entry.key);
+        }
         if let Some(error) = effects.outage {
             log::warn!(key = %entry.key, %error, "lock not acquired yet; waiting for the server");
         }

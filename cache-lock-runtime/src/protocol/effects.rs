@@ -68,6 +68,8 @@ pub(crate) struct Effects {
     pub(crate) check: Option<Box<Extension>>,
     /// Held tokens whose record may be gone.
     pub(crate) verify: Vec<OwnerToken>,
+    /// The key needs pushes from now on.
+    pub(crate) subscribe: bool,
     /// The wakers of waiters that were handed a lease or refused.
     pub(crate) wake: Vec<Waker>,
     pub(crate) lease_event: Option<LeaseEvent>,

@@ -187,6 +187,9 @@ impl Machine<'_> {
                 self.request(token, kind);
             }
             Phase::Holding(tenure) => {
+                // Without pushes, the manager would never learn that another one waits.
+                self.effects.subscribe =
+                    self.env.may_receive_pushes && tenure.prolong_turn_of_set(now);
                 if let Some(lease) = tenure.take_unpolled(now, !self.queue.waiters.is_empty()) {
                     let in_time = lease.release(now);
                     self.end_section(&lease, in_time);

@@ -39,6 +39,8 @@ pub(super) struct Tenure {
     pub(super) cohort: Cohort,
     /// The server has reported that the token no longer holds the lock.
     pub(super) is_gone: bool,
+    /// The server has reported that another manager waits. The cohort also assumes that when a push may have been lost.
+    pub(super) is_demanded: bool,
     pub(super) check: Check,
     /// Stored apart from `rest`, so that an exclusive lock allocates nothing.
     first: Option<Arc<Lease>>,
@@ -101,6 +103,7 @@ impl Tenure {
             fencing_tokens,
             cohort,
             is_gone: false,
+            is_demanded: cohort.others,
             check: Check::Due(Instant::FAR),
             first: None,
             rest: BTreeMap::new(),
@@ -174,7 +177,24 @@ impl Tenure {
     /// When the next unpolled waiter loses its turn. `has_waiters`: other callers of this manager wait.
     pub(super) fn due(&self, has_waiters: bool) -> Option<Instant> {
         let oldest = self.earlier_handed.front().or(self.last_handed.as_ref())?;
-        Some(oldest.due(has_waiters || self.cohort.others))
+        let others =
+            if oldest.waiter.settings.is_in_set { self.is_demanded } else { self.cohort.others };
+        Some(oldest.due(has_waiters || others))
+    }
+
+    /// Doubles the turn of a set's slow caller, who would otherwise have to request all locks again. The turn ends with the
+    /// caller's timeout, or when the lease needs its first renewal. Returns false if the turn stays as it is.
+    pub(super) fn prolong_turn_of_set(&mut self, now: Instant) -> bool {
+        let Some(Handed { waiter, at, polled_within }) = &mut self.last_handed else {
+            return false;
+        };
+        let Settings { is_in_set, renew, expire, .. } = waiter.settings;
+        let end = waiter.response_deadline.min(*at + expire / 3);
+        let is_prolonged = is_in_set && renew && now < end && waiter.has_untaken_lease();
+        if is_prolonged {
+            *polled_within = ((now - *at) * 2).min(end - *at);
+        }
+        is_prolonged
     }
 
     /// Takes the lease from one waiter that was not polled in time.

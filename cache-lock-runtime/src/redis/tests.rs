@@ -1,8 +1,14 @@
-//! Requests that wait in the link's queue, and requests whose replies do not arrive.
+//! Requests that wait in the link's queue, requests whose replies do not arrive, and refused connections.
 
-use std::{sync::mpsc, time::Duration};
+use std::{
+    sync::{
+        atomic::{AtomicUsize, Ordering},
+        mpsc,
+    },
+    time::Duration,
+};
 
-use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
+use test_support::{Direction, Fault, Proxy, RedisServer, Verdict, wait_until};
 
 use super::{route::url, *};
 use crate::{
@@ -158,4 +164,27 @@ async fn extension_whose_reply_is_lost_is_given_up_long_before_its_lease_ends() 
     let extended = tokio::time::timeout(LONG, store.extend(&lease, deadline)).await;
     let error = extended.expect("it is given up").expect_err("there is no reply");
     assert_eq!((error.kind(), reports.try_iter().count()), (BackendErrorKind::Timeout, 1));
+}
+
+/// The server's error message is lost if the client has already sent something. So after two connections were closed at HELLO, the
+/// manager reads the reason from a connection on which it sends nothing.
+#[tokio::test(start_paused = true)]
+async fn server_that_closes_at_hello_is_probed_for_reason() {
+    // A paused clock stands still while a blocking task runs, so the short wait for the reason cannot time out.
+    let (_running, ended) = mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || ended.recv_timeout(LONG));
+    let (redis, accepted) = (RedisServer::start(), AtomicUsize::new(0));
+    let front = Proxy::with_rule(redis.port(), move |command, _| match command {
+        [] if accepted.fetch_add(1, Ordering::SeqCst) == 2 => {
+            Verdict::Close("-ERR max number of clients reached\r\n")
+        }
+        [] => Verdict::Pass,
+        _ => Verdict::Close(""),
+    });
+    let settings = RedisSettings::default();
+    let parsed = url::parse(&redis.url_through(front.port()), &settings).expect("a URL");
+    let server = Server::new(parsed.endpoint, settings, Arc::new(TokenSource::new()));
+    let error = server.connect().await.map(drop).expect_err("each connection is closed");
+    assert!(error.to_string().contains("max number of clients reached"), "{error}");
+    assert_eq!(error.kind(), BackendErrorKind::Unavailable);
 }

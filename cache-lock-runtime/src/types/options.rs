@@ -264,6 +264,7 @@ impl LockOptions {
             lane: Lane::Exclusive,
             permits: 0,
             reentrant: self.reentrant.unwrap_or(false),
+            is_in_set: false,
         };
         check_lease("expire", settings.expire)?;
         if let Some(max_hold) = settings.max_hold {
@@ -419,6 +420,8 @@ pub(crate) struct Settings {
     /// The number of permits, or 0 in another lane.
     pub(crate) permits: u16,
     pub(crate) reentrant: bool,
+    /// The lock is one of a set.
+    pub(crate) is_in_set: bool,
 }
 
 #[cfg(test)]

@@ -119,6 +119,10 @@ impl Waiter {
         matches!(&*self.state.lock(), WaiterState::Resolved(_))
     }
 
+    pub(crate) fn has_untaken_lease(&self) -> bool {
+        matches!(&*self.state.lock(), WaiterState::Resolved(Some(Ok(_))))
+    }
+
     pub(crate) fn is_refused(&self) -> bool {
         matches!(&*self.state.lock(), WaiterState::Resolved(Some(Err(_))))
     }

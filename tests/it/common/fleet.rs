@@ -25,7 +25,7 @@ impl Fleet {
     }
 
     pub(crate) fn cluster() -> Self {
-        Self::Cluster(Cluster::start())
+        Self::Cluster(Cluster::from_stock())
     }
 
     pub(crate) fn quorum() -> Self {

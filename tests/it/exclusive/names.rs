@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use cache_lock::{LockManager, LockOptions};
-use test_support::{RedisServer, wait_until};
+use test_support::{Proxy, RedisServer, wait_until};
 
 use crate::common::{
     fleet::guarded,
@@ -54,26 +54,18 @@ fn kill_connections(server: &RedisServer) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_manager_has_another_name_after_its_connections_have_ended() {
     let server = RedisServer::start();
-    let (locks, other) = (connect(&server).await, connect(&server).await);
+    let proxy = Proxy::start(server.port());
+    let locks = LockManager::connect(&server.url_through(proxy.port())).await;
+    let (locks, other) = (locks.expect("the server is there"), connect(&server).await);
     let old = wait_for_turn(&server, &locks, &other).await;
-    assert!(channels(&server).contains(&old));
-    // The manager may make a token before it notices the end of the connection. If that token is still in use when the
-    // next connection opens, the name stays.
-    let renamed = async {
-        loop {
-            wait_until_idle(&locks);
-            kill_connections(&server);
-            let guard = locks.acquire("room", &LONG).await.expect("free");
-            let name = holder(&server);
-            guard.release().await.expect("the server responds");
-            if name != old {
-                return name;
-            }
-        }
-    };
-    let new = guarded(renamed).await;
-    let channel = wait_for_turn(&server, &locks, &other).await;
-    assert!(channels(&server).contains(&channel), "it listens to the name that it has: {channel}");
+    wait_until("the manager listens", || channels(&server).contains(&old));
+    wait_until_idle(&locks);
+    // A token that is made before the manager notices the end of its connections would keep the name in use.
+    proxy.refuse();
+    wait_until("the manager has noticed", || locks.in_hand().connections == 0);
+    proxy.pass();
+    let new = wait_for_turn(&server, &locks, &other).await;
+    wait_until("the manager listens to its new name", || channels(&server).contains(&new));
     assert!(!channels(&server).contains(&old));
     assert_ne!(new, old);
 }

@@ -1,31 +1,20 @@
 //! Callers whose runtime polls a woken task only after a delay.
 
-use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
+use std::time::Duration;
 
 use cache_lock::{LockError, LockManager, LockOptions};
 use tokio::{task::JoinSet, time::sleep};
 
-use crate::common::fleet::{Fleet, PATIENT, on_each_store};
+use crate::common::{
+    fleet::{Fleet, PATIENT, on_each_store},
+    poll::slowly,
+};
 
 on_each_store!(slow_writers_make_progress, slow_writers_of_sets_make_progress);
 
+/// Longer than a first turn.
+const DELAY: Duration = Duration::from_millis(250);
 const OPTIONS: LockOptions = PATIENT.timeout(Duration::from_secs(40));
-
-/// Polls `future` 250 ms after each wake-up, which is longer than a first turn.
-async fn slowly<F: Future>(future: F) -> F::Output {
-    let mut future = pin!(future);
-    loop {
-        let mut was_polled = false;
-        let step = poll_fn(|context| match std::mem::replace(&mut was_polled, true) {
-            true => Poll::Ready(Poll::Pending),
-            false => future.as_mut().poll(context).map(Poll::Ready),
-        });
-        match step.await {
-            Poll::Ready(output) => return output,
-            Poll::Pending => sleep(Duration::from_millis(250)).await,
-        }
-    }
-}
 
 async fn all_succeed<F>(locks: &LockManager, call: impl Fn(LockManager) -> F)
 where
@@ -33,7 +22,7 @@ where
 {
     // The callers queue behind a holder, so none finds the lock free in its first poll.
     let holder = locks.acquire("room", &OPTIONS).await.expect("it is free");
-    let callers: JoinSet<_> = (0..16).map(|_| slowly(call(locks.clone()))).collect();
+    let callers: JoinSet<_> = (0..16).map(|_| slowly(DELAY, call(locks.clone()))).collect();
     sleep(Duration::from_millis(100)).await;
     drop(holder);
     let failures: Vec<_> = callers.join_all().await.into_iter().filter_map(Result::err).collect();

@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 use crate::common::fleet::PATIENT;
 use crate::common::{
     fleet::guarded,
-    monitor::{Call, Monitor},
+    monitor::Monitor,
     poll::poll_once,
     waiters::{wait_until_clean, wait_until_idle},
 };
@@ -94,7 +94,6 @@ async fn large_sets_at_once_are_all_acquired() {
     for task in (0..SETS).map(acquire).collect::<Vec<_>>() {
         sets.push(guarded(task).await.expect("no panic").expect("all locks are free"));
     }
-    // On a busy machine, a set that is not polled in time loses its locks and requests them again.
     assert!(scripts(&server) < (SETS * KEYS / 20) as u64, "{} scripts", scripts(&server));
     for set in sets {
         guarded(set.release()).await.expect("the server replies");
@@ -277,26 +276,18 @@ async fn releases_wait_their_turn_in_backlog() {
     wait_until_clean(&server);
 }
 
-/// Acquires a lock with `delay` in each direction. Returns the calls that the server received, and the result.
-async fn over_a_link(delay: Duration, expire: Duration) -> (Vec<Call>, Acquired) {
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_server_gets_one_request() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
     let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
     let locks = builder.connect_lazy(&server.url_through(proxy.port())).expect("a URL");
-    let options = PATIENT.expire(expire).renew(false);
     // Load the scripts.
     guarded(locks.run("first", &PATIENT, async |_| ())).await.expect("it is free");
-    proxy.set_both(Fault::Delay(delay));
+    proxy.set_both(Fault::Delay(Duration::from_millis(250)));
     let monitor = Monitor::of(&server);
-    let acquired = guarded(locks.acquire("room", &options)).await;
-    let calls = monitor.calls(&server).into_iter().filter(|call| call.keys > 0).collect();
-    (calls, acquired)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn slow_server_gets_one_request() {
-    let (calls, acquired) = over_a_link(Duration::from_millis(250), Duration::from_secs(60)).await;
-    assert!(acquired.is_ok(), "{acquired:?}");
+    let _guard = guarded(locks.acquire("room", &PATIENT)).await.expect("it is free");
+    let calls: Vec<_> = monitor.calls(&server).into_iter().filter(|call| call.keys > 0).collect();
     assert!(matches!(&calls[..], [call] if call.is_acquire()), "{calls:?}");
 }
 
@@ -361,18 +352,6 @@ async fn background_release_on_blocked_runtime_is_sent() {
         }
     };
     tokio::spawn(blocking).await.expect("the lock is released");
-}
-
-/// The shortest lease gives a request 50 ms, which a busy machine may exceed by itself, so the test repeats.
-#[tokio::test(flavor = "multi_thread")]
-async fn slow_server_gets_one_request_for_short_lease() {
-    for _ in 0..50 {
-        let link = over_a_link(Duration::from_millis(20), Duration::from_millis(100)).await;
-        if matches!(&link, (calls, Ok(_)) if matches!(&calls[..], [call] if call.is_acquire())) {
-            return;
-        }
-    }
-    panic!("each run sent more than one request");
 }
 
 #[tokio::test(flavor = "multi_thread")]

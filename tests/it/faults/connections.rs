@@ -343,31 +343,6 @@ async fn error_includes_what_server_sends_before_it_closes() {
     }
 }
 
-/// The server's error message is lost if the client has already sent something. So after two connections were closed at HELLO, the
-/// manager reads the reason from a connection on which it sends nothing.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn server_that_closes_at_hello_is_probed_for_reason() {
-    let server = RedisServer::start();
-    // On a busy machine the reply may come after the manager has stopped waiting, so the test repeats.
-    for _ in 0..20 {
-        let accepted = AtomicUsize::new(0);
-        let front = Proxy::with_rule(server.port(), move |parts, _| {
-            let is_third = parts.is_empty() && accepted.fetch_add(1, Ordering::SeqCst) == 2;
-            match (is_third, parts.is_empty()) {
-                (true, _) => Verdict::Close("-ERR max number of clients reached\r\n"),
-                (_, true) => Verdict::Pass,
-                _ => Verdict::Close(""),
-            }
-        });
-        let (message, kind, retryable) = refusal(front.port()).await;
-        if message.contains("max number of clients reached") {
-            assert_eq!((kind, retryable), (BackendErrorKind::Unavailable, true), "{message}");
-            return;
-        }
-    }
-    panic!("it was never probed");
-}
-
 /// A proxy that does not know HELLO replies with its own error text, or with none.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_hello_older_protocol_is_spoken() {

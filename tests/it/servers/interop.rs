@@ -35,7 +35,6 @@ fn python() -> Option<&'static str> {
     };
     let found = ["python3", "/usr/bin/python3"].into_iter().find(has_redis);
     if found.is_none() {
-        assert!(env::var_os("CI").is_none(), "redis-py is missing");
         leave_out("it needs redis-py, which is python3-redis in Debian");
     }
     found

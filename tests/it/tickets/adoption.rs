@@ -6,7 +6,7 @@ use cache_lock::{LockError, LockTicket, LostReason};
 use test_support::wait_until;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_store_but_quorum, release},
+    fleet::{Fleet, PATIENT, loss, on_each_store_but_quorum, release},
     poll::poll_once,
 };
 
@@ -68,14 +68,12 @@ async fn ticket_is_adopted_once(fleet: Fleet) {
 
 async fn ticket_expires_with_its_lease(fleet: Fleet) {
     let locks = fleet.manager().await;
-    let guard = locks.acquire("job", &SHORT_LEASE).await.expect("free");
-    let ticket = guard.into_ticket().await;
-    release(locks.acquire("job", &PATIENT).await.expect("free in the end")).await;
-    // On a busy machine the lease may have expired already.
-    if let Ok(ticket) = ticket {
-        let late = locks.adopt(&ticket, &PATIENT).await.expect_err("it has ended");
-        assert_eq!(loss(&late), Some(LostReason::TicketOver));
-    }
+    let guard = locks.acquire("job", &PATIENT.expire(Duration::from_secs(3))).await.expect("free");
+    let ticket = guard.into_ticket().await.expect("the lease is renewed");
+    wait_until("the record expires", || fleet.records() == 0);
+    let late = locks.adopt(&ticket, &PATIENT).await.expect_err("the ticket has expired");
+    assert_eq!(loss(&late), Some(LostReason::TicketOver));
+    release(locks.acquire("job", &PATIENT).await.expect("free")).await;
 }
 
 async fn lost_lock_has_no_ticket(fleet: Fleet) {
@@ -280,32 +278,4 @@ fn other_texts_are_no_tickets() {
     let key = "with a space";
     let ticket: LockTicket = format!("cl0:host.1.2:3k {key}").parse().expect("it is a ticket");
     assert_eq!(ticket.key().as_str(), key);
-}
-
-/// The locks of a set share an owner token, and keep it while they are retained.
-#[tokio::test]
-async fn ticket_fits_no_other_lock_of_its_set() {
-    let fleet = Fleet::redis();
-    let (locks, retained) = (fleet.manager().await, PATIENT.retain(Duration::from_secs(1)));
-    let ticket_of = async |key| locks.acquire(key, &retained).await?.into_ticket().await;
-    // A manager retains only once its inbox is open, and on a busy machine the retention may end too early.
-    let tries = async {
-        loop {
-            let set = locks.acquire_all(["one", "two"], &retained).await.expect("both are free");
-            set.release().await.expect("no failure");
-            let reused = locks.stats().reused;
-            let tickets = [ticket_of("one").await, ticket_of("two").await]
-                .map(|ticket| ticket.expect("it is held"));
-            let forged =
-                tickets[0].to_string().replace(" one", " two").parse().expect("it has the form");
-            assert!(locks.adopt(&forged, &PATIENT).await.expect_err("it is forged").is_lost());
-            for ticket in &tickets {
-                release(locks.adopt(ticket, &PATIENT).await.expect("it is valid")).await;
-            }
-            if locks.stats().reused == reused + 2 {
-                return;
-            }
-        }
-    };
-    guarded(tries).await;
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use cache_lock::{LockError, LockManager, LostReason};
-use test_support::{Data, RedisServer, wait_until};
+use test_support::{Data, Direction, Fault, Proxy, RedisServer, wait_until};
 
 use crate::common::{
     fleet::{Fleet, PATIENT, SHORT_LEASE, loss, release},
@@ -83,23 +83,20 @@ async fn adoption_that_too_few_replicas_have_is_taken_back() {
 /// The caller is not polled while its lease runs out.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn adoption_that_is_read_too_late_grants_nothing() {
-    let fleet = Fleet::redis();
-    let locks = fleet.manager().await;
-    for _ in 0..3 {
-        let guard = locks.acquire("job", &PATIENT).await.expect("free");
-        let ticket = guard.into_ticket().await.expect("it is held");
-        let mut adoption = pin!(locks.adopt(&ticket, &SHORT_LEASE));
-        let is_ready = adoption.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready();
-        if is_ready {
-            continue; // On a busy machine the answer may be there before the poll has ended.
-        }
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        let error = adoption.await.expect_err("its lease has expired");
-        assert!(error.is_lost() || error.is_retryable(), "{error}");
-        // If the request was never sent, the ticket is still valid.
-        drop(locks.adopt(&ticket, &PATIENT).await);
-        wait_until("it is given back", || fleet.records() == 0);
-    }
+    let server = RedisServer::start();
+    let proxy = Proxy::start(server.port());
+    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let guard = locks.acquire("job", &PATIENT).await.expect("free");
+    let ticket = guard.into_ticket().await.expect("it is held");
+    let options = SHORT_LEASE.expire(Duration::from_secs(2));
+    let mut adoption = pin!(locks.adopt(&ticket, &options));
+    proxy.set(Direction::Replies, Fault::Hold);
+    assert!(adoption.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    proxy.pass();
+    wait_until("the adopted lease expires", || server.cli(&["EXISTS", "job"]) == "0");
+    let error = adoption.await.expect_err("its lease has expired");
+    assert!(error.is_lost() || error.is_retryable(), "{error}");
+    wait_until_idle(&locks);
 }
 
 /// A job may reach a worker of another environment.

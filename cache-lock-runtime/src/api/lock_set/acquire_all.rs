@@ -36,17 +36,19 @@ pub(crate) async fn acquire_all(
         return Err(LockError::InvalidSet { locks: keys.len() });
     };
     // All leases have the same length, so the options of the first key apply to all.
-    let settings = acquire::settings(manager, first, options, true)?;
+    let settings =
+        Settings { is_in_set: true, ..acquire::settings(manager, first, options, true)? };
     acquire::check_keys(manager, &keys, settings.timeout, settings.lane)?;
     let attempt = manager.attempt(settings.expire);
     let end = started + settings.timeout.max(attempt);
     // Free locks are still requested for one attempt after the wait has ended.
     let last_request = end + attempt;
-    let mut guards = Vec::with_capacity(keys.len());
+    let (mut guards, mut lost_turns) = (Vec::with_capacity(keys.len()), 0);
     loop {
         let rest = &keys[guards.len()..];
         if rest.len() > 1 && manager.store.supports_set(rest) {
-            acquire_free(manager, rest, settings, started, end, &mut guards).await?;
+            acquire_free(manager, rest, settings, started, end, &mut guards, &mut lost_turns)
+                .await?;
         }
         if let Some(next) = keys.get(guards.len()) {
             if Instant::now() >= last_request {
@@ -119,12 +121,13 @@ async fn acquire_free(
     started: Instant,
     end: Instant,
     guards: &mut Vec<LockGuard>,
+    lost_turns: &mut u32,
 ) -> Result<(), LockError> {
     let _running = manager.driver.running();
     // These waiters time out at once: each gets its lock or a refusal with the response.
     let requested_at = Instant::now();
     let reply_by = end.max(requested_at + manager.attempt(settings.expire));
-    let waiter = || Waiter::new(settings, requested_at, reply_by);
+    let waiter = || Waiter::new(settings, requested_at, reply_by).after_lost_turns(*lost_turns);
     let mut waits = manager.queues.acquire_all(keys, requested_at, waiter);
     let mut now = Instant::now();
     for (wait, key) in waits.iter_mut().zip(keys) {
@@ -144,7 +147,11 @@ async fn acquire_free(
                     manager.store.locate(key, error),
                 ));
             }
-            _ => break,
+            Some(Err(_)) => break,
+            None => {
+                *lost_turns += 1;
+                break;
+            }
         };
         if !acquired.lease.is_valid(now) {
             manager.give_back(&acquired);

@@ -53,7 +53,9 @@ impl Machine<'_> {
             Phase::Holding(tenure) if tenure.token == token && self.env.lane == Lane::Read => {
                 self.on_bar();
             }
-            Phase::Holding(tenure) if tenure.token == token => tenure.cohort.others = true,
+            Phase::Holding(tenure) if tenure.token == token => {
+                (tenure.cohort.others, tenure.is_demanded) = (true, true);
+            }
             Phase::Retaining(retained) if retained.tenure.token == token => {
                 self.stop_retaining();
                 self.effects.lease_event = Some(LeaseEvent::Demanded);

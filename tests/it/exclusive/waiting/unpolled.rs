@@ -14,8 +14,8 @@ use test_support::{RedisServer, wait_until};
 use tokio::sync::oneshot;
 
 use super::{
-    Acquiring, LONG, SECOND, acquiring, poll_once, turns::expired, wait_until_clean,
-    wait_until_idle, wait_until_listed,
+    Acquiring, LONG, SECOND, acquiring, poll_once, wait_until_clean, wait_until_idle,
+    wait_until_listed,
 };
 use crate::common::{
     fleet::{Fleet, guarded, on_each_store},
@@ -235,33 +235,28 @@ async fn blocked_thread_stops_no_caller_of_slow_server() {
     thread.join().expect("no panic");
 }
 
-/// The manager's thread claims the grant and passes the lock on, whether the waiter is left unpolled or dropped. On a
-/// busy machine that thread may miss a claim, so the test repeats.
+/// The manager's thread passes a grant on, whether the waiter is left unpolled or dropped. The test makes the grant itself,
+/// without an expiry, so that only the manager can free the lock.
 #[tokio::test]
 async fn blocked_runtime_lets_no_grant_run_out() {
     let fleet = Fleet::redis();
     let server = fleet.server().expect("it is one");
-    let (holder, locks) = (fleet.manager().await, fleet.manager().await);
-    let is_claimed_in_time = async |is_dropped: bool| {
-        let guard = taken(&holder).await;
-        let mut waiter = Some(acquiring(&locks, LONG));
-        while super::listed(server).is_empty() {
-            waiter.iter_mut().for_each(poll_once);
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-        let before = expired(server);
-        release(guard).await;
-        drop(waiter.take_if(|_| is_dropped));
-        // This blocks the only thread of the runtime.
-        wait_until("the lock is free", || server.cli(&["EXISTS", "room"]) == "0");
-        let is_in_time = expired(server) == before;
-        if let Some(waiter) = waiter {
-            release(waiter.await.expect("the lock is free")).await;
-        }
-        is_in_time
-    };
+    let locks = fleet.manager().await;
     for is_dropped in [false, true] {
-        guarded(async { while !is_claimed_in_time(is_dropped).await {} }).await;
+        server.cli(&["SET", "room", "cl2:elsewhere.1.2:3", "EX", "3600"]);
+        let mut waiter = Some(acquiring(&locks, LONG));
+        waiter.iter_mut().for_each(poll_once);
+        // Each of these waits blocks the only thread of the runtime.
+        wait_until_listed(server, 1);
+        let token = super::listed(server).remove(0);
+        server.cli(&["SET", "room", &token]);
+        server.cli(&["ZREM", "room:{room}:waiting", &token]);
+        server.cli(&["PUBLISH", super::inbox(&token), &format!("grant {token} room")]);
+        drop(waiter.take_if(|_| is_dropped));
+        wait_until_clean(server);
+        if let Some(waiter) = waiter {
+            comes_back(waiter, &locks).await;
+        }
     }
     wait_until_idle(&locks);
 }
@@ -309,10 +304,8 @@ async fn timeout_holds_while_a_grant_is_unclaimed() {
     let guard = taken(&holder).await;
     let late_poll = async {
         let mut waiter = acquiring(&locks, LONG.timeout(TIMEOUT));
-        // On a busy machine the waiter may have timed out already.
-        if let Ok(outcome) = tokio::time::timeout(TIMEOUT / 10, &mut waiter).await {
-            return Poll::Ready(outcome);
-        }
+        poll_once(&mut waiter);
+        wait_until_listed(fleet.server().expect("it is one"), 1);
         release(guard).await;
         // Also sleep past the attempt timeout, for which a waiter may wait for its first response.
         std::thread::sleep(TIMEOUT + SECOND);

@@ -31,7 +31,9 @@ async fn first_try_succeeds_after_a_scale_in() {
     for is_killed in [false, true] {
         let cluster = Cluster::start();
         let keys = cluster.key_on_each_primary("room");
-        let locks = unhurried().connect(&cluster.url()).await.expect("it runs");
+        // The connections for the slot map stay open for a time that grows with the attempt.
+        let builder = unhurried().attempt_timeout(Duration::from_secs(5));
+        let locks = builder.connect(&cluster.url()).await.expect("it runs");
         cycle(&locks, &keys).await;
         let [_, leaving, heir] = cluster.nodes() else { panic!("there are three") };
         cluster.scale_in(leaving, heir);

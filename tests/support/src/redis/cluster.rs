@@ -1,11 +1,15 @@
 mod changes;
 mod scaling;
 
+use std::collections::VecDeque;
+use std::sync::Mutex;
+
 use super::{RedisBuilder, RedisServer};
 use crate::resp::Reply;
 use crate::wait::wait_until;
 
 const SLOTS: usize = 16384;
+const CLUSTERS_IN_STOCK: usize = 8;
 
 impl RedisServer {
     /// The only node of a Redis Cluster. It serves requests when this returns.
@@ -53,6 +57,34 @@ impl Cluster {
     /// Starts a cluster with `replicas` replicas per primary and custom node settings. A failover waits for `cluster-node-timeout`.
     #[must_use]
     pub fn with(primaries: usize, replicas: usize, node: impl Fn() -> RedisBuilder) -> Self {
+        let cluster = Self::launch(primaries, replicas, node);
+        cluster.wait_until_settled();
+        cluster
+    }
+
+    /// Like [`start`](Self::start), for a process that needs many clusters. A new node refuses requests for 2 s, so this call
+    /// launches further clusters for the calls that follow. Each is used once.
+    ///
+    /// # Panics
+    /// As [`RedisServer::start`].
+    #[must_use]
+    pub fn from_stock() -> Self {
+        static STOCK: Mutex<VecDeque<Cluster>> = Mutex::new(VecDeque::new());
+        loop {
+            let launched = Self::launch(3, 0, RedisServer::builder);
+            let mut stock = STOCK.lock().expect("no thread panics under the mutex");
+            stock.push_back(launched);
+            if stock.len() > CLUSTERS_IN_STOCK
+                && let Some(oldest) = stock.pop_front()
+            {
+                drop(stock);
+                oldest.wait_until_settled();
+                return oldest;
+            }
+        }
+    }
+
+    fn launch(primaries: usize, replicas: usize, node: impl Fn() -> RedisBuilder) -> Self {
         let nodes: Vec<_> = (0..primaries * (1 + replicas)).map(|_| start_node(node())).collect();
         let ids: Vec<_> = nodes.iter().map(|node| node.cli(&["CLUSTER", "MYID"])).collect();
         // One by one: Redis 6.2 has no command for ranges.
@@ -72,7 +104,6 @@ impl Cluster {
         for replica in primaries..cluster.nodes.len() {
             cluster.replicate(replica, replica % primaries);
         }
-        cluster.wait_until_settled();
         cluster
     }
 

@@ -180,7 +180,9 @@ async fn a_database_that_is_silent_or_gone_is_a_503_within_bounds() {
     let database = database();
     let uri = MongoServer::start().uri();
     let (_, port) = uri.trim_end_matches('/').rsplit_once(':').expect("it has a port");
-    let Ok(port) = port.parse() else { return }; // A cluster of the tester's own.
+    let Ok(port) = port.parse() else {
+        return test_support::leave_out("MONGODB_URI names no single server");
+    };
     let proxy = Proxy::start(port);
     let through = format!("mongodb://127.0.0.1:{}/?directConnection=true", proxy.port());
     let arguments = ["--database", &database];

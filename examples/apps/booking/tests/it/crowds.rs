@@ -2,11 +2,14 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use booking::accounts;
 use booking::app::{AppState, Settings};
 use booking::auth::Secret;
 use booking::domain::{Email, Password, Role};
+use booking::error::ApiError;
+use booking::limits::{Rate, Rates};
 use booking::repository::LocalRepository;
 use cache_lock::LockManager;
 use hyper::Request;
@@ -93,7 +96,7 @@ async fn concurrent_valid_logins_do_not_block_each_other() {
 
 #[tokio::test]
 async fn abandoned_logins_do_not_block_the_next_login() {
-    let (state, home) = with_ann().await;
+    let (state, home) = with_ann(Rates::default()).await;
     let login = || accounts::login(&state, home, "ann@example.org", Password::attempt(PASSWORD));
     for _ in 0..20 {
         // Dropped while its password is compared.
@@ -103,12 +106,19 @@ async fn abandoned_logins_do_not_block_the_next_login() {
 }
 
 /// A service, and the address from which ann has registered.
-async fn with_ann() -> (AppState, IpAddr) {
+async fn with_ann(rates: Rates) -> (AppState, IpAddr) {
     let repository = Arc::new(LocalRepository::new());
     let locks = LockManager::in_memory();
     let metrics = PrometheusBuilder::new().build_recorder().handle();
     let secret = Secret::random();
-    let state = AppState::new(repository, locks, metrics, &secret, Settings::default()).await;
+    let state = AppState::new(
+        repository,
+        locks,
+        metrics,
+        &secret,
+        Settings { rates, ..Settings::default() },
+    )
+    .await;
     let state = state.expect("it starts");
     let home = IpAddr::from([10, 0, 0, 1]);
     let email = Email::parse("ann@example.org").expect("an address");
@@ -121,7 +131,7 @@ async fn with_ann() -> (AppState, IpAddr) {
 #[tokio::test]
 async fn a_login_from_a_known_network_does_not_queue_behind_a_flood() {
     const FLOOD: u8 = 80;
-    let (state, home) = with_ann().await;
+    let (state, home) = with_ann(Rates::default()).await;
     let bobs = IpAddr::from([10, 2, 0, 1]);
     let bob = Email::parse("bob@example.org").expect("an address");
     let password = Password::attempt(PASSWORD);
@@ -149,38 +159,25 @@ async fn a_login_from_a_known_network_does_not_queue_behind_a_flood() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn password_spraying_is_stopped_and_valid_logins_spend_no_budget() {
-    let service = Service::embedded(&["--dev", "--trust-proxy"]).await;
-    let right = credentials("ann@example.org", PASSWORD);
-    for _ in 0..40 {
-        assert_eq!(login(&service, "10.0.0.1", &right).await, 200);
+    // The budget regains no attempt during the test.
+    let failures_by_address = Rate::new(3, Duration::from_secs(24 * 3600));
+    let (state, home) = with_ann(Rates { failures_by_address, ..Rates::default() }).await;
+    let login = async |address, email: &str| {
+        accounts::login(&state, address, email, Password::attempt(PASSWORD)).await.map(drop)
+    };
+    let (bobs, bob) = (IpAddr::from([10, 3, 0, 1]), "bob@example.org");
+    let (email, password) = (Email::parse(bob).expect("an address"), Password::attempt(PASSWORD));
+    accounts::register(&state, bobs, email, password, None).await.expect("it is free");
+    for number in 0..3 {
+        login(home, "ann@example.org").await.expect("the password is right");
+        let sprayed = login(home, &format!("user{number}@example.org")).await;
+        assert!(matches!(sprayed, Err(ApiError::WrongCredentials)), "{sprayed:?}");
     }
-    exhaust_address(&service, "10.0.0.1").await;
-    assert_eq!(login(&service, "10.0.0.1", &right).await, 200, "she is known there");
-    // On a busy machine a login takes seconds, and the budget regains one attempt every two seconds. In that case, try the next
-    // account.
-    for number in 0..20 {
-        let (home, other) = (format!("10.3.{number}.1"), format!("other{number}@example.org"));
-        let other = credentials(&other, PASSWORD);
-        assert_eq!(post(&service, "/register", &home, &other).await, 201);
-        exhaust_address(&service, "10.0.0.1").await;
-        if login(&service, "10.0.0.1", &other).await == 429 {
-            return assert_eq!(login(&service, &home, &other).await, 200);
-        }
-    }
-    panic!("accounts that do not know the address can be tried from there");
-}
-
-/// Tries one password for many accounts from an address, until it is refused.
-async fn exhaust_address(service: &Service, address: &str) {
-    for number in 0..1000 {
-        let body = credentials(&format!("user{number}@example.org"), PASSWORD);
-        if login(service, address, &body).await == 429 {
-            return;
-        }
-    }
-    panic!("nothing stops it");
+    assert!(matches!(login(home, bob).await, Err(ApiError::TooMany(_))));
+    login(home, "ann@example.org").await.expect("her account knows the address");
+    login(bobs, bob).await.expect("other addresses have their own budgets");
 }
 
 #[tokio::test(flavor = "multi_thread")]

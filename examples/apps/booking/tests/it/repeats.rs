@@ -85,7 +85,9 @@ fn advice(response: &Response) -> String {
 async fn a_request_whose_response_is_lost_executes_once_if_retried_as_advised() {
     let redis = RedisServer::start();
     let database = database();
-    let Some((service, proxy)) = behind_proxy(&redis, &database).await else { return };
+    let Some((service, proxy)) = behind_proxy(&redis, &database).await else {
+        return test_support::leave_out("MONGODB_URI names no single server");
+    };
     let organiser = token(Role::Organiser);
     let ann = credentials("ann@example.org", PASSWORD);
     let bob = credentials("bob@example.org", PASSWORD);

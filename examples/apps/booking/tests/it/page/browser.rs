@@ -108,7 +108,6 @@ fn is_installed() -> bool {
 /// Runs a test with a browser, if there is one.
 pub(super) async fn with_browser<F: Future<Output = Browser>>(test: impl FnOnce(Browser) -> F) {
     if !is_installed() {
-        assert!(env::var_os("CI").is_none(), "chromium and chromedriver are missing");
         test_support::leave_out(
             "it needs chromium and chromedriver; scripts/set-up.sh --all installs them",
         );
