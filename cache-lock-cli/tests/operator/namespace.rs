@@ -7,7 +7,9 @@ use crate::{LONG, cache_lock, hold, json, manager};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_need_only_the_rights_to_their_namespace() {
-    let server = RedisServer::builder().user("app", "word", "~shop:locks:* &cl2:* +@all").start();
+    let server = RedisServer::builder()
+        .user("app", "word", "~shop:locks:* resetchannels &cl2:* +@all")
+        .start();
     let url = server.url_of_user("app");
     let builder = LockManager::builder().namespace("shop:locks").label("pod-7.eu");
     let locks = builder.connect(&url).await.expect("it runs");

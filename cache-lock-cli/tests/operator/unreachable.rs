@@ -1,7 +1,7 @@
 //! What the commands report if they cannot reach a node, or cannot read its keys.
 
 use serde_json::Value;
-use test_support::{Cluster, Output, Proxy, RedisBuilder, RedisServer, wait_until};
+use test_support::{Cluster, Data, Output, Proxy, RedisBuilder, RedisServer, wait_until};
 
 use crate::{cache_lock, hold, json, manager};
 
@@ -19,9 +19,16 @@ pub(crate) fn announce_dead_end(node: &RedisServer, observer: &RedisServer) -> P
     dead_end.refuse();
     let port = dead_end.port().to_string();
     node.cli(&["CONFIG", "SET", "cluster-announce-port", &port]);
-    wait_until("it is announced", || {
-        observer.cli(&["CLUSTER", "SLOTS"]).lines().any(|line| line == port)
-    });
+    let is_announced = || observer.cli(&["CLUSTER", "SLOTS"]).lines().any(|line| line == port);
+    // Redis 6.2 updates its own entry of the slot map only when it starts.
+    if node.port() == observer.port() && !is_announced() {
+        node.cli(&["CONFIG", "REWRITE"]);
+        node.restart(Data::Keep);
+        wait_until("the node is ready", || {
+            node.cli(&["CLUSTER", "INFO"]).contains("cluster_state:ok")
+        });
+    }
+    wait_until("it is announced", is_announced);
     dead_end
 }
 

@@ -170,7 +170,10 @@ async fn is_denied(node: &ServerHandle, words: &[&str]) -> Result<bool, BackendE
 async fn cycle(locks: &LockManager, key: &LockKey) -> Result<(), LockError> {
     let guard = locks.acquire(key.clone(), &LockOptions::new().timeout(Duration::ZERO)).await?;
     guard.extend(guard.remaining().max(Duration::from_millis(100))).await?;
-    guard.release().await.map(drop)
+    guard.release().await?;
+    // This one is a plain `SET`. Redis 6.2 may refuse it for a lack of replicas, and still let a script write.
+    let briefly = LockOptions::new().timeout(Duration::from_millis(500));
+    locks.acquire_unfenced(key.clone(), &briefly).await?.release().await.map(drop)
 }
 
 async fn polling(locks: &LockManager, lacks: &Lacks, report: &mut Report) {
