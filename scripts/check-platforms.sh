@@ -21,6 +21,8 @@ check() { # NAME ARGUMENT...
 
 fetch "$oldest" "rust=$oldest"
 check "$oldest" --all-features
+# The attribute's errors differ between toolchains.
+PATH=$toolchains/$oldest/bin:$PATH CARGO_TARGET_DIR=$toolchains/$oldest/target cargo test --quiet --locked --package ui-tests
 
 # Not every version has the other standard libraries, so the solver chooses one.
 others=(aarch64-apple-darwin x86_64-pc-windows-msvc)

@@ -10,6 +10,7 @@ if ! has cargo; then
     exit 1
 fi
 
+target=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)/target
 packages=()
 has cc || packages+=(build-essential)
 has redis-server || packages+=(redis-server)
@@ -23,13 +24,16 @@ if [ "${1:-}" = --all ]; then
         exit 1
     fi
     has shellcheck || packages+=(shellcheck)
+    if ! has actionlint && ! has "$target/actionlint/bin/actionlint" && has micromamba; then
+        micromamba create --quiet --yes --prefix "$target/actionlint" --override-channels --channel conda-forge actionlint
+    fi
     # The booking service has a web page and metrics.
     has chromium || has google-chrome || packages+=(chromium fonts-dejavu-core)
     has chromedriver || packages+=(chromium-driver)
     has prometheus || packages+=(prometheus)
 fi
 # Debian has no MongoDB, and conda-forge has.
-mongodb=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)/target/mongodb
+mongodb=$target/mongodb
 PATH=$PATH:$mongodb/bin
 if ! has mongod && has micromamba; then
     echo "installing MongoDB into target/mongodb"

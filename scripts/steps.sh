@@ -39,6 +39,10 @@ step() { # TITLE COMMAND...
 }
 
 leave_out() { # TITLE REASON
+    if [ -n "${CI:-}" ] && ! grep -qxF "$2" .ci/allowed-skips.txt; then
+        title="$1, which CI must not skip ($2); see .ci/allowed-skips.txt"
+        exit 1
+    fi
     printf '\n== %s: left out, %s\n' "$1" "$2"
     left_out+=("$1 ($2)")
 }

@@ -58,7 +58,7 @@ build() {
 
 programs() {
     cargo test --no-run --message-format=json-render-diagnostics --all-features \
-        -p cache-lock -p cache-lock-runtime -p test-support --lib --tests |
+        -p cache-lock -p cache-lock-cli -p cache-lock-runtime -p test-support --lib --tests |
         python3 -c '
 import json, os, sys
 for line in sys.stdin:
@@ -70,7 +70,7 @@ for line in sys.stdin:
     name = message["target"]["name"]
     package = os.path.basename(home)
     # What has no server in it, or asks for no lock.
-    if name in ("ui", "cache_lock", "test_support", "mongo"):
+    if name in ("cache-lock", "pages", "cache_lock", "test_support", "mongo"):
         continue
     print("runtime" if name == "cache_lock_runtime" else "test-support:" + name if package == "support" else name, program, home, sep="\t")
 '
@@ -100,7 +100,7 @@ fi
 
 suites=$(build)
 if [ -n "${SUITES:-}" ]; then
-    suites=$(grep -E "^(${SUITES// /|})	" <<<"$suites") || fail "there is no suite $SUITES; the suites are the modules of tests/it, the other files of tests/, \`runtime\` and \`test-support:*\`"
+    suites=$(grep -E "^(${SUITES// /|})	" <<<"$suites") || fail "there is no suite $SUITES; the suites are the modules of tests/it, the other files of tests/, \`exec\`, \`operator\`, \`runtime\` and \`test-support:*\`"
 fi
 
 # Runs a suite on a server. Sets `cell`: passed/failed/left out.

@@ -5,20 +5,23 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    # Once a week, for new advisories and new versions of dependencies.
+    # Once a week, for the long jobs and for new advisories.
     - cron: "23 4 * * 1"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 env:
   CARGO_INCREMENTAL: "0"
   CARGO_PROFILE_DEV_DEBUG: "0"
   CARGO_TERM_COLOR: always
+  # The expected compile errors and the listings of the public API are those of this toolchain.
+  RUSTUP_TOOLCHAIN: "1.95.0"
 
 jobs:
   checks:
@@ -31,27 +34,42 @@ jobs:
           # The fault lab builds the last release from the history.
           fetch-depth: 0
           persist-credentials: false
-      - run: sudo env "PATH=$PATH" CARGO_HOME="$HOME/.cargo" RUSTUP_HOME="$HOME/.rustup" ./scripts/set-up.sh --all
-      # Ubuntu restricts user namespaces, which the tests of DNS and of containers need.
-      - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - uses: ./.github/actions/set-up
       - run: ./.ci/run
 
-  mongodb:
-    name: Examples on MongoDB
+  long:
+    name: ${{ matrix.name }}
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    services:
-      mongodb:
-        image: mongo:8.0
-        ports: ["27017:27017"]
-    env:
-      MONGODB_URI: mongodb://127.0.0.1:27017
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { name: "Soak", command: "./scripts/test.sh --soak" }
+          - { name: "Deliberate breaks", command: "./scripts/fault-breaks.sh" }
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The fault lab builds the last release from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/set-up
+      - run: ${{ matrix.command }}
+
+  advisories:
+    name: Advisories on dependencies
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: sudo env "PATH=$PATH" CARGO_HOME="$HOME/.cargo" RUSTUP_HOME="$HOME/.rustup" ./scripts/set-up.sh --all
-      - run: cargo test -p seckill -p hostel -p booking -p single-flight --all-features
+      - run: rustup toolchain install --profile minimal --component clippy "$RUSTUP_TOOLCHAIN"
+      - uses: taiki-e/install-action@v2
+        with:
+          tool: cargo-deny
+      - run: cargo deny --all-features check advisories
 
   servers:
     name: ${{ matrix.server }}
@@ -70,6 +88,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: ./.github/actions/set-up
       # The tests start servers of their own, so they need the image's program.
       - name: Take the server out of its image
         env:
@@ -95,6 +114,7 @@ jobs:
           version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
           rustup toolchain install --profile minimal "$version"
           cargo "+$version" check --workspace --all-features
+          cargo "+$version" test --package ui-tests
 
   minimal-versions:
     name: The oldest dependencies
@@ -104,7 +124,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: rustup toolchain install --profile minimal nightly
+      - run: rustup toolchain install --profile minimal nightly "$RUSTUP_TOOLCHAIN"
       - run: ./scripts/minimal-versions.sh
 
   features:
@@ -115,6 +135,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - run: rustup toolchain install --profile minimal --component clippy "$RUSTUP_TOOLCHAIN"
       - uses: taiki-e/install-action@v2
         with:
           tool: cargo-hack
@@ -130,6 +151,7 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
+      - run: rustup toolchain install --profile minimal --component clippy "$RUSTUP_TOOLCHAIN"
       - uses: taiki-e/install-action@v2
         with:
           tool: cargo-semver-checks

@@ -82,7 +82,7 @@ pub(crate) fn run(
     let clocks: Vec<_> =
         iter::repeat_with(JumpingClock::new).take(usize::from(processes)).flatten().collect();
     if clocks.is_empty() {
-        println!("Clock jumps are skipped, because they need Linux and a C compiler.");
+        test_support::leave_out("clock jumps need Linux and a C compiler");
     }
     let judge = Judge::listen(&socket);
     let crew = (0..processes + foreigners).map(|process| {

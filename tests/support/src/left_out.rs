@@ -5,11 +5,18 @@ use std::fs::File;
 use std::io::{Write as _, stderr};
 use std::thread;
 
+const ALLOWED_IN_CI: &str = include_str!("../../../.ci/allowed-skips.txt");
+
 /// Reports that the running test is left out, on standard error and in the summary of `scripts/test.sh`.
 ///
 /// # Panics
-/// When the report cannot be written.
+/// When the variable `CI` is set and `.ci/allowed-skips.txt` lacks the reason, and when the report cannot be written.
 pub fn leave_out(reason: &str) {
+    let is_ci = env::var_os("CI").is_some_and(|value| !value.is_empty());
+    assert!(
+        !is_ci || ALLOWED_IN_CI.lines().any(|allowed| allowed == reason),
+        "CI must not skip this test ({reason}); install what it needs, or add the reason to .ci/allowed-skips.txt"
+    );
     let line = format!("{} ({reason})\n", thread::current().name().unwrap_or("a test"));
     // libtest hides `eprintln!` as long as the test passes.
     write!(stderr(), "left out: {line}").expect("standard error is writable");

@@ -1,9 +1,5 @@
 //! G2 in MongoDB's transactions: a stale holder commits nothing.
 
-mod common;
-#[path = "common/replica_set.rs"]
-mod replica_set;
-
 use cache_lock::{FenceError, LockGuard};
 use mongodb::{
     ClientSession, Collection,
@@ -11,7 +7,7 @@ use mongodb::{
     error::TRANSIENT_TRANSACTION_ERROR,
 };
 
-use self::{
+use crate::{
     common::{assert_stale, holders},
     replica_set::ReplicaSet,
 };

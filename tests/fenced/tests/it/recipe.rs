@@ -1,9 +1,5 @@
 //! The recipe of docs/fencing.md#transactions, and what that page says about it.
 
-mod common;
-#[path = "common/replica_set.rs"]
-mod replica_set;
-
 use std::{mem, time::Duration};
 
 use cache_lock::{FenceError, LockGuard, LockManager, cache_lock};
@@ -14,7 +10,7 @@ use mongodb::{
 };
 use tokio::task::JoinSet;
 
-use self::{
+use crate::{
     common::{assert_stale, holders},
     replica_set::ReplicaSet,
 };

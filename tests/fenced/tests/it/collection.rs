@@ -1,7 +1,5 @@
 //! G2 in MongoDB: a stale holder writes nothing, and is told so.
 
-mod common;
-
 use std::{
     net::{IpAddr, Ipv4Addr},
     sync::{
@@ -20,7 +18,7 @@ use mongodb::{
 use serde::{Deserialize, Serialize};
 use test_support::MongoServer;
 
-use self::common::{assert_stale, holders};
+use crate::common::{assert_stale, holders};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Item {
@@ -383,7 +381,7 @@ async fn upsert_inserts_updates_and_rejects_a_stale_holder() {
 /// The filter of docs/fencing.md.
 #[tokio::test]
 async fn filter_for_other_drivers_matches_a_document_without_a_fence() {
-    let page = include_str!("../../../docs/fencing.md");
+    let page = include_str!("../../../../docs/fencing.md");
     assert!(page.contains("{ _id: id, $or: [{ fence: { $lte: token } }, { fence: null }] }"));
     in_database(async |database| {
         let items = database.collection::<Item>("items");

@@ -20,7 +20,7 @@ async fn tokens() -> [i64; 2] {
 
 #[tokio::test]
 async fn stale_holder_writes_no_row() {
-    let statements = statements(include_str!("../../../docs/fencing.md"));
+    let statements = statements(include_str!("../../../../docs/fencing.md"));
     let [claim, write, is_stale] = statements[..] else { panic!("{statements:#?}") };
     let database = Connection::open_in_memory().expect("it opens");
     let table = "CREATE TABLE items (id INTEGER PRIMARY KEY, stock INTEGER, fence INTEGER NOT NULL DEFAULT 0);
@@ -52,7 +52,7 @@ async fn stale_holder_writes_no_row() {
 /// The rest of the page needs `FOR UPDATE`, which SQLite has not.
 #[test]
 fn conditions_refuse_second_writer_without_lock() {
-    let statements = statements(include_str!("../../../docs/when-not.md"));
+    let statements = statements(include_str!("../../../../docs/when-not.md"));
     let [sell, index, book, repeat, decide, ..] = statements[..] else { panic!("{statements:#?}") };
     let database = Connection::open_in_memory().expect("it opens");
     let tables = "CREATE TABLE items (id INTEGER PRIMARY KEY, stock INTEGER);

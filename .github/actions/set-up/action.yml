@@ -1,0 +1,21 @@
+name: Set up
+description: Installs the pinned toolchain, Redis, MongoDB and the other programs that the tests need.
+
+runs:
+  using: composite
+  steps:
+    - run: rustup toolchain install --profile minimal --component clippy,rustfmt "$RUSTUP_TOOLCHAIN"
+      shell: bash
+    # scripts/set-up.sh installs MongoDB with it.
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        init-shell: none
+    - run: |
+        sudo env "PATH=$PATH" CARGO_HOME="$HOME/.cargo" RUSTUP_HOME="$HOME/.rustup" RUSTUP_TOOLCHAIN="$RUSTUP_TOOLCHAIN" \
+          ./scripts/set-up.sh --all
+        sudo chown --recursive "$USER" target
+        ./scripts/mongodb.sh --has-mongod
+      shell: bash
+    # Ubuntu restricts user namespaces, which the tests of DNS and of containers need.
+    - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      shell: bash
