@@ -27,5 +27,6 @@ fi
 echo "the command"
 install=(cargo install --locked --path cache-lock-cli)
 grep -qF "${install[*]}" README.md
-"${install[@]}" --quiet --debug --root "$outside"
+# It shares the compiled dependencies, but must not replace the command that the tests may be running.
+CARGO_BUILD_BUILD_DIR=$CARGO_TARGET_DIR "${install[@]}" --quiet --debug --root "$outside" --target-dir "$outside/target"
 "$outside/bin/cache-lock" --version

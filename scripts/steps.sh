@@ -1,26 +1,25 @@
 # shellcheck shell=bash
 # Runs the steps of scripts/test.sh, and reports their times.
 
+records=$(mktemp -d)
+# Each test or step that this machine cannot run adds a line.
+export LEFT_OUT_TESTS=$records/left-out
+touch "$LEFT_OUT_TESTS" "$records/times"
 title=
-passed=0
-left_out=()
-# Tests that this machine cannot run add a line each.
-LEFT_OUT_TESTS=$(mktemp)
-export LEFT_OUT_TESTS
-# One line for each step that has ended: its seconds and its title.
-table=
+background=
 
 summary() {
-    local status=$? line
-    while read -r line; do left_out+=("$line"); done < <(sort -u "$LEFT_OUT_TESTS")
-    rm -f "$LEFT_OUT_TESTS"
-    printf '\n== Seconds of each step\n%s' "$table"
-    if [ $status != 0 ]; then
+    local status=$?
+    if [ -n "$background" ]; then kill -- "-$background" 2>/dev/null || true; fi
+    printf '\n== Seconds of each step\n'
+    cat "$records/times"
+    if [ $status = 0 ]; then
+        printf '\n== All %d checks passed in %d min %d s\n' "$(wc -l <"$records/times")" $((SECONDS / 60)) $((SECONDS % 60))
+        sort -u "$LEFT_OUT_TESTS" | sed 's/^/== Left out: /'
+    else
         printf '\n== FAILED: %s (exit code %d)\n' "$title" $status
-        return
     fi
-    printf '\n== All %d checks passed in %d min %d s\n' "$passed" $((SECONDS / 60)) $((SECONDS % 60))
-    for title in ${left_out[@]+"${left_out[@]}"}; do printf '== Left out: %s\n' "$title"; done
+    rm -rf "$records"
 }
 trap summary EXIT
 trap 'exit 130' INT
@@ -34,8 +33,7 @@ step() { # TITLE COMMAND...
     "$@"
     local took=$((SECONDS - start))
     printf '== %s: ok, %d s\n' "$title" $took
-    table+=$(printf '%6d  %s' $took "$title")$'\n'
-    passed=$((passed + 1))
+    printf '%6d  %s%s\n' $took "$title" "${suffix:-}" >>"$records/times"
 }
 
 leave_out() { # TITLE REASON
@@ -44,5 +42,29 @@ leave_out() { # TITLE REASON
         exit 1
     fi
     printf '\n== %s: left out, %s\n' "$1" "$2"
-    left_out+=("$1 ($2)")
+    echo "$1 ($2)" >>"$LEFT_OUT_TESTS"
+}
+
+# Runs steps at the lowest priority, so that they get only the processor time that the other steps leave.
+start_background() { # FUNCTION
+    # Job control gives them a process group, which the summary can end as a whole.
+    set -m
+    (
+        trap 'echo "$title" >"$records/last-title"' EXIT
+        suffix=" (in the background)"
+        "$1"
+    ) </dev/null >"$records/background" 2>&1 &
+    background=$!
+    set +m
+    renice -n 19 -g $background >/dev/null
+}
+
+# Waits for those steps, prints their output, and fails if one of them has failed.
+join_background() {
+    local status=0
+    wait "$background" || status=$?
+    background=
+    cat "$records/background"
+    title=$(cat "$records/last-title")
+    return $status
 }

@@ -49,21 +49,20 @@ served() { # PROGRAM ARGUMENT...
     scripts/with-services.sh "$target/debug/$1" "${@:2}"
 }
 
-product() {
-    step "Build" tests --lib --bins --tests --no-run
-    step "Unit tests" tests --lib --bins
-    # Each of these tests starts its own cluster or quorum, and together they take most of the time of tests/it.
-    local skipped=(--skip ::cluster:: --skip ::quorum::)
-    if $all; then skipped=(); fi
-    step "Integration tests" tests --test '*' -- ${skipped[@]+"${skipped[@]}"}
-    step "Quickstart" env -u REDIS_URL cargo run --quiet --example quickstart
+build() {
+    step "Build" cargo build "${packages[@]}" --all-features --bins --tests --example quickstart
+}
+
+product() { # ARGUMENT-OF-THE-TESTS...
+    step "Unit and integration tests" tests --tests --no-fail-fast -- "$@"
+    step "Quickstart" embedded examples/quickstart
     step "Seckill inside one process" embedded seckill
     step "Seckill with Redis and MongoDB" served seckill
-    step "Seckill with four processes" served seckill --processes 4
+    step "Seckill with four processes" served seckill --processes 4 --buyers 200 --stock 60
     step "Seckill with a holder that outlives its lease" served seckill --mode fenced --stall
 }
 
-lints() {
+quick_lints() {
     step "Format" cargo fmt --all --check
     step "Shell scripts" shellcheck --external-sources .ci/run scripts/*.sh
     if command -v actionlint >/dev/null; then
@@ -73,11 +72,21 @@ lints() {
     fi
     step "Imports" scripts/check-imports.py
     step "Deliberate errors apply" breaks_apply
+}
+
+# These only compile, so they can use the time in which the tests wait.
+compiled_checks() {
+    # Cargo locks the target directory while it builds, and the tests need that lock for a moment to start.
+    sleep 10
     step "Clippy" clippy
     step "Benchmark, not run" benchmark
     # With the examples, the dependencies have the features that clippy has checked them with.
     step "Documentation" env RUSTDOCFLAGS="-D warnings" \
         cargo doc --workspace --all-features --no-deps --lib --examples --bin lock-bench
+    public_api
+    step "Packages" scripts/check-packages.sh
+    step "The README's install lines" scripts/check-install.sh
+    step "Build with each choice of TLS" tls_choices --no-run
 }
 
 breaks_apply() {
@@ -98,13 +107,10 @@ benchmark() {
     cargo clippy --manifest-path $manifest --target-dir "$target" --locked --all-targets -- -D warnings
 }
 
-other_builds() {
-    step "Documentation's tests" tests --doc
-    step "TLS without other features" cargo test -p cache-lock --features tls --test tls_versions
-    step "TLS with the program's provider" cargo test -p cache-lock --features tls-no-provider --test tls_provider
-    step "No clear text without TLS" cargo test -p cache-lock-runtime --features redis --lib address::
-    step "Packages" scripts/check-packages.sh
-    step "The README's install lines" scripts/check-install.sh
+tls_choices() { # ARGUMENT...
+    cargo test -p cache-lock --features tls --test tls_versions "$@"
+    cargo test -p cache-lock --features tls-no-provider --test tls_provider "$@"
+    cargo test -p cache-lock --test without_tls "$@"
 }
 
 # In a workspace build, an application could rely on features that another one enables.
@@ -155,13 +161,13 @@ applications() {
     step "Booking: a storm inside one process" embedded booking storm --replicas 1 --slots 50
     step "Booking: a storm on two replicas" served booking storm
     step "Booking: a storm on a cluster" scripts/with-services.sh --cluster "$target/debug/booking" storm
-    step "Seckill on a cluster" scripts/with-services.sh --cluster "$target/debug/seckill" --processes 4
-    step "Seckill on a quorum" scripts/with-services.sh --quorum "$target/debug/seckill" --processes 4
+    step "Seckill on a cluster" scripts/with-services.sh --cluster "$target/debug/seckill" --processes 4 --buyers 200 --stock 60
+    step "Seckill on a quorum" scripts/with-services.sh --quorum "$target/debug/seckill" --processes 4 --buyers 200 --stock 60
     step "Single flight inside one process" embedded single-flight
     step "Single flight with four processes" served single-flight
     step "Single flight with a process that is killed" served single-flight --kill
     step "Hostel inside one process" embedded hostel --chaos 0.2 --runs 10
-    step "Hostel with four processes that are killed" served hostel --chaos 0.2 --processes 4 --kill-every 1s
+    step "Hostel with four processes that are killed" served hostel --chaos 0.2 --processes 4 --kill-every 1s --students 100
 }
 
 has_cargo_deny() { cargo deny --version >/dev/null 2>&1; }
@@ -194,14 +200,21 @@ dependencies() {
 step "Set-up" scripts/set-up.sh "$@"
 case $mode in
 --all)
-    lints
+    quick_lints
+    build
+    start_background compiled_checks
     product
     applications
     faults 0.2
-    public_api
-    other_builds
+    join_background
+    step "Documentation's tests" tests --doc
+    step "Each choice of TLS" tls_choices
     dependencies
     ;;
 --soak) soak ;;
-*) product ;;
+*)
+    build
+    # Each of these tests needs its own cluster or quorum.
+    product --skip ::cluster:: --skip ::quorum::
+    ;;
 esac

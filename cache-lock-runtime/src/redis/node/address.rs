@@ -110,19 +110,3 @@ impl Address {
         }
     }
 }
-
-#[cfg(all(test, not(feature = "tls-no-provider")))]
-mod tests {
-    use redis::IntoConnectionInfo as _;
-
-    use super::*;
-
-    #[test]
-    fn build_without_tls_never_falls_back_to_clear_text() {
-        let host = "localhost".to_owned();
-        let address = ConnectionAddr::TcpTls { host, port: 1, insecure: false, tls_params: None };
-        let info = address.into_connection_info().expect("it is an address");
-        let error = Address::new(info, &RedisSettings::default()).err().expect("there is no TLS");
-        assert!(error.to_string().contains("feature `tls`"), "{error}");
-    }
-}
