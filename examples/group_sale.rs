@@ -3,24 +3,28 @@
 //!
 //! `scripts/with-services.sh cargo run --example group_sale --features mongodb`
 
-use std::{collections::HashSet, env};
+use std::{collections::HashSet, env, time::Duration};
 
-use cache_lock::{FenceError, LockManager, cache_lock};
+use cache_lock::{LockManager, cache_lock};
 use mongodb::bson::{Bson, Document, doc};
-use mongodb::{Client, Database, options::WriteConcern};
+use mongodb::{Client, Database};
 use tokio::task::JoinSet;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 enum Sale {
     Bought,
     AlreadyBought,
     SoldOut,
+    UnknownItem,
 }
 
 /// Runs once for the buyers of all waiting calls, and returns one result for each buyer.
-#[cache_lock(prefix = "stock", key = "{item}", timeout = "60s", bind = lock, combine = buyers)]
+#[cache_lock(
+    prefix = "stock", key = "{item}", timeout = "60s",
+    bind = lock, combine = buyers, on_drop = "finish"
+)]
 async fn sell(
     #[lock_shared] db: Database,
     item: u32,
@@ -28,44 +32,45 @@ async fn sell(
 ) -> Result<Vec<Sale>, Error> {
     let (items, orders) = (db.collection::<Document>("items"), db.collection::<Document>("orders"));
     // An order's ID names its buyer, so a buyer can safely retry after an error.
-    let ids: Vec<Bson> = buyers.iter().map(|buyer| format!("{item}/{buyer}").into()).collect();
-    let mut session = db.client().start_session().await?;
-    let transaction = session.start_transaction().write_concern(WriteConcern::majority());
-    let context = (lock.fenced(&items), orders, ids);
-    let sales = transaction.and_run(context, |session, (items, orders, ids)| {
-        Box::pin(async move {
-            // This write raises the fence, so it guards the whole transaction.
-            let which = doc! { "_id": item };
-            let found = items.session(session).find_one_and_update(which.clone(), doc! {}).await?;
-            let mut stock = found.and_then(|found| found.get_i32("stock").ok()).unwrap_or(0);
-            let earlier = orders.distinct("_id", doc! { "_id": { "$in": &*ids } });
-            let earlier = earlier.session(&mut *session).await?;
-            let mut served: HashSet<_> = earlier.iter().map(Bson::as_str).collect();
+    let ids: Vec<_> = buyers.iter().map(|buyer| format!("{item}/{buyer}")).collect();
+    let (items, which) = (lock.fenced(&items), doc! { "_id": item });
+    lock.transaction(&db, async |session| {
+        // This write raises the fence, so it guards the whole transaction.
+        let found = items.session(session).find_one_and_update(which.clone(), doc! {}).await?;
+        let mut stock = match found.as_ref().map(|found| found.get("stock")) {
+            Some(Some(&Bson::Int32(stock))) => stock.into(),
+            Some(Some(&Bson::Int64(stock))) => stock,
+            Some(_) => Err("the item's stock must be an integer")?,
+            None => return Ok(vec![Sale::UnknownItem; ids.len()]),
+        };
+        let mut served = HashSet::new();
+        let mut earlier =
+            orders.find(doc! { "_id": { "$in": &ids } }).session(&mut *session).await?;
+        while let Some(order) = earlier.next(session).await {
+            served.insert(order?.get_str("_id")?.to_owned());
+        }
 
-            let (mut sales, mut new_orders) = (Vec::new(), Vec::new());
-            for id in &*ids {
-                sales.push(if served.contains(&id.as_str()) {
-                    Sale::AlreadyBought
-                } else if stock < 1 {
-                    Sale::SoldOut
-                } else {
-                    stock -= 1;
-                    served.insert(id.as_str());
-                    new_orders.push(doc! { "_id": id, "item": item });
-                    Sale::Bought
-                });
-            }
-            if !new_orders.is_empty() {
-                items
-                    .session(session)
-                    .update_one(which, doc! { "$set": { "stock": stock } })
-                    .await?;
-                orders.insert_many(new_orders).session(session).await?;
-            }
-            Ok(sales)
-        })
-    });
-    Ok(sales.await.map_err(FenceError::from)?)
+        let (mut sales, mut new_orders) = (Vec::new(), Vec::new());
+        for id in &ids {
+            sales.push(if served.contains(id) {
+                Sale::AlreadyBought
+            } else if stock < 1 {
+                Sale::SoldOut
+            } else {
+                stock -= 1;
+                served.insert(id.clone());
+                new_orders.push(doc! { "_id": id, "item": item });
+                Sale::Bought
+            });
+        }
+        if !new_orders.is_empty() {
+            let take = doc! { "$inc": { "stock": -i32::try_from(new_orders.len())? } };
+            items.session(session).update_one(which.clone(), take).await?;
+            orders.insert_many(new_orders).session(session).await?;
+        }
+        Ok(sales)
+    })
+    .await
 }
 
 #[tokio::main]
@@ -90,7 +95,7 @@ async fn main() -> Result<(), Error> {
     let groups = locks.stats().groups;
     println!("sold {sold}, repeated {repeated}, refused {refused}, transactions {groups}");
 
-    // Waits for releases that are still in flight.
-    locks.shutdown().await;
+    // Waits for sales that are still running, and for their releases.
+    locks.drain(Duration::from_secs(20)).await;
     Ok(())
 }

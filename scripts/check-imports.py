@@ -22,6 +22,7 @@ TESTS = {"tests", "replay", "view", "snapshots", "loom_tests"}
 LAYERS = [
     ["private"],
     ["combine", "single_flight", "fenced"],
+    ["task"],
     ["api"],
     ["engine"],
     ["redis"],

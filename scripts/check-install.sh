@@ -13,11 +13,13 @@ ln -s "$root" "$outside/cache-lock"
 cargo new --quiet --vcs none "$outside/shop"
 sed -n '/^\[dependencies\]$/,/^```$/{/ = /p;}' README.md >>"$outside/shop/Cargo.toml"
 cp examples/flash_sale.rs "$outside/shop/src/main.rs"
+mkdir "$outside/shop/examples"
+cp examples/group_sale.rs "$outside/shop/examples"
 # With the same versions, most dependencies have been checked already.
 cp Cargo.lock "$outside/shop"
 
 echo "as a path dependency"
-(cd "$outside/shop" && cargo check --quiet)
+(cd "$outside/shop" && cargo check --quiet --bins --examples)
 
 if [ -e .git ] && [ "$(git rev-parse --is-shallow-repository)" = false ]; then
     echo "as a git dependency"

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs a private MongoDB in the foreground, in the empty directory DIR, and prints its connection
 # string: mongod if there is one, else the stand-in. The server accepts connections soon after.
+# If the first option is --configdb, it runs the router mongos.
 # `mongodb.sh --has-mongod` only reports through its exit code whether there is a mongod.
 set -euo pipefail
 dir=${1:?usage: mongodb.sh DIR [MONGOD_OPTION...]}
@@ -17,5 +18,6 @@ has_mongod || exec "$here/mongodb-standin/start.sh"
 
 port=$("$here/free-port.sh")
 echo "mongodb://127.0.0.1:$port"
-exec mongod --quiet --dbpath "$dir" --logpath "$dir/mongod.log" \
-    --bind_ip 127.0.0.1 --port "$port" --nounixsocket "${@:2}"
+server=(mongod --dbpath "$dir")
+if [ "${2:-}" = --configdb ]; then server=(mongos); fi
+exec "${server[@]}" --quiet --logpath "$dir/mongod.log" --bind_ip 127.0.0.1 --port "$port" --nounixsocket "${@:2}"

@@ -116,7 +116,7 @@ tls_choices() { # ARGUMENT...
 # In a workspace build, an application could rely on features that another one enables.
 applications_alone() {
     local application
-    for application in seckill single-flight hostel booking in-axum; do cargo check -p "$application"; done
+    for application in seckill single-flight hostel booking in-axum shop; do cargo check -p "$application"; done
     cargo check -p seckill --no-default-features --all-targets
 }
 

@@ -7,6 +7,7 @@ use crate::key::Segment;
 
 mod combine;
 mod kind;
+mod on_drop;
 mod parse;
 mod table;
 mod values;
@@ -31,6 +32,8 @@ pub(crate) struct Args {
     pub(crate) or_else: Option<OrElse>,
     pub(crate) skip_if_locked: Option<Span>,
     pub(crate) on_lost: Option<OnLostArg>,
+    /// The place of `on_drop = "finish"`.
+    pub(crate) finish_on_drop: Option<Span>,
     /// Whether the call returns without waiting for the reply to the release.
     pub(crate) background_release: Option<bool>,
     pub(crate) retain: Option<Time>,

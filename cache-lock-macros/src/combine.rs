@@ -5,11 +5,9 @@
 
 use proc_macro2::{Span, TokenTree};
 use quote::ToTokens;
-use syn::{
-    FnArg, GenericArgument, Ident, Lifetime, PathArguments, ReceiverKind, Type, ext::IdentExt as _,
-};
+use syn::{FnArg, Ident, ext::IdentExt as _};
 
-use crate::{args::Args, errors::Errors, function::Function, pattern, scope::Part, suggest};
+use crate::{args::Args, errors::Errors, function::Function, owned, pattern, scope::Part, suggest};
 
 pub(crate) fn check(args: &Args, function: &Function, key: &[Part], errors: &mut Errors) {
     // After another error, the key may be incomplete.
@@ -47,9 +45,10 @@ pub(crate) fn check(args: &Args, function: &Function, key: &[Part], errors: &mut
         };
         let is_in_key =
             |name: &String| key_values(key).any(|(root, is_whole, _)| is_whole && root == *name);
-        if let Some(message) = borrowed(input) {
-            errors.on(input_type(input), message);
-        } else if names == [name.clone()] {
+        if !owned::check(input, "combine", "#[lock_shared] self: Arc<Self>", errors) {
+            continue;
+        }
+        if names == [name.clone()] {
             if *is_shared {
                 errors.on(
                     pattern,
@@ -83,40 +82,4 @@ fn key_values(key: &[Part]) -> impl Iterator<Item = (String, bool, Span)> {
 /// async_trait renames the receiver.
 fn name_of(ident: &Ident) -> String {
     if ident == "__self" { "self".to_owned() } else { ident.unraw().to_string() }
-}
-
-/// Why a parameter cannot move into a task. Rustc reports the references that a type hides.
-fn borrowed(input: &FnArg) -> Option<&'static str> {
-    match input {
-        FnArg::Receiver(receiver) => matches!(&receiver.kind, ReceiverKind::Reference(_, lifetime, _) if is_short(lifetime.as_ref()))
-            .then_some("with `combine`, the body runs in its own task, so it cannot borrow `self`; write `#[lock_shared] self: Arc<Self>`"),
-        FnArg::Typed(typed) => has_reference(&typed.ty)
-            .then_some("with `combine`, the body runs in its own task, so it cannot borrow an argument; take an owned value, such as a `String`, a `Vec` or an `Arc`"),
-    }
-}
-
-/// Also looks into type arguments and tuples, as in `Vec<(&str, u32)>`.
-fn has_reference(ty: &Type) -> bool {
-    match ty {
-        Type::Reference(reference) => is_short(reference.lifetime.as_ref()),
-        Type::Tuple(tuple) => tuple.elems.iter().any(has_reference),
-        Type::Path(path) => path.path.segments.last().is_some_and(|last| {
-            let PathArguments::AngleBracketed(arguments) = &last.arguments else { return false };
-            let mut arguments = arguments.args.iter();
-            arguments
-                .any(|argument| matches!(argument, GenericArgument::Type(ty) if has_reference(ty)))
-        }),
-        _ => false,
-    }
-}
-
-fn is_short(lifetime: Option<&Lifetime>) -> bool {
-    lifetime.is_none_or(|lifetime| lifetime.ident != "static")
-}
-
-fn input_type(input: &FnArg) -> proc_macro2::TokenStream {
-    match input {
-        FnArg::Receiver(receiver) => receiver.self_token.to_token_stream(),
-        FnArg::Typed(typed) => typed.ty.to_token_stream(),
-    }
 }

@@ -7,6 +7,7 @@
 //! prelude change nothing.
 
 mod combine;
+mod finish;
 
 use proc_macro2::{Delimiter, Group, Ident, Span, TokenStream, TokenTree};
 use quote::{ToTokens as _, quote_spanned};
@@ -32,6 +33,7 @@ pub(crate) fn expand(
     let expansion = Expansion { args, function: &function, key, crate_path };
     warnings.extend(match &args.combine {
         Some(items) => expansion.combined(items),
+        None if args.finish_on_drop.is_some() => expansion.finishing(),
         None => expansion.statements(),
     });
     function.with_body(warnings)

@@ -15,6 +15,7 @@ mod function;
 mod key;
 mod mistakes;
 mod options;
+mod owned;
 mod pattern;
 mod scope;
 mod signature;
@@ -60,6 +61,7 @@ fn cache_lock_at(args: TokenStream, item: TokenStream, default_path: TokenStream
         let key = scope::key(&args, &function, &mut errors);
         scope::check_bind(&args, &function, &mut errors);
         combine::check(&args, &function, &key, &mut errors);
+        owned::check_on_drop(&args, &function, &mut errors);
         mistakes::check(&args, &function, &mut errors);
         if errors.is_empty() {
             return expand::expand(&args, function, &key, &crate_path, errors.into_warnings());

@@ -106,6 +106,8 @@ fn check_plain(item: &ItemFn, args: &Args, errors: &mut Errors) -> bool {
             item.sig.fn_token.span,
             "`combine` runs the body in a tokio task; make this an `async fn`",
         );
+    } else if let Some(span) = args.finish_on_drop {
+        errors.at(span, "a call of a plain `fn` cannot be dropped; remove `on_drop`, or make this an `async fn`");
     } else if args.on_lost != Some(OnLostArg::Finish) {
         errors.at(
             item.sig.fn_token.span,

@@ -75,4 +75,5 @@ snapshots! {
     retain
     plain_fn
     combine
+    on_drop
 }

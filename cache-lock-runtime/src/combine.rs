@@ -8,7 +8,6 @@
 
 mod bounds;
 mod caller;
-mod cancel;
 mod group;
 
 use std::{
@@ -20,27 +19,31 @@ use tokio::runtime::Handle;
 use self::{
     bounds::Body,
     caller::{Caller, Next},
-    group::Call,
+    group::{Call, Taken},
 };
 use crate::{
     api::acquire,
-    engine::{call_lists::ListName, manager_core::Core, scope},
+    engine::{call_lists::ListName, manager_core::Core, reentry::Reentry, scope},
+    task::CallContext,
     types::{
         error::LockError,
         key::LockKey,
         options::{LockOptions, Settings},
     },
-    util::{clock::Instant, log::Span},
+    util::clock::Instant,
 };
 
-pub use self::bounds::{Guard, Items, Results};
+pub use self::{
+    bounds::{Guard, Items, Results},
+    group::Grouping,
+};
 
 /// Returns what the body has returned for these items. `Err` is a failure that is not the body's.
 pub(crate) async fn combine<I, G, B>(
     manager: Result<Arc<Core>, LockError>,
     key: LockKey,
     options: &LockOptions,
-    most_items: usize,
+    grouping: Grouping,
     items: I,
     body: B,
 ) -> Result<B::Output, LockError>
@@ -61,8 +64,8 @@ where
         body,
         caller: Arc::downgrade(&caller),
         deadline: started + settings.timeout,
-        scope: scope::scoped(),
-        span: Span::new(tracing::Span::current),
+        context: CallContext::current(),
+        enclosing: scope::enclosing(),
     };
     let name = ListName { runtime: runtime.id(), call: TypeId::of::<Call<I, B, B::Output>>(), key };
     let place = Place::new(&manager, name, call);
@@ -71,16 +74,18 @@ where
         let acquisition = Box::pin(async move {
             let guard = acquire::wait(&core, key, settings, started).await?;
             // The task may have yielded since the grant, for so long that a shutdown has released the lock.
-            if core.is_closed() { Err(LockError::ShutDown) } else { Ok(guard) }
+            if core.refuses(&settings) { Err(LockError::ShutDown) } else { Ok(guard) }
         });
         match caller.wait(acquisition).await {
-            Next::Outcome(outcome) => return outcome.into_result(),
+            Next::Outcome(outcome) => return outcome.receive(),
             Next::Lock(Err(error)) if place.withdraw() => return Err(error),
             // A group has taken the call just before.
-            Next::Lock(Err(_)) => return caller.outcome().await.into_result(),
+            Next::Lock(Err(_)) => return caller.outcome().await.receive(),
             // If this call does not fit into the group, it waits for the lock again.
             Next::Lock(Ok(guard)) => match G::new(guard) {
-                Ok(guard) => group::start(&runtime, guard, place.take_group(most_items)),
+                Ok(guard) => {
+                    group::start(&runtime, guard, place.take_group(grouping.most_items), grouping)
+                }
                 Err(error) if place.withdraw() => return Err(error),
                 Err(_) => {}
             },
@@ -121,7 +126,7 @@ impl<'a, I: Items, B: Send + 'static, R: Send + 'static> Place<'a, Call<I, B, R>
 
     /// Takes the oldest calls whose items fit, and at least one. It skips other calls whose time has run out, so that they fail
     /// without having been processed.
-    fn take_group(&self, most_items: usize) -> Vec<Call<I, B, R>> {
+    fn take_group(&self, most_items: usize) -> Taken<I, B, R> {
         let now = Instant::now();
         self.manager.calls.take(&self.name, |calls: &mut BTreeMap<u64, Call<I, B, R>>| {
             let (mut serials, mut items) = (Vec::new(), 0_usize);
@@ -134,7 +139,14 @@ impl<'a, I: Items, B: Send + 'static, R: Send + 'static> Place<'a, Call<I, B, R>
                 }
                 serials.push(*serial);
             }
-            serials.iter().filter_map(|serial| calls.remove(serial)).collect()
+            let taken: Vec<_> = serials.iter().filter_map(|serial| calls.remove(serial)).collect();
+            // Under the list's mutex, since a caller that is dropped releases its enclosing locks right after it has left the list.
+            let enclosing = taken
+                .iter()
+                .flat_map(|call| &call.enclosing)
+                .filter_map(Reentry::for_task)
+                .collect();
+            (taken, enclosing)
         })
     }
 }

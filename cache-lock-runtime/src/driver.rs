@@ -7,11 +7,7 @@
 use std::{
     io, mem,
     pin::{Pin, pin},
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
-        mpsc,
-    },
+    sync::{Arc, OnceLock, mpsc},
     task::{Context, Poll, Waker},
     time::Duration,
 };
@@ -23,8 +19,9 @@ use crate::{
     util::{
         clock::Instant,
         mutex::Mutex,
-        signal::{Signal, wake_all},
+        signal::wake_all,
         timer_queue::{TimerId, TimerQueue},
+        wait_group::WaitGroup,
     },
 };
 
@@ -49,10 +46,7 @@ struct Started {
 #[derive(Debug)]
 struct DriverState {
     timers: TimerQueue<Waker>,
-    tasks: AtomicUsize,
-    idle: Signal,
-    /// Set once a shutdown waits for `idle`. Until then, a section need not lock the signal.
-    is_awaited: AtomicBool,
+    tasks: WaitGroup,
     stop: Notify,
 }
 
@@ -61,9 +55,7 @@ impl Driver {
     pub(crate) fn new() -> Self {
         let shared = DriverState {
             timers: TimerQueue::new(),
-            tasks: AtomicUsize::new(0),
-            idle: Signal::default(),
-            is_awaited: AtomicBool::new(false),
+            tasks: WaitGroup::default(),
             stop: Notify::new(),
         };
         Self { runtime: OnceLock::new(), starting: Mutex::default(), shared: Arc::new(shared) }
@@ -141,17 +133,17 @@ impl Driver {
 
     /// Makes [`Driver::idle`] wait until the returned value is dropped.
     pub(crate) fn running(&self) -> Running {
-        self.shared.tasks.fetch_add(1, Ordering::SeqCst);
+        self.shared.tasks.begin();
         Running(Arc::clone(&self.shared))
     }
 
     /// Waits until nothing is running any more.
     pub(crate) async fn idle(&self) {
-        self.shared.idle().await;
+        self.shared.tasks.all_ended().await;
     }
 
     pub(crate) fn tasks(&self) -> usize {
-        self.shared.tasks.load(Ordering::SeqCst)
+        self.shared.tasks.running()
     }
 
     pub(crate) fn timers(&self) -> usize {
@@ -166,6 +158,11 @@ impl Driver {
     /// Waits until `due`.
     pub(crate) fn sleep_until(&self, due: Instant) -> Sleep<'_> {
         Sleep { timers: &self.shared.timers, due, slot: None }
+    }
+
+    /// Wakes `waker` at `due`, unless the returned value is dropped before.
+    pub(crate) fn wake_at(&self, due: Instant, waker: Waker) -> Alarm {
+        Alarm(Arc::clone(&self.shared), self.shared.timers.insert(due, waker))
     }
 
     /// The output of `future`, or `None` if it has none by `due`.
@@ -217,19 +214,7 @@ impl DriverState {
                 wake_all(self.timers.due().await);
             }
         };
-        let _ = tokio::time::timeout(LINGER, race(self.idle(), timers)).await;
-    }
-
-    async fn idle(&self) {
-        // Written before `tasks` is read, because the last task reads this flag after decrementing `tasks`.
-        self.is_awaited.store(true, Ordering::SeqCst);
-        loop {
-            let idle = self.idle.notified();
-            if self.tasks.load(Ordering::SeqCst) == 0 {
-                return;
-            }
-            idle.await;
-        }
+        let _ = tokio::time::timeout(LINGER, race(self.tasks.all_ended(), timers)).await;
     }
 }
 
@@ -240,11 +225,17 @@ pub(crate) struct Running(Arc<DriverState>);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        if self.0.tasks.fetch_sub(1, Ordering::SeqCst) == 1
-            && self.0.is_awaited.load(Ordering::SeqCst)
-        {
-            self.0.idle.notify();
-        }
+        self.0.tasks.end();
+    }
+}
+
+/// See [`Driver::wake_at`].
+#[must_use]
+pub(crate) struct Alarm(Arc<DriverState>, TimerId);
+
+impl Drop for Alarm {
+    fn drop(&mut self) {
+        self.0.timers.remove(self.1);
     }
 }
 

@@ -9,7 +9,9 @@ mod fence;
 mod session;
 #[cfg(feature = "mongodb")]
 mod transaction;
+#[cfg(feature = "mongodb")]
+mod write_lock;
 
 pub use self::error::FenceError;
 #[cfg(feature = "mongodb")]
-pub use self::{collection::FencedCollection, session::FencedSession};
+pub use self::{collection::FencedCollection, session::FencedSession, transaction::Abort};

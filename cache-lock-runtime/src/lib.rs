@@ -18,6 +18,7 @@ mod redis;
 mod replay;
 pub mod single_flight;
 mod store;
+mod task;
 mod telemetry;
 mod types;
 mod util;
@@ -25,7 +26,7 @@ mod util;
 #[doc(hidden)]
 pub use crate::api::deprecated::Released;
 #[cfg(feature = "mongodb")]
-pub use crate::fenced::{FencedCollection, FencedSession};
+pub use crate::fenced::{Abort, FencedCollection, FencedSession};
 #[cfg(feature = "redis")]
 pub use crate::redis::Credentials;
 #[cfg(feature = "tls-no-provider")]

@@ -18,6 +18,7 @@ use crate::{
 pub mod blocking;
 mod check;
 pub mod combine;
+pub mod finish;
 mod names;
 #[cfg(feature = "redis")]
 pub mod records;

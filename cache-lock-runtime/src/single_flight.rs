@@ -187,7 +187,7 @@ where
     let deadline = started + settings.timeout;
     let call = FlightCall { manager, id: &id, options, plan, started, deadline, settings };
     loop {
-        if manager.is_closed() {
+        if manager.is_closed() || manager.queues.is_draining() && !scope::is_enclosed(manager.id) {
             return Err(LockError::ShutDown.into());
         }
         let caller = manager.flights.join(id.clone());

@@ -9,3 +9,4 @@ pub(crate) mod signal;
 pub(crate) mod slot;
 pub(crate) mod task_stack;
 pub(crate) mod timer_queue;
+pub(crate) mod wait_group;

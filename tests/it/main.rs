@@ -10,6 +10,7 @@ mod docs;
 mod exclusive;
 mod faults;
 mod manager;
+mod on_drop;
 #[cfg(feature = "serde")]
 mod once_a_night;
 mod servers;

@@ -48,6 +48,8 @@ mod names;
 mod native_async_trait;
 #[path = "pass/body/no_implicit_prelude.rs"]
 mod no_implicit_prelude;
+#[path = "pass/arguments/on_drop.rs"]
+mod on_drop;
 #[path = "pass/arguments/options.rs"]
 mod options;
 #[path = "pass/arguments/or_else_closures.rs"]
@@ -91,6 +93,7 @@ mod runs {
         crate_path
         every_argument
         managers
+        on_drop
         options
         or_else_closures
         skip_if_locked

@@ -114,6 +114,10 @@ impl Args {
                 let choices = [("cancel", OnLostArg::Cancel), ("finish", OnLostArg::Finish)];
                 self.on_lost = Some(values::choice(name, input, choices)?);
             }
+            "on_drop" => {
+                let choices = [("cancel", None), ("finish", Some(input.span()))];
+                self.finish_on_drop = values::choice(name, input, choices)?;
+            }
             "release" => {
                 let choices = [("background", true), ("wait", false)];
                 self.background_release = Some(values::choice(name, input, choices)?);
@@ -213,6 +217,7 @@ impl Args {
         }
         if self.check_combine(errors) && self.check_kind(errors) {
             self.check_retain(errors);
+            self.check_on_drop(errors);
         }
         let Some(max_hold) = &self.max_hold else { return };
         if let Some(renew) = self.renew.as_ref().filter(|renew| !renew.value) {

@@ -18,7 +18,7 @@ const fn row(
 }
 
 /// Every argument, in the order of the documentation.
-pub(super) const ARGUMENTS: [Argument; 23] = [
+pub(super) const ARGUMENTS: [Argument; 24] = [
     row("prefix", "prefix = \"orders\"", &["lockedPrefix", "namespace", "name", "resource"]),
     row("key", "key = \"{id}\"", &["id"]),
     row("keys", "keys = items", &["ids", "multi"]),
@@ -43,6 +43,7 @@ pub(super) const ARGUMENTS: [Argument; 23] = [
     row("or_else", "or_else = on_lock_error", &["on_error", "fallback"]),
     row("skip_if_locked", "skip_if_locked", &["fail_fast", "try_lock"]),
     row("on_lost", "on_lost = \"finish\"", &[]),
+    row("on_drop", "on_drop = \"finish\"", &["on_cancel", "detach", "spawn", "shield"]),
     row("release", "release = \"background\"", &["background_release"]),
     row("retain", "retain = \"50ms\"", &[]),
     row(

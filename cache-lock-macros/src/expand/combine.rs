@@ -19,24 +19,20 @@ impl Expansion<'_> {
         let options = options::options(self.args, options, self.crate_path);
         let (key, manager, most, failed) =
             (self.lock_key(), self.manager(), self.most_items(), self.failed());
-        let (guard, body) = (self.guard(), self.body_statements());
-        let (kind, pattern, lock) = match self.args.bind {
-            Some(_) => (
-                quote_spanned!(site=> LockGuard),
-                quote_spanned!(site=> #guard),
-                Some(quote_spanned!(site=> let lock = &*#guard;)),
-            ),
-            None => (quote_spanned!(site=> UnfencedGuard), quote_spanned!(site=> _), None),
-        };
+        let ((pattern, future), finishes) =
+            (self.body_of_task(), self.args.finish_on_drop.is_some());
+        let kind =
+            Ident::new(if self.args.bind.is_some() { "LockGuard" } else { "UnfencedGuard" }, site);
         quote_spanned! {site=>
             #pin
             #(#arguments)*
             let key = #key;
             let options = #options;
             let manager = #manager;
+            let grouping = #private::combine::Grouping { most_items: #most, finishes: #finishes };
             let call = #private::combine::combine::<#returns, #cache_lock::#kind, _, _, _>(
-                manager, key, options, #most, #items,
-                move |#items, #pattern| async move { #lock #body },
+                manager, key, options, grouping, #items,
+                move |#items, #pattern| #future,
             );
             match call.await {
                 #private::Ok(value) => value,

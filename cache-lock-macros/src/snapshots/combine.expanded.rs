@@ -11,6 +11,10 @@ async fn sell(
     };
     let options = &const { ::cache_lock::LockOptions::new() };
     let manager = ::cache_lock::private::manager();
+    let grouping = ::cache_lock::private::combine::Grouping {
+        most_items: ::cache_lock::private::combine::MOST_ITEMS,
+        finishes: false,
+    };
     let call = ::cache_lock::private::combine::combine::<
         Result<Vec<bool>, Error>,
         ::cache_lock::LockGuard,
@@ -21,7 +25,7 @@ async fn sell(
         manager,
         key,
         options,
-        ::cache_lock::private::combine::MOST_ITEMS,
+        grouping,
         buyers,
         move |buyers, lock_cannot_leave_the_body_but_its_token_can| async move {
             let lock = &*lock_cannot_leave_the_body_but_its_token_can;

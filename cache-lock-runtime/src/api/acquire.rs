@@ -81,11 +81,11 @@ pub(crate) async fn acquire(
         // An inner call may need the token.
         settings.fenced = settings.lane == Lane::Exclusive;
     }
-    start(manager, &key)?;
+    start(manager, &key, &settings)?;
     check_keys(manager, slice::from_ref(&key), settings.timeout, settings.lane)?;
     let guard = wait(manager, key, settings, started).await?;
     // The task may have yielded since the grant, long enough for a shutdown to release the lock.
-    if manager.is_closed() {
+    if manager.refuses(&settings) {
         return Err(LockError::ShutDown);
     }
     guard.lease().begin();
@@ -100,7 +100,7 @@ pub(crate) fn settings(
     fenced: bool,
 ) -> Result<Settings, LockError> {
     let settings = resolve(manager, key, options, fenced)?;
-    start(manager, key).map(|()| settings)
+    start(manager, key, &settings).map(|()| settings)
 }
 
 fn resolve(
@@ -109,14 +109,13 @@ fn resolve(
     options: &LockOptions,
     fenced: bool,
 ) -> Result<Settings, LockError> {
-    manager
-        .limits
-        .apply(key, manager.prefixes.refined(key, options).resolve(&manager.defaults, fenced)?)
+    let settings = manager.prefixes.refined(key, options).resolve(&manager.defaults, fenced)?;
+    manager.limits.apply(key, Settings { is_enclosed: scope::is_enclosed(manager.id), ..settings })
 }
 
 /// Starts the manager's thread, unless the manager was shut down.
-fn start(manager: &Core, key: &LockKey) -> Result<(), LockError> {
-    if manager.is_closed() {
+fn start(manager: &Core, key: &LockKey, settings: &Settings) -> Result<(), LockError> {
+    if manager.refuses(settings) {
         return Err(LockError::ShutDown);
     }
     manager.start().map_err(|error| LockError::backend(key, Duration::ZERO, error))
@@ -227,7 +226,7 @@ impl<'a> AcquireCall<'a> {
                 Ok(guard)
             }
             // A retry would be useless, whatever the server's last response was.
-            Err(_) if manager.is_closed() => Err(LockError::ShutDown),
+            Err(_) if manager.refuses(&self.settings) => Err(LockError::ShutDown),
             Err(Refusal::Busy { no_expiry, holder, label, cause }) => {
                 manager.counts.contended(key, self.settings.timeout);
                 log::debug!(%key, ?waited, "lock contended");
@@ -272,9 +271,9 @@ impl<'a> AcquireCall<'a> {
             };
             let now = Instant::now();
             // The process may have been paused since the response, so check the lease against the clock.
-            if manager.is_closed() || !acquired.lease.is_valid(now) {
+            if manager.refuses(&self.settings) || !acquired.lease.is_valid(now) {
                 manager.give_back(&acquired);
-                if manager.is_closed() {
+                if manager.refuses(&self.settings) {
                     return Err(Refusal::ShutDown);
                 }
                 acquire = self.begin(now, self.response_deadline(), lost_turns);

@@ -197,6 +197,14 @@ impl BlockingLockManager {
         park::block_on(self.manager.scope(async { body() }))
     }
 
+    /// Lets the running sections end and then shuts the manager down, like [`LockManager::drain`].
+    ///
+    /// # Errors
+    /// [`LockError::InAsyncCode`], which leaves the manager running.
+    pub fn drain(&self, grace: Duration) -> Result<usize, LockError> {
+        wait(self.manager.core(), async { Ok(self.manager.drain(grace).await) })
+    }
+
     /// Shuts the manager down for all of its handles, like [`LockManager::shutdown`].
     ///
     /// # Errors

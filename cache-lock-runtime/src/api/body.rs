@@ -32,9 +32,16 @@ pub trait Guards {
 
     /// Releases the locks after their body has ended. Returns what remains to be awaited.
     fn begin_finish(self) -> Option<PendingRelease>;
+
+    /// Prepares the locks for a body that may outlive its caller.
+    fn detach(&mut self) {}
 }
 
 impl Guards for UnfencedGuard {
+    fn detach(&mut self) {
+        self.detach_reentry();
+    }
+
     fn lock_at(&self, position: usize) -> Option<&UnfencedGuard> {
         (position == 0).then_some(self)
     }
@@ -46,6 +53,10 @@ impl Guards for UnfencedGuard {
 }
 
 impl Guards for LockGuard {
+    fn detach(&mut self) {
+        self.guard.detach();
+    }
+
     fn lock_at(&self, position: usize) -> Option<&UnfencedGuard> {
         UnfencedGuard::lock_at(self, position)
     }
@@ -115,11 +126,11 @@ pub async fn release<G: Guards>(guards: G) {
     }
 }
 
-fn leases(guards: &impl Guards) -> impl Iterator<Item = &Arc<Lease>> {
+pub(crate) fn leases(guards: &impl Guards) -> impl Iterator<Item = &Arc<Lease>> {
     (0..).map_while(|position| guards.lock_at(position)).map(UnfencedGuard::lease)
 }
 
-fn busy(guards: &impl Guards) -> SmallVec<[Busy<'_>; 1]> {
+pub(crate) fn busy(guards: &impl Guards) -> SmallVec<[Busy<'_>; 1]> {
     leases(guards).map(|lease| lease.busy()).collect()
 }
 

@@ -45,7 +45,7 @@ use crate::{
 /// immediately.
 #[must_use = "the lock is released when the guard is dropped"]
 pub struct LockGuard {
-    guard: UnfencedGuard,
+    pub(super) guard: UnfencedGuard,
     token: FencingToken,
 }
 
@@ -182,6 +182,8 @@ pub struct UnfencedGuard {
     /// The prefix under which its metrics are counted.
     prefix: Prefix,
     state: GuardState,
+    /// It counts as a running section. In a set, only the first lock does.
+    is_counted: bool,
 }
 
 // A panic in the user's code cannot leave a lease half changed: that code never runs under the lease's mutex.
@@ -201,7 +203,18 @@ impl UnfencedGuard {
     pub(crate) fn new(manager: Arc<Core>, acquired: Acquired, waited: Duration) -> Self {
         let prefix = manager.counts.acquired(&acquired.lease.key, waited);
         manager.renewer.enter(&acquired.lease);
-        Self { manager, acquired, waited, prefix, state: GuardState::Held }
+        let mut guard =
+            Self { manager, acquired, waited, prefix, state: GuardState::Held, is_counted: false };
+        if !guard.lease().settings.is_in_set {
+            guard.count_as_section();
+        }
+        guard
+    }
+
+    /// Makes a drain wait for this guard.
+    pub(super) fn count_as_section(&mut self) {
+        self.manager.sections.begin();
+        self.is_counted = true;
     }
 
     pub(super) fn reentered(
@@ -211,7 +224,8 @@ impl UnfencedGuard {
         reentry: Reentry,
     ) -> Self {
         let prefix = manager.counts.prefix(&acquired.lease.key);
-        Self { manager, acquired, waited, prefix, state: GuardState::Reentered(Box::new(reentry)) }
+        let state = GuardState::Reentered(Box::new(reentry));
+        Self { manager, acquired, waited, prefix, state, is_counted: false }
     }
 
     pub(crate) fn manager(&self) -> &Arc<Core> {
@@ -417,8 +431,8 @@ impl UnfencedGuard {
             return (ReleaseStep::Done(outcome.unwrap_or(ReleaseOutcome::Released)), in_time);
         };
         let (queues, reply) = (&self.manager.queues, Arc::new(ReleaseSlot::default()));
-        let release =
-            queues.new_release(&self.acquired.entry, request, Some(Arc::clone(&reply)), in_time);
+        let request = ReleaseRequest { in_time, ..request };
+        let release = queues.new_release(&self.acquired.entry, request, Some(Arc::clone(&reply)));
         (ReleaseStep::Pending(release, reply), in_time)
     }
 
@@ -436,6 +450,9 @@ impl UnfencedGuard {
             return (Some(ReleaseOutcome::Released), true);
         }
         let (ending, in_time) = self.manager.end(&self.acquired, now);
+        if self.is_counted {
+            self.manager.sections.end();
+        }
         let lease = &self.acquired.lease;
         // A lease that drained during a shutdown is released in time, but its holder has seen it as lost.
         let in_time = in_time && lease.state().lost_reason().is_none();
@@ -472,6 +489,7 @@ impl UnfencedGuard {
                 waited: *waited,
                 prefix: *prefix,
                 state: GuardState::Held,
+                is_counted: self.is_counted,
             })
         });
         acquired.lease.wake_bodies();
@@ -482,7 +500,13 @@ impl UnfencedGuard {
         &self.acquired.lease
     }
 
-    pub(super) fn reentry(&self) -> Option<&Reentry> {
+    pub(super) fn detach_reentry(&mut self) {
+        if let GuardState::Reentered(reentry) = &mut self.state {
+            reentry.detach();
+        }
+    }
+
+    pub(crate) fn reentry(&self) -> Option<&Reentry> {
         match &self.state {
             GuardState::Reentered(reentry) => Some(reentry),
             _ => None,

@@ -30,6 +30,7 @@ pub use self::{builder::LockManagerBuilder, operator::Holder, stats::InHand};
 mod builder;
 mod leadership;
 mod operator;
+mod shutdown;
 mod stats;
 
 /// Acquires locks, renews them while they are held, and releases them.
@@ -373,53 +374,20 @@ impl LockManager {
     /// one primary.
     ///
     /// # Errors
-    /// [`LockError::Ping`] if the request fails, and [`LockError::ShutDown`].
+    /// [`LockError::Ping`] if the request fails, and [`LockError::ShutDown`] once a drain or a
+    /// shutdown has begun.
     ///
     /// # Cancel safety
     /// Cancelling leaves nothing behind.
     pub async fn ping(&self) -> Result<(), LockError> {
         let Core { store, attempt_timeout, .. } = &*self.core;
-        if self.core.is_closed() {
+        if self.core.is_closed() || self.core.queues.is_draining() {
             return Err(LockError::ShutDown);
         }
         let error = |source| LockError::ping(store.server(), source);
         self.core.start().map_err(error)?;
         let give_up = Instant::now() + *attempt_timeout;
         store.ping(give_up).await.map_err(error)
-    }
-
-    /// Shuts the manager down and releases its locks.
-    ///
-    /// Call it before the program exits. Otherwise the last locks stay held until their leases
-    /// expire.
-    ///
-    /// Later acquisitions fail with [`LockError::ShutDown`], `local` single flights end, and each
-    /// holder loses its lease with [`LostReason::ShutDown`](crate::LostReason::ShutDown). Holders
-    /// have one attempt (1 s by default) to drop their guards, and then the manager releases the
-    /// remaining locks. The call waits for acquisitions and releases in flight, and returns within
-    /// three attempts even if the server is unresponsive.
-    ///
-    /// A body that cannot be cancelled keeps its lock, with renewal, until it finishes, even after
-    /// this call returns. That applies to a body with [`OnLost::Finish`](crate::OnLost::Finish), a
-    /// plain `fn`, and a body that blocks its thread. Wait for such bodies before the program
-    /// exits. [`hold_at_least`](LockOptions::hold_at_least) applies as it does to any other
-    /// release.
-    ///
-    /// # Cancel safety
-    /// Steps that have started continue in the background. Call it again to wait for them.
-    pub async fn shutdown(&self) {
-        let Core { renewer, queues, driver, attempt_timeout, .. } = &*self.core;
-        self.core.close();
-        if driver.check_process().is_err() {
-            return; // The locks belong to the parent process.
-        }
-        queues.close();
-        renewer.close();
-        self.core.flights.close();
-        // Runs on the driver, since this future may be dropped, and a guard would then be renewed forever.
-        let core = Arc::clone(&self.core);
-        driver.spawn(async move { core.release_stopped().await });
-        driver.within(Instant::now() + *attempt_timeout * 3, driver.idle()).await;
     }
 
     /// Returns counters of the manager's activity since it was created.

@@ -2,8 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::sync::OwnedSemaphorePermit;
-
 use super::guard::UnfencedGuard;
 use crate::{
     engine::{
@@ -13,6 +11,7 @@ use crate::{
     },
     types::{
         error::{LockError, LostReason},
+        inner_calls::Turn,
         key::LockKey,
         kind::{Lane, LockKind},
         options::Settings,
@@ -61,14 +60,8 @@ async fn wait_for_turn(
     caller: &Body,
     timeout: Duration,
     started: Instant,
-) -> Result<Option<OwnedSemaphorePermit>, LockError> {
-    let turns = Arc::clone(&caller.inner_calls().turns);
-    // The first try does not depend on the task's budget.
-    if let Ok(turn) = Arc::clone(&turns).try_acquire_owned() {
-        return Ok(Some(turn));
-    }
-    let turn = manager.driver.within(started + timeout, turns.acquire_owned()).await;
-    turn.map(Result::ok).ok_or_else(|| {
+) -> Result<Option<Turn>, LockError> {
+    manager.driver.within(started + timeout, caller.inner_calls().turn()).await.ok_or_else(|| {
         let (key, waited) = (caller.lease.key.clone(), started.elapsed());
         manager.counts.contended(&key, timeout);
         LockError::contended(key, waited)

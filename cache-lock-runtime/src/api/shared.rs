@@ -195,6 +195,10 @@ impl SharedGuard {
 }
 
 impl Guards for SharedGuard {
+    fn detach(&mut self) {
+        self.guard.detach();
+    }
+
     fn lock_at(&self, position: usize) -> Option<&UnfencedGuard> {
         self.guard.lock_at(position)
     }

@@ -3,7 +3,10 @@
 use std::{fmt::Display, sync::Arc};
 
 use crate::{
-    api::guard::{LockGuard, UnfencedGuard},
+    api::{
+        body::Guards,
+        guard::{LockGuard, UnfencedGuard},
+    },
     types::error::LockError,
 };
 
@@ -67,7 +70,7 @@ impl<R: Send + 'static, E: Display + Send + 'static> Results for Result<Vec<R>, 
 }
 
 /// The guard that a group's body gets.
-pub trait Guard: Into<UnfencedGuard> + Send + Sync + 'static {
+pub trait Guard: Sized + Guards + Send + Sync + 'static {
     /// Whether it has a fencing token.
     const IS_FENCED: bool;
 

@@ -1,24 +1,24 @@
 //! What a waiting call shares with the group that takes it.
 
-use std::{any::Any, future::poll_fn, mem, panic, pin::pin, sync::Arc, task::Poll};
+use std::{future::poll_fn, mem, pin::pin, sync::Arc, task::Poll};
 
-use super::cancel::CancelOnDrop;
 use crate::{
     api::guard::UnfencedGuard,
     store::BoxFuture,
+    task::{cancel::CancelOnDrop, outcome::Delivery},
     types::error::LockError,
     util::{mutex::Mutex, slot::Slot},
 };
 
 type LockWait = BoxFuture<'static, Result<UnfencedGuard, LockError>>;
 
-/// Keeps a group's body running. The body is cancelled when the last clone is dropped.
-pub(super) type Interest = Arc<CancelOnDrop>;
+/// Keeps a group's body running. The body is cancelled when the last clone is dropped. `None` with `on_drop = "finish"`.
+pub(super) type Interest = Option<Arc<CancelOnDrop>>;
 
 /// Only the call's future owns it, so it is gone once that future is dropped.
 pub(super) struct Caller<R> {
     state: Mutex<State>,
-    outcome: Slot<Outcome<R>>,
+    outcome: Slot<Delivery<R>>,
 }
 
 enum State {
@@ -30,25 +30,9 @@ enum State {
     },
 }
 
-pub(super) enum Outcome<R> {
-    Returned(R),
-    Failed(LockError),
-    Panicked(Box<dyn Any + Send>),
-}
-
 pub(super) enum Next<R> {
     Lock(Result<UnfencedGuard, LockError>),
-    Outcome(Outcome<R>),
-}
-
-impl<R> Outcome<R> {
-    pub(super) fn into_result(self) -> Result<R, LockError> {
-        match self {
-            Self::Returned(value) => Ok(value),
-            Self::Failed(error) => Err(error),
-            Self::Panicked(payload) => panic::resume_unwind(payload),
-        }
-    }
+    Outcome(Delivery<R>),
 }
 
 impl<R> Default for Caller<R> {
@@ -77,7 +61,7 @@ impl<R> Caller<R> {
         .await
     }
 
-    pub(super) async fn outcome(&self) -> Outcome<R> {
+    pub(super) async fn outcome(&self) -> Delivery<R> {
         self.outcome.take().await
     }
 
@@ -87,7 +71,7 @@ impl<R> Caller<R> {
         drop(waiting);
     }
 
-    pub(super) fn deliver(&self, outcome: Outcome<R>) {
+    pub(super) fn deliver(&self, outcome: Delivery<R>) {
         self.outcome.put(outcome);
     }
 }

@@ -33,6 +33,7 @@ use crate::{
         key::LockKey,
         kind::{Lane, LockKind, PERMITS_PER_REQUEST},
         lease::Lease,
+        options::Settings,
         owner::{OwnerToken, TokenSource},
         waiter::{Refusal, Waiter},
     },
@@ -74,6 +75,7 @@ pub(crate) struct KeyQueues {
     yield_times: YieldTimes,
     timers: TimerQueue<Arc<KeyEntry>>,
     counts: Arc<Counts>,
+    draining: AtomicBool,
     closed: AtomicBool,
 }
 
@@ -114,6 +116,7 @@ impl KeyQueues {
             yield_times: YieldTimes::new(fastrand::u64(..)),
             timers: TimerQueue::precise(),
             counts,
+            draining: AtomicBool::new(false),
             closed: AtomicBool::new(false),
         }
     }
@@ -138,7 +141,7 @@ impl KeyQueues {
         let (entry, contended, waits) =
             self.at_key(key, waiter.settings.lane, now, |entry, machine| {
                 // Checked under the key's mutex, so that a later shutdown finds the waiter.
-                if self.closed.load(Ordering::SeqCst) {
+                if self.refuses(&waiter.settings) {
                     machine.effects.wake.extend(waiter.resolve(Err(Refusal::ShutDown)));
                     return (Arc::clone(entry), false, false);
                 }
@@ -257,6 +260,22 @@ impl KeyQueues {
     pub(crate) fn acquired(&self, lease: &Arc<Lease>) -> Option<Acquired> {
         let entry = self.keys.get(&lease.key, lease.settings.lane)?;
         Some(Acquired { lease: Arc::clone(lease), entry })
+    }
+
+    /// Refuses the current and future waiters that no body encloses.
+    pub(crate) fn drain(self: &Arc<Self>) {
+        self.draining.store(true, Ordering::SeqCst);
+        for entry in self.keys.all() {
+            self.at(&entry, |machine| machine.drain());
+        }
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        self.draining.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn refuses(&self, settings: &Settings) -> bool {
+        self.closed.load(Ordering::SeqCst) || self.is_draining() && !settings.is_enclosed
     }
 
     /// Refuses all current and future waiters.
@@ -401,8 +420,7 @@ impl KeyQueues {
             self.release_in_background(entry, request);
         }
         for permits in effects.freed_permits.chunks(PERMITS_PER_REQUEST) {
-            let release =
-                |request: &ReleaseRequest| self.new_release(entry, request.clone(), None, false);
+            let release = |request: &ReleaseRequest| self.new_release(entry, request.clone(), None);
             self.store.release(&Vec::from_iter(permits.iter().map(release)));
         }
         if let Some(check) = effects.check {

@@ -24,9 +24,9 @@ use crate::{
         error::BackendError,
         lease::{Lease, attempt},
         namespace::Namespace,
-        options::{Defaults, PrefixOptions},
+        options::{Defaults, PrefixOptions, Settings},
     },
-    util::{catch_panic::catch_panic, clock::Instant, log},
+    util::{catch_panic::catch_panic, clock::Instant, log, wait_group::WaitGroup},
 };
 
 pub(crate) struct Core {
@@ -50,6 +50,8 @@ pub(crate) struct Core {
     pub(crate) order: LockOrder,
     pub(crate) attempt_timeout: Duration,
     pub(crate) counts: Arc<Counts>,
+    /// A caller counts its section here before it checks for a drain, so either the caller is refused or the drain waits for it.
+    pub(crate) sections: WaitGroup,
     pub(crate) closed: AtomicBool,
 }
 
@@ -124,6 +126,11 @@ impl Core {
 
     pub(crate) fn attempt_end(&self, start: Instant, expire: Duration) -> Instant {
         start + self.attempt(expire)
+    }
+
+    /// Whether a shutdown or a drain refuses a call.
+    pub(crate) fn refuses(&self, settings: &Settings) -> bool {
+        self.is_closed() || self.queues.refuses(settings)
     }
 
     pub(crate) fn is_closed(&self) -> bool {

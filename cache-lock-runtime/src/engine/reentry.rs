@@ -7,13 +7,11 @@ use std::{
     task::{Context, Poll},
 };
 
-use tokio::sync::OwnedSemaphorePermit;
-
 use super::scope::{self, Body};
 use crate::{
     types::{
         error::{LockError, LostReason},
-        inner_calls::{Entered, InnerCalls},
+        inner_calls::{Entered, InnerCalls, Turn},
         options::OnLost,
     },
     util::clock::Instant,
@@ -24,9 +22,10 @@ pub(crate) struct Reentry {
     body: Body,
     /// The calls of the enclosing body, of which this is one.
     of_caller: Arc<InnerCalls>,
-    /// Present if the body runs to its end.
+    runs_to_end: bool,
+    /// Present if the body goes on after its caller has ended.
     entered: Option<Entered>,
-    turn: Option<OwnedSemaphorePermit>,
+    turn: Option<Turn>,
 }
 
 impl Reentry {
@@ -34,7 +33,7 @@ impl Reentry {
     pub(crate) fn begin(
         caller: &Body,
         on_lost: OnLost,
-        turn: Option<OwnedSemaphorePermit>,
+        turn: Option<Turn>,
     ) -> Result<Self, LockError> {
         let of_caller = Arc::clone(caller.inner_calls());
         let entered = enter(&of_caller, caller)?;
@@ -44,11 +43,30 @@ impl Reentry {
             reentrant: Some(InnerCalls::new((!runs_to_end).then(|| Arc::clone(&of_caller)))),
             outlasts_shutdown: runs_to_end || caller.outlasts_shutdown,
         };
-        Ok(Self { body, of_caller, entered: runs_to_end.then_some(entered), turn })
+        Ok(Self { body, of_caller, runs_to_end, entered: runs_to_end.then_some(entered), turn })
+    }
+
+    /// Keeps a caller's lock for a task that may outlive the caller. Returns `None` if the caller has ended.
+    pub(crate) fn for_task(caller: &Body) -> Option<Self> {
+        let (entered, calls) = (Some(caller.inner_calls().enter()?), caller.inner_calls().branch());
+        let body = Body { reentrant: Some(Arc::clone(&calls)), ..caller.clone() };
+        Some(Self { body, of_caller: calls, runs_to_end: false, entered, turn: None })
+    }
+
+    /// Lets a body that has not started outlive its caller. A lost lease still cancels it.
+    pub(crate) fn detach(&mut self) {
+        if let Some(entered) = self.of_caller.enter() {
+            (self.entered, self.of_caller) = (Some(entered), InnerCalls::new(None));
+            self.body.reentrant = Some(InnerCalls::new(None));
+        }
+    }
+
+    pub(crate) fn body(&self) -> &Body {
+        &self.body
     }
 
     pub(crate) fn runs_to_end(&self) -> bool {
-        self.entered.is_some()
+        self.runs_to_end
     }
 
     /// Polls a body for as long as its caller runs and holds the lock.

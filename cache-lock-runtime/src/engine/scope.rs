@@ -81,6 +81,24 @@ pub(crate) fn poll_in<F: Future>(
     future.poll(context)
 }
 
+/// The bodies that enclose the caller, the outermost first.
+pub(crate) fn enclosing() -> Vec<Body> {
+    let mut bodies: Vec<_> = task_stack::read(&BODIES, |bodies| bodies.cloned().collect());
+    bodies.reverse();
+    // A body records its end only if its calls exist by then.
+    for body in &bodies {
+        body.inner_calls();
+    }
+    bodies
+}
+
+/// Whether a body of `manager` encloses the caller.
+pub(crate) fn is_enclosed(manager: u64) -> bool {
+    task_stack::read(&BODIES, |mut bodies| {
+        Iterator::any(&mut bodies, |body| body.lease.manager == manager)
+    })
+}
+
 /// The keys of `manager` that enclose the caller, the outermost first.
 pub(crate) fn enclosing_keys(manager: u64) -> Vec<LockKey> {
     task_stack::read(&BODIES, |bodies| {

@@ -106,32 +106,7 @@ impl<'a, T: Send + Sync> FencedCollection<'a, T> {
 
     /// Writes in a session, and so in its transaction.
     ///
-    /// Run the transaction with the driver's `and_run`, which retries transient errors and ends the
-    /// transaction before it returns. A dropped session aborts only in the background, so the next
-    /// holder of the lock may get a `WriteConflict`. A transaction ignores the collection's write
-    /// concern. `docs/fencing.md#transactions` describes what happens if a holder is killed or paused.
-    ///
-    /// ```
-    /// use cache_lock::{FenceError, LockGuard};
-    /// use mongodb::{Collection, bson::{Document, doc}, options::WriteConcern};
-    ///
-    /// async fn sell(lock: &LockGuard, items: &Collection<Document>, orders: &Collection<Document>)
-    /// -> Result<(), FenceError> {
-    ///     let mut session = items.client().start_session().await?;
-    ///     let transaction = session.start_transaction().write_concern(WriteConcern::majority());
-    ///     let sale = transaction.and_run((lock.fenced(items), orders), |session, (items, orders)| {
-    ///         Box::pin(async move {
-    ///             let (item, sold) = (doc! { "_id": 7 }, doc! { "$inc": { "stock": -1 } });
-    ///             if items.session(session).update_one(item, sold).await? {
-    ///                 orders.insert_one(doc! { "item": 7 }).session(session).await?;
-    ///             }
-    ///             Ok(())
-    ///         })
-    ///     });
-    ///     // The conversion restores a `FenceError::Stale` of the callback.
-    ///     sale.await.map_err(FenceError::from)
-    /// }
-    /// ```
+    /// Run the transaction with [`LockGuard::transaction`], which has an example.
     pub fn session<'s>(&'s self, session: &'s mut ClientSession) -> FencedSession<'s, T> {
         self.writer(Some(session))
     }

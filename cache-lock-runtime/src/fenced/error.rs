@@ -11,7 +11,7 @@ use crate::{
 /// create the error with [`FenceError::stale`].
 ///
 /// It converts to the MongoDB driver's error and back without loss, so `?` works in the callback of
-/// a transaction. `FencedCollection::session` has an example.
+/// the driver's `and_run`.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FenceError {

@@ -16,7 +16,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     FenceError,
     fence::Fence,
-    transaction::{self, Transaction},
+    write_lock::{self, Transaction},
 };
 
 const DUPLICATE_KEY: i32 = 11000;
@@ -54,8 +54,8 @@ const DUPLICATE_KEY: i32 = 11000;
 /// index other than `_id` aborts a transaction, so there it is a [`FenceError::MongoDb`].
 ///
 /// # Cancel safety
-/// After a cancelled write, abort the transaction. Dropping the session aborts it in the background,
-/// and until then the transactions of other holders get a write conflict, which `and_run` retries.
+/// After a cancelled write, the transaction has to be ended, which
+/// [`LockGuard::transaction`](crate::LockGuard::transaction) does. Dropping a session is not enough.
 #[must_use]
 pub struct FencedSession<'a, T: Send + Sync> {
     pub(super) fence: Fence<'a>,
@@ -198,7 +198,7 @@ impl<T: Send + Sync> FencedSession<'_, T> {
     /// The open transaction of the session, if there is one.
     async fn transaction(&mut self) -> Result<Option<Transaction<'_, T>>, FenceError> {
         let Some(session) = self.session.as_deref_mut() else { return Ok(None) };
-        let is_open = transaction::is_open(session).await?;
+        let is_open = write_lock::is_open(session).await?;
         Ok(is_open.then_some(Transaction {
             fence: self.fence,
             collection: self.collection,
@@ -261,7 +261,7 @@ impl<T: Send + Sync> FencedSession<'_, T> {
         if which != *filter && transaction.lock(&which).await? {
             return Ok(());
         }
-        let now = transaction::is_stale_now(fence, &documents, filter);
+        let now = write_lock::is_stale_now(fence, &documents, filter);
         let (in_snapshot, is_stale_now) = join(self.check_stale(filter), now).await;
         in_snapshot?;
         if is_stale_now? { Err(FenceError::stale(fence.lock)) } else { Ok(()) }

@@ -2,7 +2,7 @@
 
 use std::{pin::Pin, sync::Arc};
 
-pub use crate::combine::{Guard, Items, Results};
+pub use crate::combine::{Grouping, Guard, Items, Results};
 use crate::{
     api::manager::LockManager,
     types::{error::LockError, key::LockKey, options::LockOptions},
@@ -27,12 +27,13 @@ pub const fn check_at_most(items: usize) -> usize {
 /// The same as [`LockManager::acquire`], and [`LockError::Lost`], [`LockError::GroupFailed`] and [`LockError::NoRuntime`].
 ///
 /// # Cancel safety
-/// Before its group starts, none of the call's items is processed. Later, the body is cancelled with its last caller.
+/// Before its group starts, none of the call's items is processed. Later, the body is cancelled with its last caller,
+/// unless the group finishes.
 pub fn combine<R, G, I, B, F>(
     manager: Result<LockManager, LockError>,
     key: LockKey,
     options: &LockOptions,
-    most_items: usize,
+    grouping: Grouping,
     items: I,
     body: B,
 ) -> Pin<Box<dyn Future<Output = Result<R, LockError>> + Send + '_>>
@@ -45,5 +46,5 @@ where
 {
     let manager = manager.map(|manager| Arc::clone(manager.core()));
     // Boxed, so that the user's future stays small, and rustc reports a missing bound only once.
-    Box::pin(crate::combine::combine(manager, key, options, most_items, items, body))
+    Box::pin(crate::combine::combine(manager, key, options, grouping, items, body))
 }

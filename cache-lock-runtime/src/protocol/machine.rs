@@ -207,6 +207,15 @@ impl Machine<'_> {
         }
     }
 
+    /// Refuses the waiters that are not part of a running section.
+    pub(crate) fn drain(&mut self) {
+        let outside = self.queue.waiters.iter().filter(|waiter| !waiter.settings.is_enclosed);
+        for waiter in outside.cloned().collect::<Vec<_>>() {
+            self.effects.wake.extend(waiter.resolve(Err(Refusal::ShutDown)));
+            self.remove(&waiter);
+        }
+    }
+
     /// Refuses all waiters, since the manager shuts down. Sections that are running continue.
     pub(crate) fn close(&mut self) {
         self.refuse_all(&Refusal::ShutDown);

@@ -196,12 +196,22 @@ pub(crate) struct ReleaseRequest {
     pub(crate) unkeeps: Option<Instant>,
     /// The record is not just the token: another manager is known to wait, or the lock is shared.
     pub(crate) likely_marked: bool,
+    /// The lease was still valid when its holder released it.
+    pub(crate) in_time: bool,
 }
 
 impl ReleaseRequest {
     pub(crate) fn new(token: OwnerToken, expire: Duration, expires_by: Instant) -> Self {
-        let likely_marked = token.lane().is_shared();
-        Self { token, expire, expires_by, yields: false, keeps: None, unkeeps: None, likely_marked }
+        Self {
+            likely_marked: token.lane().is_shared(),
+            token,
+            expire,
+            expires_by,
+            yields: false,
+            keeps: None,
+            unkeeps: None,
+            in_time: false,
+        }
     }
 
     /// Whether the release simply grants the lock to the next manager, or frees it.

@@ -179,7 +179,7 @@ pub enum LockError {
     /// A manager is already installed, and cannot be replaced.
     AlreadyInstalled,
 
-    /// The manager was shut down.
+    /// The manager was shut down, or is [draining](crate::LockManager::drain).
     ShutDown,
 
     /// The URL is invalid, or the initial connection to the server failed.
@@ -212,7 +212,8 @@ pub enum LockError {
         reason: Arc<str>,
     },
 
-    /// A function with `combine` was called outside a tokio runtime, which it needs for the task of its body.
+    /// A function with `combine` or `on_drop = "finish"` was called outside a tokio runtime,
+    /// which it needs for the task of its body.
     NoRuntime,
 }
 
@@ -277,6 +278,22 @@ impl LockError {
         }
     }
 
+    /// Returns `true` if the body may have run, in part or in full.
+    ///
+    /// Before you retry such a call, check what it has done, or make it idempotent. After any other
+    /// error the body has not started, so a retry is safe, and [`is_retryable`](Self::is_retryable)
+    /// says whether it is worthwhile.
+    ///
+    /// It concerns only the call that produced the error. A body that passes on the error of an
+    /// inner call has itself run up to that call.
+    #[must_use]
+    pub const fn may_have_taken_effect(&self) -> bool {
+        match self {
+            Self::Lost { reason, .. } => !matches!(reason, LostReason::TicketOver),
+            other => matches!(other, Self::GroupFailed { .. }),
+        }
+    }
+
     /// Returns the key of the lock, if the error concerns one.
     #[must_use]
     pub const fn key(&self) -> Option<&LockKey> {
@@ -310,6 +327,8 @@ pub enum LostReason {
     TicketOver,
     /// A [reentrant](crate::LockOptions::reentrant) call has outlived the body whose lock it used.
     Released,
+    /// The tokio runtime has ended that ran a body with `on_drop = "finish"`.
+    RuntimeEnded,
 }
 
 impl fmt::Display for LostReason {
@@ -321,6 +340,7 @@ impl fmt::Display for LostReason {
             }
             Self::MaxHold => "it was held for as long as `max_hold` allows",
             Self::ShutDown => "the lock manager was shut down",
+            Self::RuntimeEnded => "the runtime of its body has ended",
             Self::TicketOver => "its ticket was already adopted, or has expired",
             Self::Released => {
                 "the enclosing body has ended; await a reentrant call inside the body that holds the lock"
@@ -356,6 +376,12 @@ mod tests {
         assert!(!backend(BackendErrorKind::Timeout).is_contended());
         let lost = LockError::Lost { key: key.clone(), reason: LostReason::Expired };
         assert!(lost.is_lost() && !lost.is_retryable());
+        let group = LockError::GroupFailed { key: key.clone(), reason: "a panic".into() };
+        assert!(lost.may_have_taken_effect() && group.may_have_taken_effect());
+        let ticket = LockError::Lost { key: key.clone(), reason: LostReason::TicketOver };
+        for error in [contended, backend(BackendErrorKind::Stalled), LockError::ShutDown, ticket] {
+            assert!(!error.may_have_taken_effect(), "{error}");
+        }
         assert_eq!(lost.key(), Some(&key));
         assert_eq!(
             lost.to_string(),

@@ -1,21 +1,24 @@
-//! The reentrant calls of one body, which may outlive that body.
+//! The reentrant calls and the tasks of one body, which may outlive that body.
 //!
 //! An inner body [enters](InnerCalls::enter) before it runs: for one poll if it can be cancelled, and otherwise until it ends.
 //! Once the outer body has [ended](InnerCalls::end), no inner body can enter. What the outer body holds, be it the lock or its
 //! own turn, is dropped when the last inner body has left.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
-use tokio::sync::Semaphore;
-
-use crate::util::mutex::Mutex;
+use crate::util::{mutex::Mutex, signal::Signal};
 
 pub(crate) struct InnerCalls {
     /// Set if the body is itself a reentrant one that can be cancelled: the calls of its caller. When that caller ends, the
     /// body is cancelled, and so are its inner bodies.
     outer: Option<Arc<InnerCalls>>,
-    /// One permit, so that `join!` does not run two inner bodies at once. It is closed when the body ends.
-    pub(crate) turns: Arc<Semaphore>,
+    turns: Arc<Turns>,
     state: Mutex<State>,
 }
 
@@ -26,6 +29,23 @@ struct State {
     deferred: Option<Box<dyn Send>>,
 }
 
+/// Keeps `join!` from running two inner bodies at once. A free turn wakes all waiting calls and goes to the first that is
+/// polled, so a parked call blocks no other.
+#[derive(Default)]
+struct Turns {
+    is_taken: AtomicBool,
+    changed: Signal,
+}
+
+pub(crate) struct Turn(Arc<Turns>);
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.0.is_taken.store(false, Ordering::SeqCst);
+        self.0.changed.notify();
+    }
+}
+
 /// Keeps the lock held for an inner body.
 pub(crate) struct Entered {
     calls: Arc<InnerCalls>,
@@ -34,7 +54,26 @@ pub(crate) struct Entered {
 
 impl InnerCalls {
     pub(crate) fn new(outer: Option<Arc<Self>>) -> Arc<Self> {
-        Arc::new(Self { outer, turns: Arc::new(Semaphore::new(1)), state: Mutex::default() })
+        Arc::new(Self { outer, turns: Arc::default(), state: Mutex::default() })
+    }
+
+    /// The calls of a task that may outlive this body. They take turns with this body's calls.
+    pub(crate) fn branch(&self) -> Arc<Self> {
+        Arc::new(Self { outer: None, turns: Arc::clone(&self.turns), state: Mutex::default() })
+    }
+
+    /// Waits until no other inner body runs. Returns `None` if the body has ended.
+    pub(crate) async fn turn(&self) -> Option<Turn> {
+        loop {
+            let changed = self.turns.changed.notified();
+            if self.state.lock().has_ended {
+                return None;
+            }
+            if !self.turns.is_taken.swap(true, Ordering::SeqCst) {
+                return Some(Turn(Arc::clone(&self.turns)));
+            }
+            changed.await;
+        }
     }
 
     /// Returns `None` if the body, or one that it depends on, has ended.
@@ -60,7 +99,7 @@ impl InnerCalls {
             state.deferred = Some(held());
         }
         drop(state);
-        self.turns.close();
+        self.turns.changed.notify();
         is_deferred
     }
 

@@ -265,6 +265,7 @@ impl LockOptions {
             permits: 0,
             reentrant: self.reentrant.unwrap_or(false),
             is_in_set: false,
+            is_enclosed: false,
         };
         check_lease("expire", settings.expire)?;
         if let Some(max_hold) = settings.max_hold {
@@ -422,6 +423,8 @@ pub(crate) struct Settings {
     pub(crate) reentrant: bool,
     /// The lock is one of a set.
     pub(crate) is_in_set: bool,
+    /// The caller runs in a body of the same manager, so a drain admits it.
+    pub(crate) is_enclosed: bool,
 }
 
 #[cfg(test)]

@@ -72,3 +72,11 @@ async fn stale_holder_sells_nothing() {
     assert!(texts.iter().any(|text| output.stderr.contains(text)), "{output:?}");
     assert_eq!(stock_and_orders(&db).await, (300, 0));
 }
+
+#[tokio::test]
+async fn stock_may_be_an_int64() {
+    let Some((redis, mongo)) = servers() else { return };
+    let item = doc! { "_id": 7, "stock": 20_i64 };
+    database(&mongo).await.collection("items").insert_one(item).await.expect("the item is new");
+    assert_eq!(counts(start(PROGRAM, &redis, &mongo))[0], 20);
+}

@@ -48,3 +48,18 @@ async fn outage_passes() -> Result<(), LockError> {
     assert_eq!(locks.scope(reserve(7)).await?, "reserved");
     Ok(())
 }
+
+#[cache_lock(prefix = "stock", key = "{item}", combine = buyers)]
+async fn group_size(item: u32, buyers: Vec<u32>) -> Result<Vec<usize>, LockError> {
+    Ok(vec![buyers.len(); buyers.len()])
+}
+
+#[tokio::test]
+async fn two_calls_form_one_group() -> Result<(), LockError> {
+    let locks = LockManager::in_memory();
+    let held = locks.lock("stock:7").await?;
+    let call = |buyer| locks.scope(group_size(7, vec![buyer]));
+    let (ann, bob, _) = tokio::join!(call(1), call(2), held.release());
+    assert_eq!([ann?, bob?], [[2], [2]]);
+    Ok(())
+}

@@ -58,19 +58,44 @@ impl MongoServer {
     /// When the machine cannot run a server.
     #[must_use]
     pub fn replica_set() -> Option<Self> {
-        let succeeds = |script, argument| {
-            Command::new(script).arg(argument).status().expect("the script runs").success()
-        };
-        if !succeeds(SCRIPT, "--has-mongod") {
-            return None;
-        }
-        let server = Self::with(&["--replSet", "test"]);
-        let (_, port) = server.uri.rsplit_once(':').expect("the URI ends with the port");
-        assert!(succeeds(INITIATE, port), "the replica set has no primary");
-        Some(server)
+        Self::has_mongod().then(|| Self::with(&["--replSet", "test"]).initiated())
     }
 
-    fn with(options: &[&str]) -> Self {
+    /// Whether the machine has a real `mongod`.
+    #[must_use]
+    pub fn has_mongod() -> bool {
+        succeeds(SCRIPT, "--has-mongod")
+    }
+
+    /// The port of a private server.
+    ///
+    /// # Panics
+    /// When the URI does not end with a port.
+    #[must_use]
+    pub fn port(&self) -> u16 {
+        self.uri
+            .rsplit(':')
+            .next()
+            .and_then(|port| port.parse().ok())
+            .expect("the URI ends with the port")
+    }
+
+    /// Makes a server that was started with `--replSet` the only member of its set.
+    ///
+    /// # Panics
+    /// When it does not become the primary.
+    #[must_use]
+    pub fn initiated(self) -> Self {
+        assert!(succeeds(INITIATE, &self.port().to_string()), "the replica set has no primary");
+        self
+    }
+
+    /// Starts `mongod` with these options, or `mongos` if the first one is `--configdb`.
+    ///
+    /// # Panics
+    /// When the server does not start.
+    #[must_use]
+    pub fn with(options: &[&str]) -> Self {
         let dir = TempDir::new("mongodb");
         let mut command = Command::new(SCRIPT);
         command.arg(dir.path()).args(options);
@@ -86,4 +111,8 @@ impl MongoServer {
         });
         Self { uri, _private: Some((process, dir)) }
     }
+}
+
+fn succeeds(script: &str, argument: &str) -> bool {
+    Command::new(script).arg(argument).status().expect("the script runs").success()
 }

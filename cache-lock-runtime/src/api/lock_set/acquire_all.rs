@@ -66,7 +66,8 @@ pub(crate) async fn acquire_all(
         tokio::task::coop::consume_budget().await;
         let give_up = Instant::now().min(last_request) + attempt;
         let aligned = align(manager, &guards, give_up).await;
-        if manager.is_closed() {
+        guards[0].guard.count_as_section();
+        if manager.refuses(&settings) {
             return Err(LockError::ShutDown);
         }
         let now = Instant::now();

@@ -438,6 +438,7 @@ impl LockManagerBuilder {
             order: LockOrder::new(self.strict),
             attempt_timeout,
             counts,
+            sections: Default::default(),
             closed: AtomicBool::new(false),
         }
     }

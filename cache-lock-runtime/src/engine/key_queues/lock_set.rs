@@ -1,6 +1,6 @@
 //! One request for several locks.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 use super::{KeyQueues, Wait};
 use crate::{
@@ -33,7 +33,7 @@ impl KeyQueues {
             let ((entry, shares_token), acquisition) =
                 self.with_entry(key, Lane::Exclusive, |entry, state| {
                     self.decide(entry, state, now, |machine| {
-                        if self.closed.load(Ordering::SeqCst) {
+                        if self.refuses(&waiter.settings) {
                             machine.effects.wake.extend(waiter.resolve(Err(Refusal::ShutDown)));
                             return (Arc::clone(entry), false);
                         }

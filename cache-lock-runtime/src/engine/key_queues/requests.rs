@@ -44,8 +44,6 @@ pub(super) struct KeyRelease {
     request: ReleaseRequest,
     /// `None` for a release in the background, and once the caller has an error.
     caller: Mutex<Option<Arc<ReleaseSlot>>>,
-    /// The lease had not ended before its release.
-    in_time: bool,
     /// A shutdown waits for the release.
     _running: Running,
 }
@@ -69,7 +67,7 @@ impl Release for KeyRelease {
             !self.queues.at(&self.entry, |machine| machine.on_released(&self.request.token));
         let released = match outcome {
             // The pass for a caller that arrived meanwhile released the token first.
-            Some(ReleaseOutcome::AlreadyExpired) if was_passed_on && self.in_time => {
+            Some(ReleaseOutcome::AlreadyExpired) if was_passed_on && self.request.in_time => {
                 ReleaseOutcome::Released
             }
             Some(outcome) => outcome,
@@ -123,27 +121,18 @@ impl KeyQueues {
         entry: &Arc<KeyEntry>,
         request: ReleaseRequest,
     ) {
-        self.store.release(&[self.new_release(entry, request, None, false)]);
+        self.store.release(&[self.new_release(entry, request, None)]);
     }
 
-    /// Prepares a release for [`Store::release`](crate::store::Store::release). `in_time` says that the lease had not
-    /// ended before.
+    /// Prepares a release for [`Store::release`](crate::store::Store::release).
     pub(crate) fn new_release(
         self: &Arc<Self>,
         entry: &Arc<KeyEntry>,
         request: ReleaseRequest,
         caller: Option<Arc<ReleaseSlot>>,
-        in_time: bool,
     ) -> Arc<dyn Release> {
         let (queues, entry, _running) =
             (Arc::clone(self), Arc::clone(entry), self.driver.running());
-        Arc::new(KeyRelease {
-            queues,
-            entry,
-            request,
-            caller: Mutex::new(caller),
-            in_time,
-            _running,
-        })
+        Arc::new(KeyRelease { queues, entry, request, caller: Mutex::new(caller), _running })
     }
 }

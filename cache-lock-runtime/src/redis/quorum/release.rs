@@ -116,7 +116,9 @@ impl Outcomes {
 
     fn outcome(&self, request: &ReleaseRequest, majority: usize) -> Option<ReleaseOutcome> {
         let has_replies = self.released + self.unknown + self.without_record > 0;
-        match (self.done(request) >= majority, self.released, self.unknown) {
+        // The servers' records expire at different times, so another holder may have a majority while a minority still has one.
+        let was_held = request.in_time || self.released + self.unknown >= majority;
+        match (was_held && self.done(request) >= majority, self.released, self.unknown) {
             (true, 1.., _) => Some(ReleaseOutcome::Released),
             (true, 0, 1..) => Some(ReleaseOutcome::Unknown),
             _ => has_replies.then_some(ReleaseOutcome::AlreadyExpired),

@@ -28,8 +28,8 @@ const IN_ASYNC_CODE: &str = "a blocking call in async code would block the runti
                              `#[cache_lock]` an `async fn`, or call it in \
                              `tokio::task::spawn_blocking`";
 
-const NO_RUNTIME: &str = "a function with `combine` runs its body in a tokio task; call it inside a \
-                          tokio runtime";
+const NO_RUNTIME: &str = "a function with `combine` or `on_drop = \"finish\"` runs its body in a tokio \
+                          task; call it inside a tokio runtime";
 
 const INVALID_TICKET: &str = "invalid lock ticket; pass the whole string of the ticket that \
                               `LockGuard::into_ticket` returned";

@@ -10,7 +10,11 @@ use axum::{
     routing::{get, post},
 };
 use cache_lock::{LockError, LockManager, cache_lock};
-use tokio::{net::TcpListener, sync::Mutex};
+use tokio::{
+    net::TcpListener,
+    signal::unix::{SignalKind, signal},
+    sync::Mutex,
+};
 
 /// What each handler has: the manager, and the data.
 #[derive(Clone)]
@@ -20,7 +24,10 @@ struct App {
 }
 
 /// At most one of these for each room, in the whole fleet.
-#[cache_lock(prefix = "room", key = "{room}", timeout = "500ms", expire = "10s", with = app.locks)]
+#[cache_lock(
+    prefix = "room", key = "{room}", timeout = "500ms", expire = "10s",
+    on_drop = "finish", with = app.locks
+)]
 async fn reserve(
     State(app): State<App>,
     Path((room, student)): Path<(u64, String)>,
@@ -39,15 +46,12 @@ async fn health(State(app): State<App>) -> Result<&'static str, Refusal> {
     Ok("ok\n")
 }
 
+#[derive(Debug, thiserror::Error)]
 enum Refusal {
+    #[error("the room is taken")]
     Taken,
-    Lock(LockError),
-}
-
-impl From<LockError> for Refusal {
-    fn from(error: LockError) -> Self {
-        Self::Lock(error)
-    }
+    #[error(transparent)]
+    Lock(#[from] LockError),
 }
 
 impl IntoResponse for Refusal {
@@ -60,7 +64,7 @@ impl IntoResponse for Refusal {
                     .into_response()
             }
             // The handler had begun, and may have written.
-            Self::Lock(error) if error.is_lost() => {
+            Self::Lock(error) if error.may_have_taken_effect() => {
                 eprintln!("{error}");
                 let text = "check whether you have the room before you retry\n";
                 (StatusCode::INTERNAL_SERVER_ERROR, text).into_response()
@@ -92,11 +96,18 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         Ok(url) => LockManager::builder().connect_lazy(&url)?,
         Err(_) => LockManager::in_memory(),
     };
+    let mut terminate = signal(SignalKind::terminate())?;
     let listener = TcpListener::bind("127.0.0.1:3000").await?;
     println!("http://{}", listener.local_addr()?);
-    let ended = async { drop(tokio::signal::ctrl_c().await) };
+    let ended = async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = tokio::signal::ctrl_c() => {}
+        }
+    };
     axum::serve(listener, router(locks.clone())).with_graceful_shutdown(ended).await?;
-    locks.shutdown().await;
+    // axum does not wait for a reservation whose client has disconnected.
+    locks.drain(Duration::from_secs(20)).await;
     Ok(())
 }
 

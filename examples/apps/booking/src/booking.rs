@@ -126,9 +126,6 @@ impl Bookings {
             ) => Outcome::Locked,
             Err(_) => Outcome::Failed,
         });
-        if let Ok(Booked::Now(slot)) = &outcome {
-            self.days.changed(slot.day);
-        }
         outcome.map_err(|error| error.response(Write::Booking))
     }
 
@@ -192,7 +189,7 @@ impl Bookings {
         // The first write raises the slot's fence. From then on no older holder can write, so it is safe to decide on the slot that
         // it returns.
         let claimed = self.repository.claim_slot(lock, id).await?;
-        let mut slot = claimed.ok_or(BookingError::NotFound)?;
+        let slot = claimed.ok_or(BookingError::NotFound)?;
         if slot.is_booked_by(user) {
             return Ok(Booked::Already(slot));
         }
@@ -208,13 +205,28 @@ impl Bookings {
         tokio::time::sleep(self.think).await;
 
         let booking = Booking { user, at: self.clock.now(), token: lock.token().as_i64() };
-        let booked = self.repository.book_slot(lock, id, &booking).await;
-        if !booked.map_err(BookingError::Write)? {
-            return Err(BookingError::Conflict(Conflict::AlreadyBooked));
-        }
-        slot.booking = Some(booking);
-        Ok(Booked::Now(slot))
+        let (repository, days) = (Arc::clone(&self.repository), self.days.clone());
+        store_booking(self.locks.clone(), repository, days, slot, booking).await.map(Booked::Now)
     }
+}
+
+/// Writes a booking under the locks of its caller, and keeps them until the write has ended. Otherwise a user who disconnects
+/// during the write could book again before it is counted, and so exceed the daily limit.
+#[cache_lock(prefix = "booking:slot", key = "{slot.id}", reentrant, on_drop = "finish", bind = lock, with = locks)]
+async fn store_booking(
+    locks: LockManager,
+    repository: Arc<dyn Repository>,
+    days: Days,
+    mut slot: Slot,
+    booking: Booking,
+) -> Result<Slot, BookingError> {
+    let booked = repository.book_slot(lock, slot.id, &booking).await;
+    if !booked.map_err(BookingError::Write)? {
+        return Err(BookingError::Conflict(Conflict::AlreadyBooked));
+    }
+    days.changed(slot.day);
+    slot.booking = Some(booking);
+    Ok(slot)
 }
 
 /// Serializes the bookings of a user, because the daily limit spans several slots: two concurrent requests could both count the

@@ -81,10 +81,12 @@ pub async fn serve(
         "shutting down: accepting no new connections, and finishing the requests in flight"
     );
     state.ended.cancel();
+    let started = std::time::Instant::now();
     if tokio::time::timeout(limits.drain, graceful.shutdown()).await.is_err() {
         tracing::warn!("some requests did not finish within {:?}", limits.drain);
     }
-    state.locks.shutdown().await;
+    // A booking whose client has disconnected may still be writing.
+    state.locks.drain(limits.drain.saturating_sub(started.elapsed())).await;
     tracing::info!("ended");
     Ok(())
 }

@@ -2,6 +2,8 @@
 
 mod collection;
 mod common;
+mod deployments;
+mod dropped;
 mod objects;
 mod recipe;
 mod replica_set;

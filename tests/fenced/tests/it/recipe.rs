@@ -18,23 +18,17 @@ use crate::{
 /// Sells one piece. Returns `false` if none is left.
 async fn sell(lock: &LockGuard, db: &Database, id: i32) -> Result<bool, FenceError> {
     let (items, orders) = (db.collection::<Document>("items"), db.collection("orders"));
-    let mut session = db.client().start_session().await?;
-    let transaction = session.start_transaction().write_concern(WriteConcern::majority());
-    // The callback may run several times. It can borrow only what is passed as the first argument.
-    let sale = transaction.and_run((lock.fenced(&items), orders), |session, (items, orders)| {
-        Box::pin(async move {
-            let mut items = items.session(session);
-            let item = items.find_one_and_update(doc! { "_id": id }, doc! {}).await?;
-            if item.is_none_or(|item| item.get_i32("stock").unwrap_or(0) < 1) {
-                return Ok(false);
-            }
-            items.update_one(doc! { "_id": id }, doc! { "$inc": { "stock": -1 } }).await?;
+    let items = lock.fenced(&items);
+    lock.transaction(db, async |session| {
+        let in_stock = doc! { "_id": id, "stock": { "$gt": 0 } };
+        let take = doc! { "$inc": { "stock": -1 } };
+        let is_sold = items.session(session).update_one(in_stock, take).await?;
+        if is_sold {
             orders.insert_one(doc! { "item": id }).session(session).await?;
-            Ok(true)
-        })
-    });
-    // The conversion restores a `FenceError::Stale` of the callback.
-    sale.await.map_err(FenceError::from)
+        }
+        Ok(is_sold)
+    })
+    .await
 }
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -127,8 +121,10 @@ async fn stale_holder_is_aborted_once_and_gets_the_fence_error() {
     let Some(shop) = Shop::open().await else { return };
     let [older, newer] = holders().await;
     assert!(sell(&newer, &shop.db, ITEM).await.expect("it is the newest"));
+    shop.server.sent();
     assert_stale(sell(&older, &shop.db, ITEM).await, &older);
-    assert_eq!(shop.sent("abortTransaction").len(), 1);
+    let updates = shop.sent("update");
+    assert_eq!(updates.iter().filter(|update| update.contains_key("startTransaction")).count(), 1);
     assert_eq!(shop.stock_and_orders().await, (STOCK - 1, 1));
 }
 
@@ -177,4 +173,33 @@ async fn transaction_uses_its_own_write_concern_and_not_the_collections() {
     assert!(sell(&lock, &db, ITEM).await.expect("it ignores the collection's"));
     let [commit] = &shop.sent("commitTransaction")[..] else { panic!("one commit") };
     assert_eq!(commit.get_document("writeConcern"), Ok(&doc! { "w": "majority" }));
+}
+
+#[tokio::test]
+async fn own_error_aborts_the_transaction() {
+    let Some(shop) = Shop::open().await else { return };
+    let ([lock, _], orders) = (holders().await, shop.db.collection("orders"));
+    let declined = lock.transaction::<(), Error>(&shop.db, async |session| {
+        orders.insert_one(doc! {}).session(session).await?;
+        Err("the card was declined")?
+    });
+    assert_eq!(declined.await.expect_err("the body fails").to_string(), "the card was declined");
+    assert_eq!(shop.stock_and_orders().await, (STOCK, 0));
+}
+
+#[tokio::test]
+async fn transient_error_in_a_box_is_retried() {
+    let Some(shop) = Shop::open().await else { return };
+    let ([older, newer], items) = (holders().await, shop.db.collection::<Document>("items"));
+    let rival = tokio::sync::Mutex::new(Some(shop.half_a_sale(&older).await));
+    let claim = newer.transaction::<_, Error>(&shop.db, async |session| {
+        let claimed =
+            newer.fenced(&items).session(session).update_one(doc! { "_id": ITEM }, doc! {}).await;
+        if let Some(mut rival) = rival.lock().await.take() {
+            assert!(claimed.is_err(), "the first attempt conflicts");
+            rival.abort_transaction().await?;
+        }
+        Ok(claimed.map_err(Error::from)?)
+    });
+    assert!(claim.await.expect("the second attempt succeeds"));
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cache_lock::{BackendErrorKind, LockManager, LostReason};
+use cache_lock::{BackendErrorKind, LockManager, LostReason, ReleaseOutcome};
 use futures_util::future::join_all;
 use test_support::{Data, Direction, Fault, LONG_LEASE, Proxy, quorum_url, wait_until};
 
@@ -10,7 +10,7 @@ use super::{
     KEY, Recorder, connect, execute, has_lock, kind, manager, occupy, servers, wait_until_free,
 };
 use crate::common::{
-    fleet::{ONCE, PATIENT, guarded, loss, release, url_of},
+    fleet::{ONCE, PATIENT, SHORT_LEASE, guarded, loss, release, url_of},
     log::Log,
 };
 
@@ -223,4 +223,22 @@ async fn consecutive_configurations_exclude_each_other() {
             wait_until_free(&servers);
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_release_is_reported_although_one_server_still_has_the_record() {
+    let servers = servers();
+    let [a, b, c] = &servers;
+    let recorder = Recorder::before(a);
+    let locks = connect([recorder.proxy.port(), b.port(), c.port()]).await;
+    // Without the third server, the first one has to vote.
+    c.kill();
+    let guard = locks.acquire(KEY, &SHORT_LEASE).await.expect("two servers run");
+    guard.lost().await;
+    wait_until_free(&servers[..2]);
+    let scripts = recorder.scripts.lock().expect("no panic").clone();
+    let raise = scripts.iter().rfind(|script| script[4].ends_with(":fence")).expect("it has won");
+    occupy(a, &raise[5]);
+    assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::AlreadyExpired));
+    assert!(!has_lock(a));
 }

@@ -5,6 +5,7 @@ mod attacks;
 mod bookings;
 mod command;
 mod crowds;
+mod disconnects;
 mod dumps;
 mod floods;
 mod memory;

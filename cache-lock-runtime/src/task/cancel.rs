@@ -23,10 +23,10 @@ enum State {
 }
 
 /// Drops the future when it is dropped itself, or right after a poll that is in progress.
-pub(super) struct CancelOnDrop(Weak<Mutex<State>>);
+pub(crate) struct CancelOnDrop(Weak<Mutex<State>>);
 
 /// Returns the task to spawn, which owns `future`, and its handle.
-pub(super) fn cancellable(
+pub(crate) fn cancellable(
     future: BoxFuture<'static, ()>,
 ) -> (impl Future<Output = ()> + Send, CancelOnDrop) {
     let state = Arc::new(Mutex::new(State::Pending(future, None)));

@@ -1,0 +1,19 @@
+//! The arguments that `on_drop = "finish"` excludes.
+
+use super::{Args, OrElse};
+use crate::errors::Errors;
+
+impl Args {
+    pub(super) fn check_on_drop(&self, errors: &mut Errors) {
+        if self.finish_on_drop.is_none() {
+            return;
+        }
+        if let Some(OrElse::Closure(closure)) = &self.or_else {
+            let message = "with `on_drop = \"finish\"`, the arguments move into a task, so `or_else` cannot be a closure; write the path of a function";
+            errors.on(closure, message);
+        } else if let Some(when) = &self.when {
+            let message = "`when` does not work with `on_drop = \"finish\"`, since the task needs a lock; test the condition before the call";
+            errors.on(when, message);
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Checks that the parameters of a function can move into a task. Rustc reports the references that a type hides.
+
+use syn::{FnArg, GenericArgument, Lifetime, PathArguments, ReceiverKind, Type};
+
+use crate::{args::Args, errors::Errors, function::Function};
+
+pub(crate) fn check_on_drop(args: &Args, function: &Function, errors: &mut Errors) {
+    if args.finish_on_drop.is_some() && errors.is_empty() {
+        for (input, _) in &function.inputs {
+            check(input, "on_drop = \"finish\"", "self: Arc<Self>", errors);
+        }
+    }
+}
+
+/// Returns whether the parameter is owned. The error names the `argument` that needs the task, and suggests `owned_receiver`.
+pub(crate) fn check(
+    input: &FnArg,
+    argument: &str,
+    owned_receiver: &str,
+    errors: &mut Errors,
+) -> bool {
+    let reason = format!("with `{argument}`, the body runs in its own task, so it cannot borrow");
+    match input {
+        FnArg::Receiver(receiver) if matches!(&receiver.kind, ReceiverKind::Reference(_, lifetime, _) if is_short(lifetime.as_ref())) =>
+        {
+            errors.on(receiver.self_token, format!("{reason} `self`; write `{owned_receiver}`"));
+        }
+        FnArg::Typed(typed) if has_reference(&typed.ty) => {
+            let help = "take an owned value, such as a `String`, a `Vec` or an `Arc`";
+            errors.on(&typed.ty, format!("{reason} an argument; {help}"));
+        }
+        _ => return true,
+    }
+    false
+}
+
+/// Also looks into type arguments and tuples, as in `Vec<(&str, u32)>`.
+fn has_reference(ty: &Type) -> bool {
+    match ty {
+        Type::Reference(reference) => is_short(reference.lifetime.as_ref()),
+        Type::Tuple(tuple) => tuple.elems.iter().any(has_reference),
+        Type::Path(path) => path.path.segments.last().is_some_and(|last| {
+            let PathArguments::AngleBracketed(arguments) = &last.arguments else { return false };
+            let mut arguments = arguments.args.iter();
+            arguments
+                .any(|argument| matches!(argument, GenericArgument::Type(ty) if has_reference(ty)))
+        }),
+        _ => false,
+    }
+}
+
+fn is_short(lifetime: Option<&Lifetime>) -> bool {
+    lifetime.is_none_or(|lifetime| lifetime.ident != "static")
+}

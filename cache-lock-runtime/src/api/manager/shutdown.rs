@@ -1,0 +1,77 @@
+//! The two ways to end a manager.
+
+use std::{sync::Arc, time::Duration};
+
+use super::LockManager;
+use crate::{engine::manager_core::Core, util::clock::Instant};
+
+impl LockManager {
+    /// Lets the running critical sections end for up to `grace`, and then shuts the manager down.
+    ///
+    /// New and waiting calls fail at once with [`ShutDown`](crate::LockError::ShutDown). A running
+    /// body keeps its lease, and may still acquire further locks. That applies to a body under the
+    /// attribute or [`run`](Self::run). The drain also waits for a plain guard, but it cannot
+    /// recognise the further calls of that guard's owner, and refuses them.
+    ///
+    /// Returns the number of sections that were still running after `grace`, which
+    /// [`shutdown`](Self::shutdown) then ends. A set or a group counts once, and a nested lock
+    /// counts separately. The term of a [leader](Self::lead) is a section too, so stop it first.
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    /// # let locks = cache_lock::LockManager::in_memory();
+    /// let interrupted = locks.drain(std::time::Duration::from_secs(20)).await;
+    /// assert_eq!(interrupted, 0);
+    /// # });
+    /// ```
+    ///
+    /// # Cancel safety
+    /// The manager keeps refusing calls. Call `drain` or `shutdown` again before the program exits.
+    pub async fn drain(&self, grace: Duration) -> usize {
+        let Core { queues, driver, sections, .. } = &*self.core;
+        let mut running = 0;
+        // In a forked process, the sections belong to the parent.
+        if driver.check_process().is_ok() {
+            queues.drain();
+            if driver.within(Instant::now() + grace, sections.all_ended()).await.is_none() {
+                running = sections.running();
+            }
+        }
+        self.shutdown().await;
+        running
+    }
+
+    /// Shuts the manager down and releases its locks.
+    ///
+    /// Call it before the program exits. Otherwise the last locks stay held until their leases
+    /// expire. It cancels running bodies; to let them end first, call [`drain`](Self::drain).
+    ///
+    /// Later acquisitions fail with [`ShutDown`](crate::LockError::ShutDown), `local` single flights end, and each
+    /// holder loses its lease with [`LostReason::ShutDown`](crate::LostReason::ShutDown). Holders
+    /// have one attempt (1 s by default) to drop their guards, and then the manager releases the
+    /// remaining locks. The call waits for acquisitions and releases in flight, and for
+    /// MongoDB transactions to end. It returns within three attempts even if the server is unresponsive.
+    ///
+    /// A body that cannot be cancelled keeps its lock, with renewal, until it finishes, even after
+    /// this call returns. That applies to a body with [`OnLost::Finish`](crate::OnLost::Finish), a
+    /// plain `fn`, and a body that blocks its thread. Wait for such bodies before the program
+    /// exits. [`hold_at_least`](crate::LockOptions::hold_at_least) applies as it does to any other
+    /// release.
+    ///
+    /// # Cancel safety
+    /// Steps that have started continue in the background. Call it again to wait for them.
+    pub async fn shutdown(&self) {
+        let Core { renewer, queues, driver, attempt_timeout, .. } = &*self.core;
+        self.core.close();
+        if driver.check_process().is_err() {
+            return; // The locks belong to the parent process.
+        }
+        queues.close();
+        renewer.close();
+        self.core.flights.close();
+        // Runs on the driver, since this future may be dropped, and a guard would then be renewed forever.
+        let core = Arc::clone(&self.core);
+        driver.spawn(async move { core.release_stopped().await });
+        driver.within(Instant::now() + *attempt_timeout * 3, driver.idle()).await;
+    }
+}

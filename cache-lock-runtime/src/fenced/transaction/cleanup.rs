@@ -1,0 +1,139 @@
+//! Ends a transaction that was not committed.
+//!
+//! The driver sends no abort during a transaction's first request or its commit, and it hides an abort that fails. So a task
+//! starts a newer transaction in the same session. That ends the old one, and makes the server reject its late requests.
+//!
+//! The newer transaction reaches only one shard, so on a sharded cluster the task also kills the session. A kill ends whatever
+//! the session is doing, so the session must not return to the driver's pool before the reply.
+
+use std::time::Duration;
+
+use mongodb::{
+    ClientSession, Database,
+    bson::{Document, doc},
+    error::{ErrorKind, Result},
+    options::{ReadPreference, WriteConcern},
+};
+use tokio::{runtime::Handle, time::sleep};
+
+use crate::{
+    api::guard::LockGuard,
+    driver::Running,
+    types::key::LockKey,
+    util::{clock::Instant, log},
+};
+
+/// The newer transaction reads this collection, which need not exist.
+const COLLECTION: &str = "cache_lock";
+const UNAUTHORIZED: i32 = 13;
+
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// By default, the server has ended the transaction after this time.
+const RETRIED_FOR: Duration = Duration::from_secs(90);
+/// By default, the driver discards a session that was idle for this long.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+/// Owns the session of a transaction, and spawns the cleanup when it is dropped.
+pub(super) struct SessionGuard {
+    /// `None` after the commit.
+    cleanup: Option<Cleanup>,
+    /// The call may be dropped on any thread.
+    runtime: Handle,
+}
+
+impl SessionGuard {
+    pub(super) async fn start(lock: &LockGuard, db: &Database) -> Result<Self> {
+        let cleanup = Cleanup {
+            session: db.client().start_session().await?,
+            db: db.clone(),
+            key: lock.key().clone(),
+            has_unanswered_kill: false,
+            running: lock.manager().driver.running(),
+        };
+        Ok(Self { cleanup: Some(cleanup), runtime: Handle::current() })
+    }
+
+    pub(super) fn session(&mut self) -> &mut ClientSession {
+        &mut self.cleanup.as_mut().expect("only the guard's end takes the session").session
+    }
+
+    pub(super) fn committed(mut self) {
+        self.cleanup = None;
+    }
+}
+
+impl Drop for SessionGuard {
+    fn drop(&mut self) {
+        if let Some(cleanup) = self.cleanup.take() {
+            self.runtime.spawn(Box::pin(cleanup.run()));
+        }
+    }
+}
+
+struct Cleanup {
+    session: ClientSession,
+    db: Database,
+    key: LockKey,
+    has_unanswered_kill: bool,
+    /// A shutdown waits for the transaction and its cleanup.
+    running: Running,
+}
+
+impl Cleanup {
+    async fn run(mut self) {
+        let (started, mut pause) = (Instant::now(), FIRST_PAUSE);
+        while let Err(error) = self.end_transaction().await {
+            if started.elapsed() > RETRIED_FOR {
+                log::warn!(key = %self.key, error = %error.kind, "a MongoDB transaction could not be ended");
+                break;
+            }
+            sleep(pause).await;
+            pause = LONGEST_PAUSE.min(pause * 2);
+        }
+        if self.has_unanswered_kill {
+            drop(self.running);
+            sleep(SESSION_TIMEOUT).await;
+        }
+    }
+
+    async fn end_transaction(&mut self) -> Result<()> {
+        let admin = self.db.client().database("admin");
+        let needs_kill = match self.start_newer_transaction().await {
+            Ok(()) => admin
+                .run_command(doc! { "hello": 1 })
+                .await?
+                .get_str("msg")
+                .is_ok_and(|role| role == "isdbgrid"),
+            Err(error) => match &*error.kind {
+                // The deployment has no transactions.
+                ErrorKind::Transaction { .. } => false,
+                // The user may read only certain collections, but any user may kill its own session.
+                ErrorKind::Command(refusal) if refusal.code == UNAUTHORIZED => true,
+                _ => return Err(error),
+            },
+        };
+        if !needs_kill {
+            return Ok(());
+        }
+        let killed = admin.run_command(doc! { "killSessions": [self.session.id()] }).await;
+        // Even a refusal may mean that the router has had no reply from a shard.
+        self.has_unanswered_kill |= killed.is_err();
+        killed.map(drop)
+    }
+
+    async fn start_newer_transaction(&mut self) -> Result<()> {
+        let Self { session, db, .. } = self;
+        // It fails if the driver takes the old transaction for ended.
+        let _ = session.abort_transaction().await;
+        let newer = session.start_transaction().write_concern(WriteConcern::nodes(1));
+        newer.selection_criteria(ReadPreference::Primary.into()).await?;
+        let read = db
+            .collection::<Document>(COLLECTION)
+            .find_one(doc! { "_id": 0 })
+            .session(&mut *session)
+            .await;
+        session.abort_transaction().await?;
+        read.map(drop)
+    }
+}

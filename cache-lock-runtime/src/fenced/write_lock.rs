@@ -1,0 +1,101 @@
+//! The requests that make a fenced write in a transaction conflict with a newer holder's.
+//!
+//! A transaction checks the fence in its snapshot, which may be out of date. MongoDB notices that only if the transaction
+//! changes the document: an update that changes nothing takes no write lock, and conflicts with nothing.
+//!
+//! A write that raises the fence is such a change. If the fence already equals the token, one request sets it to the
+//! token plus 1, and a second one sets it back. The fence is the only field that a schema is known to allow. This is safe
+//! only in a transaction, where no other holder can write between the two requests.
+
+use mongodb::{
+    ClientSession, Collection,
+    bson::{Document, doc},
+    error::{ErrorKind, Result},
+    options::{ReadConcern, ReadPreference, ReturnDocument},
+};
+use serde::de::DeserializeOwned;
+
+use super::fence::Fence;
+
+/// A session with an open transaction.
+pub(super) struct Transaction<'a, T: Send + Sync> {
+    pub(super) fence: Fence<'a>,
+    pub(super) collection: &'a Collection<T>,
+    pub(super) session: &'a mut ClientSession,
+}
+
+/// Whether a session has an open transaction. The driver reveals this only by refusing to start another one.
+///
+/// It sends no request, since a transaction reaches the server only with its first operation.
+pub(super) async fn is_open(session: &mut ClientSession) -> Result<bool> {
+    let Err(error) = session.start_transaction().await else {
+        return session.abort_transaction().await.map(|()| false);
+    };
+    match error.kind.as_ref() {
+        ErrorKind::Transaction { message, .. } if message.contains("in progress") => Ok(true),
+        // The server or the options of the session do not support transactions.
+        ErrorKind::Transaction { message, .. } if message.contains("not support") => Ok(false),
+        // Either guess would be unsafe.
+        _ => Err(error),
+    }
+}
+
+/// Whether a newer holder has committed the document of a filter, even after the snapshot of a transaction.
+pub(super) async fn is_stale_now(
+    fence: Fence<'_>,
+    documents: &Collection<Document>,
+    filter: &Document,
+) -> Result<bool> {
+    // A read, since a write outside the transaction could wait for the transaction.
+    let find = documents.find_one(fence.if_stale(filter)).projection(doc! { "_id": 1 });
+    let find = find.selection_criteria(ReadPreference::Primary.into());
+    Ok(find.read_concern(ReadConcern::local()).await?.is_some())
+}
+
+impl<T: Send + Sync> Transaction<'_, T> {
+    /// Applies an update that [raises](Fence::raise) the fence, and takes the document's write lock.
+    pub(super) async fn find_one_and_update(
+        &mut self,
+        filter: &Document,
+        update: &Document,
+    ) -> Result<Option<T>>
+    where
+        T: DeserializeOwned,
+    {
+        // The reply does not say whether the document has changed, so the filter has to ensure it.
+        let raised = self.update(self.fence.if_older(filter), update.clone()).await?;
+        if raised.is_some() {
+            return Ok(raised);
+        }
+        let documents = self.collection.clone_with_type::<Document>();
+        let overshot = documents
+            .find_one_and_update(self.fence.if_own(filter), self.fence.overshoot(update.clone()))
+            .projection(doc! { "_id": 1 });
+        let Some(overshot) = overshot.session(&mut *self.session).await? else { return Ok(None) };
+        self.update(self.fence.if_overshot(&overshot), self.fence.set()).await
+    }
+
+    /// Takes the write lock of a document and raises its fence. Returns `false` if the filter matches no document, or
+    /// one that a newer holder has written.
+    pub(super) async fn lock(&mut self, filter: &Document) -> Result<bool> {
+        let documents = self.collection.clone_with_type::<Document>();
+        let changed = documents
+            .find_one_and_update(self.fence.unless_stale(filter), self.fence.raise_or_overshoot())
+            .projection(doc! { self.fence.field: 1 })
+            .return_document(ReturnDocument::After);
+        let Some(changed) = changed.session(&mut *self.session).await? else { return Ok(false) };
+        if !self.fence.is_own(&changed) {
+            let restore = documents.update_one(self.fence.if_overshot(&changed), self.fence.set());
+            restore.session(&mut *self.session).await?;
+        }
+        Ok(true)
+    }
+
+    async fn update(&mut self, filter: Document, update: Document) -> Result<Option<T>>
+    where
+        T: DeserializeOwned,
+    {
+        let update = self.collection.find_one_and_update(filter, update);
+        update.return_document(ReturnDocument::After).session(&mut *self.session).await
+    }
+}

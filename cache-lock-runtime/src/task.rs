@@ -1,0 +1,178 @@
+//! A critical section in a task of its own, for `combine` and `on_drop = "finish"`.
+//!
+//! The caller acquires the lock, and moves it into a [`Section`]. The task runs the body, releases the lock, and delivers the
+//! outcome. Until then it also keeps the locks that enclose its callers, even if those callers are dropped.
+//!
+//! A task may never start, because its runtime is blocked or idle. So an alarm on the manager's thread competes with the task for
+//! the section. If the alarm wins, it releases the locks and fails the callers, and the body never runs.
+
+pub(crate) mod cancel;
+pub(crate) mod finish;
+pub(crate) mod outcome;
+
+use std::{
+    future::poll_fn,
+    panic::{AssertUnwindSafe, catch_unwind},
+    pin::pin,
+    sync::Arc,
+    task::{Poll, Wake},
+};
+
+use self::outcome::Outcome;
+use crate::{
+    api::{
+        body::{Guards, busy, hold, leases, release},
+        guard::UnfencedGuard,
+    },
+    engine::{
+        manager_core::Core,
+        reentry::Reentry,
+        scope::{self, Body},
+    },
+    store::BoxFuture,
+    types::{
+        error::{BackendError, BackendErrorKind, LockError},
+        options::{OnLost, Settings},
+    },
+    util::{clock::Instant, log::Span, mutex::Mutex},
+};
+
+/// The callers that wait for a section. If the task is dropped, so is this value, which must then fail them.
+pub(crate) trait Receiver: Send + 'static {
+    type Output: Send;
+
+    fn deliver(&mut self, outcome: Outcome<Self::Output>);
+}
+
+/// What a body sees of its caller.
+pub(crate) struct CallContext {
+    scope: Option<Arc<Core>>,
+    span: Span,
+    bodies: Vec<Body>,
+}
+
+impl CallContext {
+    /// The current manager scope and tracing span, without any enclosing body.
+    pub(crate) fn current() -> Self {
+        Self { scope: scope::scoped(), span: Span::new(tracing::Span::current), bodies: Vec::new() }
+    }
+}
+
+/// The fields are dropped in this order, so a caller gets its outcome only after the release.
+pub(crate) struct Section<G, R> {
+    pub(crate) guard: G,
+    pub(crate) enclosing: Vec<Reentry>,
+    pub(crate) receiver: R,
+}
+
+impl<G: Guards + Send + Sync + 'static, R: Receiver> Section<G, R> {
+    /// Returns the future of the task.
+    pub(crate) fn task<F>(
+        self,
+        context: CallContext,
+        body: impl FnOnce(Arc<G>) -> F + Send + 'static,
+    ) -> BoxFuture<'static, ()>
+    where
+        F: Future<Output = R::Output> + Send + 'static,
+    {
+        let lock = first(&self.guard);
+        let (manager, Settings { timeout, expire, .. }) =
+            (Arc::clone(lock.manager()), lock.lease().settings);
+        let start_by = Instant::now() + timeout.min(expire).max(manager.attempt_timeout);
+        let unstarted = Arc::new(Unstarted(Mutex::new(Some(self))));
+        let alarm = manager.driver.wake_at(start_by, Arc::clone(&unstarted).into());
+        // A task that is dropped before its first poll drops the arguments first, as G8 requires.
+        let in_drop_order = (body, alarm, unstarted);
+        Box::pin(async move {
+            let (body, alarm, unstarted) = { in_drop_order };
+            drop(alarm);
+            if let Some(section) = unstarted.take() {
+                section.run(context, body).await;
+            }
+        })
+    }
+
+    async fn run<F: Future<Output = R::Output>>(
+        self,
+        context: CallContext,
+        body: impl FnOnce(Arc<G>) -> F,
+    ) {
+        // Declared in the reverse order of the fields, for the same order of drops.
+        let mut receiver = self.receiver;
+        let enclosing = self.enclosing;
+        let guard = Arc::new(self.guard);
+        let CallContext { scope, span, bodies } = context;
+        let outcome = {
+            let mut held = pin!(scope::with_core(scope, hold_if_valid(&guard, body)));
+            poll_fn(|context| {
+                let _entered = span.enter();
+                let poll = || scope::poll_in(bodies.iter().cloned(), held.as_mut(), context);
+                match catch_unwind(AssertUnwindSafe(poll)) {
+                    Ok(polled) => {
+                        polled.map(|held| held.map_or_else(Outcome::Failed, Outcome::Returned))
+                    }
+                    Err(payload) => Poll::Ready(Outcome::Panicked(payload)),
+                }
+            })
+            .await
+        };
+        if let Some(guard) = Arc::into_inner(guard) {
+            release(guard).await;
+        }
+        drop(enclosing);
+        receiver.deliver(outcome);
+    }
+}
+
+async fn hold_if_valid<G: Guards, F: Future>(
+    guard: &Arc<G>,
+    body: impl FnOnce(Arc<G>) -> F,
+) -> Result<F::Output, LockError> {
+    let (locks, lock) = (&**guard, first(&**guard));
+    // The task may start so late that a shutdown has released the lock, and `hold` does not check a body that finishes.
+    let _busy = if lock.reentry().is_none() && lock.lease().settings.on_lost == OnLost::Finish {
+        let busy = busy(locks);
+        leases(locks).try_for_each(|lease| lease.check(Instant::now()))?;
+        Some(busy)
+    } else {
+        None
+    };
+    hold(locks, pin!(body(Arc::clone(guard)))).await
+}
+
+/// A section that neither its task nor its alarm has taken yet.
+struct Unstarted<G, R>(Mutex<Option<Section<G, R>>>);
+
+impl<G, R> Unstarted<G, R> {
+    fn take(&self) -> Option<Section<G, R>> {
+        self.0.lock().take()
+    }
+}
+
+impl<G: Guards, R: Receiver> Wake for Unstarted<G, R> {
+    fn wake(self: Arc<Self>) {
+        let Some(Section { guard, enclosing, mut receiver }) = self.take() else { return };
+        let message = "the lock was granted, but the task of the body did not start in time; check whether the \
+                       runtime is blocked, as by `block_on` in async code";
+        let (lock, source) = (first(&guard), BackendError::new(BackendErrorKind::Stalled, message));
+        let error = LockError::backend(
+            lock.key(),
+            lock.waited() + lock.lease().acquired().elapsed(),
+            source,
+        );
+        release_unused(guard);
+        drop(enclosing);
+        receiver.deliver(Outcome::Failed(error));
+    }
+}
+
+/// Releases locks under which no body has run, so `hold_at_least` does not apply.
+fn release_unused(guard: impl Guards) {
+    if first(&guard).reentry().is_none() {
+        leases(&guard).for_each(|lease| lease.mark_unused());
+    }
+}
+
+fn first(guard: &impl Guards) -> &UnfencedGuard {
+    guard.lock_at(0).expect("a section has a lock")
+}

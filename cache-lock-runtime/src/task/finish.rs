@@ -1,0 +1,77 @@
+//! `on_drop = "finish"` for a single call.
+
+use std::sync::Arc;
+
+use tokio::runtime::Handle;
+
+use super::{
+    CallContext, Receiver, Section, first,
+    outcome::{Delivery, Failure, Outcome, describe_panic},
+    release_unused,
+};
+use crate::{
+    api::body::Guards,
+    engine::{reentry::Reentry, scope},
+    types::{
+        error::{LockError, LostReason},
+        key::LockKey,
+    },
+    util::slot::Slot,
+};
+
+/// Runs a body in a task that outlives this call. `error_of` returns the text of the error in the body's value, if it has one.
+pub(crate) async fn finish<G, F>(
+    mut guard: G,
+    error_of: fn(&F::Output) -> Option<String>,
+    body: impl FnOnce(Arc<G>) -> F + Send + 'static,
+) -> Result<F::Output, LockError>
+where
+    G: Guards + Send + Sync + 'static,
+    F: Future<Output: Send> + Send + 'static,
+{
+    let Ok(runtime) = Handle::try_current() else {
+        drop(body);
+        release_unused(guard);
+        return Err(LockError::NoRuntime);
+    };
+    guard.detach();
+    let enclosing: Vec<_> = scope::enclosing().iter().filter_map(Reentry::for_task).collect();
+    let bodies = enclosing.iter().map(Reentry::body).cloned().collect();
+    let (key, slot) = (first(&guard).key().clone(), Arc::new(Slot::default()));
+    let receiver = Caller { key, error_of, slot: Some(Arc::clone(&slot)) };
+    let context = CallContext { bodies, ..CallContext::current() };
+    runtime.spawn(Section { guard, enclosing, receiver }.task(context, body));
+    slot.take().await.receive()
+}
+
+struct Caller<R: Send + 'static> {
+    key: LockKey,
+    error_of: fn(&R) -> Option<String>,
+    /// `None` after the delivery.
+    slot: Option<Arc<Slot<Delivery<R>>>>,
+}
+
+impl<R: Send> Receiver for Caller<R> {
+    type Output = R;
+
+    fn deliver(&mut self, outcome: Outcome<R>) {
+        let reason = match &outcome {
+            Outcome::Returned(value) => (self.error_of)(value),
+            Outcome::Failed(error) => Some(error.to_string()),
+            Outcome::Panicked(payload) => Some(describe_panic(&**payload)),
+        };
+        if let Some(slot) = self.slot.take() {
+            let failure = reason.map(|reason| Failure::new(&self.key, reason));
+            slot.put(Delivery { outcome, failure });
+        }
+    }
+}
+
+impl<R: Send> Drop for Caller<R> {
+    fn drop(&mut self) {
+        if self.slot.is_some() {
+            let error = LockError::Lost { key: self.key.clone(), reason: LostReason::RuntimeEnded };
+            self.deliver(Outcome::Failed(error));
+        }
+    }
+}

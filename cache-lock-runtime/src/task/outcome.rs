@@ -1,0 +1,67 @@
+//! The way of a section's outcome to a caller, or to the log.
+
+use std::{
+    any::Any,
+    panic,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use crate::{
+    types::{error::LockError, key::LockKey},
+    util::log,
+};
+
+pub(crate) enum Outcome<R> {
+    Returned(R),
+    Failed(LockError),
+    Panicked(Box<dyn Any + Send>),
+}
+
+/// An outcome for one caller.
+pub(crate) struct Delivery<R> {
+    pub(crate) outcome: Outcome<R>,
+    pub(crate) failure: Option<Arc<Failure>>,
+}
+
+impl<R> Delivery<R> {
+    pub(crate) fn receive(self) -> Result<R, LockError> {
+        if let Some(failure) = self.failure {
+            failure.is_received.store(true, Ordering::Relaxed);
+        }
+        match self.outcome {
+            Outcome::Returned(value) => Ok(value),
+            Outcome::Failed(error) => Err(error),
+            Outcome::Panicked(payload) => panic::resume_unwind(payload),
+        }
+    }
+}
+
+/// Logs a section's failure when it is dropped, unless a caller has received that failure.
+pub(crate) struct Failure {
+    key: LockKey,
+    reason: String,
+    is_received: AtomicBool,
+}
+
+impl Failure {
+    pub(crate) fn new(key: &LockKey, reason: String) -> Arc<Self> {
+        Arc::new(Self { key: key.clone(), reason, is_received: AtomicBool::new(false) })
+    }
+}
+
+impl Drop for Failure {
+    fn drop(&mut self) {
+        if !*self.is_received.get_mut() {
+            log::warn!(key = %self.key, error = %self.reason, "a critical section failed, and no caller received the failure");
+        }
+    }
+}
+
+pub(crate) fn describe_panic(payload: &(dyn Any + Send)) -> String {
+    let text = payload.downcast_ref::<String>().map(String::as_str);
+    let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
+    format!("the body panicked: {}", text.unwrap_or("no message"))
+}

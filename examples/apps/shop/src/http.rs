@@ -1,0 +1,79 @@
+//! The routes, and the response for each outcome.
+
+use std::num::NonZeroU32;
+
+use axum::extract::{DefaultBodyLimit, Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use mongodb::{Database, bson::doc};
+use serde::Deserialize;
+use tokio::sync::Semaphore;
+
+use crate::sale::{Error, Item, Order, Outcome, sell};
+
+/// The most orders that wait in this process.
+static PLACES: Semaphore = Semaphore::const_new(500);
+
+pub(crate) fn router(db: Database) -> Router {
+    Router::new()
+        .route("/items/{item}", get(show))
+        .route("/items/{item}/orders", post(order))
+        .layer(DefaultBodyLimit::max(1024))
+        .with_state(db)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Request {
+    id: String,
+    buyer: String,
+    quantity: NonZeroU32,
+}
+
+async fn order(
+    State(db): State<Database>,
+    Path(item): Path<u32>,
+    Json(Request { id, buyer, quantity }): Json<Request>,
+) -> Response {
+    if id.is_empty() || buyer.is_empty() {
+        return respond(StatusCode::UNPROCESSABLE_ENTITY, "`id` and `buyer` must not be empty");
+    }
+    let Ok(_place) = PLACES.try_acquire() else { return unavailable() };
+    let order = Order { id: format!("{item}/{id}"), item, buyer, quantity: quantity.get().into() };
+    match sell(db, item, vec![order]).await.map(|outcomes| outcomes[0]) {
+        Ok(Outcome::Placed) => respond(StatusCode::CREATED, "placed"),
+        Ok(Outcome::AlreadyPlaced) => respond(StatusCode::OK, "already placed"),
+        Ok(Outcome::IdInUse) => respond(StatusCode::CONFLICT, "a different order has this ID"),
+        Ok(Outcome::UnknownItem) => respond(StatusCode::NOT_FOUND, "no such item"),
+        Ok(Outcome::OverLimit) => respond(StatusCode::CONFLICT, "over the limit for one buyer"),
+        Ok(Outcome::SoldOut) => respond(StatusCode::CONFLICT, "not enough in stock"),
+        // The error names servers, so it goes to the log and not to the client.
+        Err(error) => {
+            tracing::warn!(%error, "an order failed");
+            match error {
+                Error::Lock(error) if !error.may_have_taken_effect() => unavailable(),
+                _ => respond(StatusCode::INTERNAL_SERVER_ERROR, "unknown; retry with the same ID"),
+            }
+        }
+    }
+}
+
+async fn show(State(db): State<Database>, Path(item): Path<u32>) -> Response {
+    let found = db.collection::<Item>("items").find_one(doc! { "_id": item }).await;
+    match found.inspect_err(|error| tracing::warn!(%error, "an item could not be read")) {
+        Ok(Some(item)) => Json(item).into_response(),
+        Ok(None) => respond(StatusCode::NOT_FOUND, "no such item"),
+        Err(_) => unavailable(),
+    }
+}
+
+fn unavailable() -> Response {
+    let response = respond(StatusCode::SERVICE_UNAVAILABLE, "not processed; retry shortly");
+    ([("retry-after", "1")], response).into_response()
+}
+
+fn respond(status: StatusCode, result: &str) -> Response {
+    (status, Json(serde_json::json!({ "result": result }))).into_response()
+}

@@ -1,0 +1,97 @@
+//! Replica sets and sharded clusters, on which an abandoned transaction outlasts the test.
+
+use std::time::Duration;
+
+use mongodb::{
+    Client,
+    bson::{Document, doc},
+};
+use test_support::{MongoServer, leave_out};
+
+pub(crate) struct Deployment {
+    pub(crate) uri: String,
+    /// The servers that store documents.
+    pub(crate) members: Vec<MongoServer>,
+    _others: Vec<MongoServer>,
+}
+
+fn mongod(options: &[&str]) -> Option<MongoServer> {
+    if !MongoServer::has_mongod() {
+        leave_out("transactions need mongod");
+        return None;
+    }
+    Some(MongoServer::with(
+        &[options, &["--setParameter", "transactionLifetimeLimitSeconds=3600"]].concat(),
+    ))
+}
+
+fn host(server: &MongoServer) -> String {
+    format!("127.0.0.1:{}", server.port())
+}
+
+async fn admin(server: &MongoServer, command: Document) -> Document {
+    let client = Client::with_uri_str(format!("{}/?directConnection=true", server.uri())).await;
+    client
+        .expect("the URI is valid")
+        .database("admin")
+        .run_command(command)
+        .await
+        .expect("the command succeeds")
+}
+
+impl Deployment {
+    pub(crate) fn one_member() -> Option<Self> {
+        let member = mongod(&["--replSet", "test"])?.initiated();
+        Some(Self { uri: member.uri().to_owned(), members: vec![member], _others: Vec::new() })
+    }
+
+    pub(crate) async fn three_members() -> Option<Self> {
+        let members = (0..3).map(|_| mongod(&["--replSet", "test"])).collect::<Option<Vec<_>>>()?;
+        let hosts: Vec<_> = members.iter().map(host).collect();
+        let listed: Vec<_> =
+            (0..).zip(&hosts).map(|(id, host)| doc! { "_id": id, "host": host }).collect();
+        let settings = doc! { "electionTimeoutMillis": 4000, "heartbeatIntervalMillis": 500 };
+        let config = doc! { "_id": "test", "members": listed, "settings": settings };
+        admin(&members[0], doc! { "replSetInitiate": config }).await;
+        Some(Self { uri: format!("mongodb://{}", hosts.join(",")), members, _others: Vec::new() })
+    }
+
+    /// The items of the database `shop` are not on its primary shard, which has the orders.
+    pub(crate) async fn two_shards() -> Option<Self> {
+        let config = mongod(&["--configsvr", "--replSet", "config"])?.initiated();
+        let router = MongoServer::with(&["--configdb", &format!("config/{}", host(&config))]);
+        let mut members = Vec::new();
+        for name in ["a", "b"] {
+            let shard = mongod(&["--shardsvr", "--replSet", name])?.initiated();
+            admin(&router, doc! { "addShard": format!("{name}/{}", host(&shard)) }).await;
+            members.push(shard);
+        }
+        for command in [
+            doc! { "enableSharding": "shop", "primaryShard": "a" },
+            doc! { "shardCollection": "shop.items", "key": { "_id": 1 } },
+            doc! { "moveChunk": "shop.items", "find": { "_id": 0 }, "to": "b" },
+        ] {
+            admin(&router, command).await;
+        }
+        Some(Self { uri: router.uri().to_owned(), members, _others: vec![router, config] })
+    }
+
+    pub(crate) async fn open_transactions(&self) -> i64 {
+        let mut open = 0;
+        for member in &self.members {
+            let status = admin(member, doc! { "serverStatus": 1 }).await;
+            open += status
+                .get_document("transactions")
+                .and_then(|all| all.get_i64("currentOpen"))
+                .expect("a count");
+        }
+        open
+    }
+
+    /// A commit on two shards ends after its reply.
+    pub(crate) async fn wait_until_none_is_open(&self) {
+        while self.open_transactions().await > 0 {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! A transaction ends on the server wherever its call is dropped.
+
+use std::{
+    future::pending,
+    sync::{
+        Arc,
+        atomic::{AtomicI32, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use cache_lock::{FenceError, LockGuard, LockManager, LockOptions, MemoryStore};
+use mongodb::{
+    Client, Database,
+    bson::{Document, doc},
+    event::{EventHandler, command::CommandEvent},
+    options::ClientOptions,
+};
+use test_support::{Direction, Fault, LONG_LEASE, Proxy};
+use tokio::{
+    sync::Notify,
+    time::{sleep, timeout},
+};
+
+use crate::deployments::Deployment;
+
+const STOCK: i32 = 1000;
+const HANG: Duration = Duration::from_secs(100);
+
+struct Shop {
+    locks: LockManager,
+    db: Database,
+    /// `sent` is notified when this many further commands of a sale have started.
+    countdown: Arc<AtomicI32>,
+    sent: Arc<Notify>,
+}
+
+impl Shop {
+    async fn open(uri: &str) -> Self {
+        let (countdown, sent) = (Arc::new(AtomicI32::new(0)), Arc::new(Notify::new()));
+        let mut options = ClientOptions::parse(uri).await.expect("the URI is valid");
+        options.command_event_handler = Some(EventHandler::callback({
+            let (countdown, sent) = (Arc::clone(&countdown), Arc::clone(&sent));
+            move |event| {
+                if let CommandEvent::Started(event) = event
+                    && ["update", "insert", "commitTransaction"].contains(&&*event.command_name)
+                    && countdown.fetch_sub(1, SeqCst) == 1
+                {
+                    sent.notify_one();
+                }
+            }
+        }));
+        let db = Client::with_options(options).expect("the options are valid").database("shop");
+        db.create_collection("orders").await.expect("the collection is new");
+        db.collection("items")
+            .insert_one(doc! { "_id": 7, "stock": STOCK })
+            .await
+            .expect("the item is new");
+        let builder =
+            LockManager::builder().expire(LONG_LEASE).attempt_timeout(Duration::from_secs(30));
+        let locks = builder.in_memory(MemoryStore::new()).expect("the settings are valid");
+        Self { locks, db, countdown, sent }
+    }
+
+    /// Sells a piece, and awaits `between` between its two writes.
+    async fn sell_with<F>(&self, lock: &LockGuard, between: impl Fn() -> F + Sync)
+    where
+        F: Future<Output = ()> + Send,
+    {
+        let (items, orders) =
+            (self.db.collection::<Document>("items"), self.db.collection("orders"));
+        let sale = lock.transaction::<_, FenceError>(&self.db, async |session| {
+            let take = doc! { "$inc": { "stock": -1 } };
+            lock.fenced(&items).session(session).update_one(doc! { "_id": 7 }, take).await?;
+            between().await;
+            Ok(orders.insert_one(doc! {}).session(session).await?)
+        });
+        timeout(HANG, sale).await.expect("the item is not blocked").expect("the sale succeeds");
+    }
+
+    async fn sell(&self) {
+        self.sell_with(&self.locks.lock("item").await.expect("the lock is free"), async || ())
+            .await;
+    }
+
+    /// Drops sales during each of their three commands. A complete sale follows each.
+    async fn drop_sales(&self) {
+        for round in 0..30_u8 {
+            self.countdown.store(i32::from(round % 3) + 1, SeqCst);
+            let disconnect = async {
+                self.sent.notified().await;
+                if round >= 15 {
+                    sleep(Duration::from_millis(u64::from(round / 3 - 5))).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = disconnect => {}
+                () = self.sell() => {}
+            }
+            self.sell().await;
+        }
+    }
+
+    /// Checks that stock and orders agree, and returns the number of orders.
+    async fn audit(&self, deployment: &Deployment) -> u64 {
+        self.locks.shutdown().await;
+        timeout(HANG, deployment.wait_until_none_is_open())
+            .await
+            .expect("no transaction stays open");
+        let item = self.db.collection::<Document>("items").find_one(doc! {}).await;
+        let stock = item.expect("the server replies").expect("the item exists").get_i32("stock");
+        let orders = self.db.collection::<Document>("orders").count_documents(doc! {}).await;
+        let orders = orders.expect("the server replies");
+        assert_eq!(u64::try_from(STOCK - stock.expect("a number")), Ok(orders));
+        orders
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_sales_block_no_successor_on_one_member() {
+    let Some(deployment) = Deployment::one_member() else { return };
+    let shop = Shop::open(&deployment.uri).await;
+    shop.drop_sales().await;
+    assert!((30..60).contains(&shop.audit(&deployment).await));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_sales_block_no_successor_on_two_shards() {
+    let Some(deployment) = Deployment::two_shards().await else { return };
+    let shop = Shop::open(&deployment.uri).await;
+    shop.drop_sales().await;
+    assert!((30..60).contains(&shop.audit(&deployment).await));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sales_are_retried_and_dropped_through_step_downs() {
+    let Some(deployment) = Deployment::three_members().await else { return };
+    let shop = Shop::open(&deployment.uri).await;
+    let (admin, attempts) = (shop.db.client().database("admin"), AtomicI32::new(0));
+    let step_down = || async {
+        let command = doc! { "replSetStepDown": 30, "secondaryCatchUpPeriodSecs": 30 };
+        admin.run_command(command).await.expect("a secondary can take over");
+    };
+    let in_first_attempt = || async {
+        if attempts.fetch_add(1, SeqCst) == 0 {
+            step_down().await;
+        }
+    };
+    shop.sell_with(&shop.locks.lock("item").await.expect("the lock is free"), in_first_attempt)
+        .await;
+    assert!(attempts.load(SeqCst) > 1);
+    tokio::join!(shop.drop_sales(), step_down());
+    assert!((31..61).contains(&shop.audit(&deployment).await));
+}
+
+/// The driver sends no abort for a transaction whose first request has had no reply.
+#[tokio::test(flavor = "multi_thread")]
+async fn shutdown_waits_until_the_transaction_of_a_cancelled_body_has_ended() {
+    let Some(deployment) = Deployment::one_member() else { return };
+    let proxy = Proxy::start(deployment.members[0].port());
+    let shop =
+        Shop::open(&format!("mongodb://127.0.0.1:{}/?directConnection=true", proxy.port())).await;
+    // Several connections, so that the sale needs no handshake.
+    tokio::join!(shop.sell(), shop.db.list_collection_names().into_future())
+        .1
+        .expect("the server replies");
+    proxy.set(Direction::Replies, Fault::Hold);
+    let sale = async {
+        let body = async |lock: &LockGuard| shop.sell_with(lock, pending).await;
+        assert!(
+            shop.locks
+                .run("item", &LockOptions::new(), body)
+                .await
+                .is_err_and(|error| error.is_lost())
+        );
+        // A shutdown that did not wait would return meanwhile.
+        sleep(Duration::from_millis(500)).await;
+        proxy.pass();
+    };
+    let deploy = async {
+        while deployment.open_transactions().await == 0 {}
+        shop.locks.shutdown().await;
+        assert_eq!(deployment.open_transactions().await, 0);
+    };
+    tokio::join!(sale, deploy);
+    assert_eq!(shop.audit(&deployment).await, 1);
+}

@@ -1,0 +1,72 @@
+//! `LockManager::drain`.
+
+use std::pin::pin;
+
+use super::*;
+
+on_each_store!(
+    running_body_ends_while_other_calls_are_refused,
+    running_body_still_acquires_locks,
+    sections_that_outlast_the_grace_are_counted_and_cancelled,
+);
+
+async fn running_body_ends_while_other_calls_are_refused(fleet: Fleet) {
+    for kind in kinds(&fleet) {
+        let (job, other) =
+            (Job::new(fleet.manager().await, PATIENT), Job::new(fleet.manager().await, PATIENT));
+        drop(job.start(job.call(kind)).await);
+        let mut waiting = [Kind::Exclusive, Kind::Set, Kind::Group].map(|kind| job.call(kind));
+        for call in &mut waiting {
+            assert!(poll_once(call.as_mut()).await.is_none());
+        }
+        let mut drain = pin!(job.locks.drain(Duration::MAX));
+        assert!(poll_once(drain.as_mut()).await.is_none());
+        for call in waiting.into_iter().chain([job.call(kind)]) {
+            assert!(matches!(call.await, Err(LockError::ShutDown)), "{kind:?}");
+        }
+        assert!(matches!(job.locks.ping().await, Err(LockError::ShutDown)));
+        assert!(other.is_locked("job:1").await);
+        job.gate.add_permits(1);
+        assert_eq!(drain.await, 0);
+        wait_until_idle(&other.locks);
+        assert_eq!((job.finished.load(SeqCst), fleet.records()), (1, 0), "{kind:?}");
+    }
+}
+
+/// The body's first inner call already waits when the drain begins, and the second is new.
+async fn running_body_still_acquires_locks(fleet: Fleet) {
+    for kind in kinds(&fleet) {
+        let job = Job::new(fleet.manager().await, PATIENT);
+        let holder = job.locks.acquire("job:1", &PATIENT).await.expect("the lock is free");
+        job.gate.add_permits(2);
+        let is_inside = Notify::new();
+        let section = job.locks.run("user", &PATIENT, async |_| {
+            is_inside.notify_one();
+            job.call(kind).await?;
+            job.call(kind).await
+        });
+        let drain = async {
+            is_inside.notified().await;
+            tokio::join!(job.locks.drain(Duration::MAX), async { drop(holder) }).0
+        };
+        let ended = tokio::join!(section, drain);
+        assert!(matches!(ended, (Ok(Ok(())), 0)), "{kind:?}: {ended:?}");
+    }
+}
+
+async fn sections_that_outlast_the_grace_are_counted_and_cancelled(fleet: Fleet) {
+    let job = Job::new(fleet.manager().await, PATIENT);
+    let guard = job.locks.acquire("user", &PATIENT).await.expect("the lock is free");
+    let call = job.start(job.call(Kind::Set)).await;
+    assert_eq!(job.locks.drain(Duration::from_millis(20)).await, 2);
+    assert_eq!(call.await.map_err(|error| loss(&error)), Err(Some(LostReason::ShutDown)));
+    assert!(guard.is_lost());
+    assert_eq!(fleet.records(), 0);
+}
+
+#[test]
+fn unused_manager_drains_at_once() {
+    let locks = LockManager::in_memory().blocking();
+    assert!(matches!(locks.drain(Duration::MAX), Ok(0)));
+    assert!(matches!(locks.lock("job"), Err(LockError::ShutDown)));
+}

@@ -1,0 +1,8 @@
+use cache_lock::{LockError, cache_lock};
+
+#[cache_lock(prefix = "order", key = "{id}", on_drop = "finish", on_lost = "finish")]
+fn pay(id: u8) -> Result<u8, LockError> {
+    Ok(id)
+}
+
+fn main() {}
