@@ -83,6 +83,8 @@ struct Shared {
 struct Faults {
     requests: Fault,
     replies: Fault,
+    /// Replies are swallowed once a request contains this text.
+    trigger: Option<&'static str>,
 }
 
 impl Proxy {
@@ -165,7 +167,7 @@ impl Proxy {
 
     /// Sets the fault of both directions at once.
     pub fn set_both(&self, fault: Fault) {
-        *self.shared.faults() = Faults { requests: fault, replies: fault };
+        *self.shared.faults() = Faults { requests: fault, replies: fault, trigger: None };
         self.shared.changed.notify_all();
     }
 
@@ -178,6 +180,11 @@ impl Proxy {
     /// A silent network: [`Fault::Swallow`] in both directions.
     pub fn swallow(&self) {
         self.set_both(Fault::Swallow);
+    }
+
+    /// Swallows all replies from the first request on that contains `text`.
+    pub fn swallow_replies_from(&self, text: &'static str) {
+        self.shared.faults().trigger = Some(text);
     }
 
     /// Closes every open connection and discards its held bytes. New connections are accepted.

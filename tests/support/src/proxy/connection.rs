@@ -85,6 +85,11 @@ impl Shared {
             self.bytes(direction).fetch_add(chunk.len() as u64, Ordering::SeqCst);
             if direction == Direction::Requests {
                 self.commands.fetch_add(counter.count(&chunk), Ordering::SeqCst);
+                let mut faults = self.faults();
+                if faults.trigger.is_some_and(|text| String::from_utf8_lossy(&chunk).contains(text))
+                {
+                    faults.replies = Fault::Swallow;
+                }
             }
             let fault = *self.faults().of(direction);
             let bytes = match fault {

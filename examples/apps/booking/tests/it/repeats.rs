@@ -7,7 +7,7 @@ use booking::client::Response;
 use booking::domain::Role;
 use hyper::Request;
 use serde_json::{Value, json};
-use test_support::{Direction, Fault, MongoServer, Proxy, RedisServer};
+use test_support::{MongoServer, Proxy, RedisServer};
 use tokio::task::JoinSet;
 
 use crate::service::{PASSWORD, Service, credentials, database, discard, problem, slot_in, token};
@@ -61,14 +61,14 @@ async fn ready(service: &Service, proxy: &Proxy) {
     panic!("the database does not come back");
 }
 
-/// Sends a request while the database executes commands but its responses are lost.
+/// Sends a request whose insert the database executes, but whose response is lost.
 async fn lost(
     service: &Service,
     proxy: &Proxy,
     request: impl Future<Output = Response>,
 ) -> Response {
     ready(service, proxy).await;
-    proxy.set(Direction::Replies, Fault::Swallow);
+    proxy.swallow_replies_from("insert");
     let response = request.await;
     ready(service, proxy).await;
     response
