@@ -62,6 +62,8 @@ pub enum Action {
     Flow(u8),
     /// The server loses its data.
     Flush,
+    /// The next fair request turns out to have the oldest waiter.
+    Age,
     /// The foreign holder deletes its record.
     ForeignEnds,
     /// Time passes.
@@ -73,7 +75,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// The names of all actions, for tests that long walks have taken each of them.
+    /// The names of all actions without fair requests, for tests that long walks have taken each of them.
     pub const NAMES: [&str; 30] = [
         "Arrive",
         "Cancel",
@@ -137,7 +139,7 @@ impl Action {
             | Self::Stall(id)
             | Self::Flow(id)
             | Self::LagTick(id) => Some(id),
-            Self::Flush | Self::ForeignEnds | Self::Tick | Self::SlowTick => None,
+            Self::Flush | Self::Age | Self::ForeignEnds | Self::Tick | Self::SlowTick => None,
         }
     }
 }
@@ -157,6 +159,9 @@ pub(crate) fn collect(config: &Config, world: &World, actions: &mut Vec<Action>)
     }
     if config.kinds.flush && world.budget.faults > 0 && world.server.epoch == 0 {
         actions.push(Action::Flush);
+    }
+    if config.fair && !world.server.next_is_oldest && !world.server.waiting.is_empty() {
+        actions.push(Action::Age);
     }
     ticks(config, world, actions);
 }

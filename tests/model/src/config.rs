@@ -106,6 +106,8 @@ pub enum Broken {
     UnansweredForgetsDropped,
     /// No request is repeated on a new connection.
     NoAskOnReconnect,
+    /// A fair pass that keeps the lock leaves its record unmarked.
+    FairPassWithoutMark,
     /// An extension shortens a lease.
     LoweredLease,
     /// A grant is not taken out of the waiting list, nor is a token that has got the lock.
@@ -169,6 +171,8 @@ pub struct Config {
     pub push: bool,
     /// Whether a process that knows nothing of the protocol holds the lock at first.
     pub foreign: bool,
+    /// Whether requests are fair, so that one may go ahead of the members of the waiting list.
+    pub fair: bool,
     /// Lengths of time.
     pub times: Times,
     /// The rule that is left out.
@@ -195,6 +199,7 @@ impl Default for Config {
             pace: 1,
             push: true,
             foreign: false,
+            fair: false,
             times: Times { expire: 4, drift: 1, claim: 1, cap: 2, wait: 4, retain: 1, keep: 1 },
             broken: None,
         }

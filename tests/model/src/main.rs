@@ -64,6 +64,9 @@ struct Arguments {
     /// A holder that knows nothing of the protocol comes first.
     #[arg(long)]
     foreign: bool,
+    /// Requests are fair.
+    #[arg(long)]
+    fair: bool,
     /// The rule to break.
     #[arg(long, value_enum)]
     broken: Option<Broken>,
@@ -126,6 +129,7 @@ impl Arguments {
             block: self.block,
             push: !self.no_push,
             foreign: self.foreign,
+            fair: self.fair,
             broken: self.broken,
             ..Config::default()
         }

@@ -21,6 +21,12 @@ pub(crate) struct Execution<'a> {
 
 impl Execution<'_> {
     pub(crate) fn run(&mut self, request: Request) -> Reply {
+        let reply = self.execute(request);
+        self.server.next_is_oldest = false;
+        reply
+    }
+
+    fn execute(&mut self, request: Request) -> Reply {
         match request {
             Request::Set { token, expire, block } => self.set_if_free(token, expire, block),
             Request::Acquire { token, expire, block, wait } => {
@@ -121,6 +127,13 @@ impl Execution<'_> {
         if !self.is_marked() || self.server.waiting.is_empty() {
             return self.take(new, expire, block);
         }
+        if wait && self.server.next_is_oldest {
+            let reply = self.take(new, expire, block);
+            if self.config.breaks(Broken::FairPassWithoutMark) {
+                self.set(new, expire);
+            }
+            return reply;
+        }
         self.grant_next();
         if self.server.lock.is_none() && self.config.push {
             return self.take(new, expire, block);
@@ -211,9 +224,14 @@ impl Execution<'_> {
         Block { low, high }
     }
 
-    /// A token that waits already keeps its place.
+    /// A token that waits already keeps its place, unless the request is fair.
     fn wait(&mut self, token: Token) {
-        if !self.server.waiting.contains(&token) {
+        if self.config.fair {
+            self.server.waiting.retain(|&waiting| waiting != token);
+        }
+        if self.server.next_is_oldest {
+            self.server.waiting.insert(0, token);
+        } else if !self.server.waiting.contains(&token) {
             self.server.waiting.push(token);
         }
         self.server.waiting_ttl = self.server.waiting_ttl.max(self.config.times.wait);

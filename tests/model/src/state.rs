@@ -35,6 +35,8 @@ pub(crate) struct Server {
     /// The waiting list `W`, in the order of its scores.
     pub(crate) waiting: Vec<Token>,
     pub(crate) waiting_ttl: u8,
+    /// The next fair request has an older waiter than any member of `W`. The model has no times of arrival, so this changes freely.
+    pub(crate) next_is_oldest: bool,
     /// In the unit of the fencing tokens.
     pub(crate) time: u16,
     /// How often the data was lost.

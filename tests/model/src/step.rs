@@ -119,6 +119,7 @@ pub(crate) fn apply(config: &Config, world: &mut World, action: Action) -> Effec
             world.budget.faults -= 1;
             fail(config, world, action);
         }
+        Action::Age => world.server.next_is_oldest = true,
     }
     drop_gone_strays(world);
     effects

@@ -164,6 +164,7 @@ fn weight(action: &Action) -> u32 {
         Action::Arrive(_) => 8,
         Action::Yield(_) | Action::Renew(_) => 6,
         Action::SlowTick | Action::LagTick(_) => 4,
+        Action::Age => 20,
         Action::Cancel(_) | Action::TryEarly(_) | Action::ForeignEnds | Action::LosePush(..) => 3,
         Action::Cut(..) | Action::Pause(_) | Action::Stall(_) | Action::Flush => 2,
         Action::Crash(..) => 1,

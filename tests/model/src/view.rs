@@ -17,6 +17,8 @@ pub struct View {
     pub waiting: Vec<Token>,
     /// The remaining ticks of `W`. 0 if it is empty.
     pub waiting_ttl: u8,
+    /// The next fair request has an older waiter than any member of `W`.
+    pub next_is_oldest: bool,
     /// The server's time, in the unit of the fencing tokens.
     pub time: u16,
     /// In the order of their numbers.
@@ -209,6 +211,7 @@ impl From<&World> for View {
             fence: server.fence,
             waiting: server.waiting.clone(),
             waiting_ttl: server.waiting_ttl,
+            next_is_oldest: server.next_is_oldest,
             time: server.time,
             managers: world.managers.iter().map(ManagerView::from).collect(),
         }

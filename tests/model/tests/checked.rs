@@ -306,6 +306,17 @@ fn a_token_that_joins_the_list_marks_the_record() {
 }
 
 #[test]
+fn fair_requests_may_go_ahead_of_the_list() {
+    assert_holds(Config { fair: true, ..cancels(1) });
+    assert_holds(Config { fair: true, managers: 3, waiters: 1, ..cancels(1) });
+    assert_needed(
+        Broken::FairPassWithoutMark,
+        properties::YIELDS,
+        Config { fair: true, ..cancels(0) },
+    );
+}
+
+#[test]
 fn a_marked_token_is_the_same_token() {
     assert_needed(Broken::MarkedTokenUnknown, properties::CLEAN, faults(0, Kinds::NONE));
 }
