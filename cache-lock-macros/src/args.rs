@@ -21,6 +21,7 @@ pub(crate) struct Args {
     pub(crate) read: Option<Span>,
     pub(crate) permits: Option<Expr>,
     pub(crate) reentrant: Option<Span>,
+    pub(crate) fair: Option<Span>,
     /// The parameter whose items a group joins.
     pub(crate) combine: Option<Ident>,
     pub(crate) combine_at_most: Option<Expr>,

@@ -59,6 +59,9 @@ fn written(args: &Args, crate_path: &CratePath) -> TokenStream {
     if let Some(renew) = &args.renew {
         set("renew", renew.to_token_stream());
     }
+    if args.fair.is_some() {
+        set("fair", LitBool::new(true, site).to_token_stream());
+    }
     if args.reentrant.is_some() {
         set("reentrant", LitBool::new(true, site).to_token_stream());
     }

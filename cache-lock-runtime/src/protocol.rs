@@ -10,6 +10,7 @@ pub(crate) mod effects;
 pub(crate) mod key_queue;
 pub(crate) mod machine;
 pub(crate) mod messages;
+mod offer;
 mod permits;
 pub(crate) mod phase;
 mod tenure;

@@ -1,6 +1,7 @@
 //! Read locks, permits and reentrant calls.
 
 mod exclusion;
+mod many_permits;
 mod on_redis;
 mod permits;
 mod reentrant;

@@ -57,6 +57,10 @@ pub(crate) struct Options {
     /// CACHE_LOCK_TOKEN is unset
     #[arg(long, value_name = "NUMBER", conflicts_with = "hold_at_least", value_parser = clap::value_parser!(u16).range(1..=1000))]
     permits: Option<u16>,
+    /// Serves the waiting commands in the order of their arrival, also beside programs with many
+    /// callers. Use it for all users of the key. It does not work on a quorum
+    #[arg(long, conflicts_with_all = ["shared", "permits"])]
+    fair: bool,
     /// A short text that `ls` and `show` report beside the holder, such as a job's name
     #[arg(long, value_name = "TEXT")]
     label: Option<String>,
@@ -168,7 +172,11 @@ async fn hold(
         if options.nonblock { Duration::ZERO } else { options.wait.unwrap_or(Duration::MAX) };
     let longest = locks.restart_wait().filter(|wait| !wait.is_zero()).unwrap_or(DEFAULT_EXPIRE);
     let expire = options.expire.unwrap_or(DEFAULT_EXPIRE.min(longest));
-    let lock = LockOptions::new().timeout(wait).expire(expire).hold_at_least(options.hold_at_least);
+    let lock = LockOptions::new()
+        .timeout(wait)
+        .expire(expire)
+        .hold_at_least(options.hold_at_least)
+        .fair(options.fair);
     let kind = match options.permits {
         Some(permits) => Kind::Permit(permits.into()),
         None if options.shared => Kind::Read,

@@ -44,6 +44,7 @@ impl Args {
         };
         let exclusive = [
             ("keys", self.keys.as_ref().map(Expr::span)),
+            ("fair", self.fair),
             ("retain", self.retain.as_ref().map(Time::span)),
             ("hold_at_least", self.hold_at_least.as_ref().map(Time::span)),
         ];

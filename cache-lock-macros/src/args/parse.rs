@@ -68,6 +68,7 @@ impl Args {
             "skip_if_locked" => Some(&mut self.skip_if_locked),
             "read" => Some(&mut self.read),
             "reentrant" => Some(&mut self.reentrant),
+            "fair" => Some(&mut self.fair),
             _ => None,
         };
         if let Some(flag) = flag {

@@ -18,13 +18,14 @@ const fn row(
 }
 
 /// Every argument, in the order of the documentation.
-pub(super) const ARGUMENTS: [Argument; 24] = [
+pub(super) const ARGUMENTS: [Argument; 25] = [
     row("prefix", "prefix = \"orders\"", &["lockedPrefix", "namespace", "name", "resource"]),
     row("key", "key = \"{id}\"", &["id"]),
     row("keys", "keys = items", &["ids", "multi"]),
     row("read", "read", &["shared", "reader", "read_only", "readonly"]),
     row("permits", "permits = 8", &["semaphore", "limit", "concurrency", "max"]),
     row("reentrant", "reentrant", &["recursive", "nested"]),
+    row("fair", "fair", &["fifo", "ordered", "fairness"]),
     row("combine", "combine = items", &["batch", "group", "batched", "group_commit", "coalesce"]),
     row("combine_at_most", "combine_at_most = 100", &["batch_size", "max_batch", "group_size"]),
     row(

@@ -155,7 +155,7 @@ pub(crate) async fn wait(
     // A lock of a set may be requested late, and still gets one attempt.
     let now = Instant::now();
     let mut acquire =
-        call.begin(now, call.response_deadline().max(now + manager.attempt(settings.expire)), 0);
+        call.begin(now, call.response_deadline().max(now + manager.attempt(settings.expire)), None);
     if let Some(acquired) = acquire.at_once() {
         let guard = UnfencedGuard::new(Arc::clone(manager), acquired, Duration::ZERO);
         log::debug!(
@@ -197,9 +197,9 @@ impl<'a> AcquireCall<'a> {
         self.wait_deadline().max(self.started + self.manager.attempt(self.settings.expire))
     }
 
-    fn begin(&self, now: Instant, response_deadline: Instant, lost_turns: u32) -> Wait<'a> {
+    fn begin(&self, now: Instant, response_deadline: Instant, delay: Option<Duration>) -> Wait<'a> {
         let waiter = Waiter::new(self.settings, self.wait_deadline(), response_deadline)
-            .after_lost_turns(lost_turns);
+            .of_call(self.started, delay);
         self.manager.queues.acquire(&self.key, waiter, now)
     }
 
@@ -214,7 +214,7 @@ impl<'a> AcquireCall<'a> {
         let outcome = match &acquired {
             Ok(_) => "acquired",
             Err(Refusal::Busy { .. }) => "contended",
-            Err(Refusal::Backend(_)) => "failed",
+            Err(Refusal::Backend(_) | Refusal::Missed(_)) => "failed",
             Err(Refusal::ShutDown) => "shut down",
         };
         span.record(waited, outcome);
@@ -240,34 +240,35 @@ impl<'a> AcquireCall<'a> {
                 })
             }
             Err(Refusal::Backend(error)) => {
-                let error = manager.store.locate(key, error);
-                manager.counts.failed(key);
-                log::debug!(%key, ?waited, %error, "lock not acquired");
-                Err(LockError::backend(key, waited, error))
+                Err(self.failed(manager.store.locate(key, error), waited))
+            }
+            Err(Refusal::Missed(_)) => {
+                let message = "it was the caller's turn, but the caller was not polled before its timeout; check \
+                               whether the caller's runtime is blocked or overloaded";
+                Err(self.failed(BackendError::new(BackendErrorKind::Stalled, message), waited))
             }
             Err(Refusal::ShutDown) => Err(LockError::ShutDown),
         }
     }
 
+    fn failed(&self, error: BackendError, waited: Duration) -> LockError {
+        self.manager.counts.failed(&self.key);
+        log::debug!(key = %self.key, ?waited, %error, "lock not acquired");
+        LockError::backend(&self.key, waited, error)
+    }
+
     /// Waits for a guard.
     async fn guard(&self, mut acquire: Wait<'a>) -> Result<UnfencedGuard, Refusal> {
-        let (manager, mut lost_turns) = (self.manager, 0);
+        let (manager, mut delay) = (self.manager, None);
         loop {
             let acquired = match acquire.await {
-                Some(acquired) => acquired?,
-                // The caller missed its turn because it was not polled. It is polled now, so it queues again.
-                None if Instant::now() < self.response_deadline() => {
-                    lost_turns += 1;
-                    acquire = self.begin(Instant::now(), self.response_deadline(), lost_turns);
+                // The caller is being polled now, so it joins again.
+                Err(Refusal::Missed(woken)) if Instant::now() < self.response_deadline() => {
+                    delay = Some(woken.elapsed());
+                    acquire = self.begin(Instant::now(), self.response_deadline(), delay);
                     continue;
                 }
-                None => {
-                    let message = "the lock was granted, but the caller was not polled in time, so \
-                                   the next waiter got it; check whether the caller's runtime is \
-                                   blocked or overloaded";
-                    let error = BackendError::new(BackendErrorKind::Stalled, message);
-                    return Err(Refusal::Backend(error));
-                }
+                outcome => outcome?,
             };
             let now = Instant::now();
             // The process may have been paused since the response, so check the lease against the clock.
@@ -276,7 +277,7 @@ impl<'a> AcquireCall<'a> {
                 if manager.refuses(&self.settings) {
                     return Err(Refusal::ShutDown);
                 }
-                acquire = self.begin(now, self.response_deadline(), lost_turns);
+                acquire = self.begin(now, self.response_deadline(), delay);
                 continue;
             }
             // The guard is made before anything is logged: a subscriber may panic.

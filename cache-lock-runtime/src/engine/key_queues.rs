@@ -137,7 +137,7 @@ impl KeyQueues {
         now: Instant,
     ) -> Wait<'_> {
         let waiter = Arc::new(waiter);
-        let retains = !waiter.settings.retain.is_zero();
+        let needs_demands = !waiter.settings.retain.is_zero() || waiter.delay.is_some();
         let (entry, contended, waits) =
             self.at_key(key, waiter.settings.lane, now, |entry, machine| {
                 // Checked under the key's mutex, so that a later shutdown finds the waiter.
@@ -152,7 +152,7 @@ impl KeyQueues {
                 machine.on_poll(&waiter);
                 (Arc::clone(entry), contended, !waiter.is_resolved())
             });
-        if contended || retains {
+        if contended || needs_demands {
             // Pushes report whether other managers are waiting.
             self.store.watch(key);
         }
@@ -370,6 +370,7 @@ impl KeyQueues {
             attempt: self.attempt,
             may_receive_pushes: pushes != Pushes::Unavailable,
             demandable: pushes == Pushes::Live && !self.closed.load(Ordering::SeqCst),
+            is_ending: self.is_draining() || self.closed.load(Ordering::SeqCst),
             yield_times: self.yield_times,
             max_token_range: MAX_TOKEN_RANGE,
             sent: request.as_ref().and_then(|(request, _)| request.progress.sent_at()),

@@ -40,7 +40,15 @@ impl Limits {
                 log::warn!(%key, "`retain` has no effect on a quorum, since no other process could demand the lock");
             }
         }
-        self.check_lease("expire", settings.expire).map(|()| settings)
+        self.check(&settings).map(|()| settings)
+    }
+
+    pub(crate) fn check(&self, settings: &Settings) -> Result<(), LockError> {
+        if settings.fair && self.restart_wait.is_some() {
+            let limit = "a quorum has no waiting list, so remove it, or use one server, Sentinel or a cluster";
+            return Err(LockError::invalid_option("fair", Duration::ZERO, limit));
+        }
+        self.check_lease("expire", settings.expire)
     }
 
     pub(crate) fn check_lease(

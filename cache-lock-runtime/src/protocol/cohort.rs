@@ -106,6 +106,10 @@ impl Cohort {
         now >= self.yields_from
     }
 
+    pub(super) fn yield_from(&mut self, now: Instant) {
+        self.yields_from = now;
+    }
+
     pub(super) fn handed_over(&mut self) {
         self.hand_overs += 1;
     }

@@ -17,9 +17,6 @@ use crate::{
     util::clock::Instant,
 };
 
-/// While others wait, a waiter that is not polled within this time loses its turn.
-pub(super) const POLLED_WITHIN: Duration = Duration::from_millis(100);
-
 /// The time of an event, and the manager's settings and state.
 #[derive(Debug)]
 pub(crate) struct Env<'a> {
@@ -34,6 +31,8 @@ pub(crate) struct Env<'a> {
     pub(crate) may_receive_pushes: bool,
     /// Another manager can demand a lock from this one: pushes arrive, and no shutdown has begun.
     pub(crate) demandable: bool,
+    /// A drain or a shutdown has begun.
+    pub(crate) is_ending: bool,
     /// When the manager yields its locks.
     pub(crate) yield_times: YieldTimes,
     /// The most fencing tokens that one request reserves.
@@ -47,11 +46,6 @@ impl Env<'_> {
     /// The longest time that a request for such a lease may take.
     pub(super) fn attempt(&self, expire: Duration) -> Duration {
         attempt(self.attempt, expire)
-    }
-
-    /// How long a lease is kept for a waiter that is not polled, if no one else waits. In a burst, a busy runtime needs that long.
-    pub(super) fn polled_within(&self, expire: Duration) -> Duration {
-        (expire / 10).min(self.attempt)
     }
 }
 

@@ -20,7 +20,7 @@
 //! ever runs under a retired token. A late request or push therefore affects only a token that nobody relies on.
 //!
 //! This file has the waiters and the timer. `requests` has what the manager sends, `responses` and `pushes` what it receives, `hold`
-//! what follows a section, and `timeout` the end of a wait. The other submodules each add one feature.
+//! what follows a section, `offers` a lease that is not taken, and `timeout` the end of a wait. The other submodules each add one feature.
 
 use std::sync::Arc;
 
@@ -42,6 +42,7 @@ use crate::{
 mod adopt;
 mod hold;
 mod keep;
+mod offers;
 mod permits;
 mod pushes;
 mod readers;
@@ -63,6 +64,9 @@ pub(crate) struct Machine<'a> {
 impl Machine<'_> {
     /// Queues a waiter, and requests the lock unless a request or a tenure already exists.
     pub(crate) fn join(&mut self, waiter: &Arc<Waiter>) {
+        if self.take_over(waiter) {
+            return;
+        }
         let now = self.env.now;
         let is_first = self.queue.waiters.is_empty();
         if is_first && self.queue.phase.pending().is_some() {
@@ -161,7 +165,7 @@ impl Machine<'_> {
                 let has_waiters = !self.queue.waiters.is_empty();
                 let check =
                     tenure.check.due().filter(|_| has_waiters && self.env.lane == Lane::Read);
-                tenure.due(has_waiters).into_iter().chain(check).min()
+                tenure.due(has_waiters, self.others_wait()).into_iter().chain(check).min()
             }
             Phase::Idle
             | Phase::Requesting(_)
@@ -171,10 +175,10 @@ impl Machine<'_> {
         }
     }
 
-    /// Handles the key's timer: it retries a request, skips a waiter that was not polled, or ends a yield or a retention.
+    /// Handles the key's timer: it retries a request, calls further waiters, or ends an offer, a yield or a retention.
     pub(crate) fn on_timer(&mut self) {
         let now = self.env.now;
-        self.skip_unpolled_permits();
+        self.on_offer_timer();
         if self.phase_due().is_none_or(|due| now < due) {
             return;
         }
@@ -186,16 +190,8 @@ impl Machine<'_> {
                 }
                 self.request(token, kind);
             }
-            Phase::Holding(tenure) => {
-                // Without pushes, the manager would never learn that another one waits.
-                self.effects.subscribe =
-                    self.env.may_receive_pushes && tenure.prolong_turn_of_set(now);
-                if let Some(lease) = tenure.take_unpolled(now, !self.queue.waiters.is_empty()) {
-                    let in_time = lease.release(now);
-                    self.end_section(&lease, in_time);
-                } else if self.env.lane == Lane::Read {
-                    self.check_share();
-                }
+            Phase::Holding(_) => {
+                self.check_share();
             }
             Phase::Yielded(_) => self.queue.phase = Phase::Idle,
             Phase::Retaining(_) => self.stop_retaining(),

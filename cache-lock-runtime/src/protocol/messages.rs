@@ -15,19 +15,23 @@ use crate::{
 pub(crate) struct AcquireRequest {
     pub(crate) key: LockKey,
     pub(crate) token: OwnerToken,
-    /// New tokens for further permits.
-    pub(crate) further: Vec<OwnerToken>,
+    /// New tokens for further permits, with their lease lengths.
+    pub(crate) further: Vec<(OwnerToken, Duration)>,
     pub(crate) kind: RequestKind,
     pub(crate) expire: Duration,
     /// How many fencing tokens to reserve; 0 if no caller needs one.
     pub(crate) block: u32,
     /// If the lock is taken, the token joins the waiting list, and a writer bars new shares.
     pub(crate) wait: bool,
+    /// When the first waiter's call began, if it is fair. That time is the token's position on the waiting list.
+    pub(crate) arrived: Option<Instant>,
 }
 
 impl AcquireRequest {
-    pub(crate) fn tokens(&self) -> impl Iterator<Item = &OwnerToken> {
-        iter::once(&self.token).chain(&self.further)
+    /// Each token with its lease length.
+    pub(crate) fn tokens(&self) -> impl Iterator<Item = (&OwnerToken, Duration)> {
+        let further = self.further.iter().map(|(token, expire)| (token, *expire));
+        iter::once((&self.token, self.expire)).chain(further)
     }
 
     /// Whether the token should join the waiting list, provided that pushes arrive.
@@ -115,7 +119,7 @@ pub(crate) enum AcquireResponse {
     /// `SET NX` or the request of a set has found the lock taken. Nothing is known about the holder.
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has plain commands"))]
     Taken,
-    /// A pass has left the lock free.
+    /// The lock is left free for another client.
     Free { listed: bool },
     /// A majority of a quorum has replied, but neither this request nor a rival has the votes of a majority.
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has a quorum"))]

@@ -49,8 +49,8 @@ impl Permits {
         Some(self.held.swap_remove(position))
     }
 
-    /// When the next unpolled waiter loses its turn. `has_waiters`: other callers of this manager wait.
+    /// When an offer ends, or further waiters are called. `has_waiters`: other callers of this manager wait.
     pub(super) fn due(&self, has_waiters: bool) -> Option<Instant> {
-        self.held.iter().filter_map(|tenure| tenure.due(has_waiters || self.others)).min()
+        self.held.iter().filter_map(|tenure| tenure.due(has_waiters, self.others)).min()
     }
 }

@@ -57,8 +57,8 @@ impl Phase {
 #[derive(Debug)]
 pub(super) struct Pending {
     pub(super) token: OwnerToken,
-    /// The tokens for further permits.
-    pub(super) further: Vec<OwnerToken>,
+    /// The tokens for further permits, with their lease lengths.
+    pub(super) further: Vec<(OwnerToken, Duration)>,
     pub(super) kind: RequestKind,
     pub(super) expire: Duration,
     /// This is the retry of a request whose connection broke.
@@ -75,7 +75,7 @@ pub(super) struct Pending {
 
 impl Pending {
     pub(super) fn has_token(&self, token: &OwnerToken) -> bool {
-        self.token == *token || self.further.contains(token)
+        self.token == *token || self.further.iter().any(|(further, _)| further == token)
     }
 
     /// Whether success means that the lock was free, and was not handed on by a holder.

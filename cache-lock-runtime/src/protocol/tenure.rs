@@ -8,10 +8,7 @@ use std::{
     time::Duration,
 };
 
-use super::{
-    cohort::Cohort,
-    effects::{Env, POLLED_WITHIN},
-};
+use super::{cohort::Cohort, effects::Env, offer::Offer};
 use crate::{
     types::{
         fence::TokenRange,
@@ -19,13 +16,10 @@ use crate::{
         lease::{Lease, LeaseTerms, valid_until},
         options::Settings,
         owner::OwnerToken,
-        waiter::Waiter,
+        waiter::{Refusal, Waiter},
     },
     util::clock::Instant,
 };
-
-/// The factor by which a turn grows after one that was lost.
-const TURN_GROWTH: u32 = 4;
 
 /// It begins with the response that grants the lock, and ends with the request that releases its token.
 #[derive(Debug)]
@@ -46,8 +40,10 @@ pub(super) struct Tenure {
     first: Option<Arc<Lease>>,
     /// By their addresses, since thousands of readers may end in any order.
     rest: BTreeMap<usize, Arc<Lease>>,
-    last_handed: Option<Handed>,
-    earlier_handed: VecDeque<Handed>,
+    /// The last offer, until the manager has seen that it was taken.
+    pub(super) offer: Option<Offer>,
+    /// Only readers have several offers at once.
+    earlier_offers: VecDeque<Offer>,
 }
 
 /// The extension by which waiting readers find out whether they may join.
@@ -65,25 +61,6 @@ impl Check {
             Self::Due(due) => Some(due),
             Self::Sent(_) => None,
         }
-    }
-}
-
-/// A waiter that was handed a lease, and has not been polled since.
-#[derive(Debug)]
-struct Handed {
-    waiter: Arc<Waiter>,
-    at: Instant,
-    polled_within: Duration,
-}
-
-impl Handed {
-    /// A caller that has lost a turn and was polled again is slow rather than parked, so each of its turns is longer than the
-    /// last, up to its whole lease.
-    fn due(&self, others_wait: bool) -> Instant {
-        let first =
-            if others_wait { self.polled_within.min(POLLED_WITHIN) } else { self.polled_within };
-        let turn = first.saturating_mul(TURN_GROWTH.saturating_pow(self.waiter.lost_turns));
-        self.at + turn.min(self.waiter.settings.expire)
     }
 }
 
@@ -107,8 +84,8 @@ impl Tenure {
             check: Check::Due(Instant::FAR),
             first: None,
             rest: BTreeMap::new(),
-            last_handed: None,
-            earlier_handed: VecDeque::new(),
+            offer: None,
+            earlier_offers: VecDeque::new(),
         }
     }
 
@@ -124,6 +101,9 @@ impl Tenure {
             Lane::Read => self.valid_until.min(valid_until(env.now, waiter.settings.expire)),
             Lane::Exclusive | Lane::Permit => self.valid_until,
         };
+        if let Some(earlier) = self.offer.replace(Offer::new(waiter, self.fencing_tokens, env)) {
+            self.earlier_offers.push_back(earlier);
+        }
         let terms = LeaseTerms {
             key: env.key.clone(),
             owner: self.token.clone(),
@@ -133,11 +113,6 @@ impl Tenure {
             manager: env.manager,
         };
         let lease = Arc::new(Lease::new(terms, acquired));
-        let polled_within = env.polled_within(waiter.settings.expire);
-        let handed = Handed { waiter: Arc::clone(waiter), at: env.now, polled_within };
-        if let Some(earlier) = self.last_handed.replace(handed) {
-            self.earlier_handed.push_back(earlier);
-        }
         match self.first {
             None => self.first = Some(Arc::clone(&lease)),
             Some(_) => drop(self.rest.insert(Arc::as_ptr(&lease).addr(), Arc::clone(&lease))),
@@ -154,8 +129,8 @@ impl Tenure {
             return false;
         }
         if self.first.is_none() {
-            self.last_handed = None;
-            self.earlier_handed.clear();
+            self.offer = None;
+            self.earlier_offers.clear();
         }
         self.valid_until = self.valid_until.max(lease.deadline());
         true
@@ -169,43 +144,48 @@ impl Tenure {
         self.first.iter().chain(self.rest.values())
     }
 
-    /// Records that a waiter is being polled, so it cannot lose its turn.
+    /// Records that a waiter is being polled, so it takes its offer.
     pub(super) fn polled(&mut self, waiter: &Arc<Waiter>) {
-        self.last_handed.take_if(|handed| Arc::ptr_eq(&handed.waiter, waiter));
+        self.offer.take_if(|offer| Arc::ptr_eq(&offer.waiter, waiter));
     }
 
-    /// When the next unpolled waiter loses its turn. `has_waiters`: other callers of this manager wait.
-    pub(super) fn due(&self, has_waiters: bool) -> Option<Instant> {
-        let oldest = self.earlier_handed.front().or(self.last_handed.as_ref())?;
-        let others =
-            if oldest.waiter.settings.is_in_set { self.is_demanded } else { self.cohort.others };
-        Some(oldest.due(has_waiters || others))
+    fn oldest_offer_ends(&self, others_wait: bool) -> Option<Instant> {
+        Some(self.earlier_offers.front().or(self.offer.as_ref())?.ends(others_wait))
     }
 
-    /// Doubles the turn of a set's slow caller, who would otherwise have to request all locks again. The turn ends with the
-    /// caller's timeout, or when the lease needs its first renewal. Returns false if the turn stays as it is.
-    pub(super) fn prolong_turn_of_set(&mut self, now: Instant) -> bool {
-        let Some(Handed { waiter, at, polled_within }) = &mut self.last_handed else {
-            return false;
-        };
-        let Settings { is_in_set, renew, expire, .. } = waiter.settings;
-        let end = waiter.response_deadline.min(*at + expire / 3);
-        let is_prolonged = is_in_set && renew && now < end && waiter.has_untaken_lease();
-        if is_prolonged {
-            *polled_within = ((now - *at) * 2).min(end - *at);
+    /// When an offer ends, or further waiters are called. `has_waiters`: other callers of this manager wait.
+    pub(super) fn due(&self, has_waiters: bool, others_wait: bool) -> Option<Instant> {
+        let calls_at = self.offer.as_ref().filter(|_| has_waiters).map(Offer::calls_at);
+        self.oldest_offer_ends(others_wait).into_iter().chain(calls_at).min()
+    }
+
+    pub(super) fn take_ended_offer(&mut self, now: Instant, others_wait: bool) -> Option<Offer> {
+        self.oldest_offer_ends(others_wait).filter(|end| *end <= now)?;
+        self.earlier_offers.pop_front().or_else(|| self.offer.take())
+    }
+
+    /// Replaces the lease of an offer with one for a caller that is running.
+    pub(super) fn take_over(&mut self, waiter: &Arc<Waiter>, env: &Env<'_>) -> Option<Arc<Lease>> {
+        let (offer, settings, now) = (self.offer.as_ref()?, &waiter.settings, env.now);
+        // A caller that was called need not wait for a head start.
+        if self.is_gone || waiter.delay.is_none() && now < offer.head_start_ends {
+            return None;
         }
-        is_prolonged
-    }
-
-    /// Takes the lease from one waiter that was not polled in time.
-    pub(super) fn take_unpolled(&mut self, now: Instant, has_waiters: bool) -> Option<Arc<Lease>> {
-        while self.due(has_waiters)? <= now {
-            let oldest = self.earlier_handed.pop_front().or_else(|| self.last_handed.take())?;
-            if let Some(lease) = oldest.waiter.take_handed() {
-                return Some(lease);
-            }
+        let fencing_tokens = offer.fencing_tokens;
+        if settings.fenced && fencing_tokens.is_empty()
+            || !self.suits(&Settings { fenced: false, ..*settings }, now)
+            || env.lane == Lane::Permit && self.token.permits() > settings.permits
+        {
+            self.offer.as_mut()?.is_in_the_way = true;
+            return None;
         }
-        None
+        let untaken = offer.waiter.withdraw_offer(Some(Refusal::Missed(offer.woken)))?;
+        untaken.release(now);
+        self.remove_lease(&untaken);
+        self.fencing_tokens = fencing_tokens;
+        let lease = self.lend(waiter, now, env);
+        self.polled(waiter);
+        Some(lease)
     }
 
     /// Whether a waiter can use the rest of the tenure. The rest must not exceed the waiter's `expire`, or a crash would block

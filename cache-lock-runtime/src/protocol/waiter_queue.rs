@@ -12,11 +12,11 @@ use crate::{types::waiter::Waiter, util::clock::Instant};
 pub(super) struct WaiterQueue {
     /// Stored apart, so that a lone waiter needs no allocation. `None` only if the queue is empty.
     front: Option<Arc<Waiter>>,
-    others: BTreeMap<i64, Arc<Waiter>>,
+    others: BTreeMap<u64, Arc<Waiter>>,
     /// The serial numbers of `others`, by their deadlines.
-    by_wait_deadline: BTreeSet<(Instant, i64)>,
-    /// How many waiters have joined. Serial numbers follow this count, and start lower for waiters that have lost a turn.
-    joined: i64,
+    by_wait_deadline: BTreeSet<(Instant, u64)>,
+    /// The highest serial number. Serial numbers are times of arrival, so a waiter's position outlasts the queue.
+    last: u64,
     /// How many waiters need a fencing token.
     fenced: usize,
 }
@@ -40,17 +40,30 @@ impl WaiterQueue {
         self.front.as_ref()
     }
 
+    /// When the first waiter arrived, if it is fair.
+    pub(super) fn fair_arrival(&self) -> Option<Instant> {
+        self.front().filter(|front| front.settings.fair).map(|front| front.arrived)
+    }
+
     /// In the order in which they are served.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<Waiter>> {
         self.front.iter().chain(self.others.values())
     }
 
-    /// A new waiter joins at the back. One that has lost its turn arrived earlier, so it goes before all new ones.
+    /// A new waiter joins at the back. One that has missed a turn returns to its position.
     pub(super) fn push(&mut self, waiter: &Arc<Waiter>) {
-        self.joined += 1;
         self.fenced += usize::from(waiter.settings.fenced);
-        let returns = waiter.lost_turns > 0;
-        waiter.set_serial(if returns { i64::MIN + self.joined } else { self.joined });
+        let mut serial = waiter.arrived.as_nanos();
+        if waiter.delay.is_none() {
+            serial = serial.max(self.last + 1);
+        }
+        while self.others.contains_key(&serial)
+            || self.front.as_ref().is_some_and(|front| front.serial() == serial)
+        {
+            serial += 1;
+        }
+        self.last = self.last.max(serial);
+        waiter.set_serial(serial);
         let behind = match &self.front {
             Some(front) if front.serial() < waiter.serial() => Some(Arc::clone(waiter)),
             _ => self.front.replace(Arc::clone(waiter)),
@@ -110,6 +123,12 @@ impl WaiterQueue {
             .map(|front| front.wait_deadline)
             .chain(last)
             .any(|wait_deadline| wait_deadline > now)
+    }
+
+    /// Whether every waiter is willing to wait beyond this time.
+    pub(super) fn all_can_wait(&self, until: Instant) -> bool {
+        let first = self.by_wait_deadline.first().map(|&(wait_deadline, _)| wait_deadline);
+        self.front.iter().map(|front| front.wait_deadline).chain(first).all(|end| end > until)
     }
 
     #[cfg(all(test, feature = "redis"))]

@@ -66,6 +66,7 @@ impl Setup {
         let (key, token, kind) = (LockKey::from(key), self.tokens.next(), RequestKind::New);
         let request = AcquireRequest {
             further: Vec::new(),
+            arrived: None,
             key,
             token,
             kind,

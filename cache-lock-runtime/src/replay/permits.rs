@@ -211,7 +211,7 @@ impl Replay {
 fn tokens_of<'a>(sent: &'a StoreRequest, request: &Request) -> Vec<(Token, &'a OwnerToken)> {
     let (tokens, real): (&[Token], Vec<_>) = match (request, sent) {
         (Request::Share(tokens), StoreRequest::Acquire(request)) => {
-            (tokens, request.tokens().collect())
+            (tokens, request.tokens().map(|(token, _)| token).collect())
         }
         (Request::Extend(tokens), StoreRequest::Extensions(all)) => {
             (tokens, all.iter().map(|one| &one.token).collect())
@@ -278,6 +278,7 @@ impl Manager {
             attempt: TICK,
             may_receive_pushes: self.has_inbox,
             demandable: self.has_inbox,
+            is_ending: false,
             yield_times: YieldTimes::new(1),
             max_token_range: 1,
             sent: Some(self.now),
@@ -291,7 +292,7 @@ impl Manager {
             }
         }
         if let Some(request) = effects.acquire {
-            self.requested = request.tokens().cloned().collect();
+            self.requested = request.tokens().map(|(token, _)| token).cloned().collect();
             self.send(StoreRequest::Acquire(request));
         }
         while let Some(lease) = self.waiters.front().and_then(|front| front.take_handed()) {

@@ -26,6 +26,7 @@ use crate::{
     util::{clock::Instant, mutex::Mutex},
 };
 
+mod fair;
 mod faults;
 mod seam;
 mod shares;
@@ -62,6 +63,7 @@ struct Records {
     by_key: HashMap<LockKey, LockRecord>,
     /// A key is in at most one of the two maps.
     shared: HashMap<LockKey, Shares>,
+    waiting: fair::WaitingLists,
     /// The locks that are kept after their sections, ordered by expiry.
     kept: BTreeSet<(Instant, LockKey)>,
     /// The last fencing token. All keys share it, so an idle key needs no state.
@@ -100,9 +102,19 @@ impl MemoryStore {
     }
 
     pub(crate) fn acquire(&self, request: &AcquireRequest) -> AcquireResponse {
+        let (now, mut records) = (Instant::now(), self.records.lock());
+        let mut response = self.decide(&mut records, request, now);
+        records.waiting.update(request, &mut response, now);
+        response
+    }
+
+    fn decide(
+        &self,
+        records: &mut Records,
+        request: &AcquireRequest,
+        now: Instant,
+    ) -> AcquireResponse {
         let AcquireRequest { key, token, kind, expire, block, .. } = request;
-        let now = Instant::now();
-        let mut records = self.records.lock();
         if let Some(response) = records.acquire_among_shares(request, &self.label, now) {
             return response;
         }
@@ -124,7 +136,8 @@ impl MemoryStore {
                 cause: Contention::Holder,
             };
         }
-        if matches!(kind, RequestKind::Pass(old) if old.yields) {
+        let yields = matches!(kind, RequestKind::Pass(old) if old.yields);
+        if yields || records.waiting.is_behind(request, now) {
             if let Entry::Occupied(entry) = entry {
                 entry.remove();
             }
@@ -171,6 +184,7 @@ impl MemoryStore {
         let ReleaseRequest { token, keeps, unkeeps, .. } = request;
         let now = Instant::now();
         let mut records = self.records.lock();
+        records.waiting.leave(key, token);
         if records.with_shares(key, now, |shares| shares.remove(token)) == Some(true) {
             return ReleaseOutcome::Released;
         }

@@ -48,6 +48,7 @@ pub struct LockOptions {
     retain: Option<Duration>,
     hold_at_least: Option<Duration>,
     reentrant: Option<bool>,
+    fair: Option<bool>,
 }
 
 impl LockOptions {
@@ -63,6 +64,7 @@ impl LockOptions {
             retain: None,
             hold_at_least: None,
             reentrant: None,
+            fair: None,
         }
     }
 
@@ -205,16 +207,32 @@ impl LockOptions {
         self
     }
 
+    /// Serves callers in the order of their arrival, across all processes. The default is `false`:
+    /// processes then take turns, however many callers each has.
+    ///
+    /// Enable it for all users of a key, since the others get only one turn for each round of the
+    /// fair callers. The order is approximate: a caller may overtake one that arrived up to 10 ms
+    /// earlier, and any caller after a crash or [`hold_at_least`](Self::hold_at_least).
+    ///
+    /// It applies only to exclusive locks, and not on a quorum. A reader or a permit ignores it in
+    /// the options of a prefix, and otherwise fails with [`LockError::InvalidOption`].
+    pub const fn fair(mut self, fair: bool) -> Self {
+        self.fair = Some(fair);
+        self
+    }
+
     /// Refuses the options that only an exclusive lock has, and turns off those that a share would inherit.
     pub(crate) fn for_share(&self) -> Result<Self, LockError> {
+        let limit = "it applies only to exclusive locks, so remove it for a reader or a permit";
         for (option, value) in [("retain", self.retain), ("hold_at_least", self.hold_at_least)] {
             if let Some(value) = value.filter(|value| !value.is_zero()) {
-                let limit =
-                    "it applies only to exclusive locks, so remove it for a reader or a permit";
                 return Err(LockError::invalid_option(option, value, limit));
             }
         }
-        Ok(self.retain(Duration::ZERO).hold_at_least(Duration::ZERO))
+        if self.fair == Some(true) {
+            return Err(LockError::invalid_option("fair", Duration::ZERO, limit));
+        }
+        Ok(self.retain(Duration::ZERO).hold_at_least(Duration::ZERO).fair(false))
     }
 
     pub(crate) fn is_reentrant(&self) -> bool {
@@ -235,6 +253,7 @@ impl LockOptions {
             retain: self.retain.or(others.retain.filter(|_| !holds)),
             hold_at_least: self.hold_at_least.or(others.hold_at_least),
             reentrant: self.reentrant.or(others.reentrant),
+            fair: self.fair.or(others.fair),
         }
     }
 
@@ -264,6 +283,7 @@ impl LockOptions {
             lane: Lane::Exclusive,
             permits: 0,
             reentrant: self.reentrant.unwrap_or(false),
+            fair: self.fair.unwrap_or(false),
             is_in_set: false,
             is_enclosed: false,
         };
@@ -421,6 +441,7 @@ pub(crate) struct Settings {
     /// The number of permits, or 0 in another lane.
     pub(crate) permits: u16,
     pub(crate) reentrant: bool,
+    pub(crate) fair: bool,
     /// The lock is one of a set.
     pub(crate) is_in_set: bool,
     /// The caller runs in a body of the same manager, so a drain admits it.

@@ -4,7 +4,7 @@ use std::{
     fmt, mem,
     sync::{
         Arc,
-        atomic::{AtomicI64, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     task::{Context, Poll, Waker},
     time::Duration,
@@ -22,6 +22,9 @@ pub(crate) enum Refusal {
     Backend(BackendError),
     /// The manager has shut down.
     ShutDown,
+    /// The waiter has left the queue because its offer has ended or it was called. Its caller, who was woken at this time, joins
+    /// again when it is polled.
+    Missed(Instant),
 }
 
 impl Refusal {
@@ -34,26 +37,27 @@ impl Refusal {
     }
 }
 
-/// The outcome of a wait. `None`: the waiter was not polled in time, and has lost its turn.
-pub(crate) type WaitOutcome<T> = Option<Result<T, Refusal>>;
-
 pub(crate) struct Waiter {
     pub(crate) settings: Settings,
     /// Until when it waits for another holder: the end of its `timeout`.
     pub(crate) wait_deadline: Instant,
     /// Until when it waits for a response. Even a zero timeout allows one attempt.
     pub(crate) response_deadline: Instant,
-    /// How often its caller was polled only after it had lost its turn.
-    pub(crate) lost_turns: u32,
+    /// When its call began.
+    pub(crate) arrived: Instant,
+    /// How long its caller took to be polled after the last wake-up, if it has [missed](Refusal::Missed) a turn.
+    pub(crate) delay: Option<Duration>,
+    /// The time of the first wake-up since the last poll, in nanoseconds; 0 if there was none.
+    woken: AtomicU64,
     /// Its position in the queue. Read and written under the key's mutex.
-    serial: AtomicI64,
+    serial: AtomicU64,
     state: Mutex<WaiterState>,
 }
 
 enum WaiterState {
     Waiting(Option<Waker>),
-    /// `None` once its future has taken the outcome, was dropped, or has lost its turn.
-    Resolved(WaitOutcome<Arc<Lease>>),
+    /// `None` once its future has taken the outcome or was dropped.
+    Resolved(Option<Result<Arc<Lease>, Refusal>>),
 }
 
 impl Waiter {
@@ -62,14 +66,31 @@ impl Waiter {
         wait_deadline: Instant,
         response_deadline: Instant,
     ) -> Self {
-        let state = Mutex::new(WaiterState::Waiting(None));
-        let serial = AtomicI64::new(0);
-        Self { settings, wait_deadline, response_deadline, lost_turns: 0, serial, state }
+        Self {
+            settings,
+            wait_deadline,
+            response_deadline,
+            arrived: Instant::from_nanos(0),
+            delay: None,
+            woken: AtomicU64::new(0),
+            serial: AtomicU64::new(0),
+            state: Mutex::new(WaiterState::Waiting(None)),
+        }
     }
 
-    /// The same waiter for a caller that has lost this many turns.
-    pub(crate) fn after_lost_turns(self, lost_turns: u32) -> Self {
-        Self { lost_turns, ..self }
+    pub(crate) fn of_call(self, arrived: Instant, delay: Option<Duration>) -> Self {
+        Self { arrived, delay, ..self }
+    }
+
+    /// Notes a wake-up, and returns the first one that its caller has not reacted to.
+    pub(crate) fn woken_since(&self, now: Instant) -> Instant {
+        match self.woken.load(Ordering::Relaxed) {
+            0 => {
+                self.woken.store(now.as_nanos(), Ordering::Relaxed);
+                now
+            }
+            earlier => Instant::from_nanos(earlier),
+        }
     }
 
     /// The age up to which a response is recent enough to report contention: a tenth of the timeout, from 10 to 100 ms.
@@ -82,11 +103,11 @@ impl Waiter {
         self.wait_deadline.min(self.response_deadline - self.slack())
     }
 
-    pub(crate) fn serial(&self) -> i64 {
+    pub(crate) fn serial(&self) -> u64 {
         self.serial.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_serial(&self, serial: i64) {
+    pub(crate) fn set_serial(&self, serial: u64) {
         self.serial.store(serial, Ordering::Relaxed);
     }
 
@@ -104,6 +125,17 @@ impl Waiter {
             WaiterState::Resolved(outcome) => outcome?.ok(),
             WaiterState::Waiting(_) => None,
         }
+    }
+
+    /// Takes an offered lease back, unless the future has taken it. The waiter then waits again, or gets `refusal`.
+    pub(crate) fn withdraw_offer(&self, refusal: Option<Refusal>) -> Option<Arc<Lease>> {
+        let mut state = self.state.lock();
+        let WaiterState::Resolved(Some(Ok(lease))) = &*state else { return None };
+        let lease = Arc::clone(lease);
+        *state = refusal.map_or(WaiterState::Waiting(None), |refusal| {
+            WaiterState::Resolved(Some(Err(refusal)))
+        });
+        Some(lease)
     }
 
     /// Takes the lease that it was handed, if its future has not taken it yet.
@@ -144,16 +176,20 @@ impl Waiter {
         context.waker().wake_by_ref();
     }
 
-    pub(crate) fn poll_outcome(&self, context: &mut Context<'_>) -> Poll<WaitOutcome<Arc<Lease>>> {
+    pub(crate) fn poll_outcome(
+        &self,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<Arc<Lease>, Refusal>> {
         // Cloned and dropped outside of the mutex, since both run the caller's code.
         let mut waker = Some(context.waker().clone());
         let mut state = self.state.lock();
         match &mut *state {
             WaiterState::Waiting(before) => {
                 mem::swap(before, &mut waker);
+                self.woken.store(0, Ordering::Relaxed);
                 Poll::Pending
             }
-            WaiterState::Resolved(outcome) => Poll::Ready(outcome.take()),
+            WaiterState::Resolved(outcome) => outcome.take().map_or(Poll::Pending, Poll::Ready),
         }
     }
 }

@@ -3,11 +3,13 @@
 mod between;
 mod cancelled;
 mod crew;
+mod fair;
 mod fairness;
 mod foreign;
 mod leaks;
 mod local;
 mod mixed;
+mod offers;
 mod old_release;
 mod retained;
 mod turns;

@@ -1,6 +1,6 @@
 //! The acquisition of a set.
 
-use std::{pin::Pin, sync::Arc, task::Poll};
+use std::{pin::Pin, sync::Arc, task::Poll, time::Duration};
 
 use super::LockSet;
 use crate::{
@@ -43,12 +43,11 @@ pub(crate) async fn acquire_all(
     let end = started + settings.timeout.max(attempt);
     // Free locks are still requested for one attempt after the wait has ended.
     let last_request = end + attempt;
-    let (mut guards, mut lost_turns) = (Vec::with_capacity(keys.len()), 0);
+    let (mut guards, mut delay) = (Vec::with_capacity(keys.len()), None);
     loop {
         let rest = &keys[guards.len()..];
         if rest.len() > 1 && manager.store.supports_set(rest) {
-            acquire_free(manager, rest, settings, started, end, &mut guards, &mut lost_turns)
-                .await?;
+            acquire_free(manager, rest, settings, started, end, &mut guards, &mut delay).await?;
         }
         if let Some(next) = keys.get(guards.len()) {
             if Instant::now() >= last_request {
@@ -122,25 +121,28 @@ async fn acquire_free(
     started: Instant,
     end: Instant,
     guards: &mut Vec<LockGuard>,
-    lost_turns: &mut u32,
+    delay: &mut Option<Duration>,
 ) -> Result<(), LockError> {
     let _running = manager.driver.running();
     // These waiters time out at once: each gets its lock or a refusal with the response.
     let requested_at = Instant::now();
     let reply_by = end.max(requested_at + manager.attempt(settings.expire));
-    let waiter = || Waiter::new(settings, requested_at, reply_by).after_lost_turns(*lost_turns);
+    let waiter = || Waiter::new(settings, requested_at, reply_by).of_call(started, *delay);
     let mut waits = manager.queues.acquire_all(keys, requested_at, waiter);
     let mut now = Instant::now();
     for (wait, key) in waits.iter_mut().zip(keys) {
-        let mut outcome = wait.at_once().map(Ok);
-        if outcome.is_none() {
-            outcome = wait.await;
-            now = Instant::now();
-        }
+        let outcome = match wait.at_once() {
+            Some(acquired) => Ok(acquired),
+            None => {
+                let outcome = wait.await;
+                now = Instant::now();
+                outcome
+            }
+        };
         let acquired = match outcome {
-            Some(Ok(acquired)) => acquired,
+            Ok(acquired) => acquired,
             // Another request would take the time of another attempt.
-            Some(Err(Refusal::Backend(error))) if now >= end => {
+            Err(Refusal::Backend(error)) if now >= end => {
                 manager.counts.failed(key);
                 return Err(LockError::backend(
                     key,
@@ -148,11 +150,11 @@ async fn acquire_free(
                     manager.store.locate(key, error),
                 ));
             }
-            Some(Err(_)) => break,
-            None => {
-                *lost_turns += 1;
+            Err(Refusal::Missed(woken)) => {
+                *delay = Some(now - woken);
                 break;
             }
+            Err(_) => break,
         };
         if !acquired.lease.is_valid(now) {
             manager.give_back(&acquired);

@@ -356,7 +356,7 @@ impl LockManagerBuilder {
         check_retain(self.retain, defaults.expire)?;
         self.namespace.check()?;
         self.label.iter().try_for_each(|label| label::check(label))?;
-        self.prefixes.check(&defaults, |settings| limits.check_lease("expire", settings.expire))?;
+        self.prefixes.check(&defaults, |settings| limits.check(&settings))?;
         let between = |option, value, least, most, limit| {
             let fits = (least..=most).contains(&value);
             if fits { Ok(()) } else { Err(LockError::invalid_option(option, value, limit)) }

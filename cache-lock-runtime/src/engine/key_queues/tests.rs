@@ -91,6 +91,6 @@ fn caller_that_joins_closed_queues_is_refused() {
     let mut acquire = queues.acquire(&key(), waiter(), Instant::now());
     assert!(acquire.at_once().is_none());
     let outcome = Pin::new(&mut acquire).poll(&mut context);
-    assert!(matches!(outcome, Poll::Ready(Some(Err(Refusal::ShutDown)))), "{outcome:?}");
+    assert!(matches!(outcome, Poll::Ready(Err(Refusal::ShutDown))), "{outcome:?}");
     assert_eq!(queues.len(), 0);
 }

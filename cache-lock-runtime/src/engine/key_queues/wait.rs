@@ -10,7 +10,7 @@ use std::{
 use super::{Acquired, KeyEntry, KeyQueues};
 use crate::{
     driver::Sleep,
-    types::waiter::{Refusal, WaitOutcome, Waiter},
+    types::waiter::{Refusal, Waiter},
     util::{catch_panic::catch_panic, clock::Instant},
 };
 
@@ -47,11 +47,11 @@ impl<'a> Wait<'a> {
 }
 
 impl Future for Wait<'_> {
-    type Output = WaitOutcome<Acquired>;
+    type Output = Result<Acquired, Refusal>;
 
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<WaitOutcome<Acquired>> {
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<Acquired, Refusal>> {
         let Self { queues, entry, waiter, sleep, must_yield } = self.get_mut();
-        let Some(waiting) = waiter.as_ref() else { return Poll::Ready(None) };
+        let Some(waiting) = waiter.as_ref() else { return Poll::Pending };
         let polled = if mem::take(must_yield) {
             waiting.wake_when_resolved(context);
             Poll::Pending
@@ -64,14 +64,14 @@ impl Future for Wait<'_> {
                 // The waiter may have been handed the lock since the last poll. It has left the queue, so this poll is final.
                 Poll::Ready(refusal) => match waiting.poll_outcome(context) {
                     Poll::Ready(outcome) => outcome,
-                    Poll::Pending => Some(Err(refusal)),
+                    Poll::Pending => Err(refusal),
                 },
                 Poll::Pending => return Poll::Pending,
             },
         };
         *waiter = None;
         let acquired = |lease| Acquired { lease, entry: Arc::clone(entry) };
-        Poll::Ready(outcome.map(|outcome| outcome.map(acquired)))
+        Poll::Ready(outcome.map(acquired))
     }
 }
 

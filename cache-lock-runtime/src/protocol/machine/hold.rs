@@ -9,21 +9,12 @@ use crate::{
         kind::Lane,
         lease::{Lease, State},
         owner::OwnerToken,
-        waiter::{Refusal, Waiter},
+        waiter::Refusal,
     },
     util::clock::Instant,
 };
 
 impl Machine<'_> {
-    /// Records that a waiter's future is being polled, so the waiter cannot lose its turn.
-    pub(crate) fn on_poll(&mut self, waiter: &Arc<Waiter>) {
-        if let Phase::Holding(tenure) = &mut self.queue.phase {
-            tenure.polled(waiter);
-        } else if let Some(last) = self.queue.permits.held.last_mut() {
-            last.polled(waiter);
-        }
-    }
-
     /// Ends a section. The lock is then kept, retained, handed over, passed or released. `in_time`: the lease was still valid.
     pub(crate) fn end_section(&mut self, lease: &Arc<Lease>, in_time: bool) {
         if self.env.lane == Lane::Permit {

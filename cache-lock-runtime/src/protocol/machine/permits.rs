@@ -4,7 +4,7 @@
 //! phase, which is only ever `Idle`, `Requesting` or `Registered`. A request names a token for each waiter. The server grants as
 //! many as fit, and puts the next token on the waiting list, so the managers get the free permits in turn.
 
-use std::{iter, mem, sync::Arc};
+use std::{iter, mem, sync::Arc, time::Duration};
 
 use super::Machine;
 use crate::{
@@ -30,6 +30,11 @@ impl Machine<'_> {
             self.queue.refusal = None;
         }
         self.request_permits();
+        // A yield says nothing about the other permits, so a caller that cannot wait for its end gets a request.
+        let yields_until = self.queue.permits.yields_until;
+        if self.env.now < yields_until && waiter.wait_deadline <= yields_until {
+            self.end_pause();
+        }
     }
 
     /// Makes sure that the waiters have a request or a timer, unless the manager holds all permits.
@@ -48,8 +53,7 @@ impl Machine<'_> {
         }
         if self.queue.permits.room() == 0 {
             self.refuse_timed_out(Some(self.busy()));
-        } else if now < due && self.queue.waiters.can_wait(due) {
-            self.queue.refusal = Some(self.busy());
+        } else if now < due && self.queue.waiters.all_can_wait(due) {
             let (token, kind) = (self.new_token(), RequestKind::New);
             self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
         } else {
@@ -57,13 +61,11 @@ impl Machine<'_> {
         }
     }
 
-    /// The tokens that follow the first one in a request: one for each further waiter that wants the same lease length.
-    pub(super) fn further_tokens(&self) -> Vec<OwnerToken> {
-        let mut expires = self.queue.waiters.iter().map(|waiter| waiter.settings.expire);
-        let (first, most) = (expires.next(), self.queue.permits.room().min(PERMITS_PER_REQUEST));
-        let alike =
-            expires.take(most.saturating_sub(1)).take_while(|expire| Some(*expire) == first);
-        alike.map(|_| self.new_token()).collect()
+    /// The tokens that follow the first one in a request: one for each further waiter, with its lease length.
+    pub(super) fn further_tokens(&self) -> Vec<(OwnerToken, Duration)> {
+        let waiters =
+            self.queue.waiters.iter().take(self.queue.permits.room().min(PERMITS_PER_REQUEST));
+        waiters.skip(1).map(|waiter| (self.new_token(), waiter.settings.expire)).collect()
     }
 
     /// The server has granted permits to the first `count` tokens. `next` is its response for the token after them.
@@ -78,12 +80,13 @@ impl Machine<'_> {
         let has_passed = mem::take(&mut self.queue.permits.has_passed);
         let cohort = self.new_cohort(sent_at, false, pending.would_find_it_free() && !has_passed);
         self.queue.permits.others = others || pending.others;
-        self.queue.expires_by = self.queue.expires_by.max(self.env.now + pending.expire);
         self.queue.backoff.reset();
-        let mut tokens = iter::once(pending.token).chain(pending.further);
-        for token in tokens.by_ref().take(count) {
+        self.queue.refusal = None;
+        let mut tokens = iter::once((pending.token, pending.expire)).chain(pending.further);
+        for (token, expire) in tokens.by_ref().take(count) {
+            self.queue.expires_by = self.queue.expires_by.max(self.env.now + expire);
             self.effects.verify.extend(pending.is_revoked.then(|| token.clone()));
-            let tenure = Tenure::new(token, pending.expire, TokenRange::NONE, cohort);
+            let tenure = Tenure::new(token, expire, TokenRange::NONE, cohort);
             let front = self.queue.waiters.front();
             if self.env.now < tenure.valid_until
                 && front.is_some_and(|front| front.settings.expire == tenure.expire)
@@ -93,9 +96,9 @@ impl Machine<'_> {
                 self.release_permit(tenure, false);
             }
         }
-        if let Some((token, busy)) = tokens.next().zip(next) {
+        if let Some(((token, expire), busy)) = tokens.next().zip(next) {
             let (further, kind) = (Vec::new(), RequestKind::New);
-            let waiting = Pending { token: token.clone(), further, kind, ..pending };
+            let waiting = Pending { token: token.clone(), further, kind, expire, ..pending };
             self.queue.phase = Phase::Requesting(waiting);
             self.on_response(&token, Ok(*busy));
         }
@@ -105,7 +108,10 @@ impl Machine<'_> {
     pub(super) fn end_permit(&mut self, lease: &Arc<Lease>, in_time: bool) {
         let Some(mut tenure) = self.queue.permits.end(lease) else { return };
         self.queue.expires_by = self.queue.expires_by.max(lease.expires_by());
-        self.refuse_overdue();
+        // While a request is pending, a waiter may be overdue although permits are free.
+        if !self.queue.has_request() {
+            self.refuse_overdue();
+        }
         let (now, permits) = (self.env.now, &self.queue.permits);
         tenure.cohort.others = permits.others;
         let suits = |front: &Arc<Waiter>| {
@@ -141,18 +147,6 @@ impl Machine<'_> {
             if waiting.due <= now {
                 self.end_pause();
             }
-        }
-    }
-
-    /// Takes the permits from the waiters that were not polled in time.
-    pub(super) fn skip_unpolled_permits(&mut self) {
-        let (now, queue) = (self.env.now, &mut *self.queue);
-        let others_wait = !queue.waiters.is_empty() || queue.permits.others;
-        let held = queue.permits.held.iter_mut();
-        let unpolled: Vec<_> =
-            held.filter_map(|tenure| tenure.take_unpolled(now, others_wait)).collect();
-        for lease in unpolled {
-            self.end_permit(&lease, lease.release(now));
         }
     }
 

@@ -69,6 +69,7 @@ impl Machine<'_> {
             expire,
             block,
             wait: queue.waiters.can_wait(now),
+            arrived: queue.waiters.fair_arrival(),
         });
         queue.expires_by = queue.expires_by.max(now + expire);
         let phase =

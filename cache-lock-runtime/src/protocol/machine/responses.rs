@@ -207,6 +207,8 @@ impl Machine<'_> {
     pub(super) fn new_cohort(&self, requested_at: Instant, others: bool, was_free: bool) -> Cohort {
         let Env { may_receive_pushes, yield_times, .. } = *self.env;
         let from = match self.env.lane {
+            // After a yield, any caller could overtake the waiting list.
+            _ if self.env.demandable && self.queue.waiters.fair_arrival().is_some() => Instant::FAR,
             Lane::Exclusive | Lane::Permit => {
                 Cohort::yields_from(requested_at, may_receive_pushes, was_free, yield_times)
             }

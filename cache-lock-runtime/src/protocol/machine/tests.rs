@@ -14,6 +14,7 @@ use crate::{
     },
 };
 
+mod offers;
 mod retention;
 
 const EXPIRE: Duration = Duration::from_secs(10);
@@ -39,6 +40,8 @@ fn acquired_at_start(fencing_tokens: TokenRange) -> AcquireResponse {
 /// A key on its own, with all effects of its events so far.
 struct Key {
     name: LockKey,
+    lane: Lane,
+    has_pushes: bool,
     tokens: Arc<TokenSource>,
     queue: KeyQueue,
     effects: Effects,
@@ -49,19 +52,28 @@ struct Key {
 impl Key {
     fn new() -> Self {
         let (name, tokens) = (LockKey::from("key"), Arc::new(TokenSource::new()));
-        Self { name, tokens, queue: KeyQueue::new(1), effects: Effects::default(), sent: None }
+        Self {
+            name,
+            lane: Lane::Exclusive,
+            has_pushes: true,
+            tokens,
+            queue: KeyQueue::new(1),
+            effects: Effects::default(),
+            sent: None,
+        }
     }
 
     fn at<R>(&mut self, now: Instant, event: impl FnOnce(&mut Machine<'_>) -> R) -> R {
-        let Self { name, tokens, queue, effects, sent } = self;
+        let Self { name, lane, has_pushes, tokens, queue, effects, sent } = self;
         let env = Env {
             key: name,
-            lane: Lane::Exclusive,
+            lane: *lane,
             manager: 1,
             tokens,
             attempt: EXPIRE / 10,
-            may_receive_pushes: true,
-            demandable: true,
+            may_receive_pushes: *has_pushes,
+            demandable: *has_pushes,
+            is_ending: false,
             yield_times: YieldTimes::new(1),
             max_token_range: 1000,
             sent: *sent,
@@ -441,23 +453,6 @@ fn tenure_that_is_gone_is_not_handed_over() {
 }
 
 #[test]
-fn unpolled_waiter_keeps_its_lease_longer_while_no_one_waits() {
-    let mut key = Key::new();
-    key.at(START, |machine| machine.join(&waiter(EXPIRE)));
-    let token = key.request().token;
-    let got = acquired_at_start(TokenRange::new(1, 1));
-    key.at(START, |machine| machine.on_response(&token, Ok(got)));
-    assert_eq!(key.due(), START + EXPIRE / 10);
-
-    let (next, soon) = (waiter(EXPIRE), START + Duration::from_millis(100));
-    key.at(START, |machine| machine.join(&next));
-    assert_eq!(key.due(), soon);
-    key.at(START, |machine| machine.leave(&next));
-    key.at(START, |machine| machine.on_demand(token));
-    assert_eq!(key.due(), soon);
-}
-
-#[test]
 fn forced_release_that_overtakes_the_reply_is_verified_after_it() {
     let (mut key, caller) = (Key::new(), waiter(EXPIRE));
     key.at(START, |machine| machine.join(&caller));
@@ -483,23 +478,4 @@ fn shortest_lease_takes_one_request_on_a_slow_server() {
     key.at(replied, |machine| machine.on_response(&token, Ok(granted)));
     assert!(lease_of(&caller).is_valid(replied));
     assert!(key.effects.acquire.is_none() && key.effects.release.is_none());
-}
-
-#[test]
-fn parked_set_keeps_a_lock_until_its_timeout_or_its_first_renewal() {
-    for (timeout, kept) in [(EXPIRE / 4, EXPIRE / 4), (EXPIRE, EXPIRE / 3)] {
-        let settings = Settings { is_in_set: true, ..Settings::of(timeout, EXPIRE) };
-        let (mut key, caller) =
-            (Key::new(), Arc::new(Waiter::new(settings, START, START + timeout)));
-        key.at(START, |machine| machine.join(&caller));
-        let (token, granted) = (key.request().token, acquired_at_start(TokenRange::new(1, 1)));
-        key.at(START, |machine| machine.on_response(&token, Ok(granted)));
-        key.at(START, |machine| machine.on_missed_pushes());
-        let mut now = START;
-        while key.effects.release.is_none() {
-            now = key.due();
-            key.at(now, |machine| machine.on_timer());
-        }
-        assert_eq!(now - START, kept);
-    }
 }

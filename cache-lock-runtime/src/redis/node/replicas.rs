@@ -106,6 +106,20 @@ struct Leases {
     asking: Vec<bool>,
 }
 
+impl Leases {
+    /// The leases of each script. It names at most `keys` keys, which is one in a cluster.
+    fn batches(&self, keys: usize) -> Vec<(&[Extension], bool)> {
+        let of_keys = self.leases.chunk_by(|one, next| one.key == next.key).map(<[_]>::len);
+        let mut end = 0;
+        let batch = |sizes: &[usize]| {
+            let start = end;
+            end += sizes.iter().sum::<usize>();
+            (&self.leases[start..end], self.asking[start])
+        };
+        Vec::from_iter(of_keys).chunks(keys).map(batch).collect()
+    }
+}
+
 fn unless_redirected(confirmed: Vec<Extended>) -> Confirmed {
     if confirmed.contains(&Extended::Unconfirmed) {
         let message = "the lock's slot has moved before the replicas confirmed it";
@@ -129,7 +143,9 @@ impl Confirmer {
     ) {
         while let Some(first) = queue.recv().await {
             let queued = iter::once(first).chain(iter::from_fn(|| queue.try_recv().ok()));
-            let waiting: Vec<_> = queued.filter(|one| one.result.strong_count() > 0).collect();
+            let mut waiting: Vec<_> = queued.filter(|one| one.result.strong_count() > 0).collect();
+            // Each script rewrites the record of all permits of a key, so they have to be adjacent.
+            waiting.sort_by_cached_key(|one| one.leases.first().map(|lease| lease.key.clone()));
             let leases: Vec<_> = waiting.iter().flat_map(Confirmation::remaining).collect();
             let asking = waiting
                 .iter()
@@ -194,10 +210,8 @@ async fn extend_and_wait(
     leases: &Leases,
 ) -> Confirmed {
     let (sharding, number) = (&server.capabilities.sharding, server.settings.replicas);
-    // In a cluster, each batch has one lease.
-    let size = sharding.leases_per_script();
-    let batches = iter::zip(leases.leases.chunks(size), leases.asking.iter().step_by(size));
-    for (batch, is_asking) in batches.clone() {
+    let batches = leases.batches(sharding.leases_per_script());
+    for (batch, is_asking) in &batches {
         if *is_asking {
             connection.send(&cmd("ASKING"));
         }
@@ -207,7 +221,7 @@ async fn extend_and_wait(
     connection.send(cmd("WAIT").arg(number).arg(milliseconds(server.settings.attempt / 2)));
     let mut kept = Vec::new();
     for (batch, is_asking) in batches {
-        if *is_asking {
+        if is_asking {
             connection.reply().await.map_err(describe)?;
         }
         let reply = connection.reply().await.inspect_err(|error| sharding.note_error(error));

@@ -131,10 +131,9 @@ impl Call {
             let mut call = Self::new(&script::SHARE, 2);
             call.arg(key.as_str()).record_names([key.waiting_key()]).arg(token.as_str());
             call.arg(milliseconds(*expire)).arg(joins).arg(!rights.counts);
-            request
-                .further
-                .iter()
-                .for_each(|token| call.command.write_arg(token.as_str().as_bytes()));
+            for (token, expire) in &request.further {
+                call.arg(token.as_str()).arg(milliseconds(*expire));
+            }
             return call;
         }
         if matches!(kind, RequestKind::Plain) && rights.reads {
@@ -144,13 +143,20 @@ impl Call {
             RequestKind::Pass(old) => Some(old),
             _ => None,
         };
-        let script = if old.is_some() { &script::PASS } else { &script::ACQUIRE };
+        let age = request.arrived.filter(|_| joins).map(|arrived| arrived.elapsed().as_micros());
+        let script = match (old, age) {
+            (None, None) => &script::ACQUIRE,
+            (None, Some(_)) => &script::ACQUIRE_FAIR,
+            (Some(_), None) => &script::PASS,
+            (Some(_), Some(_)) => &script::PASS_FAIR,
+        };
         let mut call = Self::new(script, 3);
         call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]);
         call.arg(token.as_str()).arg(milliseconds(*expire));
         let listed = matches!(kind, RequestKind::Again | RequestKind::Claim) || !rights.reads;
         // Each argument costs the server as much as a tenth of a command.
         if *block == 1 && joins && !listed && old.is_none() {
+            call.arg(age);
             return call.with_fence_lifetime(fence_lifetime);
         }
         call.arg(*block).arg(wait_mode(request, joins));
@@ -163,6 +169,7 @@ impl Call {
             }
             None => {}
         }
+        call.arg(age);
         call.with_fence_lifetime(fence_lifetime)
     }
 

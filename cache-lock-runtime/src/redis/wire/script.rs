@@ -28,10 +28,12 @@ macro_rules! scripts {
 
 scripts! {
     ACQUIRE: fence drop notify waiting mark shares bar busy request acquire;
+    ACQUIRE_FAIR: fence drop notify waiting fair mark shares bar busy request acquire;
     ACQUIRE_ALL: drop fence acquire_all;
     ACQUIRE_BATCH: drop notify fence waiting mark shares bar busy request acquire_batch;
     SHARE: notify waiting mark shares bar admit busy share;
     PASS: drop notify grant fence waiting mark shares bar busy request pass;
+    PASS_FAIR: drop notify grant fence waiting fair mark shares bar busy request pass;
     EXTEND: shares extend;
     RELEASE: drop notify grant shares bar admit leave release;
     RELEASE_ALL: drop notify grant shares bar admit leave release_all;

@@ -161,6 +161,7 @@ fn batch_is_equivalent_to_single_requests() {
                 let (key, token, kind) = (key.clone(), tokens.next(), RequestKind::New);
                 requests.push(AcquireRequest {
                     further: Vec::new(),
+                    arrived: None,
                     key,
                     token,
                     kind,

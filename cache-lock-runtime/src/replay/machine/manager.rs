@@ -104,6 +104,7 @@ impl ReplayedManager {
             attempt: ATTEMPT,
             may_receive_pushes: true,
             demandable: true,
+            is_ending: false,
             yield_times: YieldTimes::new(1),
             max_token_range: *max_token_range,
             sent: Some(now),
@@ -388,8 +389,7 @@ impl ReplayedManager {
     /// Begins the first waiter's section. Returns its fencing token, if it is fenced.
     pub(super) fn begin(&mut self) -> Result<Option<i64>, String> {
         let waiter = self.waiters.pop_front().ok_or("no caller waits")?;
-        let Poll::Ready(Some(Ok(lease))) =
-            waiter.poll_outcome(&mut Context::from_waker(Waker::noop()))
+        let Poll::Ready(Ok(lease)) = waiter.poll_outcome(&mut Context::from_waker(Waker::noop()))
         else {
             return Err("no section begins".to_owned());
         };

@@ -2,8 +2,14 @@
 
 use lock_model::{Action, Config, Kinds, Request, Step, trace};
 
+use std::sync::LazyLock;
+
 use super::*;
 use crate::{protocol::messages::RequestKind, types::owner::Purpose};
+
+const STEPS: usize = 400;
+/// Nanoseconds on the clock, which has run for much longer than a request takes.
+static STARTED: LazyLock<u64> = LazyLock::new(|| Instant::now().as_nanos());
 
 #[test]
 fn the_scripts_do_what_the_model_does() {
@@ -32,14 +38,16 @@ fn the_scripts_do_what_the_model_does() {
             sets: seed % 3 == 1,
             retains: if seed % 2 == 1 && seed % 5 != 0 { 6 } else { 0 },
             keeps: seed % 5 == 0,
+            fair: seed % 7 < 2,
             ..config.clone()
         };
         let mut tokens = Tokens::new();
         server.begin(&config);
-        let mut walk = trace(config.clone(), seed, 400);
+        let mut walk = trace(config.clone(), seed, STEPS);
         let mut before = walk.view();
         for (number, step) in walk.by_ref().enumerate() {
-            let done = replay(&mut server, &config, &sources, &mut tokens, &before, &step);
+            let done =
+                replay(&mut server, &config, &sources, &mut tokens, &before, (number, &step));
             served += u32::from(step.served.is_some());
             if let Err(difference) = done {
                 panic!("seed {seed}, step {number}, {:?}: {difference}\n{step:?}", step.action);
@@ -56,7 +64,7 @@ fn replay(
     sources: &[Arc<TokenSource>],
     tokens: &mut Tokens,
     before: &View,
-    step: &Step,
+    (number, step): (usize, &Step),
 ) -> Result<(), String> {
     match step.action {
         Action::Tick | Action::SlowTick | Action::LagTick(_) => server.tick(),
@@ -74,6 +82,10 @@ fn replay(
             let purpose = if config.retains > 0 { Purpose::Retainable } else { Purpose::Exclusive };
             tokens.entry(token).or_insert_with(|| sources.next_with(purpose)).clone()
         };
+        // Later steps make older requests, so that each goes ahead of all members.
+        let oldest = Instant::from_nanos(*STARTED / STEPS as u64 * (STEPS - number - 1) as u64);
+        let arrived =
+            config.fair.then(|| if before.next_is_oldest { oldest } else { Instant::now() });
         let store_request = match served.request {
             Request::Set { token, expire, block } => {
                 let request = AcquireRequest {
@@ -84,6 +96,7 @@ fn replay(
                     expire: TICK * u32::from(expire),
                     block: many(block),
                     wait: true,
+                    arrived,
                 };
                 if block == 0 {
                     StoreRequest::Acquire { request, has_inbox: true }
@@ -101,6 +114,7 @@ fn replay(
                     expire: TICK * u32::from(expire),
                     block: many(block),
                     wait: true,
+                    arrived,
                 };
                 StoreRequest::Acquire { request, has_inbox: wait }
             }
@@ -116,6 +130,7 @@ fn replay(
                     expire,
                     block: many(block),
                     wait: true,
+                    arrived,
                 };
                 StoreRequest::Acquire { request, has_inbox: wait }
             }

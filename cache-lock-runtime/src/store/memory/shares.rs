@@ -54,9 +54,12 @@ impl Shares {
         label: &Option<Label>,
         sent_at: Instant,
     ) -> AcquireResponse {
-        let ends = sent_at + request.expire;
-        let share = |token: &OwnerToken| Share { token: token.clone(), ends, label: label.clone() };
-        let count = request.tokens().take_while(|token| self.add(share(token))).count();
+        let share = |(token, expire): (&OwnerToken, _)| Share {
+            token: token.clone(),
+            ends: sent_at + expire,
+            label: label.clone(),
+        };
+        let count = request.tokens().take_while(|lease| self.add(share(*lease))).count();
         let cause = if self.bar.is_some() { Contention::WaitingWriter } else { self.cause() };
         let busy = busy(request, false, cause);
         match (count, request.token.lane()) {

@@ -85,8 +85,12 @@ impl fmt::Display for LockError {
             }
             Self::NoRuntime => f.write_str(NO_RUNTIME),
             // It is a flag, and has no duration.
-            Self::InvalidOption { option: "reentrant", limit, .. } => {
-                write!(f, "`reentrant` is set; {limit}")
+            Self::InvalidOption {
+                option: option @ ("reentrant" | "fair"), limit, prefix, ..
+            } => {
+                write!(f, "`{option}`")?;
+                prefix.iter().try_for_each(|prefix| write!(f, " of the prefix `{prefix}`"))?;
+                write!(f, " is set; {limit}")
             }
             Self::InAsyncCode => f.write_str(IN_ASYNC_CODE),
             Self::InvalidOption { option, value, limit, prefix, restart_wait_ms } => {

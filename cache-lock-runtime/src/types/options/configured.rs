@@ -40,6 +40,7 @@ struct Configured {
     hold_at_least: Option<Time>,
     release: Option<Word>,
     reentrant: Option<bool>,
+    fair: Option<bool>,
 }
 
 /// A duration as people write it.
@@ -154,6 +155,7 @@ impl<'de> Deserialize<'de> for LockOptions {
             retain: time(configured.retain),
             hold_at_least: time(configured.hold_at_least),
             reentrant: configured.reentrant,
+            fair: configured.fair,
         })
     }
 }

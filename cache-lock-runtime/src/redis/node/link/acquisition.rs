@@ -248,19 +248,20 @@ fn is_grant(response: &Response) -> bool {
 }
 
 fn leases_of(request: &AcquireRequest, response: &Response) -> impl Iterator<Item = Extension> {
-    let lease = |token: &OwnerToken| Extension {
+    let lease = |(token, expire): (&OwnerToken, _)| Extension {
         key: request.key.clone(),
         token: token.clone(),
-        expire: request.expire,
+        expire,
     };
     request.tokens().take(granted(response)).map(lease)
 }
 
 /// The tokens that may hold the lock after a request: its own, and for a pass also the old one.
 fn tokens_of(request: &AcquireRequest) -> impl Iterator<Item = Ended> {
-    let AcquireRequest { key, kind, expire, .. } = request;
-    let new =
-        |token: &OwnerToken| ReleaseRequest::new(token.clone(), *expire, Instant::now() + *expire);
+    let AcquireRequest { key, kind, .. } = request;
+    let new = |(token, expire): (&OwnerToken, _)| {
+        ReleaseRequest::new(token.clone(), expire, Instant::now() + expire)
+    };
     let old = match kind {
         // A failed yield is not repeated.
         RequestKind::Pass(old) => Some(ReleaseRequest { yields: false, ..old.clone() }),

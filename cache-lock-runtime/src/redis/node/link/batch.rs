@@ -20,14 +20,15 @@ use crate::{
 const LARGEST: usize = 128;
 
 /// What the requests of a batch have in common.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 pub(super) enum Shape {
-    /// A first request for an exclusive lock that needs a script. A plain `SET` is cheap enough alone.
+    /// A first request for an exclusive lock that needs a script. A plain `SET` is cheap enough alone, and a fair request
+    /// has an age of its own.
     Acquisition { expire: Duration, block: u32, waits: bool, may_join: bool },
     /// No other manager is known to wait, and the release neither yields nor keeps the lock.
     Release,
-    /// Releases of permits, which rewrite their record once. The key is known by its address in the manager's entry for it.
-    Permits { key: usize, yields: bool },
+    /// Releases of permits, which rewrite their record once.
+    Permits { key: LockKey, yields: bool },
 }
 
 impl Shape {
@@ -37,7 +38,8 @@ impl Shape {
             Request::Acquire(one, AcquireForm::Single) => {
                 let request = one[0].request();
                 let (expire, block, waits) = (request.expire, request.block, request.wait);
-                let is_first = matches!(request.kind, RequestKind::New);
+                let is_first =
+                    matches!(request.kind, RequestKind::New) && request.arrived.is_none();
                 (is_first && !request.token.lane().is_shared()).then(|| Self::Acquisition {
                     expire,
                     block,
@@ -48,8 +50,10 @@ impl Shape {
             Request::Release(one, ReleaseForm::Single) => {
                 let request = one[0].request();
                 if request.token.lane() == Lane::Permit {
-                    let key = one[0].key().as_str().as_ptr().addr();
-                    return Some(Self::Permits { key, yields: request.yields });
+                    return Some(Self::Permits {
+                        key: one[0].key().clone(),
+                        yields: request.yields,
+                    });
                 }
                 (request.is_plain() && !request.likely_marked).then_some(Self::Release)
             }

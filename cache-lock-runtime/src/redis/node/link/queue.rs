@@ -73,10 +73,10 @@ impl Queue {
         let queue =
             self.by_priority[..=lowest as usize].iter_mut().find(|queue| !queue.is_empty())?;
         let mut next = queue.pop_front()?;
-        if let Some(shape) = next.shape {
+        if next.shape.is_some() {
             let mut skipped = 0;
             for _ in 1..largest_batch.min(queue.len() + 1) {
-                if queue[skipped].shape != Some(shape) {
+                if queue[skipped].shape != next.shape {
                     skipped += 1;
                 } else if let Some(same) = queue.remove(skipped) {
                     batch::join(&mut next.request, same.request);

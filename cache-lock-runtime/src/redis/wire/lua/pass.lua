@@ -1,7 +1,7 @@
 
 -- Releases one owner token and requests the lock under another. The first manager on the waiting list gets the lock, or the
--- requester if the list is empty. The old token is retired in every case, so a pass that is executed late finds a mismatch
--- and releases nothing.
+-- requester if the list is empty or its fair request is older than all on the list. The old token is retired in every case, so a
+-- pass that is executed late finds a mismatch and releases nothing.
 --
 -- KEYS and ARGV[1] to ARGV[4] as in acquire.lua
 -- ARGV[5]  the old owner token
@@ -20,7 +20,8 @@ if record ~= ARGV[5] and not marked then
 end
 
 local waiting = ARGV[6] == '0' or marked and redis.pcall('ZCARD', KEYS[3]) or 0
-if waiting == 0 or type(waiting) == 'table' then
+local first = arrived and waiting ~= 0 and ARGV[6] ~= '0' and redis.pcall('ZRANGE', KEYS[3], '0', '0', 'WITHSCORES')[2]
+if waiting == 0 or type(waiting) == 'table' or first and arrived < tonumber(first) then
   local kept = redis.pcall('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
   if kept.err then
     drop(KEYS[1])

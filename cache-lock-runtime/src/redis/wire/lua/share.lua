@@ -8,7 +8,8 @@
 -- ARGV[2]  how long the lease lasts, in milliseconds
 -- ARGV[3]  1 to join the waiting list if no share is available
 -- ARGV[4]  1 if the user may not count the subscribers of a channel
--- ARGV     from the fifth on, further owner tokens for permits, which no request has named before
+-- ARGV     from the fifth on, further owner tokens for permits, which no request has named before, each followed by the length
+--          of its lease
 --
 -- Returns what `busy` does if the first token gets no share. Otherwise returns for a reader {ACQUIRED, nil, 0, 1 if a writer
 -- has barred the record, else 0}, and for permits {PERMITTED, their number, 1 if others wait, else 0}, followed by what `busy`
@@ -68,14 +69,19 @@ end
 shares.changed = false
 redis.pcall('ZREM', list, token)
 admit(lock, list, shares, nil, no_numsub)
-local further = {unpack(ARGV, 5, ARGV[5] and math.min(#ARGV, 4 + shares.room(ARGV[5])) or 4)}
+local further, times = {}, {}
+for i = 1, ARGV[5] and math.min((#ARGV - 4) / 2, shares.room(ARGV[5])) or 0 do
+  further[i], times[ARGV[3 + 2 * i]] = ARGV[3 + 2 * i], tonumber(ARGV[4 + 2 * i])
+end
 if further[1] then
-  shares.add_all(further, function() return expire end)
+  -- The entries are ordered by their ends.
+  table.sort(further, function(one, other) return times[one] < times[other] end)
+  shares.add_all(further, function(token) return times[token] end)
 end
 refused = shares.changed and shares.save()
 local barred = math.min(shares.barred_for(), 1)
 if refused or not is_permit then
   return refused or {ACQUIRED, false, 0, barred}
 end
-local listed, next_token = redis.pcall('ZCARD', list), ARGV[5 + #further]
+local listed, next_token = redis.pcall('ZCARD', list), ARGV[5 + 2 * #further]
 return {PERMITTED, 1 + #further, type(listed) == 'number' and listed > 0 and 1 or barred, next_token and refuse(next_token)}

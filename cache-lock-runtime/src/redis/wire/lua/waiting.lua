@@ -2,15 +2,23 @@
 -- and they retry about once a second. A dead manager's token expires with the list, or is removed when its turn comes. A part
 -- of the scripts that wait.
 
--- A token joins at the end; a `listed` one may be there already, and keeps its place.
+-- For a fair request, when the manager's oldest waiter arrived, in microseconds on the server's clock.
+local arrived
+
+-- A token joins at the end; a `listed` one may be there already, and keeps its place. A fair request instead sets the token's score
+-- to the time of arrival. It does so each time, since the oldest waiter may have left.
 --
 -- Negative scores are reset to 0. Release 07581bf encodes a lease in a negative score, and its holder gives that lease to
 -- the first token without a claim. The token behind would inherit such a score, and get a lease that it never requested.
 --
 -- Returns 1, or 0 if the user or the server does not permit it: then its manager polls.
 local function wait(list, token, listed)
-  local position = listed and redis.pcall('ZSCORE', list, token)
-  if not position or type(position) == 'table' then
+  local position = listed and not arrived and redis.pcall('ZSCORE', list, token)
+  if arrived then
+    if type(redis.pcall('ZADD', list, string.format('%.0f', arrived), token)) == 'table' then
+      return 0
+    end
+  elseif not position or type(position) == 'table' then
     local last = redis.pcall('ZRANGE', list, '-1', '-1', 'WITHSCORES')
     if last.err then
       return 0

@@ -1,0 +1,110 @@
+//! Offers that are not taken, because their callers are slow, blocked or parked.
+//!
+//! After an offer's head start, the manager *calls* 1, 2, 4 and so on further waiters: they leave the queue and are woken. The first
+//! that is polled takes the lease over, and the others return to their positions. A waiter that is never polled stays out of the
+//! queue, so it delays no other caller again.
+
+use std::sync::Arc;
+
+use super::Machine;
+use crate::{
+    protocol::{key_queue::KeyQueue, phase::Phase, tenure::Tenure},
+    types::{
+        kind::Lane,
+        waiter::{Refusal, Waiter},
+    },
+};
+
+impl Machine<'_> {
+    /// Records that a waiter's future is being polled, so the waiter takes its offer.
+    pub(crate) fn on_poll(&mut self, waiter: &Arc<Waiter>) {
+        if let Some(last) = tenures(self.queue).next_back() {
+            last.polled(waiter);
+        }
+    }
+
+    /// Gives a waiter that is joining a lease that another waiter has not taken. Returns false if there is none.
+    pub(super) fn take_over(&mut self, waiter: &Arc<Waiter>) -> bool {
+        let is_next = waiter.delay.is_some() || self.queue.waiters.is_empty();
+        if !is_next || self.env.lane == Lane::Read {
+            return false;
+        }
+        let lease = tenures(self.queue).find_map(|tenure| tenure.take_over(waiter, self.env));
+        lease.map(|lease| self.effects.wake.extend(waiter.resolve(Ok(lease)))).is_some()
+    }
+
+    /// Ends the offers whose time has run out, and calls further waiters for those that remain.
+    pub(super) fn on_offer_timer(&mut self) {
+        let now = self.env.now;
+        if let Phase::Holding(Tenure { offer: Some(offer), .. }) = &mut self.queue.phase {
+            // From now on a demand has to end the offer.
+            self.effects.subscribe = self.env.may_receive_pushes && offer.prolong_for_set(now);
+        }
+        self.end_offers();
+        if self.queue.waiters.is_empty() {
+            return;
+        }
+        let mut count = 0_usize;
+        for tenure in tenures(self.queue) {
+            tenure.offer.take_if(|offer| !offer.waiter.has_untaken_lease());
+            count = count.saturating_add(tenure.offer.as_mut().map_or(0, |offer| offer.widen(now)));
+        }
+        self.call(count);
+    }
+
+    /// A slow caller that no other is known to wait for stays in the queue, and gets a new offer under a new token. In between, the
+    /// lock is yielded, since a manager without pushes cannot know that it is alone.
+    fn end_offers(&mut self) {
+        let (now, others_wait) = (self.env.now, self.others_wait());
+        let is_alone = !others_wait && self.queue.waiters.is_empty() && !self.env.is_ending;
+        let (mut leases, mut awaited) = (Vec::new(), Vec::new());
+        for tenure in tenures(self.queue) {
+            while let Some(offer) = tenure.take_ended_offer(now, others_wait) {
+                let stays = is_alone && offer.is_awaited(now);
+                let refusal = (!stays).then_some(Refusal::Missed(offer.woken));
+                let Some(lease) = offer.waiter.withdraw_offer(refusal) else { continue };
+                leases.push(lease);
+                if stays {
+                    tenure.cohort.yield_from(now);
+                    awaited.push(offer.waiter);
+                }
+            }
+        }
+        // Otherwise each parked waiter would get an offer of its own.
+        if !leases.is_empty() && self.env.lane != Lane::Read {
+            self.call(usize::MAX);
+        }
+        awaited.iter().for_each(|waiter| self.queue.waiters.push(waiter));
+        for lease in leases {
+            self.end_section(&lease, lease.release(now));
+        }
+    }
+
+    /// Whether another manager is known to wait. A lost demand does not count, since that manager repeats it within a second.
+    pub(super) fn others_wait(&self) -> bool {
+        match (&self.queue.phase, self.env.lane) {
+            (Phase::Holding(tenure), Lane::Exclusive) => tenure.is_demanded,
+            (Phase::Holding(tenure), _) => tenure.cohort.others,
+            _ => self.queue.permits.others,
+        }
+    }
+
+    fn call(&mut self, count: usize) {
+        for _ in 0..count {
+            let Some(waiter) = self.queue.waiters.pop_front() else { break };
+            let missed = Refusal::Missed(waiter.woken_since(self.env.now));
+            self.effects.wake.extend(waiter.resolve(Err(missed)));
+        }
+        if self.queue.waiters.is_empty() {
+            self.stop_waiting();
+        }
+    }
+}
+
+fn tenures(queue: &mut KeyQueue) -> impl DoubleEndedIterator<Item = &mut Tenure> {
+    let held = match &mut queue.phase {
+        Phase::Holding(tenure) => Some(tenure),
+        _ => None,
+    };
+    held.into_iter().chain(&mut queue.permits.held)
+}

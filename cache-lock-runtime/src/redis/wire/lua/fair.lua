@@ -1,0 +1,10 @@
+
+-- Makes a request fair. The argument before the fence's lifetime is the age of the manager's oldest waiter, in microseconds. An age
+-- needs no common clock.
+
+local server_time = microseconds()
+if type(server_time) == 'table' then
+  return server_time
+end
+arrived = server_time - table.remove(ARGV)
+

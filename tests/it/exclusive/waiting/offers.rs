@@ -1,0 +1,83 @@
+//! G5: no caller waits for a lock that is only offered to callers that are not polled.
+
+use std::time::Duration;
+
+use cache_lock::{LockError, LockManager, LockOptions};
+use futures_util::{StreamExt as _, stream};
+use tokio::time::sleep;
+
+use super::{LONG, SECOND, acquiring, poll_once};
+use crate::common::{
+    fleet::{Fleet, on_each_store},
+    poll::slowly,
+};
+
+on_each_store! {
+    consumer_of_buffered_calls_takes_their_lock,
+    call_passes_many_parked_waiters,
+    slow_caller_alone_gets_its_lock_with_most_of_its_lease,
+    rarely_polled_caller_keeps_no_other_manager_out,
+    parked_inner_call_blocks_no_other,
+}
+
+async fn section(locks: &LockManager, options: LockOptions) -> Result<(), LockError> {
+    locks.run("room", &options, async |_| sleep(Duration::from_millis(5)).await).await
+}
+
+async fn consumer_of_buffered_calls_takes_their_lock(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let mut calls = stream::iter(0..12).map(|_| locks.acquire("room", &LONG)).buffer_unordered(12);
+    while let Some(guard) = calls.next().await {
+        drop(guard.expect("no section runs for long"));
+        section(&locks, LONG).await.expect("no section runs");
+    }
+}
+
+/// A turn of 100 ms for each would outlast the timeout.
+async fn call_passes_many_parked_waiters(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let holder = locks.acquire("room", &LONG).await.expect("it is free");
+    let mut parked: Vec<_> = (0..1000).map(|_| acquiring(&locks, LONG)).collect();
+    parked.iter_mut().for_each(poll_once);
+    drop(holder);
+    section(&locks, LONG).await.expect("no section runs");
+}
+
+/// Its delay is longer than any offer.
+async fn slow_caller_alone_gets_its_lock_with_most_of_its_lease(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let call = async |key, options| {
+        let guard = slowly(SECOND * 2, locks.acquire(key, &options)).await.expect("it is free");
+        assert!(guard.remaining() > SECOND * 3, "{key}: {:?}", guard.remaining());
+    };
+    let options = LONG.expire(SECOND * 5);
+    tokio::join!(call("renewed", options), call("unrenewed", options.renew(false)));
+}
+
+/// The caller is polled only when the test says so. Growing turns would soon outlast the other manager's timeout.
+async fn rarely_polled_caller_keeps_no_other_manager_out(fleet: Fleet) {
+    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let mut rare = acquiring(&here, LONG.timeout(Duration::MAX));
+    for _ in 0..5 {
+        let holder = there.acquire("room", &LONG).await.expect("no section runs");
+        poll_once(&mut rare);
+        drop(holder);
+        // Time for the offer.
+        sleep(Duration::from_millis(200)).await;
+    }
+    section(&there, LONG).await.expect("no section runs");
+}
+
+async fn parked_inner_call_blocks_no_other(fleet: Fleet) {
+    let (locks, options) = (fleet.manager().await, LONG.reentrant(true));
+    let body = async |_: &_| {
+        let mut first = Box::pin(section(&locks, options));
+        let mut parked = Box::pin(section(&locks, options));
+        assert!(crate::common::poll::poll_once(first.as_mut()).await.is_none());
+        assert!(crate::common::poll::poll_once(parked.as_mut()).await.is_none());
+        first.await?;
+        section(&locks, options).await?;
+        parked.await
+    };
+    locks.run("room", &options, body).await.expect("it is free").expect("each gets its turn");
+}
