@@ -1,20 +1,22 @@
 //! What must hold in every history.
 
+mod availability;
 mod coverage;
 mod liveness;
 mod rule;
 mod safety;
 mod topology;
 
+use self::{
+    availability::{check_leases, check_refusals},
+    liveness::{check_callers, check_hand_overs, check_slow_runtimes, check_waits},
+    safety::{check_combined_calls, check_escapes, check_flights, check_sections, check_updates},
+    topology::{check_first_tries, check_strangers},
+};
 pub(crate) use self::{
     coverage::{Coverage, Run, Status, coverage},
     liveness::{check_recovery, check_shares, hand_overs, shares},
     rule::{Rule, Violation, describe},
-};
-use self::{
-    liveness::{check_callers, check_hand_overs, check_slow_runtimes, check_waits},
-    safety::{check_combined_calls, check_escapes, check_flights, check_sections, check_updates},
-    topology::{check_first_tries, check_strangers},
 };
 use crate::{
     history::{History, Section},
@@ -30,6 +32,8 @@ pub(crate) fn check(history: &History) -> Vec<Violation> {
     check_escapes(history, &mut found);
     check_callers(history, &mut found);
     check_waits(history, &mut found);
+    check_refusals(history, &mut found);
+    check_leases(history, &mut found);
     check_hand_overs(history, &mut found);
     check_slow_runtimes(history, &mut found);
     check_flights(history, &mut found);

@@ -43,6 +43,9 @@ pub(crate) struct Options {
     /// The mean time between two faults, in milliseconds.
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(10..=60_000))]
     pub(crate) pause: u64,
+    /// The round trip to one server or a quorum, in milliseconds; unless given, 0, 2 or 20, drawn from the seed.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(0..=40))]
+    pub(crate) round_trip: Option<u64>,
     /// If a rule is broken, looks for the shortest schedule that still breaks it.
     #[arg(long)]
     pub(crate) shrink: bool,

@@ -76,7 +76,9 @@ fn call(
         } else {
             Key { group: Group::Hot, number: random.random_range(0..assignment.work.hot) }
         };
-        if lock(client, &mut connection, link, key, &mut random).is_err() {
+        if lock(client, &mut connection, link, (assignment.work.setup.prefix(), key), &mut random)
+            .is_err()
+        {
             connection = None;
             sleep(Duration::from_millis(50));
         }
@@ -89,7 +91,7 @@ fn lock(
     client: &Client,
     kept: &mut Option<Connection>,
     link: &Arc<Link>,
-    key: Key,
+    (prefix, key): (&str, Key),
     random: &mut ChaCha8Rng,
 ) -> RedisResult<()> {
     let connection = match kept {
@@ -102,9 +104,9 @@ fn lock(
         }
     };
     let token = format!("foreign:{}:{:016x}", std::process::id(), random.random::<u64>());
-    let called = clock::now();
+    let (name, called) = (format!("{prefix}{key}"), clock::now());
     let taken: Option<String> = redis::cmd("SET")
-        .arg(key.to_string())
+        .arg(&name)
         .arg(&token)
         .arg("NX")
         .arg("PX")
@@ -113,7 +115,7 @@ fn lock(
     if taken.is_none() {
         if key.group == Group::Slow {
             // Retry just as the lease expires, since the allowance for clock drift is short.
-            let left: i64 = redis::cmd("PTTL").arg(key.to_string()).query(connection)?;
+            let left: i64 = redis::cmd("PTTL").arg(&name).query(connection)?;
             sleep(Duration::from_millis(left.clamp(0, 50).unsigned_abs()));
         }
         return Ok(());
@@ -128,13 +130,14 @@ fn lock(
         valid_until: called + millis(LEASE - LEASE / 100 - 2),
         kept_until: 0,
         expire: millis(LEASE),
+        is_renewed: false,
     });
     if let Some(read) = Running::read(response.blocking_recv()) {
         sleep(Duration::from_millis(random.random_range(0..5)));
         let _ = running.write(read, 0).blocking_recv();
     }
     drop(running);
-    redis::Script::new(RELEASE).key(key.to_string()).arg(&token).invoke::<i64>(connection)?;
+    redis::Script::new(RELEASE).key(&name).arg(&token).invoke::<i64>(connection)?;
     if key.group == Group::Slow {
         // Without a pause, this process would acquire the lock again before all others.
         sleep(Duration::from_secs(1));

@@ -23,6 +23,10 @@ pub(crate) enum Group {
     Relay,
     /// A new key for each slow runtime, which no other process wants.
     Own,
+    /// One key with far more permits than callers.
+    Wide,
+    /// A key for each process, for which most callers are parked.
+    Parked,
 }
 
 /// The number of keys in [`Group::Pair`].
@@ -41,7 +45,19 @@ impl Group {
             Self::Pair => "pair",
             Self::Relay => "relay",
             Self::Own => "own",
+            Self::Wide => "wide",
+            Self::Parked => "parked",
         }
+    }
+
+    /// The number of permits that its callers request.
+    pub(crate) const fn permits(self) -> usize {
+        if matches!(self, Self::Wide) { 1000 } else { 2 }
+    }
+
+    /// Whether its callers run at a steady pace, are never cancelled, and report each lock that they get.
+    pub(crate) const fn is_steady(self) -> bool {
+        matches!(self, Self::Relay | Self::Wide | Self::Parked)
     }
 }
 

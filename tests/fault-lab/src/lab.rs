@@ -78,7 +78,7 @@ pub(crate) fn run(
     let work = &schedule.work;
     let processes = if store.in_process { 1 } else { work.processes };
     let foreigners = if store.has_foreigners { work.foreigners } else { 0 };
-    let backend = (store.start)(processes + foreigners);
+    let backend = (store.start)(processes + foreigners, work.setup);
     let clocks: Vec<_> =
         iter::repeat_with(JumpingClock::new).take(usize::from(processes)).flatten().collect();
     if clocks.is_empty() {

@@ -67,6 +67,7 @@ fn judge(options: &Options) -> Result<ExitCode, Failure> {
             schedule.faults.len(),
             schedule.length / 1_000
         );
+        println!("{:?}", schedule.work.setup);
         let path = options.output.join(format!("{}.schedule.json", schedule.store));
         fs::write(&path, serde_json::to_vec_pretty(&schedule)?)?;
         println!("schedule: {}", path.display());
@@ -97,16 +98,12 @@ fn schedules(options: &Options) -> Result<Vec<(Schedule, &'static StoreEntry)>, 
     let wanted = STORES.iter().filter(|store| {
         options.stores.is_empty() || options.stores.iter().any(|name| name == store.name)
     });
-    let suits_quorum =
-        options.beside.is_none() && options.sections.iter().all(|kind| kind.works_on_quorum());
+    let suits_quorum = options.sections.iter().all(|kind| kind.works_on_quorum());
     // A store in memory has one process.
     let wanted = wanted.filter(|store| options.beside.is_none() || !store.in_process);
     let wanted: Vec<_> = wanted.filter(|store| suits_quorum || !store.is_quorum()).collect();
     if options.beside.is_some() && (wanted.is_empty() || options.processes < 2) {
-        return Err(
-            "--beside needs a store on a server other than a quorum, and two processes or more"
-                .into(),
-        );
+        return Err("--beside needs a store on a server, and two processes or more".into());
     }
     if wanted.is_empty() {
         return Err("a quorum has no readers, permits, tickets or recorded flights".into());
@@ -125,7 +122,14 @@ fn schedules(options: &Options) -> Result<Vec<(Schedule, &'static StoreEntry)>, 
             sections: &options.sections,
             kinds: &kinds,
         };
-        (Schedule { beside: options.beside.clone(), ..Schedule::draw(seed, &frame) }, store)
+        let mut schedule =
+            Schedule { beside: options.beside.clone(), ..Schedule::draw(seed, &frame) };
+        let setup = &mut schedule.work.setup;
+        setup.round_trip = options.round_trip.unwrap_or(setup.round_trip);
+        // The workers of a release use no namespace.
+        setup.has_namespace &= options.beside.is_none();
+        setup.has_fair_callers &= !store.is_quorum();
+        (schedule, store)
     });
     Ok(schedules.collect())
 }

@@ -10,7 +10,7 @@ use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::topology::{Change, Paused, Successor};
-use crate::wire::Work;
+use crate::wire::{Setup, Work};
 
 /// The time before the first fault, which measures the baseline throughput.
 pub(crate) const LEAD_IN: u64 = 2_000;
@@ -249,6 +249,7 @@ impl Schedule {
             long: 20_000,
             flights: 20,
             sections: frame.sections.to_vec(),
+            setup: draw_setup(seed),
         };
         let last = frame.length.saturating_sub(TAIL);
         let mut faults = Vec::new();
@@ -295,6 +296,19 @@ impl Schedule {
     /// When the last fault ends, in milliseconds since the start of the run.
     pub(crate) fn last_end(&self) -> Option<u64> {
         self.faults.iter().map(Planned::end).max()
+    }
+}
+
+/// It has a generator of its own, so that it does not change the faults of a seed.
+fn draw_setup(seed: u64) -> Setup {
+    let mut random = ChaCha8Rng::seed_from_u64(!seed);
+    Setup {
+        has_namespace: random.random(),
+        has_labels: random.random_bool(0.75),
+        uses_replicas: random.random_bool(0.75),
+        has_parked_waiters: random.random_bool(0.75),
+        has_fair_callers: random.random(),
+        round_trip: [0, 2, 20][random.random_range(0..3)],
     }
 }
 

@@ -53,6 +53,7 @@ mod tests {
             store: "redis".to_owned(),
             length: 60_000,
             work: Work {
+                setup: Default::default(),
                 processes: 1,
                 callers: 1,
                 foreigners: 0,

@@ -7,7 +7,7 @@ use cache_lock::{LockError, LockManager, LockManagerBuilder, MemoryStore};
 use crate::{
     history::{Loss, Stranger},
     schedule::{Fault, Kind, Planned},
-    wire::Tags,
+    wire::{Assignment, Setup, Tags},
 };
 
 mod cluster;
@@ -34,9 +34,9 @@ pub(crate) struct StoreEntry {
     /// Processes that lock with `SET NX PX` can use the store too.
     pub(crate) has_foreigners: bool,
     /// Creates the managers of a worker process.
-    pub(crate) managers: fn(Option<&str>) -> Result<Managers, LockError>,
+    pub(crate) managers: fn(&Assignment) -> Result<Managers, LockError>,
     /// Starts the servers in the judge, for the given number of processes.
-    pub(crate) start: fn(u16) -> Box<dyn Backend>,
+    pub(crate) start: fn(u16, Setup) -> Box<dyn Backend>,
 }
 
 pub(crate) const STORES: &[StoreEntry] = &[
@@ -49,7 +49,7 @@ pub(crate) const STORES: &[StoreEntry] = &[
 ];
 
 impl StoreEntry {
-    /// A quorum has only exclusive locks with short leases, and no earlier release has it.
+    /// A quorum has only exclusive locks with short leases.
     pub(crate) fn is_quorum(&self) -> bool {
         self.kinds.contains(&Kind::RestartNode)
     }
@@ -114,14 +114,22 @@ impl Managers {
     }
 }
 
-/// In every second process, a lock counts once a replica has it.
-fn replicated_managers(url: Option<&str>) -> Result<Managers, LockError> {
-    let replicas = std::process::id() % 2;
-    let locks = builder().replicas(replicas).connect_lazy(url.unwrap_or_default())?;
+fn replicated_managers(assignment: &Assignment) -> Result<Managers, LockError> {
+    let replicas = assignment.work.setup.uses_replicas && assignment.process.is_multiple_of(2);
+    connect(builder(assignment).replicas(replicas.into()), assignment)
+}
+
+fn connect(builder: LockManagerBuilder, assignment: &Assignment) -> Result<Managers, LockError> {
+    let locks = builder.connect_lazy(assignment.url.as_deref().unwrap_or_default())?;
     Ok(Managers { managers: vec![locks], memory: None })
 }
 
-fn builder() -> LockManagerBuilder {
+fn builder(assignment: &Assignment) -> LockManagerBuilder {
+    let setup = assignment.work.setup;
+    let mut builder = LockManager::builder().attempt_timeout(ATTEMPT);
+    if setup.has_namespace {
+        builder = builder.namespace(setup.prefix());
+    }
     // In a mixed fleet, earlier releases have to hand over to a label with delimiters in it, and adopt its tickets.
-    LockManager::builder().attempt_timeout(ATTEMPT).label("a+b=c, 0.1:2")
+    if setup.has_labels { builder.label("a+b=c, 0.1:2") } else { builder }
 }

@@ -55,6 +55,28 @@ pub(crate) struct Work {
     /// The kinds of the short sections; empty for all.
     #[serde(default)]
     pub(crate) sections: Vec<Kind>,
+    #[serde(default)]
+    pub(crate) setup: Setup,
+}
+
+/// How the fleet is deployed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Setup {
+    pub(crate) has_namespace: bool,
+    pub(crate) has_labels: bool,
+    /// On a store with replicas, every second process waits for one.
+    pub(crate) uses_replicas: bool,
+    pub(crate) has_parked_waiters: bool,
+    pub(crate) has_fair_callers: bool,
+    /// In milliseconds, on the stores that are reached through proxies.
+    pub(crate) round_trip: u64,
+}
+
+impl Setup {
+    /// What precedes each key on the server.
+    pub(crate) const fn prefix(self) -> &'static str {
+        if self.has_namespace { "lab:" } else { "" }
+    }
 }
 
 impl Work {
@@ -170,7 +192,7 @@ pub(crate) enum Kind {
     Kept,
     Flight,
     Read,
-    /// With one of [`PERMITS`].
+    /// With a permit.
     Permit,
     /// One of two calls at once inside a body that holds the key.
     Reentrant,
@@ -182,8 +204,6 @@ pub(crate) enum Kind {
     #[value(skip)]
     Foreign,
 }
-
-pub(crate) const PERMITS: usize = 2;
 
 impl Kind {
     pub(crate) fn is_shared(self) -> bool {
@@ -210,6 +230,9 @@ pub(crate) struct Begun {
     pub(crate) kept_until: u64,
     /// The length of the lease in nanoseconds.
     pub(crate) expire: u64,
+    /// The lease is known to be renewed for as long as the section lasts.
+    #[serde(default)]
+    pub(crate) is_renewed: bool,
 }
 
 /// A reentrant call that ended after its outer body.

@@ -4,6 +4,7 @@ mod caller;
 mod combined;
 mod escape;
 mod idle;
+mod parked;
 mod plan;
 mod section;
 mod slow;
@@ -113,6 +114,12 @@ fn roles(assignment: &Assignment, managers: &Managers) -> Vec<(LockManager, Role
         for locks in managers.all() {
             roles.extend((0..RELAYS).map(|key| (locks.clone(), Role::Relay(key))));
         }
+        let mut add = |role, count| roles.extend((0..count).map(|_| (managers.of_caller(0), role)));
+        add(Role::Parked, usize::from(assignment.work.setup.has_parked_waiters));
+        if !store::named(&assignment.store).is_some_and(store::StoreEntry::is_quorum) {
+            add(Role::Wide { waits: true }, 8);
+            add(Role::Wide { waits: false }, 1);
+        }
     }
     roles
 }
@@ -120,7 +127,7 @@ fn roles(assignment: &Assignment, managers: &Managers) -> Vec<(LockManager, Role
 /// Connects the managers, and retries while the server is down.
 async fn connect(assignment: &Assignment) -> io::Result<Managers> {
     let store = store::named(&assignment.store).ok_or(io::ErrorKind::InvalidInput)?;
-    (store.managers)(assignment.url.as_deref()).map_err(io::Error::other)
+    (store.managers)(assignment).map_err(io::Error::other)
 }
 
 async fn report_lags(link: Arc<Link>) {

@@ -6,6 +6,7 @@
 use serde::Serialize;
 
 use super::{
+    availability::{calm_refusals, calm_sections},
     liveness::{HAND_OVERS, LATENESS, hand_overs, shares, undisturbed_slow_runtimes},
     rule::Rule,
     safety::is_excused,
@@ -118,6 +119,12 @@ fn samples(rule: Rule, history: &History, successions: &[[&Section; 2]], run: Ru
                 && late < next.bound.min(history.ended)
                 && history.is_quiet(free, late)
         }),
+        Rule::RefusedFreeLock => {
+            let is_calm = |section: &Section| history.is_quiet(section.called, section.begin);
+            calm_refusals(history).count()
+                + sections(&|section| section.key.group.is_steady() && is_calm(section))
+        }
+        Rule::LeaseLost => calm_sections(history).count(),
         Rule::SlowHandOvers => {
             hand_overs(history).map(|of| of.count).into_iter().fold(0, usize::max)
         }

@@ -193,8 +193,8 @@ pub(crate) fn check_recovery(history: &History, lockers: u16) -> Vec<Violation> 
     let Some(last) = history.faults.iter().map(|span| span.until).max() else { return Vec::new() };
     let begun = |from: u64, until: u64, process: Option<u16>| {
         let begun = history.sections.iter().filter(|section| {
-            // The relay callers would hide that all others are stuck.
-            section.key.group != Group::Relay
+            // The steady callers would hide that all others are stuck.
+            !section.key.group.is_steady()
                 && (from..until).contains(&section.begin)
                 && process.is_none_or(|process| process == section.process)
         });

@@ -26,6 +26,8 @@ pub(crate) enum Rule {
     UnfencedUpdateLost,
     CallerLate,
     FreeLockMissed,
+    RefusedFreeLock,
+    LeaseLost,
     SlowHandOvers,
     SlowRuntimeStalled,
     WrongValue,
@@ -40,7 +42,7 @@ pub(crate) enum Rule {
 }
 
 impl Rule {
-    pub(crate) const ALL: [Self; 20] = [
+    pub(crate) const ALL: [Self; 22] = [
         Self::Overlap,
         Self::EscapedBodyRan,
         Self::KeptLockTaken,
@@ -50,6 +52,8 @@ impl Rule {
         Self::UnfencedUpdateLost,
         Self::CallerLate,
         Self::FreeLockMissed,
+        Self::RefusedFreeLock,
+        Self::LeaseLost,
         Self::SlowHandOvers,
         Self::SlowRuntimeStalled,
         Self::WrongValue,
@@ -74,6 +78,8 @@ impl Rule {
             Self::UnfencedUpdateLost => "no update inside validity is lost",
             Self::CallerLate => "no caller past timeout + attempt",
             Self::FreeLockMissed => "no caller waits for a free lock",
+            Self::RefusedFreeLock => "no caller is refused a free lock",
+            Self::LeaseLost => "no renewed lease is lost",
             Self::SlowHandOvers => "released locks go to waiters at once",
             Self::SlowRuntimeStalled => "a slow runtime makes progress",
             Self::WrongValue => "flights return kept values",

@@ -8,7 +8,7 @@ use crate::{
     history::{History, Loss, Section},
     key::Key,
     schedule::FURTHEST_JUMP,
-    wire::{CombinedCall, Escape, Kind, Mishandling, PERMITS},
+    wire::{CombinedCall, Escape, Kind, Mishandling},
 };
 
 pub(super) fn check_sections(history: &History, sections: &[&Section], found: &mut Vec<Violation>) {
@@ -58,7 +58,7 @@ fn check_overlaps(history: &History, of_key: &[&Section], found: &mut Vec<Violat
             .partition(|earlier| section.kind.is_shared() && earlier.kind == section.kind);
         if section.kind == Kind::Permit {
             alike.sort_by_key(|earlier| Reverse(earlier.relies_until()));
-            others.extend(alike.get(PERMITS - 1));
+            others.extend(alike.get(section.key.group.permits() - 1));
         }
         // Any of the holders may have the lease that was lost with the server's data.
         let longest = alike.iter().map(|earlier| earlier.expire).fold(section.expire, u64::max);

@@ -30,6 +30,7 @@ fn section(process: u16, token: i64, begin: u64, end: u64) -> Section {
             expire: EXPIRE,
             valid_until: millis(begin) + EXPIRE,
             kept_until: 0,
+            is_renewed: false,
         },
         end: Some(millis(end)),
         lost: false,
@@ -428,4 +429,35 @@ fn only_a_waiter_that_nothing_excuses_is_a_sample() {
     history.faults.push(Span { fault: Fault::RestartEmpty, from: millis(50), until: millis(60) });
     history.losses.push(loss(50, 60));
     assert_eq!(statuses(&history), [Status::NotChecked; 3]);
+}
+
+#[test]
+fn refusal_needs_a_rival_or_a_fault() {
+    let key = Key { group: Group::Relay, number: 0 };
+    let mut history = history(vec![section(0, 1, 100, 900)]);
+    history.sections[0].begun.key = key;
+    let reason = "contended".to_owned();
+    history.refused.push(Refused {
+        process: 1,
+        key,
+        called: millis(800),
+        returned: millis(1_000),
+        bound: 0,
+        reason,
+    });
+    assert_eq!(rules(&history), []);
+    history.refused[0].returned = millis(1_200);
+    assert_eq!(rules(&history), [Rule::RefusedFreeLock]);
+    history.faults.push(Span { fault: Fault::Spin, from: 0, until: 1 });
+    assert_eq!(rules(&history), []);
+}
+
+#[test]
+fn renewed_lease_is_lost_only_with_a_reason() {
+    let mut history = history(vec![Section { lost: true, ..section(0, 1, 100, 1_200) }]);
+    assert_eq!(rules(&history), []);
+    history.sections[0].begun.is_renewed = true;
+    assert_eq!(rules(&history), [Rule::LeaseLost]);
+    history.lags.insert(0, vec![(millis(400), millis(1_100))]);
+    assert_eq!(rules(&history), []);
 }

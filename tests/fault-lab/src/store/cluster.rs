@@ -35,7 +35,7 @@ pub(super) const ENTRY: StoreEntry = StoreEntry {
     in_process: false,
     has_foreigners: false,
     managers: replicated_managers,
-    start: |_| Box::new(Nodes::start()),
+    start: |_, setup| Box::new(Nodes::start(setup.prefix())),
 };
 
 /// A replica may lag by this much when it is promoted, since it may have been stopped.
@@ -59,12 +59,14 @@ struct Nodes {
     open: Option<(Fault, Migration)>,
     /// When the last failover finished.
     moved: u64,
+    /// The namespace of the keys.
+    prefix: &'static str,
 }
 
 impl Nodes {
-    fn start() -> Self {
+    fn start(prefix: &'static str) -> Self {
         let cluster = Cluster::with(SHARDS, REPLICAS, node_settings);
-        Self { cluster, addresses: Addresses::default(), open: None, moved: 0 }
+        Self { cluster, addresses: Addresses::default(), open: None, moved: 0, prefix }
     }
 
     fn on_running_nodes(&self, command: &[&str]) {
@@ -86,7 +88,11 @@ impl Nodes {
 
     fn slot(&self, key: u8) -> usize {
         let group = [Group::Hot, Group::Slow, Group::Pair, Group::Flight][usize::from(key % 4)];
-        self.cluster.slot(&Key { group, number: u32::from(key / 4 % 2) }.to_string())
+        self.cluster.slot(&format!(
+            "{}{}",
+            self.prefix,
+            Key { group, number: u32::from(key / 4 % 2) }
+        ))
     }
 
     fn migrate(&mut self, fault: Fault, key: u8, is_atomic: bool) {

@@ -18,12 +18,12 @@ pub(super) const ENTRY: StoreEntry = StoreEntry {
     in_process: true,
     has_foreigners: false,
     managers,
-    start: |_| Box::new(Memory),
+    start: |_, _| Box::new(Memory),
 };
 
-fn managers(_: Option<&str>) -> Result<Managers, LockError> {
+fn managers(assignment: &crate::wire::Assignment) -> Result<Managers, LockError> {
     let store = MemoryStore::new();
-    let managers = (0..MANAGERS).map(|_| builder().in_memory(store.clone()));
+    let managers = (0..MANAGERS).map(|_| builder(assignment).in_memory(store.clone()));
     Ok(Managers { managers: managers.collect::<Result<_, _>>()?, memory: Some(store) })
 }
 

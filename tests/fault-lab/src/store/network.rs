@@ -4,7 +4,15 @@ use std::time::Duration;
 
 use test_support::{Direction, Fault as ProxyFault, Proxy};
 
-use crate::schedule::Fault;
+use crate::{schedule::Fault, wire::Setup};
+
+/// The way from one process to a server.
+pub(super) fn proxy(port: u16, setup: Setup) -> Proxy {
+    match setup.round_trip {
+        0 => Proxy::start(port),
+        millis => Proxy::with_latency(port, Duration::from_millis(millis) / 2),
+    }
+}
 
 /// The process that a fault of the network affects. `None` for any other fault.
 pub(super) fn process(fault: Fault) -> Option<u16> {

@@ -38,12 +38,12 @@ pub(super) const OF_THREE: StoreEntry = StoreEntry {
     in_process: false,
     has_foreigners: false,
     managers: redis::ENTRY.managers,
-    start: |processes| Box::new(Quorum::start(3, processes)),
+    start: |processes, setup| Box::new(Quorum::start(3, processes, setup)),
 };
 
 pub(super) const OF_FIVE: StoreEntry = StoreEntry {
     name: "quorum-5",
-    start: |processes| Box::new(Quorum::start(5, processes)),
+    start: |processes, setup| Box::new(Quorum::start(5, processes, setup)),
     ..OF_THREE
 };
 
@@ -64,7 +64,7 @@ struct Quorum {
 }
 
 impl Quorum {
-    fn start(count: usize, processes: u16) -> Self {
+    fn start(count: usize, processes: u16, setup: crate::wire::Setup) -> Self {
         let (mut servers, mut clocks) = (Vec::new(), Vec::new());
         for skew in &SKEW[..count] {
             let mut server = RedisServer::builder();
@@ -78,7 +78,8 @@ impl Quorum {
             }
             servers.push(server.start());
         }
-        let proxies = |_| servers.iter().map(|server| Proxy::start(server.port())).collect();
+        let proxies =
+            |_| servers.iter().map(|server| network::proxy(server.port(), setup)).collect();
         let proxies = (0..processes).map(proxies).collect();
         let quorum = Self {
             servers,

@@ -60,7 +60,7 @@ fn left_now(control: &mut Control<'_>, promoted: u64, dead: &HashSet<u32>) -> Ve
         let granted =
             clock::now().saturating_sub(millis(LONG_LEASE.saturating_sub(ttl.unsigned_abs())));
         let jump = millis(FURTHEST_JUMP.unsigned_abs() + 1_000);
-        if key.starts_with(Group::Long.name()) && granted <= promoted + jump {
+        if key.contains(Group::Long.name()) && granted <= promoted + jump {
             continue;
         }
         for token in tokens.iter().map(Reply::to_string) {

@@ -8,10 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cache_lock::LockError;
 use test_support::{Data, Proxy, RedisServer, Reply, Session};
 
-use super::{Backend, Managers, StoreEntry, builder, network, records};
+use super::{Backend, StoreEntry, builder, connect, network, records};
 use crate::{
     clock,
     history::Loss,
@@ -51,18 +50,14 @@ pub(super) const ENTRY: StoreEntry = StoreEntry {
     ],
     in_process: false,
     has_foreigners: true,
-    managers,
-    start: |processes| Box::new(Redis::start(processes)),
+    managers: |assignment| connect(builder(assignment), assignment),
+    start: |processes, setup| Box::new(Redis::start(processes, setup)),
 };
 
 /// How long the lab retries one of its own commands.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How far a lagging replica is behind.
 const LAG: Duration = Duration::from_millis(200);
-fn managers(url: Option<&str>) -> Result<Managers, LockError> {
-    let locks = builder().connect_lazy(url.unwrap_or_default())?;
-    Ok(Managers { managers: vec![locks], memory: None })
-}
 
 struct Redis {
     // Declared before the clock, so that the server is killed before the clock that it reads is dropped.
@@ -91,10 +86,10 @@ fn start_server(clock: Option<&JumpingClock>) -> RedisServer {
 }
 
 impl Redis {
-    fn start(processes: u16) -> Self {
+    fn start(processes: u16, setup: crate::wire::Setup) -> Self {
         let clock = JumpingClock::new();
         let server = start_server(clock.as_ref());
-        let proxies = (0..processes).map(|_| Proxy::start(server.port())).collect();
+        let proxies = (0..processes).map(|_| network::proxy(server.port(), setup)).collect();
         Self { session: server.session(), server, proxies, clock, promoted: 0 }
     }
 

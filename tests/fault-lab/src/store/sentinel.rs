@@ -30,7 +30,7 @@ pub(super) const ENTRY: StoreEntry = StoreEntry {
     in_process: false,
     has_foreigners: false,
     managers: replicated_managers,
-    start: |_| Box::new(Sentinel::start()),
+    start: |_, _| Box::new(Sentinel::start()),
 };
 
 /// A replica may lag by this much when it is promoted.

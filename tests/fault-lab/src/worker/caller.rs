@@ -21,12 +21,12 @@ use crate::{
     clock::{self, nanos},
     key::{Group, Key, PAIRED},
     link::Running,
-    wire::{Assignment, Begun, Kind, PERMITS, Report, Value},
+    wire::{Assignment, Begun, Kind, Report, Value},
 };
 
 /// How long the value of a flight is recorded.
 const TTL: Duration = Duration::from_millis(400);
-/// The lease on the key of a slow runtime. It limits a caller's turn, so it is many times the runtime's delay.
+/// The lease on the key of a slow runtime. It limits an offer, so it is many times the runtime's delay.
 const OWN_LEASE: Duration = Duration::from_secs(3);
 
 /// The stage of a process's work.
@@ -48,6 +48,10 @@ pub(super) enum Role {
     Slow,
     /// This key of [`Group::Relay`].
     Relay(u32),
+    /// A permit of [`Group::Wide`].
+    Wide { waits: bool },
+    /// The process's key of [`Group::Parked`].
+    Parked,
 }
 
 impl Caller {
@@ -62,6 +66,8 @@ impl Caller {
                 Role::Quick => Plan::draw(&self.assignment, false, &mut random),
                 Role::Slow => Plan::draw(&self.assignment, true, &mut random),
                 Role::Relay(key) => Plan::relay(key, &mut random),
+                Role::Wide { waits } => Plan::wide(waits, &mut random),
+                Role::Parked => Plan::behind_parked(process, &mut random),
             };
             let stopped = async { drop(stages.wait_for(|stage| *stage != Stage::Working).await) };
             let cancelled = async {
@@ -81,8 +87,11 @@ impl Caller {
                 _ if plan.key.group == Group::Slow => {
                     sleep(Duration::from_millis(random.random_range(0..2_000))).await;
                 }
-                // Likewise. Most waiters are then alone, so no other waiter's request makes up for their lost push.
-                _ if plan.key.group == Group::Relay => {
+                _ if plan.key.group == Group::Wide && plan.timeout.is_zero() => {
+                    sleep(Duration::from_millis(20)).await;
+                }
+                // With these pauses most waiters are alone, so no other waiter's request makes up for a lost push.
+                _ if matches!(plan.key.group, Group::Relay | Group::Parked) => {
                     sleep(Duration::from_millis(random.random_range(300..2_000))).await;
                 }
                 0 => sleep(Duration::from_millis(random.random_range(1..8))).await,
@@ -110,6 +119,7 @@ impl Caller {
                 valid_until: valid_until(|| guard.remaining()),
                 kept_until: 0,
                 expire: nanos(OWN_LEASE),
+                is_renewed: true,
             });
             // Wait for one slow poll, during which the other callers queue up.
             let _ = reply.await;
@@ -119,7 +129,11 @@ impl Caller {
     async fn execute(&self, plan: Plan, random: &mut ChaCha8Rng) {
         let options = LockOptions::new().timeout(plan.timeout).expire(plan.expire);
         let options = options.renew(plan.renew).retain(plan.retain);
-        let options = options.hold_at_least(plan.hold_at_least);
+        let may_be_fair = self.assignment.work.setup.has_fair_callers && !plan.kind.is_shared();
+        let options =
+            options.hold_at_least(plan.hold_at_least).fair(may_be_fair && random.random());
+        let _parked =
+            if plan.key.group == Group::Parked { Some(self.park(plan).await) } else { None };
         let key = LockKey::new(plan.key.group.name()).part(plan.key.number);
         let called = clock::now();
         let held = match plan.kind {
@@ -195,7 +209,7 @@ impl Caller {
         let called = clock::now();
         let guard = match plan.kind {
             Kind::Read => self.locks.acquire_read(key, options).await?,
-            _ => self.locks.acquire_permit(key, PERMITS, options).await?,
+            _ => self.locks.acquire_permit(key, plan.key.group.permits(), options).await?,
         };
         self.section_while(|| guard.remaining(), None, plan, called, false).await;
         if releases {
@@ -283,6 +297,7 @@ impl Caller {
                 valid_until: called + nanos(plan.expire - plan.expire / 100) - clock::millis(2),
                 kept_until: 0,
                 expire: nanos(plan.expire),
+                is_renewed: false,
             });
             let mut running = running;
             let value = Value {

@@ -142,6 +142,7 @@ impl Caller {
     fn step(&self, guard: &LockGuard, plan: Plan) {
         let now = clock::now();
         drop(self.link.begin(Begun {
+            is_renewed: false,
             kind: plan.kind,
             key: plan.key,
             token: None,

@@ -59,6 +59,24 @@ impl Plan {
         }
     }
 
+    /// A section on the key of [`Group::Wide`].
+    pub(super) fn wide(waits: bool, random: &mut ChaCha8Rng) -> Self {
+        let plan = Self {
+            kind: Kind::Permit,
+            key: Key { group: Group::Wide, number: 0 },
+            ..Self::relay(KEPT_RELAYS, random)
+        };
+        if waits { plan } else { Self { timeout: Duration::ZERO, hold: Duration::ZERO, ..plan } }
+    }
+
+    /// A section on a key of [`Group::Parked`].
+    pub(super) fn behind_parked(process: u16, random: &mut ChaCha8Rng) -> Self {
+        let key = Key { group: Group::Parked, number: process.into() };
+        // It lasts long enough to need a renewal.
+        let (timeout, hold) = (Duration::from_millis(1_500), Duration::from_millis(600));
+        Self { key, timeout, hold, ..Self::relay(KEPT_RELAYS, random) }
+    }
+
     /// `slow`: the caller holds its locks for long.
     pub(super) fn draw(assignment: &Assignment, slow: bool, random: &mut ChaCha8Rng) -> Self {
         let kind = assignment.work.sections.choose(random).filter(|_| !slow);

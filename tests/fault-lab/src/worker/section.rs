@@ -11,7 +11,7 @@ use crate::{
     key::Group,
     link::{Link, Running},
     store::ATTEMPT,
-    wire::{Assignment, Begun},
+    wire::{Assignment, Begun, Kind},
 };
 
 #[derive(Clone)]
@@ -58,6 +58,8 @@ impl Caller {
                 called + nanos(plan.hold_at_least)
             },
             expire: nanos(plan.expire),
+            // A group may have the options of another call, and an escaped call ends with its caller.
+            is_renewed: plan.renew && !matches!(plan.kind, Kind::Combined | Kind::Escaped),
         });
         let Some(read) = Running::read(response.await) else { return };
         let until = clock::now() + nanos(plan.hold);

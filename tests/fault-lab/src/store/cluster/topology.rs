@@ -36,8 +36,10 @@ impl Nodes {
         let keys = groups.into_iter().chain([(Group::Relay, RELAYS / 3)]);
         let keys =
             keys.flat_map(|(group, keys)| (0..keys).map(move |number| Key { group, number }));
-        let slots: Vec<_> =
-            keys.map(|key| self.cluster.slot(&key.to_string())).chain([scaled]).collect();
+        let slots: Vec<_> = keys
+            .map(|key| self.cluster.slot(&format!("{}{key}", self.prefix)))
+            .chain([scaled])
+            .collect();
         let nodes = iter::repeat_with(|| self.addresses.new_node()).take(1 + REPLICAS);
         self.cluster.add_shard(nodes, &slots);
     }

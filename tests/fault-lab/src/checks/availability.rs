@@ -1,0 +1,68 @@
+//! The rules about keeping callers out: between faults, each refusal and each lost lease needs a reason.
+
+use super::{
+    liveness::lag,
+    rule::{Rule, Violation, describe},
+};
+use crate::{
+    clock::millis,
+    history::{History, Refused, Section},
+    key::Group,
+};
+
+/// A lock is taken a little before its section begins, and is freed a little after its end.
+const MARGIN: u64 = millis(200);
+
+/// The refusals that no fault explains, on the keys whose holders are all in the history.
+pub(super) fn calm_refusals(history: &History) -> impl Iterator<Item = &Refused> {
+    history.refused.iter().filter(|Refused { process, key, called, returned, reason, .. }| {
+        let lag = || lag(history.lags.get(process).into_iter().flatten(), *called, *returned);
+        key.group.is_steady()
+            && reason == "contended"
+            && history.is_quiet(*called, *returned)
+            && lag() <= (returned - called) / 2
+    })
+}
+
+pub(super) fn check_refusals(history: &History, found: &mut Vec<Violation>) {
+    for Refused { process, key, called, returned, .. } in calm_refusals(history) {
+        // From its call on, a section counts as an earlier waiter. One that has ended during a long wait explains nothing.
+        let explains = |section: &&Section| {
+            section.key == *key
+                && section.called <= *returned
+                && section.gone_by().max(section.kept_until) + MARGIN >= *returned
+        };
+        let needed = if key.group == Group::Wide { key.group.permits() } else { 1 };
+        let rivals = history.sections.iter().filter(explains).count();
+        if rivals < needed {
+            let text = format!(
+                "process {process}: a call for {key} was refused after {} ms, beside {rivals} holders and waiters",
+                (returned - called) / 1_000_000
+            );
+            found.push(Violation {
+                rule: Rule::RefusedFreeLock,
+                at: *returned,
+                text,
+                key: Some(*key),
+            });
+        }
+    }
+}
+
+/// The sections whose renewals nothing has hindered.
+pub(super) fn calm_sections(history: &History) -> impl Iterator<Item = &Section> {
+    history.sections.iter().filter(|section| {
+        let Some(end) = section.end.filter(|_| section.is_renewed) else { return false };
+        // The delays of any process stand for those of the server and the proxies, which report none.
+        let lag = || lag(history.lags.values().flatten(), end.saturating_sub(section.expire), end);
+        let needs_renewal = section.lost || end - section.begin > section.expire / 3;
+        needs_renewal && history.is_quiet(section.called, end) && lag() < section.expire / 4
+    })
+}
+
+pub(super) fn check_leases(history: &History, found: &mut Vec<Violation>) {
+    for section in calm_sections(history).filter(|section| section.lost) {
+        let (text, at) = (describe(history, section), section.end.unwrap_or_default());
+        found.push(Violation { rule: Rule::LeaseLost, at, text, key: Some(section.key) });
+    }
+}
