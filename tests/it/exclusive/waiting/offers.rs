@@ -58,7 +58,7 @@ async fn slow_caller_alone_gets_its_lock_with_most_of_its_lease(fleet: Fleet) {
 async fn rarely_polled_caller_keeps_no_other_manager_out(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let mut rare = acquiring(&here, LONG.timeout(Duration::MAX));
-    for _ in 0..5 {
+    for _ in 0..6 {
         let holder = there.acquire("room", &LONG).await.expect("no section runs");
         poll_once(&mut rare);
         drop(holder);
