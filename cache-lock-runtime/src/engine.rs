@@ -3,7 +3,6 @@
 pub(crate) mod call_lists;
 pub(crate) mod flights;
 pub(crate) mod key_queues;
-pub(crate) mod limits;
 pub(crate) mod lock_order;
 pub(crate) mod manager_core;
 pub(crate) mod reentry;

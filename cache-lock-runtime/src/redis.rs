@@ -37,8 +37,8 @@ use crate::{
     driver::Driver,
     protocol::messages::{Adoption, Extended, Extension},
     store::{
-        Acquisition, Batches, BoxFuture, Deadline, Event, FoundRecord, LocalStore, Pushes, Release,
-        Response, Store,
+        Acquisition, Backend, BoxFuture, Capabilities, Deadline, Event, FoundRecord, Operator,
+        Pushes, Release, Response, Status, Store, Tickets,
     },
     types::{
         error::{BackendError, BackendErrorKind},
@@ -50,9 +50,24 @@ use crate::{
 };
 #[cfg(feature = "serde")]
 use crate::{
-    store::values::{StoredValue, ValueName},
+    store::values::{StoredValue, ValueName, Values},
     types::owner::OwnerToken,
 };
+
+/// The Redis servers of a manager, for `connect` and the `cache-lock` command.
+pub(crate) trait Deployment: Send + Sync {
+    fn into_backend(self: Arc<Self>) -> Backend;
+
+    /// Connects, and checks that the servers can hold locks.
+    fn check(&self, give_up: Instant) -> Response<'_, ()>;
+
+    /// Each server. If some are not known, also returns why.
+    fn handles(&self, give_up: Instant)
+    -> BoxFuture<'_, (Vec<ServerHandle>, Option<BackendError>)>;
+
+    /// The store, if each key is on a single primary.
+    fn single(&self) -> Option<&RedisStore>;
+}
 
 pub(crate) struct RedisStore {
     nodes: Arc<Nodes>,
@@ -76,11 +91,6 @@ impl RedisStore {
         Self { nodes, sentinels, driver, events: Mutex::new(events) }
     }
 
-    /// Connects, and checks that the server can hold locks.
-    pub(crate) async fn check(&self, give_up: Instant) -> Result<(), BackendError> {
-        self.nodes.check(give_up).await
-    }
-
     /// Sends an operator's command to any primary.
     pub(crate) async fn command(
         &self,
@@ -93,22 +103,6 @@ impl RedisStore {
             .call(Call::plain(command), Priority::Acquisition, give_up)
             .await?
             .value)
-    }
-
-    /// The only server, or all nodes of a cluster. If some are not known, also returns why.
-    pub(crate) async fn servers(
-        &self,
-        give_up: Instant,
-    ) -> (Vec<ServerHandle>, Option<BackendError>) {
-        let (all, error) = self.nodes.all(give_up).await;
-        let handles = iter::zip(all, [false, true]).flat_map(|(links, is_replica)| {
-            links.into_iter().map(move |link| ServerHandle {
-                link,
-                nodes: Some(Arc::clone(&self.nodes)),
-                is_replica,
-            })
-        });
-        (handles.collect(), error)
     }
 
     /// Returns each sentinel's address, and its reply to `SENTINEL <command> <service>`.
@@ -148,11 +142,47 @@ impl RedisStore {
     }
 }
 
-impl Store for RedisStore {
-    fn local(&self) -> Option<&dyn LocalStore> {
-        None
+impl Deployment for RedisStore {
+    fn into_backend(self: Arc<Self>) -> Backend {
+        Backend {
+            name: self.nodes.first.server.name().to_owned(),
+            capabilities: Capabilities::default(),
+            local: None,
+            operator: self.clone(),
+            tickets: Ok(self.clone()),
+            #[cfg(feature = "serde")]
+            values: Ok(self.clone()),
+            store: self,
+        }
     }
 
+    fn check(&self, give_up: Instant) -> Response<'_, ()> {
+        Box::pin(self.nodes.check(give_up))
+    }
+
+    fn handles(
+        &self,
+        give_up: Instant,
+    ) -> BoxFuture<'_, (Vec<ServerHandle>, Option<BackendError>)> {
+        Box::pin(async move {
+            let (all, error) = self.nodes.all(give_up).await;
+            let handles = iter::zip(all, [false, true]).flat_map(|(links, is_replica)| {
+                links.into_iter().map(move |link| ServerHandle {
+                    link,
+                    nodes: Some(Arc::clone(&self.nodes)),
+                    is_replica,
+                })
+            });
+            (handles.collect(), error)
+        })
+    }
+
+    fn single(&self) -> Option<&RedisStore> {
+        Some(self)
+    }
+}
+
+impl Store for RedisStore {
     fn acquire(&self, acquisitions: &[Arc<dyn Acquisition>]) {
         if let Some(first) = acquisitions.first() {
             self.link(&first.request().key).acquire(acquisitions);
@@ -172,14 +202,6 @@ impl Store for RedisStore {
         keys.first().is_none_or(|first| self.link(first).supports_set(keys.iter()))
     }
 
-    fn leases_per_request(&self) -> usize {
-        if self.nodes.is_cluster() {
-            1
-        } else {
-            self.nodes.first.server.capabilities.sharding.leases_per_script()
-        }
-    }
-
     fn extend<'a>(
         &'a self,
         leases: &'a [Extension],
@@ -193,14 +215,42 @@ impl Store for RedisStore {
         Box::pin(async move { self.nodes.any().ping(give_up).await })
     }
 
-    fn adopt<'a>(
-        &'a self,
-        adoption: &'a Adoption,
-        give_up: Instant,
-    ) -> Response<'a, Option<(FencingToken, Instant)>> {
-        Box::pin(async move { self.link(&adoption.key).adopt(adoption, give_up).await })
+    fn locate(&self, key: &LockKey, error: BackendError) -> BackendError {
+        self.link(key).locate(error)
     }
 
+    fn watch(&self, key: &LockKey) {
+        self.link(key).watch();
+    }
+
+    fn pushes(&self, key: &LockKey) -> Pushes {
+        self.link(key).pushes()
+    }
+
+    fn status(&self) -> Status {
+        let first = &self.nodes.first;
+        let sharding = &first.server.capabilities.sharding;
+        Status {
+            leases_per_request: if self.nodes.is_cluster() {
+                1
+            } else {
+                sharding.leases_per_script()
+            },
+            connections: first.server.connections(),
+            // The nodes of a cluster get no batches.
+            batches: first.batches(),
+        }
+    }
+
+    fn next_event(&self) -> BoxFuture<'_, Event> {
+        // The link has a sender, so the channel never ends.
+        Box::pin(poll_fn(|context| {
+            self.events.lock().poll_recv(context).map(|event| event.unwrap_or(Event::Reconnected))
+        }))
+    }
+}
+
+impl Operator for RedisStore {
     fn find<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, Option<FoundRecord>> {
         Box::pin(async move {
             match self.call(key, Call::find(key), give_up).await? {
@@ -232,8 +282,20 @@ impl Store for RedisStore {
             }
         })
     }
+}
 
-    #[cfg(feature = "serde")]
+impl Tickets for RedisStore {
+    fn adopt<'a>(
+        &'a self,
+        adoption: &'a Adoption,
+        give_up: Instant,
+    ) -> Response<'a, Option<(FencingToken, Instant)>> {
+        Box::pin(async move { self.link(&adoption.key).adopt(adoption, give_up).await })
+    }
+}
+
+#[cfg(feature = "serde")]
+impl Values for RedisStore {
     fn recorded<'a>(
         &'a self,
         name: &'a ValueName,
@@ -252,17 +314,16 @@ impl Store for RedisStore {
         })
     }
 
-    #[cfg(feature = "serde")]
     fn record<'a>(
         &'a self,
         name: &'a ValueName,
         token: &'a OwnerToken,
         text: &'a str,
-        expires_by: std::time::Duration,
+        lifetime: std::time::Duration,
         give_up: Instant,
     ) -> Response<'a, bool> {
         Box::pin(async move {
-            let call = Call::record(name, token, text, expires_by);
+            let call = Call::record(name, token, text, lifetime);
             // The value may queue behind others. Its lock is held meanwhile, so no other process computes it.
             let queued = self.nodes.first.server.settings.longest_flight();
             match self.call(&name.key, call, give_up + queued).await? {
@@ -271,42 +332,12 @@ impl Store for RedisStore {
             }
         })
     }
-
-    fn locate(&self, key: &LockKey, error: BackendError) -> BackendError {
-        self.link(key).locate(error)
-    }
-
-    fn watch(&self, key: &LockKey) {
-        self.link(key).watch();
-    }
-
-    fn pushes(&self, key: &LockKey) -> Pushes {
-        self.link(key).pushes()
-    }
-
-    fn next_event(&self) -> BoxFuture<'_, Event> {
-        // The link has a sender, so the channel never ends.
-        Box::pin(poll_fn(|context| {
-            self.events.lock().poll_recv(context).map(|event| event.unwrap_or(Event::Reconnected))
-        }))
-    }
-
-    fn connections(&self) -> usize {
-        self.nodes.first.server.connections()
-    }
-
-    fn batches(&self) -> Batches {
-        // The nodes of a cluster get no batches.
-        self.nodes.first.batches()
-    }
-
-    fn server(&self) -> &str {
-        self.nodes.first.server.name()
-    }
 }
 
 impl fmt::Debug for RedisStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RedisStore").field("server", &self.server()).finish_non_exhaustive()
+        f.debug_struct("RedisStore")
+            .field("server", &self.nodes.first.server.name())
+            .finish_non_exhaustive()
     }
 }

@@ -3,6 +3,7 @@
 //! A store owns each acquisition and release from the moment it is submitted. No caller's future drives a request, so
 //! dropping a future, or not polling it, cannot strand one.
 
+mod capabilities;
 pub(crate) mod memory;
 pub(crate) mod namespaced;
 mod requests;
@@ -11,11 +12,10 @@ pub(crate) mod values;
 
 use std::{fmt::Debug, pin::Pin, sync::Arc, time::Duration};
 
-pub(crate) use self::requests::{Acquisition, Progress, Release};
-#[cfg(feature = "serde")]
-use self::values::{StoredValue, ValueName};
-#[cfg(feature = "serde")]
-use crate::types::owner::OwnerToken;
+pub(crate) use self::{
+    capabilities::Capabilities,
+    requests::{Acquisition, Progress, Release},
+};
 use crate::{
     protocol::messages::{
         AcquireRequest, AcquireResponse, Adoption, Extended, Extension, Push, ReleaseOutcome,
@@ -30,12 +30,27 @@ pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// The future of a store's response.
 pub(crate) type Response<'a, T> = BoxFuture<'a, Result<T, BackendError>>;
 
-/// The trait is private, since a store must keep promises about atomicity, order and time that a trait cannot express.
-/// One suite of tests runs on every store.
-pub(crate) trait Store: Debug + Send + Sync {
-    /// Returns the store itself if it can respond at once, inside an event of the key.
-    fn local(&self) -> Option<&dyn LocalStore>;
+/// A part that not every store has, or the error for a call that needs it.
+pub(crate) type Offered<T> = Result<Arc<T>, BackendError>;
 
+/// A store, with all that it offers.
+///
+/// The traits are private, since a store must keep promises about atomicity, order and time that a trait cannot express.
+/// They have no default methods, so that a wrapper cannot forget one.
+pub(crate) struct Backend {
+    pub(crate) store: Arc<dyn Store>,
+    /// The store's address, without a password.
+    pub(crate) name: String,
+    pub(crate) capabilities: Capabilities,
+    pub(crate) local: Option<Arc<dyn LocalStore>>,
+    pub(crate) operator: Arc<dyn Operator>,
+    pub(crate) tickets: Offered<dyn Tickets>,
+    #[cfg(feature = "serde")]
+    pub(crate) values: Offered<dyn values::Values>,
+}
+
+/// What every store does. One suite of tests runs on all of them.
+pub(crate) trait Store: Debug + Send + Sync {
     /// Acquires the locks in order, up to the first one that is taken; the rest count as taken. Never blocks.
     ///
     /// Each acquisition that is not withdrawn completes exactly once. If its response is lost, the store takes back
@@ -48,9 +63,6 @@ pub(crate) trait Store: Debug + Send + Sync {
     /// Whether one call of [`acquire`](Self::acquire) may name all of these locks.
     fn supports_set(&self, keys: &[LockKey]) -> bool;
 
-    /// The most leases that one call of [`extend`](Self::extend) may name.
-    fn leases_per_request(&self) -> usize;
-
     /// Extends each lease to its length from now, unless it already ends later. Never creates a record. Returns when the
     /// request was sent, and a result for each lease.
     fn extend<'a>(
@@ -60,18 +72,31 @@ pub(crate) trait Store: Debug + Send + Sync {
     ) -> Response<'a, (Instant, Vec<Extended>)>;
 
     /// Checks that the store responds, and changes nothing.
-    fn ping(&self, give_up: Instant) -> Response<'_, ()> {
-        Box::pin(async move { self.extend(&[], Deadline::at(give_up)).await.map(drop) })
-    }
+    fn ping(&self, give_up: Instant) -> Response<'_, ()>;
 
-    /// Takes over the lock of a ticket. Returns its fencing token and when the request was sent, or `None` if the ticket
-    /// is invalid. If the future is dropped or fails, the store takes the request back.
-    fn adopt<'a>(
-        &'a self,
-        adoption: &'a Adoption,
-        give_up: Instant,
-    ) -> Response<'a, Option<(FencingToken, Instant)>>;
+    /// Adds to an error which server has the key, if there are several.
+    fn locate(&self, key: &LockKey, error: BackendError) -> BackendError;
 
+    /// Starts to listen for the pushes about a key, if the store has any.
+    fn watch(&self, key: &LockKey);
+
+    fn pushes(&self, key: &LockKey) -> Pushes;
+
+    /// Waits for the next event. Only one task may call it.
+    fn next_event(&self) -> BoxFuture<'_, Event>;
+
+    fn status(&self) -> Status;
+}
+
+/// A store in this process, which responds inside an event of the key.
+pub(crate) trait LocalStore: Send + Sync {
+    /// During a simulated outage, requests have to go through [`Store`].
+    fn is_available(&self) -> bool;
+    fn acquire_now(&self, request: &AcquireRequest) -> AcquireResponse;
+    fn release_now(&self, key: &LockKey, request: &ReleaseRequest) -> ReleaseOutcome;
+}
+
+pub(crate) trait Operator: Send + Sync {
     /// Returns the record of a lock, or `None` if the lock is free.
     fn find<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, Option<FoundRecord>>;
 
@@ -82,57 +107,25 @@ pub(crate) trait Store: Debug + Send + Sync {
         token: &'a [u8],
         give_up: Instant,
     ) -> Response<'a, Option<FencingToken>>;
-
-    /// Returns the value that a single flight has recorded.
-    #[cfg(feature = "serde")]
-    fn recorded<'a>(
-        &'a self,
-        name: &'a ValueName,
-        give_up: Instant,
-    ) -> Response<'a, Option<StoredValue>>;
-
-    /// Records the value of a single flight. Returns false if the lock is not held under the token.
-    #[cfg(feature = "serde")]
-    fn record<'a>(
-        &'a self,
-        name: &'a ValueName,
-        token: &'a OwnerToken,
-        text: &'a str,
-        expires_by: Duration,
-        give_up: Instant,
-    ) -> Response<'a, bool>;
-
-    /// Adds to an error which server has the key, if there are several.
-    fn locate(&self, _: &LockKey, error: BackendError) -> BackendError {
-        error
-    }
-
-    /// Starts to listen for the pushes about a key, if the store has any.
-    fn watch(&self, _: &LockKey) {}
-
-    fn pushes(&self, _: &LockKey) -> Pushes {
-        Pushes::Possible
-    }
-
-    /// Waits for the next event. Only one task may call it.
-    fn next_event(&self) -> BoxFuture<'_, Event>;
-
-    fn connections(&self) -> usize {
-        0
-    }
-
-    fn batches(&self) -> Batches {
-        Batches::default()
-    }
-
-    /// The store's address, without a password.
-    fn server(&self) -> &str;
 }
 
-/// A store in this process.
-pub(crate) trait LocalStore {
-    fn acquire_now(&self, request: &AcquireRequest) -> AcquireResponse;
-    fn release_now(&self, key: &LockKey, request: &ReleaseRequest) -> ReleaseOutcome;
+pub(crate) trait Tickets: Send + Sync {
+    /// Takes over the lock of a ticket. Returns its fencing token and when the request was sent, or `None` if the ticket
+    /// is invalid. If the future is dropped or fails, the store takes the request back.
+    fn adopt<'a>(
+        &'a self,
+        adoption: &'a Adoption,
+        give_up: Instant,
+    ) -> Response<'a, Option<(FencingToken, Instant)>>;
+}
+
+/// What changes as a store connects and works.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Status {
+    /// The most leases that one call of [`Store::extend`] may name.
+    pub(crate) leases_per_request: usize,
+    pub(crate) connections: usize,
+    pub(crate) batches: Batches,
 }
 
 /// How many requests of different callers have shared a script.
@@ -180,7 +173,7 @@ pub(crate) enum Event {
 /// The record of a lock.
 #[derive(Clone, Debug)]
 pub(crate) struct FoundRecord {
-    /// The value that [`Store::force_release`] compares.
+    /// The value that [`Operator::force_release`] compares.
     pub(crate) token: Vec<u8>,
     pub(crate) process: Option<String>,
     pub(crate) label: Option<String>,

@@ -1,6 +1,12 @@
 //! An acquisition from the call to the guard.
 
-use std::{pin::pin, slice, sync::Arc, time::Duration};
+use std::{
+    mem,
+    pin::pin,
+    slice,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use tracing::field::Empty;
 
@@ -109,8 +115,16 @@ fn resolve(
     options: &LockOptions,
     fenced: bool,
 ) -> Result<Settings, LockError> {
-    let settings = manager.prefixes.refined(key, options).resolve(&manager.defaults, fenced)?;
-    manager.limits.apply(key, Settings { is_enclosed: scope::is_enclosed(manager.id), ..settings })
+    let mut settings = manager.prefixes.refined(key, options).resolve(&manager.defaults, fenced)?;
+    settings.is_enclosed = scope::is_enclosed(manager.id);
+    let capabilities = &manager.backend.capabilities;
+    if let Some(reason) = capabilities.ignores_retain
+        && !mem::take(&mut settings.retain).is_zero()
+        && !manager.has_warned_of_retain.swap(true, Ordering::Relaxed)
+    {
+        log::warn!(%key, "{reason}");
+    }
+    capabilities.check(&settings).map(|()| settings)
 }
 
 /// Starts the manager's thread, unless the manager was shut down.
@@ -240,7 +254,7 @@ impl<'a> AcquireCall<'a> {
                 })
             }
             Err(Refusal::Backend(error)) => {
-                Err(self.failed(manager.store.locate(key, error), waited))
+                Err(self.failed(manager.backend.store.locate(key, error), waited))
             }
             Err(Refusal::Missed(_)) => {
                 let message = "it was the caller's turn, but the caller was not polled before its timeout; check \

@@ -319,7 +319,7 @@ impl UnfencedGuard {
     /// After a cancelled call, the lease is either unchanged or extended.
     pub async fn extend(&self, duration: Duration) -> Result<(), LockError> {
         check_lease("extend", duration)?;
-        self.manager.limits.check_lease("extend", duration)?;
+        self.manager.backend.capabilities.check_lease("extend", duration)?;
         let lease = &self.acquired.lease;
         let check = || lease.check(Instant::now());
         check()?;
@@ -334,7 +334,7 @@ impl UnfencedGuard {
         // The request may be sent as late as `give_up`.
         lease.before_extension(give_up, duration);
         let extension = [Extension { key, token, expire: duration }];
-        let extended = self.manager.store.extend(&extension, Deadline::at(give_up)).await;
+        let extended = self.manager.backend.store.extend(&extension, Deadline::at(give_up)).await;
         let (sent_at, kept) =
             extended.map_err(|source| LockError::backend(&lease.key, started.elapsed(), source))?;
         match kept[..] {
@@ -398,7 +398,7 @@ impl UnfencedGuard {
         let span = Span::new(
             || tracing::debug_span!("cache_lock.release", %key, waited = Empty, outcome = Empty),
         );
-        self.manager.store.release(&[release]);
+        self.manager.backend.store.release(&[release]);
         let released = span.around(pin!(reply.take())).await;
         let waited = started.elapsed();
         let outcome = match &released {

@@ -101,7 +101,7 @@ async fn release_all(guards: Vec<UnfencedGuard>) -> Result<ReleaseOutcome, LockE
             }
         }
     }
-    manager.store.release(&releases);
+    manager.backend.store.release(&releases);
     // A shutdown waits for a release as long as it exists, and this future may go unpolled.
     drop(releases);
     let mut failed = Ok(());

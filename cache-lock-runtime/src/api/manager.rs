@@ -380,14 +380,14 @@ impl LockManager {
     /// # Cancel safety
     /// Cancelling leaves nothing behind.
     pub async fn ping(&self) -> Result<(), LockError> {
-        let Core { store, attempt_timeout, .. } = &*self.core;
+        let Core { backend, attempt_timeout, .. } = &*self.core;
         if self.core.is_closed() || self.core.queues.is_draining() {
             return Err(LockError::ShutDown);
         }
-        let error = |source| LockError::ping(store.server(), source);
+        let error = |source| LockError::ping(&backend.name, source);
         self.core.start().map_err(error)?;
         let give_up = Instant::now() + *attempt_timeout;
-        store.ping(give_up).await.map_err(error)
+        backend.store.ping(give_up).await.map_err(error)
     }
 
     /// Returns counters of the manager's activity since it was created.
@@ -403,7 +403,7 @@ impl LockManager {
     /// ```
     #[must_use]
     pub fn stats(&self) -> LockStats {
-        let sent = self.core.store.batches();
+        let sent = self.core.backend.store.status().batches;
         LockStats { batches: sent.scripts, batched: sent.requests, ..self.core.counts.stats() }
     }
 
@@ -419,7 +419,7 @@ impl LockManager {
             flights: self.core.flights.len() + self.core.calls.len(),
             tasks: driver.tasks(),
             timers: driver.timers(),
-            connections: self.core.store.connections(),
+            connections: self.core.backend.store.status().connections,
         }
     }
 
@@ -445,7 +445,7 @@ impl From<Arc<Core>> for LockManager {
 impl fmt::Debug for LockManager {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LockManager")
-            .field("store", &self.core.store)
+            .field("store", &self.core.backend.store)
             .field("timeout", &self.core.defaults.timeout)
             .field("expire", &self.core.defaults.expire)
             .finish_non_exhaustive()

@@ -155,7 +155,9 @@ impl LockGuard {
         let lease = Arc::clone(self.lease());
         let until = Instant::now() + lease.settings.expire;
         self.check_process()?;
-        self.manager().limits.require("tickets", &lease.key)?;
+        if let Err(error) = &self.manager().backend.tickets {
+            return Err(LockError::backend(&lease.key, Duration::ZERO, error.clone()));
+        }
         let (manager, mut unissued) = (Arc::clone(self.manager()), None);
         if !self.is_lost() {
             lease.write_ticket(until);
@@ -239,7 +241,10 @@ impl LockManager {
         let (started, expire) = (Instant::now(), settings.expire);
         let token = core.queues.token_to_adopt();
         let adoption = Adoption { key: key.clone(), ticket: Arc::clone(record), token, expire };
-        let adopted = core.store.adopt(&adoption, core.attempt_end(started, expire)).await;
+        let adopted = async {
+            core.backend.tickets.clone()?.adopt(&adoption, core.attempt_end(started, expire)).await
+        }
+        .await;
         let adopted = adopted.map_err(|error| {
             core.counts.failed(key);
             LockError::backend(key, started.elapsed(), error)

@@ -21,11 +21,11 @@ use crate::{
     driver::Driver,
     protocol::{
         cohort::YieldTimes,
-        effects::{Effects, Env, LeaseEvent},
+        effects::{Effects, Env, LeaseEvent, Waiting},
         machine::Machine,
         messages::{Adoption, ReleaseOutcome, ReleaseRequest},
     },
-    store::{Acquisition, Progress, Pushes, Store},
+    store::{Acquisition, Backend, LocalStore, Progress, Pushes, Store},
     telemetry::counts::Counts,
     types::{
         error::LostReason,
@@ -67,6 +67,8 @@ pub(crate) struct KeyQueues {
     /// The manager's ID.
     manager: u64,
     store: Arc<dyn Store>,
+    local: Option<Arc<dyn LocalStore>>,
+    waiting: Waiting,
     driver: Arc<Driver>,
     tokens: Arc<TokenSource>,
     /// The longest time that one request may take.
@@ -100,7 +102,7 @@ pub(crate) enum Ending {
 impl KeyQueues {
     pub(crate) fn new(
         manager: u64,
-        store: Arc<dyn Store>,
+        backend: &Backend,
         driver: Arc<Driver>,
         tokens: Arc<TokenSource>,
         counts: Arc<Counts>,
@@ -108,7 +110,9 @@ impl KeyQueues {
     ) -> Self {
         Self {
             manager,
-            store,
+            store: Arc::clone(&backend.store),
+            local: backend.local.clone(),
+            waiting: backend.capabilities.waiting,
             driver,
             tokens,
             attempt,
@@ -177,7 +181,7 @@ impl KeyQueues {
                 permit.flatten().or_else(|| machine.effects.release.take_if(|_| is_last))
             });
             let Some(request) = request else { return Ending::Done };
-            match self.store.local().map(|store| store.release_now(&lease.key, &request)) {
+            match self.local().map(|store| store.release_now(&lease.key, &request)) {
                 Some(outcome) => {
                     machine.on_released(&request.token);
                     Ending::Released(outcome)
@@ -208,7 +212,7 @@ impl KeyQueues {
 
     /// Whether the end of a section needs no request.
     pub(crate) fn ends_at_once(&self, acquired: &Acquired) -> bool {
-        self.store.local().is_some() || acquired.entry.lock().queue.has_waiters()
+        self.local().is_some() || acquired.entry.lock().queue.has_waiters()
     }
 
     /// Records the response to a release. Returns false if the lock had already been passed on.
@@ -365,6 +369,7 @@ impl KeyQueues {
         let env = Env {
             key: &entry.key,
             lane: entry.lane,
+            waiting: self.waiting,
             manager: self.manager,
             tokens: &self.tokens,
             attempt: self.attempt,
@@ -432,9 +437,13 @@ impl KeyQueues {
         (result, acquisition.map(|acquisition| acquisition as _))
     }
 
+    fn local(&self) -> Option<&dyn LocalStore> {
+        self.local.as_deref().filter(|store| store.is_available())
+    }
+
     /// Gives the machine the responses of a store in this process.
     fn respond_locally(&self, machine: &mut Machine<'_>) {
-        let Some(store) = self.store.local() else { return };
+        let Some(store) = self.local() else { return };
         loop {
             while let Some(request) =
                 machine.effects.release.take().or_else(|| machine.effects.freed_permits.pop())

@@ -12,13 +12,12 @@ use super::{
     call_lists::CallLists,
     flights::Flights,
     key_queues::{Acquired, Ending, KeyQueues},
-    limits::Limits,
     lock_order::LockOrder,
     renewer::Renewer,
 };
 use crate::{
     driver::Driver,
-    store::{Event, Store},
+    store::{Backend, Event},
     telemetry::counts::Counts,
     types::{
         error::BackendError,
@@ -32,13 +31,11 @@ use crate::{
 pub(crate) struct Core {
     /// Unique among the managers of a process.
     pub(crate) id: u64,
-    pub(crate) store: Arc<dyn Store>,
-    /// The same store, for the operator's calls that only Redis has.
+    pub(crate) backend: Backend,
+    /// `None` in memory.
     #[cfg(feature = "redis")]
-    pub(crate) redis: Option<Arc<crate::redis::RedisStore>>,
-    #[cfg(feature = "redis")]
-    pub(crate) quorum: Option<Arc<crate::redis::QuorumStore>>,
-    pub(crate) limits: Limits,
+    pub(crate) servers: Option<Arc<dyn crate::redis::Deployment>>,
+    pub(crate) has_warned_of_retain: AtomicBool,
     pub(crate) namespace: Namespace,
     pub(crate) driver: Arc<Driver>,
     pub(crate) queues: Arc<KeyQueues>,
@@ -59,8 +56,11 @@ impl Core {
     /// Starts the thread, if it does not run yet.
     pub(crate) fn start(&self) -> Result<(), BackendError> {
         self.driver.start(|| {
-            let (store, queues, renewer) =
-                (Arc::clone(&self.store), Arc::clone(&self.queues), Arc::clone(&self.renewer));
+            let (store, queues, renewer) = (
+                Arc::clone(&self.backend.store),
+                Arc::clone(&self.queues),
+                Arc::clone(&self.renewer),
+            );
             async move {
                 tokio::spawn(Arc::clone(&queues).keep_timers());
                 tokio::spawn(Arc::clone(&renewer).run());

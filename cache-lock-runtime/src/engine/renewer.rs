@@ -149,7 +149,7 @@ impl Renewer {
     fn send(self: &Arc<Self>, leases: &[Arc<Lease>]) {
         let of = |lane| leases.iter().filter(move |lease| lease.settings.lane == lane).cloned();
         let exclusive: Vec<_> = of(Lane::Exclusive).collect();
-        let batches = exclusive.chunks(self.store.leases_per_request()).map(<[_]>::to_vec);
+        let batches = exclusive.chunks(self.store.status().leases_per_request).map(<[_]>::to_vec);
         let batches = batches.chain(by_share(of(Lane::Read)));
         let permits = by_key(of(Lane::Permit)).map(|due| self.with_other_permits(due));
         batches.chain(permits).for_each(|batch| self.spawn_extension(batch));

@@ -38,6 +38,11 @@ impl Backoff {
         Self { since: None, random: Rng::with_seed(random) }
     }
 
+    /// A seed for the pauses of another key.
+    pub(crate) fn seed(&mut self) -> u64 {
+        self.random.u64(..)
+    }
+
     /// Starts the next wait with short pauses again.
     pub(crate) fn reset(&mut self) {
         self.since = None;
@@ -48,9 +53,13 @@ impl Backoff {
         self.poll_after(SHORTEST, now, remaining)
     }
 
-    /// The same on a quorum, where every waiting process polls every server. The pause soon grows to just below the time
+    /// The same on a store where polls are expensive. The pause soon grows to just below the time
     /// for which a holder [stays away after a yield](Self::after_yield). After a second it grows further, as on one server.
-    pub(crate) fn polling_quorum(&mut self, now: Instant, remaining: Option<Duration>) -> Instant {
+    pub(crate) fn polling_sparingly(
+        &mut self,
+        now: Instant,
+        remaining: Option<Duration>,
+    ) -> Instant {
         let shortest = (self.waited(now) / 2).clamp(SHORTEST, IN_YIELD);
         self.poll_after(shortest, now, remaining)
     }

@@ -17,11 +17,23 @@ use crate::{
     util::clock::Instant,
 };
 
+/// How managers wait for each other on a store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Waiting {
+    /// An owner token waits until it gets the lock, on a waiting list if pushes arrive.
+    #[default]
+    Listed,
+    /// The store ends a token with its response, so each request needs a new one. Waiters poll, and polls are expensive.
+    #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has such a store"))]
+    Polled,
+}
+
 /// The time of an event, and the manager's settings and state.
 #[derive(Debug)]
 pub(crate) struct Env<'a> {
     pub(crate) key: &'a LockKey,
     pub(crate) lane: Lane,
+    pub(crate) waiting: Waiting,
     /// The manager's ID.
     pub(crate) manager: u64,
     pub(crate) tokens: &'a Arc<TokenSource>,

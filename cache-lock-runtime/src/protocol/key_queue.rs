@@ -6,7 +6,7 @@ use super::{
     backoff::Backoff, permits::Permits, phase::Phase, tenure::Tenure, waiter_queue::WaiterQueue,
 };
 use crate::{
-    types::{lease::Lease, waiter::Refusal},
+    types::{error::BackendError, lease::Lease, waiter::Refusal},
     util::clock::Instant,
 };
 
@@ -22,8 +22,8 @@ pub(crate) struct KeyQueue {
     pub(super) backoff: Backoff,
     /// The outage that fails the requests has been reported.
     pub(super) has_reported_outage: bool,
-    /// The last response was a split vote.
-    pub(super) is_split: bool,
+    /// The error of the last response, if that was undecided.
+    pub(super) undecided: Option<BackendError>,
     /// The latest expiry of any record under a token that this queue has used. It excludes the tokens of unanswered requests,
     /// which the store takes back.
     pub(super) expires_by: Instant,
@@ -44,7 +44,7 @@ impl KeyQueue {
             refused_at: expires_by,
             backoff,
             has_reported_outage: false,
-            is_split: false,
+            undecided: None,
             expires_by,
             adopted: None,
             permits: Permits::new(),
@@ -54,10 +54,7 @@ impl KeyQueue {
     /// Resets an idle queue for another key.
     pub(crate) fn reset(&mut self) {
         debug_assert!(self.is_idle() && !self.has_waiters());
-        (self.refusal, self.has_reported_outage) = (None, false);
-        self.backoff.reset();
-        self.permits = Permits::new();
-        self.expires_by = Instant::from_nanos(0);
+        *self = Self::new(self.backoff.seed());
     }
 
     /// No caller waits or holds the lock, and no request is pending.

@@ -25,7 +25,7 @@
 use std::sync::Arc;
 
 use super::{
-    effects::{Effects, Env},
+    effects::{Effects, Env, Waiting},
     key_queue::KeyQueue,
     messages::RequestKind,
     phase::{Phase, Registered, Releasing},
@@ -185,7 +185,9 @@ impl Machine<'_> {
         match &mut self.queue.phase {
             Phase::Registered(registered) => {
                 let (mut token, kind) = (registered.token.clone(), registered.kind.clone());
-                if matches!(kind, RequestKind::New) && token.is_outdated() {
+                if matches!(kind, RequestKind::New)
+                    && (self.env.waiting == Waiting::Polled || token.is_outdated())
+                {
                     token = self.new_token();
                 }
                 self.request(token, kind);

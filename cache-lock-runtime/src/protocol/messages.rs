@@ -121,9 +121,12 @@ pub(crate) enum AcquireResponse {
     Taken,
     /// The lock is left free for another client.
     Free { listed: bool },
-    /// A majority of a quorum has replied, but neither this request nor a rival has the votes of a majority.
-    #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has a quorum"))]
-    Split,
+    /// Neither this request nor a rival has won. A waiter that times out meanwhile gets this error.
+    #[cfg_attr(
+        not(feature = "redis"),
+        expect(dead_code, reason = "only Redis has several servers")
+    )]
+    Undecided(BackendError),
 }
 
 /// An acquisition that has failed.
@@ -162,7 +165,7 @@ pub(crate) enum Extended {
     Barred,
     /// The record is missing, or belongs to another holder.
     Gone,
-    /// Too few replicas, or too few servers of a quorum, have confirmed the extension. The lease is not lost.
+    /// Too few replicas or servers have confirmed the extension. The lease is not lost.
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has replicas"))]
     Unconfirmed,
 }

@@ -21,18 +21,25 @@ use std::{
     fmt,
     future::{poll_fn, ready},
     sync::Arc,
+    time::Duration,
 };
 
 use tokio::sync::mpsc;
 
 use self::{backlog::Backlog, ballot::Ballots, members::Members};
-use super::{ServerHandle, node::settings::RedisSettings, route::quorum_url::QuorumServers};
+use super::{
+    Deployment, RedisStore, ServerHandle, node::settings::RedisSettings,
+    route::quorum_url::QuorumServers,
+};
 use crate::{
     driver::Driver,
-    protocol::messages::{AcquireError, Adoption, Extended, Extension, Fate},
+    protocol::{
+        effects::Waiting,
+        messages::{AcquireError, Extended, Extension, Fate},
+    },
     store::{
-        Acquisition, BoxFuture, Deadline, Event, FoundRecord, LocalStore, Pushes, Release,
-        Response, Store,
+        Acquisition, Backend, Batches, BoxFuture, Capabilities, Deadline, Event, FoundRecord,
+        Operator, Pushes, Release, Response, Status, Store,
     },
     types::{
         error::BackendError,
@@ -43,15 +50,11 @@ use crate::{
     },
     util::{clock::Instant, mutex::Mutex, slot::Slot},
 };
-#[cfg(feature = "serde")]
-use crate::{
-    store::values::{StoredValue, ValueName},
-    types::owner::OwnerToken,
-};
 
 pub(crate) struct QuorumStore {
     quorum: Arc<Quorum>,
     events: Mutex<mpsc::UnboundedReceiver<Event>>,
+    longest_lease: Option<Duration>,
 }
 
 /// What the store shares with its tasks on the driver.
@@ -72,7 +75,8 @@ impl QuorumStore {
         driver: Arc<Driver>,
         tokens: Arc<TokenSource>,
     ) -> Self {
-        tokens.set_silent(SilenceReason::Quorum, true);
+        tokens.set_silent(SilenceReason::Store, true);
+        let longest_lease = Some(servers.restart_wait).filter(|wait| !wait.is_zero());
         let (sender, events) = mpsc::unbounded_channel();
         let members = Members::new(servers, &settings, &driver, tokens, sender);
         let quorum = Quorum {
@@ -82,26 +86,51 @@ impl QuorumStore {
             settings,
             driver,
         };
-        Self { quorum: Arc::new(quorum), events: Mutex::new(events) }
+        Self { quorum: Arc::new(quorum), events: Mutex::new(events), longest_lease }
+    }
+}
+
+impl Deployment for QuorumStore {
+    fn into_backend(self: Arc<Self>) -> Backend {
+        let capabilities = Capabilities {
+            waiting: Waiting::Polled,
+            longest_lease: self.longest_lease,
+            ignores_retain: Some(
+                "`retain` has no effect on a quorum, since no other process could demand the lock",
+            ),
+            refuses_fair: Some(
+                "a quorum has no waiting list, so remove it, or use one server, Sentinel or a cluster",
+            ),
+        };
+        Backend {
+            name: self.quorum.members.name.clone(),
+            capabilities,
+            local: None,
+            operator: self.clone(),
+            tickets: Err(BackendError::not_on_quorum("tickets")),
+            #[cfg(feature = "serde")]
+            values: Err(BackendError::not_on_quorum("recorded single flights")),
+            store: self,
+        }
     }
 
-    /// Connects, and checks that the servers can form a quorum.
-    pub(crate) async fn check(&self, give_up: Instant) -> Result<(), BackendError> {
-        self.quorum.members.connect(&self.quorum.driver, give_up).await
+    fn check(&self, give_up: Instant) -> Response<'_, ()> {
+        Box::pin(self.quorum.members.connect(&self.quorum.driver, give_up))
     }
 
-    /// Each server, over a new connection that does not wait out a restart.
-    pub(crate) fn servers(&self) -> Vec<ServerHandle> {
+    /// The connections are new, and do not wait out a restart.
+    fn handles(&self, _: Instant) -> BoxFuture<'_, (Vec<ServerHandle>, Option<BackendError>)> {
         let links = self.quorum.members.unchecked_links(&self.quorum.driver);
-        links.map(|link| ServerHandle { link, nodes: None, is_replica: false }).collect()
+        let handles = links.map(|link| ServerHandle { link, nodes: None, is_replica: false });
+        Box::pin(ready((handles.collect(), None)))
+    }
+
+    fn single(&self) -> Option<&RedisStore> {
+        None
     }
 }
 
 impl Store for QuorumStore {
-    fn local(&self) -> Option<&dyn LocalStore> {
-        None
-    }
-
     fn acquire(&self, acquisitions: &[Arc<dyn Acquisition>]) {
         for acquisition in acquisitions.iter().cloned() {
             let feature = match acquisition.request().token.lane() {
@@ -128,16 +157,6 @@ impl Store for QuorumStore {
         false
     }
 
-    fn leases_per_request(&self) -> usize {
-        let each = self
-            .quorum
-            .members
-            .links
-            .iter()
-            .map(|link| link.server.capabilities.sharding.leases_per_script());
-        each.min().unwrap_or(1)
-    }
-
     fn extend<'a>(
         &'a self,
         leases: &'a [Extension],
@@ -156,42 +175,25 @@ impl Store for QuorumStore {
         })
     }
 
-    fn adopt<'a>(
-        &'a self,
-        _: &'a Adoption,
-        _: Instant,
-    ) -> Response<'a, Option<(FencingToken, Instant)>> {
-        unsupported("tickets")
+    fn ping(&self, give_up: Instant) -> Response<'_, ()> {
+        Box::pin(async move { self.extend(&[], Deadline::at(give_up)).await.map(drop) })
     }
 
-    fn find<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, Option<FoundRecord>> {
-        Box::pin(self.quorum.find(key, give_up))
+    /// Its errors already name their servers.
+    fn locate(&self, _: &LockKey, error: BackendError) -> BackendError {
+        error
     }
 
-    fn force_release<'a>(
-        &'a self,
-        _: &'a LockKey,
-        _: &'a [u8],
-        _: Instant,
-    ) -> Response<'a, Option<FencingToken>> {
-        unsupported("`force_release`")
-    }
+    fn watch(&self, _: &LockKey) {}
 
-    #[cfg(feature = "serde")]
-    fn recorded<'a>(&'a self, _: &'a ValueName, _: Instant) -> Response<'a, Option<StoredValue>> {
-        unsupported("recorded single flights")
-    }
-
-    #[cfg(feature = "serde")]
-    fn record<'a>(
-        &'a self,
-        _: &'a ValueName,
-        _: &'a OwnerToken,
-        _: &'a str,
-        _: std::time::Duration,
-        _: Instant,
-    ) -> Response<'a, bool> {
-        unsupported("recorded single flights")
+    fn status(&self) -> Status {
+        let servers = self.quorum.members.links.iter().map(|link| &link.server);
+        let limits = servers.clone().map(|server| server.capabilities.sharding.leases_per_script());
+        Status {
+            leases_per_request: limits.min().unwrap_or(1),
+            connections: servers.map(|server| server.connections()).sum(),
+            batches: Batches::default(),
+        }
     }
 
     fn pushes(&self, _: &LockKey) -> Pushes {
@@ -204,22 +206,27 @@ impl Store for QuorumStore {
             self.events.lock().poll_recv(context).map(|event| event.unwrap_or(Event::Reconnected))
         }))
     }
-
-    fn connections(&self) -> usize {
-        self.quorum.members.links.iter().map(|link| link.server.connections()).sum()
-    }
-
-    fn server(&self) -> &str {
-        &self.quorum.members.name
-    }
 }
 
-fn unsupported<'a, T: Send + 'a>(feature: &str) -> Response<'a, T> {
-    Box::pin(ready(Err(BackendError::not_on_quorum(feature))))
+impl Operator for QuorumStore {
+    fn find<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, Option<FoundRecord>> {
+        Box::pin(self.quorum.find(key, give_up))
+    }
+
+    fn force_release<'a>(
+        &'a self,
+        _: &'a LockKey,
+        _: &'a [u8],
+        _: Instant,
+    ) -> Response<'a, Option<FencingToken>> {
+        Box::pin(ready(Err(BackendError::not_on_quorum("`force_release`"))))
+    }
 }
 
 impl fmt::Debug for QuorumStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("QuorumStore").field("servers", &self.server()).finish_non_exhaustive()
+        f.debug_struct("QuorumStore")
+            .field("servers", &self.quorum.members.name)
+            .finish_non_exhaustive()
     }
 }

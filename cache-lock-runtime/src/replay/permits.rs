@@ -279,6 +279,7 @@ impl Manager {
             may_receive_pushes: self.has_inbox,
             demandable: self.has_inbox,
             is_ending: false,
+            waiting: Default::default(),
             yield_times: YieldTimes::new(1),
             max_token_range: 1,
             sent: Some(self.now),

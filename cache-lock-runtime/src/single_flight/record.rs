@@ -73,8 +73,14 @@ impl<T> ValueRecord<T> {
         deadline: Instant,
     ) -> Result<Lookup<T>, LockError> {
         let (key, started) = (&name.key, Instant::now());
-        let reading =
-            manager.store.recorded(name, manager.attempt_end(started, expire).max(deadline));
+        let reading = async {
+            manager
+                .backend
+                .values
+                .clone()?
+                .recorded(name, manager.attempt_end(started, expire).max(deadline))
+                .await
+        };
         let recorded = reading.await.map_err(|source| {
             let waited = started.elapsed();
             log::warn!(%key, ?waited, error = %source, "recorded value not read");
@@ -150,8 +156,11 @@ impl<T> ValueRecord<T> {
         let (key, size) = (guard.key(), text.len());
         let (owner, expire) = guard.owner();
         let give_up = manager.attempt_end(Instant::now(), expire);
-        let expires_by = self.ttl + self.stale;
-        match manager.store.record(name, owner, text, expires_by, give_up).await {
+        let lifetime = self.ttl + self.stale;
+        let writing = async {
+            manager.backend.values.clone()?.record(name, owner, text, lifetime, give_up).await
+        };
+        match writing.await {
             Ok(true) => log::debug!(%key, fence = guard.fence(), size, "value recorded"),
             Ok(false) => log::warn!(%key, "value not recorded: the lock was lost"),
             Err(error) => log::warn!(%key, %error, "value not recorded"),

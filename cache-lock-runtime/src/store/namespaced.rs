@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 #[cfg(feature = "serde")]
-use super::values::{StoredValue, ValueName};
+use super::values::{StoredValue, ValueName, Values};
 use super::{
-    Acquisition, Batches, BoxFuture, Deadline, Event, FoundRecord, LocalStore, Progress, Pushes,
-    Release, Response, Store, memory::MemoryStore,
+    Acquisition, Backend, BoxFuture, Deadline, Event, FoundRecord, LocalStore, Operator, Progress,
+    Pushes, Release, Response, Status, Store, Tickets,
 };
 #[cfg(feature = "serde")]
 use crate::types::owner::OwnerToken;
@@ -22,39 +22,48 @@ use crate::{
     util::clock::Instant,
 };
 
-#[derive(Debug)]
-pub(crate) struct Namespaced {
-    namespace: Namespace,
-    inner: Arc<dyn Store>,
-    local: Option<Local>,
+/// Returns `backend` itself if the namespace is empty.
+pub(crate) fn wrap(backend: Backend, namespace: &Namespace) -> Backend {
+    if namespace.prefix().is_empty() {
+        return backend;
+    }
+    // Each field is named, so that a new part cannot bypass the namespace.
+    Backend {
+        store: Namespaced::new(namespace, backend.store),
+        name: backend.name,
+        capabilities: backend.capabilities,
+        local: backend.local.map(|inner| Namespaced::new(namespace, inner) as _),
+        operator: Namespaced::new(namespace, backend.operator),
+        tickets: backend.tickets.map(|inner| Namespaced::new(namespace, inner) as _),
+        #[cfg(feature = "serde")]
+        values: backend.values.map(|inner| Namespaced::new(namespace, inner) as _),
+    }
 }
 
-/// The in-memory store in the same namespace, for requests that get their response at once.
 #[derive(Debug)]
-struct Local(Namespace, MemoryStore);
+struct Namespaced<T: ?Sized> {
+    namespace: Namespace,
+    inner: Arc<T>,
+}
 
-impl LocalStore for Local {
+impl LocalStore for Namespaced<dyn LocalStore> {
+    fn is_available(&self) -> bool {
+        self.inner.is_available()
+    }
+
     fn acquire_now(&self, request: &AcquireRequest) -> AcquireResponse {
-        self.1.acquire_now(&AcquireRequest { key: self.0.qualify(&request.key), ..request.clone() })
+        self.inner
+            .acquire_now(&AcquireRequest { key: self.qualify(&request.key), ..request.clone() })
     }
 
     fn release_now(&self, key: &LockKey, request: &ReleaseRequest) -> ReleaseOutcome {
-        self.1.release_now(&self.0.qualify(key), request)
+        self.inner.release_now(&self.qualify(key), request)
     }
 }
 
-impl Namespaced {
-    /// Returns `inner` itself if the namespace is empty. `memory` is the same store, if it is in memory.
-    pub(crate) fn wrap(
-        inner: Arc<dyn Store>,
-        memory: Option<MemoryStore>,
-        namespace: &Namespace,
-    ) -> Arc<dyn Store> {
-        if namespace.prefix().is_empty() {
-            return inner;
-        }
-        let local = memory.map(|store| Local(namespace.clone(), store));
-        Arc::new(Self { namespace: namespace.clone(), inner, local })
+impl<T: ?Sized> Namespaced<T> {
+    fn new(namespace: &Namespace, inner: Arc<T>) -> Arc<Self> {
+        Arc::new(Self { namespace: namespace.clone(), inner })
     }
 
     fn qualify(&self, key: &LockKey) -> LockKey {
@@ -67,11 +76,7 @@ impl Namespaced {
     }
 }
 
-impl Store for Namespaced {
-    fn local(&self) -> Option<&dyn LocalStore> {
-        self.inner.local().and(self.local.as_ref()).map(|local| local as _)
-    }
-
+impl Store for Namespaced<dyn Store> {
     fn acquire(&self, acquisitions: &[Arc<dyn Acquisition>]) {
         let qualify = |inner: &Arc<dyn Acquisition>| -> Arc<dyn Acquisition> {
             let request = inner.request();
@@ -92,10 +97,6 @@ impl Store for Namespaced {
         self.inner.supports_set(&Vec::from_iter(keys.iter().map(|key| self.qualify(key))))
     }
 
-    fn leases_per_request(&self) -> usize {
-        self.inner.leases_per_request()
-    }
-
     fn extend<'a>(
         &'a self,
         leases: &'a [Extension],
@@ -111,50 +112,6 @@ impl Store for Namespaced {
         self.inner.ping(give_up)
     }
 
-    fn adopt<'a>(
-        &'a self,
-        adoption: &'a Adoption,
-        give_up: Instant,
-    ) -> Response<'a, Option<(FencingToken, Instant)>> {
-        let adoption = Adoption { key: self.qualify(&adoption.key), ..adoption.clone() };
-        Box::pin(async move { self.inner.adopt(&adoption, give_up).await })
-    }
-
-    fn find<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, Option<FoundRecord>> {
-        Box::pin(async move { self.inner.find(&self.qualify(key), give_up).await })
-    }
-
-    fn force_release<'a>(
-        &'a self,
-        key: &'a LockKey,
-        token: &'a [u8],
-        give_up: Instant,
-    ) -> Response<'a, Option<FencingToken>> {
-        Box::pin(async move { self.inner.force_release(&self.qualify(key), token, give_up).await })
-    }
-
-    #[cfg(feature = "serde")]
-    fn recorded<'a>(
-        &'a self,
-        name: &'a ValueName,
-        give_up: Instant,
-    ) -> Response<'a, Option<StoredValue>> {
-        Box::pin(async move { self.inner.recorded(&self.value_name(name), give_up).await })
-    }
-
-    #[cfg(feature = "serde")]
-    fn record<'a>(
-        &'a self,
-        name: &'a ValueName,
-        token: &'a OwnerToken,
-        text: &'a str,
-        expires_by: std::time::Duration,
-        give_up: Instant,
-    ) -> Response<'a, bool> {
-        let name = self.value_name(name);
-        Box::pin(async move { self.inner.record(&name, token, text, expires_by, give_up).await })
-    }
-
     fn locate(&self, key: &LockKey, error: BackendError) -> BackendError {
         self.inner.locate(&self.qualify(key), error)
     }
@@ -165,6 +122,10 @@ impl Store for Namespaced {
 
     fn pushes(&self, key: &LockKey) -> Pushes {
         self.inner.pushes(&self.qualify(key))
+    }
+
+    fn status(&self) -> Status {
+        self.inner.status()
     }
 
     fn next_event(&self) -> BoxFuture<'_, Event> {
@@ -181,17 +142,54 @@ impl Store for Namespaced {
             }
         })
     }
+}
 
-    fn connections(&self) -> usize {
-        self.inner.connections()
+impl Operator for Namespaced<dyn Operator> {
+    fn find<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, Option<FoundRecord>> {
+        Box::pin(async move { self.inner.find(&self.qualify(key), give_up).await })
     }
 
-    fn batches(&self) -> Batches {
-        self.inner.batches()
+    fn force_release<'a>(
+        &'a self,
+        key: &'a LockKey,
+        token: &'a [u8],
+        give_up: Instant,
+    ) -> Response<'a, Option<FencingToken>> {
+        Box::pin(async move { self.inner.force_release(&self.qualify(key), token, give_up).await })
+    }
+}
+
+impl Tickets for Namespaced<dyn Tickets> {
+    fn adopt<'a>(
+        &'a self,
+        adoption: &'a Adoption,
+        give_up: Instant,
+    ) -> Response<'a, Option<(FencingToken, Instant)>> {
+        let adoption = Adoption { key: self.qualify(&adoption.key), ..adoption.clone() };
+        Box::pin(async move { self.inner.adopt(&adoption, give_up).await })
+    }
+}
+
+#[cfg(feature = "serde")]
+impl Values for Namespaced<dyn Values> {
+    fn recorded<'a>(
+        &'a self,
+        name: &'a ValueName,
+        give_up: Instant,
+    ) -> Response<'a, Option<StoredValue>> {
+        Box::pin(async move { self.inner.recorded(&self.value_name(name), give_up).await })
     }
 
-    fn server(&self) -> &str {
-        self.inner.server()
+    fn record<'a>(
+        &'a self,
+        name: &'a ValueName,
+        token: &'a OwnerToken,
+        text: &'a str,
+        lifetime: std::time::Duration,
+        give_up: Instant,
+    ) -> Response<'a, bool> {
+        let name = self.value_name(name);
+        Box::pin(async move { self.inner.record(&name, token, text, lifetime, give_up).await })
     }
 }
 

@@ -2,7 +2,30 @@
 
 use std::time::Duration;
 
-use crate::types::key::LockKey;
+use super::Response;
+use crate::{
+    types::{key::LockKey, owner::OwnerToken},
+    util::clock::Instant,
+};
+
+pub(crate) trait Values: Send + Sync {
+    /// Returns the value that a single flight has recorded.
+    fn recorded<'a>(
+        &'a self,
+        name: &'a ValueName,
+        give_up: Instant,
+    ) -> Response<'a, Option<StoredValue>>;
+
+    /// Records the value of a single flight. Returns false if the lock is not held under the token.
+    fn record<'a>(
+        &'a self,
+        name: &'a ValueName,
+        token: &'a OwnerToken,
+        text: &'a str,
+        lifetime: Duration,
+        give_up: Instant,
+    ) -> Response<'a, bool>;
+}
 
 /// Names the record of a single flight's value. Each version of a key's value has its own record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -37,7 +37,6 @@ const KEPT_IN_MEMORY: &str = "kept:";
 const SHRINK_ABOVE: usize = 1024;
 
 /// The bit of `SilenceReason::Quorum`.
-const QUORUM: u8 = 4;
 
 /// How many retired tokens are remembered. A late request may acquire a lock under one, which must then be released.
 const MAX_RETIRED: usize = 1 << 16;
@@ -65,8 +64,8 @@ pub(crate) enum SilenceReason {
     Publish = 1,
     /// The user may not use the waiting lists.
     Lists = 2,
-    /// A quorum has no waiting list.
-    Quorum = QUORUM as isize,
+    /// The store has no waiting list.
+    Store = 4,
 }
 
 /// What a token is for. Scripts and other managers read this from the end of its text.
@@ -271,10 +270,6 @@ impl TokenSource {
         self.silent.load(Ordering::Relaxed) != 0
     }
 
-    pub(crate) fn is_for_quorum(&self) -> bool {
-        self.silent.load(Ordering::Relaxed) & QUORUM != 0
-    }
-
     /// The manager's channel. Scripts derive it from a token, as the text before the last `:`.
     #[cfg(feature = "redis")]
     pub(crate) fn channel(&self) -> String {
@@ -404,12 +399,10 @@ impl OwnerToken {
         is_notifying(self.as_str())
     }
 
-    /// Whether a retry needs a new token. Either this one is silent although the manager no longer is, or it was sent to a
-    /// quorum, where the late release of its votes would delete the votes of the retry.
+    /// Whether a retry needs a new token, because this one is silent although the manager no longer is.
     pub(crate) fn is_outdated(&self) -> bool {
-        self.written().is_some_and(|written| match written.source.silent.load(Ordering::Relaxed) {
-            0 => written.text.starts_with(SILENT),
-            reasons => reasons & QUORUM != 0,
+        self.written().is_some_and(|written| {
+            written.text.starts_with(SILENT) && written.source.silent.load(Ordering::Relaxed) == 0
         })
     }
 

@@ -46,7 +46,7 @@ pub(crate) async fn acquire_all(
     let (mut guards, mut delay) = (Vec::with_capacity(keys.len()), None);
     loop {
         let rest = &keys[guards.len()..];
-        if rest.len() > 1 && manager.store.supports_set(rest) {
+        if rest.len() > 1 && manager.backend.store.supports_set(rest) {
             acquire_free(manager, rest, settings, started, end, &mut guards, &mut delay).await?;
         }
         if let Some(next) = keys.get(guards.len()) {
@@ -108,7 +108,7 @@ async fn align(manager: &Core, guards: &[LockGuard], give_up: Instant) -> Result
             behind.push(lease);
         }
     }
-    let batches = behind.chunks(manager.store.leases_per_request());
+    let batches = behind.chunks(manager.backend.store.status().leases_per_request);
     let requests = batches.map(|batch| Box::pin(manager.renewer.refresh(batch, give_up)));
     all(requests.collect()).await.into_iter().collect()
 }
@@ -147,7 +147,7 @@ async fn acquire_free(
                 return Err(LockError::backend(
                     key,
                     started.elapsed(),
-                    manager.store.locate(key, error),
+                    manager.backend.store.locate(key, error),
                 ));
             }
             Err(Refusal::Missed(woken)) => {

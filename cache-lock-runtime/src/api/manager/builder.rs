@@ -16,10 +16,10 @@ use crate::redis::{Credentials, CredentialsProvider, RedisSettings};
 use crate::{
     driver::Driver,
     engine::{
-        call_lists::CallLists, key_queues::KeyQueues, limits::Limits, lock_order::LockOrder,
-        manager_core::Core, renewer::Renewer,
+        call_lists::CallLists, key_queues::KeyQueues, lock_order::LockOrder, manager_core::Core,
+        renewer::Renewer,
     },
-    store::{Store, memory::MemoryStore, namespaced::Namespaced},
+    store::{Backend, Capabilities, memory::MemoryStore, namespaced},
     telemetry::counts::Counts,
     types::{
         error::LockError,
@@ -345,18 +345,18 @@ impl LockManagerBuilder {
     /// # Errors
     /// [`LockError::InvalidOption`] if a setting is out of range, and [`LockError::InvalidName`].
     pub fn in_memory(self, store: MemoryStore) -> Result<LockManager, LockError> {
-        self.check(&Limits::default())?;
+        self.check(&Capabilities::default())?;
         Ok(self.build_in_memory(store).into())
     }
 
-    fn check(&self, limits: &Limits) -> Result<(), LockError> {
+    fn check(&self, capabilities: &Capabilities) -> Result<(), LockError> {
         let defaults = self.defaults();
         check_lease("expire", defaults.expire)?;
-        limits.check_lease("expire", defaults.expire)?;
+        capabilities.check_lease("expire", defaults.expire)?;
         check_retain(self.retain, defaults.expire)?;
         self.namespace.check()?;
         self.label.iter().try_for_each(|label| label::check(label))?;
-        self.prefixes.check(&defaults, |settings| limits.check(&settings))?;
+        self.prefixes.check(&defaults, |settings| capabilities.check(&settings))?;
         let between = |option, value, least, most, limit| {
             let fits = (least..=most).contains(&value);
             if fits { Ok(()) } else { Err(LockError::invalid_option(option, value, limit)) }
@@ -387,8 +387,7 @@ impl LockManagerBuilder {
                 }
             });
             let store = store.of_manager(self.namespace.clone(), self.label.clone(), on_loss);
-            let store = Namespaced::wrap(Arc::new(store.clone()), Some(store), &self.namespace);
-            self.build(store, driver, tokens)
+            self.build(store.into_backend(), driver, tokens)
         })
     }
 
@@ -401,19 +400,20 @@ impl LockManagerBuilder {
         }
     }
 
-    fn build(self, store: Arc<dyn Store>, driver: Arc<Driver>, tokens: Arc<TokenSource>) -> Core {
+    fn build(self, backend: Backend, driver: Arc<Driver>, tokens: Arc<TokenSource>) -> Core {
+        let backend = namespaced::wrap(backend, &self.namespace);
         let (id, attempt_timeout) = (TokenSource::number(), self.attempt_timeout);
         let counts = Arc::new(Counts::new());
         let queues = Arc::new(KeyQueues::new(
             id,
-            store.clone(),
+            &backend,
             Arc::clone(&driver),
             tokens,
             Arc::clone(&counts),
             attempt_timeout,
         ));
         let renewer = Renewer::new(
-            store.clone(),
+            Arc::clone(&backend.store),
             Arc::clone(&driver),
             Arc::clone(&queues),
             Arc::clone(&counts),
@@ -421,17 +421,15 @@ impl LockManagerBuilder {
         );
         Core {
             id,
-            store,
+            backend,
             driver,
             queues,
             calls: CallLists::default(),
             renewer: Arc::new(renewer),
             flights: Arc::default(),
             #[cfg(feature = "redis")]
-            redis: None,
-            #[cfg(feature = "redis")]
-            quorum: None,
-            limits: Limits::default(),
+            servers: None,
+            has_warned_of_retain: AtomicBool::new(false),
             defaults: self.defaults(),
             prefixes: self.prefixes,
             namespace: self.namespace,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::LockManager;
 use crate::{
+    protocol::effects::Waiting,
     store::FoundRecord,
     types::{
         error::{BackendError, LockError},
@@ -91,7 +92,6 @@ impl LockManager {
         key: impl Into<LockKey>,
     ) -> Result<Option<FencingToken>, LockError> {
         let key = key.into();
-        self.core.limits.require("`force_release`", &key)?;
         match self.find(&key).await? {
             Some(FoundRecord { token, .. }) => self.force_release_of(&key, &token).await,
             None => Ok(None),
@@ -108,7 +108,8 @@ impl LockManager {
         key: &LockKey,
         token: &[u8],
     ) -> Result<Option<FencingToken>, LockError> {
-        let forced = self.core.store.force_release(key, token, self.reply_deadline()).await;
+        let forced =
+            self.core.backend.operator.force_release(key, token, self.reply_deadline()).await;
         forced.map_err(|error| self.unanswered(key, error))
     }
 
@@ -117,7 +118,7 @@ impl LockManager {
     #[cfg(feature = "redis")]
     #[doc(hidden)]
     pub async fn command(&self, command: redis::Cmd) -> Option<Result<redis::Value, BackendError>> {
-        let Some(store) = &self.core.redis else { return None };
+        let store = self.core.servers.as_ref()?.single()?;
         if let Err(error) = self.core.start() {
             return Some(Err(error));
         }
@@ -129,10 +130,9 @@ impl LockManager {
     #[cfg(feature = "redis")]
     #[doc(hidden)]
     pub async fn servers(&self) -> (Vec<crate::redis::ServerHandle>, Option<BackendError>) {
-        match (&self.core.redis, &self.core.quorum, self.core.start()) {
-            (Some(store), _, Ok(())) => store.servers(self.reply_deadline()).await,
-            (_, Some(quorum), Ok(())) => (quorum.servers(), None),
-            (.., started) => (Vec::new(), started.err()),
+        match (&self.core.servers, self.core.start()) {
+            (Some(servers), Ok(())) => servers.handles(self.reply_deadline()).await,
+            (_, started) => (Vec::new(), started.err()),
         }
     }
 
@@ -140,7 +140,9 @@ impl LockManager {
     #[doc(hidden)]
     #[must_use]
     pub fn restart_wait(&self) -> Option<Duration> {
-        self.core.limits.restart_wait
+        let capabilities = self.core.backend.capabilities;
+        (capabilities.waiting == Waiting::Polled)
+            .then(|| capabilities.longest_lease.unwrap_or_default())
     }
 
     /// Returns each sentinel's address, and its reply to `SENTINEL <question> <service>`.
@@ -150,7 +152,9 @@ impl LockManager {
         &self,
         question: &str,
     ) -> Vec<(String, Result<redis::Value, BackendError>)> {
-        let Some(store) = &self.core.redis else { return Vec::new() };
+        let Some(store) = self.core.servers.as_ref().and_then(|servers| servers.single()) else {
+            return Vec::new();
+        };
         store.query_sentinels(question).await
     }
 
@@ -161,7 +165,9 @@ impl LockManager {
     #[cfg(feature = "redis")]
     #[doc(hidden)]
     pub async fn receives_pushes(&self) -> Result<bool, BackendError> {
-        let Some(store) = &self.core.redis else { return Ok(false) };
+        let Some(store) = self.core.servers.as_ref().and_then(|servers| servers.single()) else {
+            return Ok(false);
+        };
         self.core.start()?;
         store.receives_pushes(self.reply_deadline()).await
     }
@@ -171,7 +177,7 @@ impl LockManager {
     #[doc(hidden)]
     #[must_use]
     pub fn server(&self) -> Option<&str> {
-        (self.core.redis.is_some() || self.core.quorum.is_some()).then(|| self.core.store.server())
+        self.core.servers.is_some().then_some(&*self.core.backend.name)
     }
 
     /// The manager's namespace, for the `cache-lock` command.
@@ -190,7 +196,7 @@ impl LockManager {
             return Err(LockError::InvalidKey { key: key.clone(), problem });
         }
         self.core.start().map_err(|error| self.unanswered(key, error))?;
-        let found = self.core.store.find(key, self.reply_deadline()).await;
+        let found = self.core.backend.operator.find(key, self.reply_deadline()).await;
         // A record without holders only reserves the lock for a writer.
         Ok(found.map_err(|error| self.unanswered(key, error))?.filter(|found| found.count > 0))
     }

@@ -20,10 +20,10 @@ fn waiter() -> Waiter {
 }
 
 fn queues() -> Arc<KeyQueues> {
-    let (store, tokens) = (Arc::new(MemoryStore::new()), Arc::new(TokenSource::local()));
+    let (store, tokens) = (MemoryStore::new().into_backend(), Arc::new(TokenSource::local()));
     let counts = Arc::new(Counts::new());
     let attempt = Duration::from_secs(1);
-    Arc::new(KeyQueues::new(1, store, Arc::new(Driver::new()), tokens, counts, attempt))
+    Arc::new(KeyQueues::new(1, &store, Arc::new(Driver::new()), tokens, counts, attempt))
 }
 
 #[test]

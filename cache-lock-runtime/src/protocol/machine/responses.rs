@@ -6,7 +6,7 @@ use super::Machine;
 use crate::{
     protocol::{
         cohort::Cohort,
-        effects::Env,
+        effects::{Env, Waiting},
         messages::{AcquireError, AcquireResponse, Fate, RequestKind},
         phase::{Pending, Phase, Registered},
         tenure::Tenure,
@@ -41,7 +41,7 @@ impl Machine<'_> {
         };
         let now = self.env.now;
         self.queue.has_reported_outage &= response.is_err();
-        self.queue.is_split = matches!(response, Ok(AcquireResponse::Split));
+        self.queue.undecided = None;
         match response {
             Ok(AcquireResponse::Acquired { fencing_tokens, sent_at, others }) => {
                 // A retainable lock is hardly ever free between its sections, so its cohort must still yield.
@@ -58,8 +58,8 @@ impl Machine<'_> {
             Ok(AcquireResponse::Permitted { count, sent_at, others, next }) => {
                 self.on_permitted(pending, count, sent_at, others, next);
             }
-            // On a quorum the token has ended, and no waiter is refused yet, since the votes may only be split.
-            Ok(AcquireResponse::Taken) if self.env.tokens.is_for_quorum() => {
+            // The token has ended. No waiter is refused yet, since the rival may not have won either.
+            Ok(AcquireResponse::Taken) if self.env.waiting == Waiting::Polled => {
                 if !self.queue.waiters.is_empty() {
                     self.request_under_new_token(None);
                 }
@@ -102,8 +102,8 @@ impl Machine<'_> {
                     self.queue.backoff.listed(now, remaining)
                 } else if self.queue.permits.limit > SLOW_POLLING_ABOVE {
                     self.queue.backoff.slowly(now)
-                } else if self.env.tokens.is_for_quorum() {
-                    self.queue.backoff.polling_quorum(now, remaining)
+                } else if self.env.waiting == Waiting::Polled {
+                    self.queue.backoff.polling_sparingly(now, remaining)
                 } else {
                     self.queue.backoff.polling(now, remaining)
                 };
@@ -116,7 +116,8 @@ impl Machine<'_> {
                 self.register(pending, listed, due);
             }
             // No waiter is refused, even if it does not wait. Otherwise all rivals could give up, and none would run.
-            Ok(AcquireResponse::Split) => {
+            Ok(AcquireResponse::Undecided(error)) => {
+                self.queue.undecided = Some(error);
                 let is_recent = now < self.queue.refused_at + self.env.attempt(pending.expire);
                 self.queue
                     .refusal

@@ -42,6 +42,7 @@ struct Key {
     name: LockKey,
     lane: Lane,
     has_pushes: bool,
+    waiting: Waiting,
     tokens: Arc<TokenSource>,
     queue: KeyQueue,
     effects: Effects,
@@ -56,6 +57,7 @@ impl Key {
             name,
             lane: Lane::Exclusive,
             has_pushes: true,
+            waiting: Waiting::Listed,
             tokens,
             queue: KeyQueue::new(1),
             effects: Effects::default(),
@@ -64,10 +66,11 @@ impl Key {
     }
 
     fn at<R>(&mut self, now: Instant, event: impl FnOnce(&mut Machine<'_>) -> R) -> R {
-        let Self { name, lane, has_pushes, tokens, queue, effects, sent } = self;
+        let Self { name, lane, has_pushes, waiting, tokens, queue, effects, sent } = self;
         let env = Env {
             key: name,
             lane: *lane,
+            waiting: *waiting,
             manager: 1,
             tokens,
             attempt: EXPIRE / 10,
@@ -162,12 +165,12 @@ fn a_lock_without_a_number_goes_to_no_waiter_that_needs_one() {
     assert!(second.leave().is_none(), "it was handed the lock");
 }
 
-/// The votes may only be split, and their late release would delete a new vote under the same token.
+/// The rival may not have won either, and the late release of the token would undo a new request under it.
 #[cfg(feature = "redis")]
 #[test]
-fn refused_plain_set_on_a_quorum_ends_the_token_and_refuses_no_waiter() {
+fn refused_plain_set_on_a_polled_store_ends_the_token_and_refuses_no_waiter() {
     let mut key = Key::new();
-    key.tokens.set_silent(crate::types::owner::SilenceReason::Quorum, true);
+    key.waiting = Waiting::Polled;
     let waiter = waiter_with(EXPIRE, Duration::from_millis(1), false);
     key.at(START, |machine| machine.join(&waiter));
     let plain = key.request();
@@ -181,9 +184,9 @@ fn refused_plain_set_on_a_quorum_ends_the_token_and_refuses_no_waiter() {
 
 #[cfg(feature = "redis")]
 #[test]
-fn waiter_on_a_quorum_soon_polls_only_every_few_milliseconds() {
+fn waiter_on_a_polled_store_soon_polls_only_every_few_milliseconds() {
     let mut key = Key::new();
-    key.tokens.set_silent(crate::types::owner::SilenceReason::Quorum, true);
+    key.waiting = Waiting::Polled;
     key.at(START, |machine| machine.join(&waiter(EXPIRE)));
     let (mut now, mut pauses) = (START, Vec::new());
     while now < START + Duration::from_secs(1) {

@@ -48,13 +48,12 @@ impl Machine<'_> {
             // The first response said that the lock is taken.
             _ if self.queue.phase.has_demanded() && now < waiter.response_deadline => return None,
             _ if self.queue.phase.has_demanded() => Refusal::BUSY,
-            _ if self.queue.is_split && now >= waiter.response_deadline => {
-                let message = "no caller has the lock on a majority of the quorum's servers; a server may be down, or have the \
-                               record of a crashed process until its lease expires";
-                Refusal::Backend(BackendError::new(BackendErrorKind::Unavailable, message))
-            }
-            _ if is_queued && now >= waiter.response_deadline => {
-                Refusal::Backend(BackendError::overloaded())
+            _ if (is_queued || self.queue.undecided.is_some())
+                && now >= waiter.response_deadline =>
+            {
+                Refusal::Backend(
+                    self.queue.undecided.clone().unwrap_or_else(BackendError::overloaded),
+                )
             }
             _ if now >= overdue || now >= waiter.response_deadline => {
                 let message = "the server did not respond";

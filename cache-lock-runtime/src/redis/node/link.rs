@@ -125,7 +125,8 @@ impl Link {
     }
 
     pub(crate) fn watch(&self) {
-        if !self.server.tokens.is_for_quorum() {
+        // The servers of a quorum send no pushes.
+        if self.server.admission.is_none() {
             self.inbox.watch();
         }
     }

@@ -24,7 +24,12 @@ use crate::{
         },
     },
     store::Acquisition,
-    types::{error::BackendError, fence::TokenRange, lease::attempt, owner::OwnerToken},
+    types::{
+        error::{BackendError, BackendErrorKind},
+        fence::TokenRange,
+        lease::attempt,
+        owner::OwnerToken,
+    },
     util::clock::Instant,
 };
 
@@ -95,7 +100,7 @@ impl Quorum {
             // The token has won, but its lease expired before the response. It must not be used again.
             RequestKind::Again => {
                 self.end(key, &ended());
-                return Ok(AcquireResponse::Split);
+                return Ok(split());
             }
             _ => {}
         }
@@ -186,7 +191,7 @@ impl Quorum {
         }
         match tally.rival_with(majority, request.kind.old()) {
             Some(busy) => Ok(busy.clone()),
-            None if tally.replies() >= majority => Ok(AcquireResponse::Split),
+            None if tally.replies() >= majority => Ok(split()),
             None => Err(self.members.summarize(tally.errors)),
         }
     }
@@ -223,4 +228,10 @@ impl Quorum {
         }
         if raised < members.majority() { Err(members.summarize(errors)) } else { Ok(()) }
     }
+}
+
+fn split() -> AcquireResponse {
+    let message = "no caller has the lock on a majority of the quorum's servers; a server may be down, or have the \
+                   record of a crashed process until its lease expires";
+    AcquireResponse::Undecided(BackendError::new(BackendErrorKind::Unavailable, message))
 }

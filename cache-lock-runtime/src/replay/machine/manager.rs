@@ -105,6 +105,7 @@ impl ReplayedManager {
             may_receive_pushes: true,
             demandable: true,
             is_ending: false,
+            waiting: Default::default(),
             yield_times: YieldTimes::new(1),
             max_token_range: *max_token_range,
             sent: Some(now),

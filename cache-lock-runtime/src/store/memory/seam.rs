@@ -9,24 +9,43 @@ use crate::{
         ReleaseOutcome, ReleaseRequest,
     },
     store::{
-        Acquisition, BoxFuture, Deadline, Event, FoundRecord, LocalStore, Release, Response, Store,
+        Acquisition, Backend, Batches, BoxFuture, Capabilities, Deadline, Event, FoundRecord,
+        LocalStore, Operator, Pushes, Release, Response, Status, Store, Tickets,
     },
-    types::{fence::FencingToken, key::LockKey},
+    types::{error::BackendError, fence::FencingToken, key::LockKey},
     util::clock::Instant,
 };
 #[cfg(feature = "serde")]
 use crate::{
-    store::values::{StoredValue, ValueName},
+    store::values::{StoredValue, ValueName, Values},
     types::owner::OwnerToken,
 };
 
 impl MemoryStore {
+    pub(crate) fn into_backend(self) -> Backend {
+        let store = Arc::new(self);
+        Backend {
+            name: "memory".to_owned(),
+            capabilities: Capabilities::default(),
+            local: Some(store.clone()),
+            operator: store.clone(),
+            tickets: Ok(store.clone()),
+            #[cfg(feature = "serde")]
+            values: Ok(store.clone()),
+            store,
+        }
+    }
+
     fn respond<T: Send + 'static>(&self, response: impl FnOnce() -> T) -> Response<'_, T> {
         Box::pin(ready(self.check().map(|()| response())))
     }
 }
 
 impl LocalStore for MemoryStore {
+    fn is_available(&self) -> bool {
+        !self.is_down()
+    }
+
     fn acquire_now(&self, request: &AcquireRequest) -> AcquireResponse {
         self.acquire(request)
     }
@@ -37,10 +56,6 @@ impl LocalStore for MemoryStore {
 }
 
 impl Store for MemoryStore {
-    fn local(&self) -> Option<&dyn LocalStore> {
-        if self.is_down() { None } else { Some(self) }
-    }
-
     fn acquire(&self, acquisitions: &[Arc<dyn Acquisition>]) {
         for acquisition in acquisitions.iter().filter(|one| one.progress().begin(Instant::now())) {
             let response = self.check().map(|()| self.acquire(acquisition.request()));
@@ -61,10 +76,6 @@ impl Store for MemoryStore {
         true
     }
 
-    fn leases_per_request(&self) -> usize {
-        usize::MAX
-    }
-
     fn extend<'a>(
         &'a self,
         leases: &'a [Extension],
@@ -73,14 +84,33 @@ impl Store for MemoryStore {
         self.respond(|| self.extend(leases))
     }
 
-    fn adopt<'a>(
-        &'a self,
-        adoption: &'a Adoption,
-        _: Instant,
-    ) -> Response<'a, Option<(FencingToken, Instant)>> {
-        self.respond(|| self.adopt(adoption))
+    fn ping(&self, _: Instant) -> Response<'_, ()> {
+        self.respond(|| ())
     }
 
+    fn locate(&self, _: &LockKey, error: BackendError) -> BackendError {
+        error
+    }
+
+    fn watch(&self, _: &LockKey) {}
+
+    fn pushes(&self, _: &LockKey) -> Pushes {
+        Pushes::Possible
+    }
+
+    fn status(&self) -> Status {
+        Status { leases_per_request: usize::MAX, connections: 0, batches: Batches::default() }
+    }
+
+    fn next_event(&self) -> BoxFuture<'_, Event> {
+        Box::pin(async {
+            self.reconnected().await;
+            Event::Reconnected
+        })
+    }
+}
+
+impl Operator for MemoryStore {
     fn find<'a>(&'a self, key: &'a LockKey, _: Instant) -> Response<'a, Option<FoundRecord>> {
         self.respond(|| self.find(key))
     }
@@ -93,8 +123,20 @@ impl Store for MemoryStore {
     ) -> Response<'a, Option<FencingToken>> {
         self.respond(|| self.force_release(key, token))
     }
+}
 
-    #[cfg(feature = "serde")]
+impl Tickets for MemoryStore {
+    fn adopt<'a>(
+        &'a self,
+        adoption: &'a Adoption,
+        _: Instant,
+    ) -> Response<'a, Option<(FencingToken, Instant)>> {
+        self.respond(|| self.adopt(adoption))
+    }
+}
+
+#[cfg(feature = "serde")]
+impl Values for MemoryStore {
     fn recorded<'a>(
         &'a self,
         name: &'a ValueName,
@@ -103,26 +145,14 @@ impl Store for MemoryStore {
         Box::pin(ready(Ok(self.recorded(name))))
     }
 
-    #[cfg(feature = "serde")]
     fn record<'a>(
         &'a self,
         name: &'a ValueName,
         token: &'a OwnerToken,
         text: &'a str,
-        expires_by: std::time::Duration,
+        lifetime: std::time::Duration,
         _: Instant,
     ) -> Response<'a, bool> {
-        Box::pin(ready(Ok(self.record(name, token, text, expires_by))))
-    }
-
-    fn next_event(&self) -> BoxFuture<'_, Event> {
-        Box::pin(async {
-            self.reconnected().await;
-            Event::Reconnected
-        })
-    }
-
-    fn server(&self) -> &str {
-        "memory"
+        Box::pin(ready(Ok(self.record(name, token, text, lifetime))))
     }
 }

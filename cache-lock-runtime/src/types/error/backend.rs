@@ -37,6 +37,7 @@ impl BackendError {
     }
 
     /// A quorum lacks a feature.
+    #[cfg(feature = "redis")]
     pub(crate) fn not_on_quorum(feature: &str) -> Self {
         let message = format!(
             "a quorum does not support {feature}; use a manager on one server, Sentinel or a cluster for that"

@@ -5,9 +5,8 @@ use std::{sync::Arc, time::Duration};
 use super::{DEFAULT_EXPIRE, LockManager, LockManagerBuilder};
 use crate::{
     driver::Driver,
-    engine::{limits::Limits, manager_core::Core},
-    redis::{QuorumStore, RedisSettings, RedisStore, Servers, Target},
-    store::{Store, namespaced::Namespaced},
+    engine::manager_core::Core,
+    redis::{Deployment, QuorumStore, RedisSettings, RedisStore, Servers, Target},
     types::{
         error::LockError,
         options::{MAX_EXPIRE, MIN_EXPIRE},
@@ -98,13 +97,10 @@ impl LockManagerBuilder {
     async fn connect_checked(self, target: Target<'_>) -> Result<LockManager, LockError> {
         let give_up = Instant::now() + self.redis.connect_timeout;
         let core = Arc::new(self.build_on_redis(target)?);
-        let error = |error| LockError::connect(core.store.server(), error);
+        let error = |error| LockError::connect(&core.backend.name, error);
         core.start().map_err(error)?;
-        if let Some(store) = &core.redis {
-            store.check(give_up).await.map_err(error)?;
-        }
-        if let Some(quorum) = &core.quorum {
-            quorum.check(give_up).await.map_err(error)?;
+        if let Some(servers) = &core.servers {
+            servers.check(give_up).await.map_err(error)?;
         }
         Ok(core.into())
     }
@@ -113,47 +109,35 @@ impl LockManagerBuilder {
         let settings = RedisSettings { attempt: self.attempt_timeout, ..self.redis.clone() };
         let servers =
             target.parse(&settings).map_err(|error| LockError::connect("Redis", error))?;
-        let limits = match &servers {
-            Servers::Single(_) => Limits::default(),
-            Servers::Quorum(quorum) => self.fit_to_quorum(quorum.restart_wait)?,
-        };
-        self.check(&limits)?;
+        if let Servers::Quorum(quorum) = &servers {
+            self.fit_to_quorum(quorum.restart_wait)?;
+        }
         let (driver, tokens) =
             (Arc::new(Driver::new()), Arc::new(TokenSource::new().with_label(self.label.clone())));
-        let (store, redis, quorum): (Arc<dyn Store>, _, _) = match servers {
+        let (for_store, source) = (Arc::clone(&driver), Arc::clone(&tokens));
+        let servers: Arc<dyn Deployment> = match servers {
             Servers::Single(parsed) => {
-                let store = Arc::new(RedisStore::new(
-                    *parsed,
-                    settings,
-                    Arc::clone(&driver),
-                    Arc::clone(&tokens),
-                ));
-                (Arc::clone(&store) as _, Some(store), None)
+                Arc::new(RedisStore::new(*parsed, settings, for_store, source))
             }
             Servers::Quorum(servers) => {
-                let store = Arc::new(QuorumStore::new(
-                    servers,
-                    settings,
-                    Arc::clone(&driver),
-                    Arc::clone(&tokens),
-                ));
-                (Arc::clone(&store) as _, None, Some(store))
+                Arc::new(QuorumStore::new(servers, settings, for_store, source))
             }
         };
-        let store = Namespaced::wrap(store, None, &self.namespace);
-        let mut core = self.build(store, driver, tokens);
-        (core.redis, core.quorum, core.limits) = (redis, quorum, limits);
+        let backend = Arc::clone(&servers).into_backend();
+        self.check(&backend.capabilities)?;
+        let mut core = self.build(backend, driver, tokens);
+        core.servers = Some(servers);
         Ok(core)
     }
 
     /// Checks `restart_wait`, and shortens the default lease to it.
-    fn fit_to_quorum(&mut self, restart_wait: Duration) -> Result<Limits, LockError> {
+    fn fit_to_quorum(&mut self, restart_wait: Duration) -> Result<(), LockError> {
         if (MIN_EXPIRE..=MAX_EXPIRE).contains(&restart_wait) {
             self.expire.get_or_insert(DEFAULT_EXPIRE.min(restart_wait));
         } else if !restart_wait.is_zero() {
             let limit = "it must be 0, or from 100ms to 24h like a lease";
             return Err(LockError::invalid_option("restart_wait", restart_wait, limit));
         }
-        Ok(Limits::of_quorum(restart_wait))
+        Ok(())
     }
 }
