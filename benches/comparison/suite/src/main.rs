@@ -6,6 +6,7 @@
 mod cli;
 mod clock;
 mod implementation;
+mod outcome;
 mod report;
 mod run;
 mod sale;

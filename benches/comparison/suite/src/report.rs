@@ -2,6 +2,7 @@
 
 mod chart;
 mod figures;
+mod format;
 mod machine;
 mod markdown;
 mod row;
@@ -22,8 +23,8 @@ use crate::{
 pub(crate) fn write(options: &Options, results: &[Results<'_>]) -> Result<(), Error> {
     for results in results {
         println!("{}\n", table::title(results.plan));
-        println!("{}", table::for_terminal(&table::of(results)));
-        for error in table::errors(results) {
+        println!("{}", format::for_terminal(&table::of(results)));
+        for error in row::errors(results) {
             println!("{error}");
         }
     }
@@ -33,7 +34,7 @@ pub(crate) fn write(options: &Options, results: &[Results<'_>]) -> Result<(), Er
         _ => (None, results),
     };
     for targets in targets::table(locks).into_iter().chain(sale.and_then(sale::targets)) {
-        println!("Targets\n\n{}", table::for_terminal(&targets));
+        println!("Targets\n\n{}", format::for_terminal(&targets));
     }
     if let Some(file) = &options.json {
         let rows: Vec<Row> = results.iter().flat_map(Row::all).collect();

@@ -9,10 +9,10 @@ use crate::{
     Error,
     cli::Workload,
     implementation::{FOREIGN_RELEASE_RUNS, Kind, Voter},
+    outcome::Outcome,
     sale::Stock,
     section::{Interval, overlaps},
     server::{Counters, Spent},
-    task::Outcome,
     worker::{self, Job},
     workload::{Case, Figure, Plan},
 };

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 use self::seller::Seller;
-pub(crate) use self::{seller::Way, stock::Stock};
-use crate::{Error, clock, task::Outcome};
+pub(crate) use self::stock::Stock;
+use crate::{Error, clock, implementation::Way, outcome::Outcome};
 
 const DATABASE: &str = "sale";
 /// The item whose sale is measured.

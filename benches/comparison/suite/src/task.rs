@@ -8,6 +8,7 @@ use tokio::{sync::Barrier, task::JoinSet};
 use crate::{
     Error, clock,
     implementation::{Foreign, Held, Implementation, Kind, Role, name},
+    outcome::Outcome,
     sale::{self, Buyers},
     section::{Body, Interval, Signal, Word, Work},
 };
@@ -56,44 +57,6 @@ pub(crate) struct Turns {
     pub(crate) apart: bool,
     /// The directory for the two processes' sockets.
     pub(crate) directory: PathBuf,
-}
-
-/// The results of a task.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Outcome {
-    /// Nanoseconds of the clock that all processes share.
-    pub(crate) started: u64,
-    pub(crate) ended: u64,
-    /// From the request to the section's start, or to the end of a purchase, in nanoseconds.
-    pub(crate) waits: Vec<u64>,
-    /// The sections, by key.
-    pub(crate) sections: Vec<(u32, Interval)>,
-    pub(crate) failed: u32,
-    pub(crate) first_error: Option<String>,
-    pub(crate) cpu: Duration,
-    /// How many `SET` commands were sent, if this is the foreign program.
-    pub(crate) foreign_sets: Option<u32>,
-    /// The number of locks that were held.
-    pub(crate) held: u32,
-    pub(crate) lost: u32,
-    pub(crate) purchases: u64,
-}
-
-impl Outcome {
-    fn section(&mut self, key: u32, requested_at: u64, outcome: Result<Interval, Error>) -> bool {
-        match outcome {
-            Ok(interval) => {
-                self.waits.push(interval.start - requested_at);
-                self.sections.push((key, interval));
-                true
-            }
-            Err(error) => {
-                self.failed += 1;
-                self.first_error.get_or_insert_with(|| error.to_string());
-                false
-            }
-        }
-    }
 }
 
 /// A task that waits for the start signal.

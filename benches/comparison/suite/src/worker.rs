@@ -9,7 +9,8 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use crate::{
     Error,
     implementation::Kind,
-    task::{self, Outcome, Task},
+    outcome::Outcome,
+    task::{self, Task},
 };
 
 /// The hidden subcommand.

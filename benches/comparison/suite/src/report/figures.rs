@@ -5,14 +5,13 @@ use std::path::Path;
 use super::{
     Row,
     chart::{self, Bar, Line, Whose},
-    table::{digits, time},
+    format::{digits, time},
 };
 use crate::{
     Error,
     cli::Workload,
-    implementation::{Kind, Peer},
+    implementation::{Kind, Peer, Way},
     run::{Measured, Results},
-    sale::Way,
     task::Task,
     worker::Flavour,
     workload::{Case, Figure},

@@ -1,8 +1,10 @@
 //! The pages `docs/benchmarks.md` and `docs/benchmarks/tables.md`.
 
 use super::{
-    figures, machine,
-    table::{self, markdown, title},
+    figures,
+    format::markdown,
+    machine, row,
+    table::{self, title},
     targets,
 };
 use crate::{
@@ -87,7 +89,7 @@ pub(super) fn tables(results: &[Results<'_>]) -> String {
         let (title, about) = (title(results.plan), about(results.plan.workload));
         let (rounds, table) = (results.plan.rounds, markdown(&table::of(results)));
         text += &format!("\n## {title}\n\n{about} Rounds: {rounds}.\n\n{table}");
-        let errors = table::errors(results);
+        let errors = row::errors(results);
         if !errors.is_empty() {
             text += "\nThe first error of each row with errors:\n\n";
             text.extend(errors.iter().map(|error| format!("- {error}\n")));

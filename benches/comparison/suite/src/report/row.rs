@@ -90,6 +90,16 @@ impl Row {
     }
 }
 
+/// Returns one line for each implementation that had errors.
+pub(super) fn errors(results: &Results<'_>) -> Vec<String> {
+    let rows = Row::all(results).into_iter().filter(|row| row.errors > 0);
+    rows.map(|row| {
+        let error = row.first_error.as_deref().unwrap_or("sections overlapped, or locks were lost");
+        format!("{}, {}: {error}", row.implementation, row.settings)
+    })
+    .collect()
+}
+
 /// Returns the median, the minimum and the maximum.
 fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
     let values: Vec<f64> = values.collect();

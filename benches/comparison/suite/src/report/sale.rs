@@ -1,14 +1,15 @@
 //! The page `docs/benchmarks/sale.md`. It has its own run, so it can be regenerated without the other pages.
 
 use super::{
-    Row, machine,
-    table::{self, Table, digits, markdown, time},
+    Row,
+    format::{Table, digits, markdown, time},
+    machine,
+    row::errors,
     targets::{published, rounds_by_ratio},
 };
 use crate::{
-    implementation::Kind,
+    implementation::{Kind, Way},
     run::{Measured, Results},
-    sale::Way,
 };
 
 const METHOD: &str = "\
@@ -67,7 +68,7 @@ pub(super) fn page(results: &Results<'_>) -> String {
          The disk and the shared cores set the absolute figures, so compare only within one run.\n\n",
         markdown(&table(results))
     );
-    text.extend(table::errors(results).iter().map(|error| format!("- {error}\n\n")));
+    text.extend(errors(results).iter().map(|error| format!("- {error}\n\n")));
     text + METHOD
 }
 

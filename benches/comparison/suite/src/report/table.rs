@@ -1,10 +1,11 @@
-//! Tables, in Markdown and on a terminal.
+//! Builds the table of each workload.
 
-use super::{Row, sale};
+use super::{
+    Row,
+    format::{Table, digits, time},
+    sale,
+};
 use crate::{cli::Workload, run::Results, workload::Plan};
-
-/// Rows of cells. The first row is the header.
-pub(super) type Table = Vec<Vec<String>>;
 
 /// The title of a workload's section.
 pub(super) fn title(plan: &Plan) -> String {
@@ -86,16 +87,6 @@ fn waits(results: &Results<'_>, rows: &[Row]) -> Table {
     table
 }
 
-/// Returns one line for each implementation that had errors.
-pub(super) fn errors(results: &Results<'_>) -> Vec<String> {
-    let rows = Row::all(results).into_iter().filter(|row| row.errors > 0);
-    rows.map(|row| {
-        let error = row.first_error.as_deref().unwrap_or("sections overlapped, or locks were lost");
-        format!("{}, {}: {error}", row.implementation, row.settings)
-    })
-    .collect()
-}
-
 /// Returns the row to compare with: the first one under the same conditions or, if the workload compares conditions,
 /// the first one of the same implementation.
 fn reference(results: &Results<'_>, index: usize) -> usize {
@@ -139,90 +130,4 @@ fn leases(rows: &[Row]) -> Table {
         ]);
     }
     table
-}
-
-pub(super) fn markdown(table: &Table) -> String {
-    let mut text = String::new();
-    for (index, line) in table.iter().enumerate() {
-        text += &format!("| {} |\n", line.join(" | "));
-        if index == 0 {
-            // Align names left and numbers right.
-            let rule = line.iter().enumerate().map(|(column, _)| match column {
-                0 | 1 => "---",
-                _ => "--:",
-            });
-            text += &format!("|{}|\n", rule.collect::<Vec<_>>().join("|"));
-        }
-    }
-    text
-}
-
-pub(super) fn for_terminal(table: &Table) -> String {
-    let columns = table.first().map_or(0, Vec::len);
-    let width = |column: usize| table.iter().map(|line| line[column].chars().count()).max();
-    let widths: Vec<usize> = (0..columns).map(|column| width(column).unwrap_or_default()).collect();
-    let mut text = String::new();
-    for line in table {
-        let cells = line.iter().zip(&widths).enumerate().map(|(column, (cell, &width))| {
-            if column < 2 { format!("{cell:width$}") } else { format!("{cell:>width$}") }
-        });
-        text += cells.collect::<Vec<_>>().join("  ").trim_end();
-        text.push('\n');
-    }
-    text
-}
-
-/// Formats a value with three digits.
-pub(super) fn digits(value: f64) -> String {
-    if !value.is_finite() {
-        return "-".to_owned();
-    }
-    let decimals = match value.abs() {
-        0.0 => 0,
-        value if value < 0.0995 => 3,
-        value if value < 9.995 => 2,
-        value if value < 99.95 => 1,
-        _ => 0,
-    };
-    format!("{value:.decimals$}")
-}
-
-/// Formats a time in microseconds with a suitable unit.
-pub(super) fn time(us: f64) -> String {
-    if !us.is_finite() {
-        return "-".to_owned();
-    }
-    match us {
-        us if us < 999.5 => format!("{} µs", digits(us)),
-        us if us < 999_500.0 => format!("{} ms", digits(us / 1e3)),
-        us => format!("{} s", digits(us / 1e6)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn three_digits() {
-        assert_eq!(digits(0.0), "0");
-        assert_eq!(digits(0.0456), "0.046");
-        assert_eq!(digits(1.234), "1.23");
-        assert_eq!(digits(12.34), "12.3");
-        assert_eq!(digits(1234.5), "1234");
-        assert_eq!(time(0.25), "0.25 µs");
-        assert_eq!(time(1_500.0), "1.50 ms");
-        assert_eq!(time(2_000_000.0), "2.00 s");
-        assert_eq!(time(f64::NAN), "-");
-    }
-
-    #[test]
-    fn tables_line_up() {
-        let table = vec![
-            vec!["a".to_owned(), "b".to_owned(), "c".to_owned()],
-            vec!["long".to_owned(), String::new(), "100".to_owned()],
-        ];
-        assert_eq!(for_terminal(&table), "a     b    c\nlong     100\n");
-        assert_eq!(markdown(&table), "| a | b | c |\n|---|---|--:|\n| long |  | 100 |\n");
-    }
 }

@@ -1,6 +1,6 @@
 //! The headline comparisons, each with its target.
 
-use super::table::{Table, digits, time};
+use super::format::{Table, digits, time};
 use crate::{
     cli::Workload,
     implementation::{Clustered, Kind, RETRY, Voter},

@@ -5,40 +5,9 @@ use mongodb::{
     Collection, Database,
     bson::{Document, doc},
 };
-use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::Error;
-
-/// How a purchase is made.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) enum Way {
-    /// The baseline: a conditional `$inc` and an insert, without a lock.
-    LockFree,
-    /// A read, an update and an insert under the attribute.
-    Locked,
-    /// The same body with `combine`.
-    Combined,
-    /// `combine` around a fenced transaction.
-    Transaction,
-    /// One task of each process makes the lock-free writes for all buyers that wait.
-    GroupedByHand,
-}
-
-impl Way {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::LockFree, Self::Locked, Self::Combined, Self::Transaction, Self::GroupedByHand];
-
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::LockFree => "lock-free",
-            Self::Locked => "under the lock",
-            Self::Combined => "combined",
-            Self::Transaction => "combined, fenced transaction",
-            Self::GroupedByHand => "lock-free, grouped by hand",
-        }
-    }
-}
+use crate::{Error, implementation::Way};
 
 /// A buyer, and the channel for its response.
 type Request = (u32, oneshot::Sender<Result<bool, String>>);

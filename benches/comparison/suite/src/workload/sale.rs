@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::{Case, Figure, Plan};
 use crate::{
     cli::{Options, Workload},
-    implementation::Kind,
-    sale::{Part, Way},
+    implementation::{Kind, Way},
+    sale::Part,
     task::Task,
     worker::Flavour,
 };
