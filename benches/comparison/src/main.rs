@@ -1,8 +1,8 @@
 //! Builds and runs the benchmark: `cargo run --release -p lock-bench -- --help`.
 //!
 //! The benchmark itself, in `suite/`, is a workspace of its own. The crates that it compares with
-//! cache-lock need a newer Rust and other versions of dependencies; inside of this workspace they
-//! would decide what everything else is built and checked with.
+//! cache-lock need a newer Rust and other versions of dependencies; in the main workspace they
+//! would force those versions on every other crate.
 
 use std::{
     env,

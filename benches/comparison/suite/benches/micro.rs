@@ -1,5 +1,5 @@
-//! Micro-benchmarks that keep the cheap parts of a lock cheap.
-#![allow(missing_docs)] // What criterion's macros expand to has none.
+//! Micro-benchmarks of key building, the attribute, and hand-overs within a process.
+#![allow(missing_docs)] // Criterion's macros generate undocumented items.
 
 use std::{
     hint::black_box,
@@ -33,14 +33,14 @@ async fn with_attribute(room: u32) -> Result<u32, LockError> {
 fn attribute(criterion: &mut Criterion) {
     let runtime = runtime();
     let locks = LockManager::in_memory();
-    locks.install().expect("no other is installed");
+    locks.install().expect("no other manager is installed");
     let mut group = criterion.benchmark_group("section in memory");
     group.bench_function("without a lock", |bencher| {
         bencher.iter_custom(|times| {
             runtime.block_on(async {
                 let start = Instant::now();
                 for _ in 0..times {
-                    without_lock(black_box(42)).await.expect("it cannot fail");
+                    without_lock(black_box(42)).await.expect("the function cannot fail");
                 }
                 start.elapsed()
             })
@@ -51,7 +51,7 @@ fn attribute(criterion: &mut Criterion) {
             runtime.block_on(async {
                 let start = Instant::now();
                 for _ in 0..times {
-                    with_attribute(black_box(42)).await.expect("no other caller wants it");
+                    with_attribute(black_box(42)).await.expect("the lock is free");
                 }
                 start.elapsed()
             })
@@ -71,7 +71,7 @@ fn hand_over(criterion: &mut Criterion) {
                 let start = Instant::now();
                 let other = tokio::spawn(sections(locks.clone(), times / 2));
                 sections(locks.clone(), times - times / 2).await;
-                other.await.expect("it does not panic");
+                other.await.expect("the task does not panic");
                 start.elapsed()
             })
         });
@@ -83,7 +83,7 @@ async fn sections(locks: LockManager, number: u64) {
     let options = LockOptions::new().timeout(Duration::from_secs(60));
     for _ in 0..number {
         let body = async |_: &LockGuard| yield_now().await;
-        locks.run("job", &options, body).await.expect("the other one lets go");
+        locks.run("job", &options, body).await.expect("the other task releases the lock");
     }
 }
 

@@ -4,33 +4,37 @@ use std::path::{Path, PathBuf};
 
 use clap::{Parser, ValueEnum};
 
-/// Compares cache-lock with baselines of raw Redis commands and with the other lock crates for Redis.
+/// Compares cache-lock with baselines of raw Redis commands and with the other lock crates for
+/// Redis.
 ///
-/// It starts its own Redis servers, runs every implementation on every workload for several rounds, and writes
-/// docs/benchmarks.md with its charts. A full run takes about 50 minutes on two cores, and needs an otherwise idle
-/// machine.
+/// It starts its own Redis servers, runs every implementation on every workload for several rounds,
+/// and writes docs/benchmarks.md with its charts. A full run takes about 50 minutes on two cores,
+/// and needs an otherwise idle machine.
 #[derive(Debug, Parser)]
 #[command(name = "lock-bench", bin_name = "lock-bench", version)]
 pub(crate) struct Options {
-    /// Finishes in less than a minute: uses fewer rounds, sizes and settings, and writes no docs without --docs
+    /// Finishes in less than a minute: uses fewer rounds, sizes and settings, and writes no docs
+    /// without --docs
     #[arg(long)]
     pub(crate) quick: bool,
     /// Runs this workload only; may be given several times
     #[arg(long, value_name = "WORKLOAD")]
     pub(crate) only: Vec<Workload>,
-    /// Runs only the implementations whose name and settings contain this text, such as "rslock" or "retry 5 ms"; may
-    /// be given several times. The first implementation of each workload always runs, for comparison
+    /// Runs only the implementations whose name and settings contain this text, such as "rslock" or
+    /// "retry 5 ms"; may be given several times. The first implementation of each workload always
+    /// runs, for comparison
     #[arg(long, value_name = "TEXT")]
     pub(crate) implementation: Vec<String>,
-    /// The number of rounds. Every implementation runs once in each, except that hand-off cases without a target run in
-    /// at most 7 [default: 7, for hand-off 49, for sale 5, with --quick 2 or fewer]
+    /// The number of rounds. Every implementation runs once in each, except that hand-off cases
+    /// without a target run in at most 7 [default: 7, for hand-off 49, for sale 5, with --quick 2
+    /// or fewer]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) rounds: Option<u32>,
     /// Writes the results as an array of JSON objects, one for each row of the tables
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
-    /// Writes benchmarks.md, the tables and the charts into this directory, or with --only sale just the sale's page
-    /// and chart [default: docs/ of the repository, if the run is complete]
+    /// Writes benchmarks.md, the tables and the charts into this directory, or with --only sale
+    /// just the sale's page and chart [default: docs/ of the repository, if the run is complete]
     #[arg(long, value_name = "DIR")]
     pub(crate) docs: Option<PathBuf>,
 }
@@ -60,11 +64,11 @@ pub(crate) enum Workload {
     OwnKeys,
     /// One caller acquires eight locks at once, alone
     Sets,
-    /// Four of these on a Redis Cluster of three primaries, and on one server
+    /// uncontended, seckill, hand-off and burst on a Redis Cluster of three primaries
     Cluster,
     /// Readers, a writer among them, and permits
     Shared,
-    /// Two of these on a quorum of three servers, beside rslock
+    /// uncontended and processes on a quorum of three servers, compared with rslock
     Quorum,
     /// 1 to 1000 buyers of one item on MongoDB, with and without `combine`; needs mongod
     Sale,
@@ -111,7 +115,7 @@ impl Workload {
     }
 }
 
-/// The usual number of rounds.
+/// The default number of rounds.
 pub(crate) const ROUNDS: u32 = 7;
 
 impl Options {
@@ -123,7 +127,8 @@ impl Options {
         self.only.is_empty() || self.only.contains(&workload)
     }
 
-    /// The report's directory. By default, an incomplete run does not overwrite the report of a complete one.
+    /// The report's directory. Only a complete run has a default, so that a partial run does not
+    /// overwrite the published report by accident.
     pub(crate) fn docs(&self) -> Option<PathBuf> {
         let complete = !self.quick && self.only.is_empty() && self.implementation.is_empty();
         let own = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs");

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Nanoseconds of `CLOCK_MONOTONIC`. Unlike `std::time::Instant`, these times can be compared between processes.
+/// Nanoseconds of `CLOCK_MONOTONIC`. Unlike `std::time::Instant`, these times can be compared
+/// between processes.
 pub(crate) fn now() -> u64 {
     nanoseconds(ClockId::Monotonic)
 }

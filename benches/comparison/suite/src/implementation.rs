@@ -23,12 +23,13 @@ use crate::{
     section::{Body, Interval},
 };
 
-/// The lease length, for the crates that have such an option.
+/// The lease length of every implementation that can configure it.
 pub(crate) const EXPIRE: Duration = Duration::from_secs(10);
-/// The wait timeout, for the crates that have such an option.
+/// The wait timeout of every implementation that can configure it.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The polling interval in ms for quick runs, and for workloads in which trying every interval would take too long.
+/// The polling interval in ms for quick runs, and for workloads in which trying every interval
+/// would take too long.
 pub(crate) const RETRY: u64 = 5;
 
 /// A lock implementation and its settings.
@@ -37,8 +38,9 @@ pub(crate) enum Kind {
     /// The baseline: `SET NX PX`, and a compare-and-delete script.
     Raw { retry_ms: u64 },
     /// Like `Raw`, but acquires with a script that also returns a fencing token.
-    Numbered,
-    /// The baseline for a hand-off: a waiting list and a pushed grant, written only for speed.
+    RawFenced,
+    /// The baseline for a hand-off: the release pushes a grant to the next waiter. `raise` makes
+    /// that waiter extend the lease before its section.
     DirectGrant { raise: bool },
     /// This crate, on Redis.
     CacheLock { background: bool },
@@ -48,8 +50,8 @@ pub(crate) enum Kind {
     BehindSentinel,
     /// This crate, on Redis, with leases that are retained.
     Retained,
-    /// The baseline for eight locks. One script acquires all or none, each with a fencing token, and another releases
-    /// them.
+    /// The baseline for eight locks. One script acquires all or none, each with a fencing token,
+    /// and another releases them.
     RawSet,
     /// This crate, on Redis, eight locks at once.
     Set,
@@ -61,10 +63,10 @@ pub(crate) enum Kind {
     OnCluster(Clustered),
     /// A lock on a majority of three servers.
     OnQuorum(Voter),
-    /// tokio's semaphore, which loses no time between two holders.
+    /// tokio's semaphore, as a baseline without network round trips.
     LocalSemaphore,
-    /// A way to sell on MongoDB, with or without a lock.
-    Sale(Way),
+    /// A strategy for the sale on MongoDB, with or without a lock.
+    Sale(Strategy),
 }
 
 /// How a caller holds a key that others share.
@@ -73,10 +75,10 @@ pub(crate) enum Role {
     Reader,
     /// A reader for which only errors are recorded.
     SteadyReader,
-    /// Pauses before each section, so that the readers hold the lock again.
+    /// Pauses before each request, so that the readers can acquire the lock again.
     Writer,
     Permit,
-    /// Gives up on its permit after 2 s. That counts as a section without work.
+    /// Waits at most 2 s for a permit. A timeout counts as an empty section.
     PermitWithTimeout,
 }
 
@@ -102,24 +104,24 @@ pub(crate) enum Voter {
     BesideStopped,
 }
 
-/// How a purchase is made.
+/// How the sale makes a purchase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) enum Way {
+pub(crate) enum Strategy {
     /// The baseline: a conditional `$inc` and an insert, without a lock.
     LockFree,
-    /// A read, an update and an insert under the attribute.
+    /// A read, an update and an insert under `#[cache_lock]`.
     Locked,
     /// The same body with `combine`.
     Combined,
     /// `combine` around a fenced transaction.
     Transaction,
-    /// One task of each process makes the lock-free writes for all buyers that wait.
-    GroupedByHand,
+    /// One task in each process executes the lock-free writes for all waiting buyers at once.
+    LockFreeGrouped,
 }
 
-impl Way {
+impl Strategy {
     pub(crate) const ALL: [Self; 5] =
-        [Self::LockFree, Self::Locked, Self::Combined, Self::Transaction, Self::GroupedByHand];
+        [Self::LockFree, Self::Locked, Self::Combined, Self::Transaction, Self::LockFreeGrouped];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -127,7 +129,7 @@ impl Way {
             Self::Locked => "under the lock",
             Self::Combined => "combined",
             Self::Transaction => "combined, fenced transaction",
-            Self::GroupedByHand => "lock-free, grouped by hand",
+            Self::LockFreeGrouped => "lock-free, grouped",
         }
     }
 }
@@ -146,7 +148,8 @@ pub(crate) enum Peer {
 pub(crate) enum Tuning {
     /// No option is set, as in the first example of the crate's documentation.
     Defaults,
-    /// The retry interval in ms. The lease and the timeout are the same as for the other implementations.
+    /// The retry interval in ms. The lease and the timeout are the same as for the other
+    /// implementations.
     Retry(u64),
 }
 
@@ -168,7 +171,7 @@ impl Kind {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Raw { .. } => "raw SET + EVALSHA",
-            Self::Numbered => "raw, fenced",
+            Self::RawFenced => "raw, fenced",
             Self::LocalSemaphore => "tokio semaphore, one process",
             Self::DirectGrant { raise: true } => "raw direct grant",
             Self::DirectGrant { raise: false } => "raw direct grant, unsafe",
@@ -189,7 +192,7 @@ impl Kind {
             Self::OnQuorum(Voter::Fenced) => "cache-lock, quorum",
             Self::OnQuorum(Voter::Unfenced) => "cache-lock, unfenced, quorum",
             Self::OnQuorum(Voter::BesideStopped) => "cache-lock, quorum, one server stopped",
-            Self::Sale(way) => way.name(),
+            Self::Sale(strategy) => strategy.name(),
         }
     }
 
@@ -199,7 +202,7 @@ impl Kind {
                 format!("retry {retry_ms} ms")
             }
             Self::Peer(_, Tuning::Defaults) => "defaults".to_owned(),
-            Self::Numbered
+            Self::RawFenced
             | Self::DirectGrant { .. }
             | Self::CacheLock { .. }
             | Self::Unfenced
@@ -218,7 +221,7 @@ impl Kind {
     pub(crate) fn is_ours(self) -> bool {
         use Kind::{BehindSentinel, CacheLock, InMemory, Retained, Set, Unfenced};
         matches!(self, CacheLock { .. } | Unfenced | BehindSentinel | Retained | Set | InMemory)
-            || matches!(self, Self::Sale(Way::Combined | Way::Transaction))
+            || matches!(self, Self::Sale(Strategy::Combined | Strategy::Transaction))
     }
 
     pub(crate) fn is_peer(self) -> bool {
@@ -234,16 +237,16 @@ impl Kind {
         }
     }
 
-    /// Whether the client sends a plain `SET` for each attempt. No implementation uses `SET` both directly and in its
-    /// scripts.
+    /// Whether the client sends a plain `SET` to acquire. Redis counts the `SET` commands of
+    /// clients and scripts together, but no implementation uses both.
     pub(crate) fn sends_set(self) -> bool {
         match self {
             Self::Raw { .. } | Self::Unfenced => true,
             Self::Peer(peer, _) => peer != Peer::AsyncRedisLock,
-            Self::Sale(way) => matches!(way, Way::Locked | Way::Combined),
+            Self::Sale(strategy) => matches!(strategy, Strategy::Locked | Strategy::Combined),
             Self::OnQuorum(voter) => voter == Voter::Rslock,
             Self::OnCluster(lock) => lock != Clustered::CacheLock,
-            Self::Numbered
+            Self::RawFenced
             | Self::DirectGrant { .. }
             | Self::CacheLock { .. }
             | Self::BehindSentinel
@@ -259,7 +262,8 @@ impl Kind {
 /// The number of locks in a set.
 const SET: u32 = 8;
 
-/// The name of the lock `key` in a run. Names differ between runs, so that runs do not affect each other.
+/// The name of the lock `key` in a run. Names differ between runs, so that runs do not affect each
+/// other.
 pub(crate) fn name(run: u64, key: u32) -> String {
     format!("bench:{}", part(run, key))
 }
@@ -273,7 +277,7 @@ fn part(run: u64, key: u32) -> String {
 pub(crate) enum Implementation {
     Raw(raw::Raw),
     RawOnCluster(raw::Raw<ClusterConnection>),
-    Numbered(raw::Raw),
+    RawFenced(raw::Raw),
     RawSet(raw::Raw),
     DirectGrant(direct_grant::DirectGrant),
     CacheLock(cache_lock::CacheLock),
@@ -287,11 +291,11 @@ pub(crate) enum Implementation {
 }
 
 impl Implementation {
-    /// For a quorum, `url` has the servers' URLs, separated by spaces.
+    /// Connects to the server. For a quorum, `url` lists the servers' URLs, separated by spaces.
     pub(crate) async fn connect(kind: Kind, url: &str) -> Result<Self, Error> {
         Ok(match kind {
             Kind::Raw { retry_ms } => Self::Raw(raw::Raw::connect(url, retry_ms).await?),
-            Kind::Numbered => Self::Numbered(raw::Raw::connect(url, 1).await?),
+            Kind::RawFenced => Self::RawFenced(raw::Raw::connect(url, 1).await?),
             Kind::RawSet => Self::RawSet(raw::Raw::connect(url, 1).await?),
             Kind::Set => Self::Set(cache_lock::CacheLock::connect(url, false).await?),
             Kind::DirectGrant { raise } => {
@@ -340,7 +344,7 @@ impl Implementation {
         match self {
             Self::Raw(lock) => lock.section(&name(run, key), body).await,
             Self::RawOnCluster(lock) => lock.section(&name(run, key), body).await,
-            Self::Numbered(lock) => lock.fenced_section(&name(run, key), body).await,
+            Self::RawFenced(lock) => lock.fenced_section(&name(run, key), body).await,
             Self::RawSet(lock) => {
                 let names: Vec<_> = (0..SET).map(|lock| name(run, key * SET + lock)).collect();
                 lock.set_section(&names, body).await
@@ -382,7 +386,7 @@ impl Implementation {
         }
     }
 
-    /// Acquires a lock to hold it, if the crate renews leases automatically.
+    /// Acquires a lock and returns its guard. Fails for crates that do not renew leases.
     pub(crate) async fn hold(&self, run: u64, key: u32) -> Result<Held, Error> {
         match self {
             Self::CacheLock(lock) => Ok(Held::Ours(lock.hold(part(run, key)).await?)),

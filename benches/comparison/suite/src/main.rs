@@ -1,7 +1,7 @@
 //! Measures the cost of a lock, compared with baselines of raw commands and with other crates.
 //!
-//! All implementations of a workload take turns within each round, on private Redis servers, so that noise affects them
-//! equally. Compare only results of the same run.
+//! All implementations of a workload take turns within each round, on private Redis servers, so
+//! that noise affects them equally. Compare only results of the same run.
 
 mod cli;
 mod clock;
@@ -20,7 +20,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-use crate::{cli::Options, section::MeetingPlace};
+use crate::{cli::Options, section::SocketDirectory};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -40,8 +40,8 @@ fn main() -> ExitCode {
 }
 
 fn benchmark(options: &Options) -> Result<(), Error> {
-    let meeting = MeetingPlace::new()?;
-    let plans = workload::plan(options, meeting.path());
+    let sockets = SocketDirectory::new()?;
+    let plans = workload::plan(options, sockets.path());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let results = runtime.block_on(run::all(&plans))?;
     report::write(options, &results)

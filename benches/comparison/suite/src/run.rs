@@ -17,7 +17,7 @@ use crate::{
     workload::{Case, Figure, Plan},
 };
 
-/// A case and its runs.
+/// A case and its sample from each round.
 #[derive(Debug)]
 pub(crate) struct Measured {
     pub(crate) case: Case,
@@ -44,7 +44,7 @@ pub(crate) struct Sample {
     /// Acquisitions that failed, sections that overlapped, and locks that were lost.
     pub(crate) errors: u64,
     pub(crate) first_error: Option<String>,
-    /// In microseconds: from the request to the section, or the hand-offs.
+    /// The time from each request to its section, or of each hand-off, in microseconds.
     pub(crate) waits_us: Vec<f64>,
     pub(crate) spent: Spent,
     pub(crate) client_cpu_us: f64,
@@ -200,14 +200,14 @@ async fn run(
         without_foreign(&mut spent, outcome, sends_set);
     }
     let sample = sample(case.figure, outcomes, spent);
-    // A failed purchase may have taken a piece, and already counts as an error.
+    // A failed purchase may have taken a unit, and already counts as an error.
     if let Some(stock) = stock.filter(|_| sample.errors == 0) {
         stock.audit(sample.acquired).await?;
     }
     Ok(sample)
 }
 
-/// A server that is stopped until this is dropped.
+/// Suspends a server with SIGSTOP, and resumes it on drop.
 struct Stopped<'a>(&'a RedisServer);
 
 impl<'a> Stopped<'a> {
@@ -273,8 +273,8 @@ fn sample(figure: Figure, outcomes: Vec<Outcome>, spent: Spent) -> Sample {
     sample
 }
 
-/// Returns the microseconds from the end of one process's section, when it starts to release, to the start of the other
-/// process's section.
+/// Returns the microseconds from the end of one process's section, when it starts to release, to
+/// the start of the other process's section.
 fn hand_offs(mut turns: Vec<(usize, Interval)>, to_second_only: bool) -> Vec<f64> {
     turns.sort_by_key(|(_, interval)| interval.start);
     turns
@@ -286,7 +286,8 @@ fn hand_offs(mut turns: Vec<(usize, Interval)>, to_second_only: bool) -> Vec<f64
         .collect()
 }
 
-/// Returns the median, which for an even count is the mean of the two middle values. Failed runs have no value.
+/// Returns the median, which for an even count is the mean of the two middle values. Ignores NaN,
+/// which marks a failed run.
 pub(crate) fn median(values: &[f64]) -> f64 {
     let mut sorted: Vec<f64> = values.iter().copied().filter(|value| !value.is_nan()).collect();
     sorted.sort_by(f64::total_cmp);

@@ -1,4 +1,5 @@
-//! The buyers of one process in a sale of one item on MongoDB. Each buys again as soon as it has its response.
+//! The buyers of one process in a sale of one item on MongoDB. Each buyer starts its next purchase
+//! as soon as the previous one returns.
 
 mod seller;
 mod stock;
@@ -12,12 +13,12 @@ use tokio::task::JoinSet;
 
 use self::seller::Seller;
 pub(crate) use self::stock::Stock;
-use crate::{Error, clock, implementation::Way, outcome::Outcome};
+use crate::{Error, clock, implementation::Strategy, outcome::Outcome};
 
 const DATABASE: &str = "sale";
 /// The item whose sale is measured.
 const ITEM: u32 = 1;
-/// The item whose sale opens the connections.
+/// The item that is sold before the measurement, to open the connections.
 const WARM_UP_ITEM: u32 = 0;
 
 /// One process's part of a sale.
@@ -28,7 +29,7 @@ pub(crate) struct Part {
     pub(crate) duration: Duration,
 }
 
-/// Buyers that are connected and wait for the start.
+/// Buyers that have connected and are waiting for the start signal.
 pub(crate) struct Buyers {
     seller: Seller,
     part: Part,
@@ -36,7 +37,7 @@ pub(crate) struct Buyers {
 
 impl Buyers {
     pub(crate) async fn connect(
-        way: Way,
+        strategy: Strategy,
         part: Part,
         redis: &str,
         mongodb: &str,
@@ -45,10 +46,10 @@ impl Buyers {
         let db = Client::with_uri_str(mongodb).await?.database(DATABASE);
         // Enough buyers to fill the driver's pool.
         let warm_up = Part { buyers: part.buyers.min(16), duration: Duration::from_millis(200) };
-        let seller = Seller::new(way, db.clone(), WARM_UP_ITEM);
+        let seller = Seller::new(strategy, db.clone(), WARM_UP_ITEM);
         match (Self { seller, part: warm_up }).buy().await?.first_error {
             Some(error) => Err(error.into()),
-            None => Ok(Self { seller: Seller::new(way, db, ITEM), part }),
+            None => Ok(Self { seller: Seller::new(strategy, db, ITEM), part }),
         }
     }
 

@@ -42,7 +42,7 @@ impl Body {
     pub(crate) async fn run(self) -> Interval {
         let start = clock::now();
         if let Some(signal) = &self.notify {
-            signal.send(Word::Inside);
+            signal.send(Notification::Inside);
         }
         match self.work {
             Work::Nothing => {}
@@ -53,9 +53,9 @@ impl Body {
     }
 }
 
-/// A message from one process to the other.
+/// A message between two processes that take turns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Word {
+pub(crate) enum Notification {
     /// The sender is in its section, so the receiver may request the lock.
     Inside = b'!' as isize,
     /// The sender has failed and takes no more turns.
@@ -64,9 +64,9 @@ pub(crate) enum Word {
 
 /// The directory for the sockets of two processes.
 #[derive(Debug)]
-pub(crate) struct MeetingPlace(PathBuf);
+pub(crate) struct SocketDirectory(PathBuf);
 
-impl MeetingPlace {
+impl SocketDirectory {
     pub(crate) fn new() -> std::io::Result<Self> {
         // Socket paths must be short.
         let path = std::env::temp_dir().join(format!("lock-bench-{}", std::process::id()));
@@ -79,7 +79,7 @@ impl MeetingPlace {
     }
 }
 
-impl Drop for MeetingPlace {
+impl Drop for SocketDirectory {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }
@@ -93,7 +93,7 @@ pub(crate) struct Signal {
 }
 
 impl Signal {
-    /// Both processes have their sockets in `directory`.
+    /// Binds the socket of `process` (0 or 1) in `directory`, which both processes must use.
     pub(crate) fn open(directory: &Path, process: u32) -> std::io::Result<Self> {
         let path = |process: u32| directory.join(format!("signal-{process}"));
         let own = path(process);
@@ -102,19 +102,23 @@ impl Signal {
         Ok(Self { socket: UnixDatagram::bind(own)?, peer: path(1 - process) })
     }
 
-    pub(crate) fn send(&self, word: Word) {
+    pub(crate) fn send(&self, notification: Notification) {
         // The send fails only if the peer has exited, which the parent detects.
-        let _ = self.socket.try_send_to(&[word as u8], &self.peer);
+        let _ = self.socket.try_send_to(&[notification as u8], &self.peer);
     }
 
-    pub(crate) async fn receive(&self) -> std::io::Result<Word> {
-        let mut word = [0];
-        self.socket.recv(&mut word).await?;
-        Ok(if word[0] == Word::Inside as u8 { Word::Inside } else { Word::GaveUp })
+    pub(crate) async fn receive(&self) -> std::io::Result<Notification> {
+        let mut notification = [0];
+        self.socket.recv(&mut notification).await?;
+        Ok(if notification[0] == Notification::Inside as u8 {
+            Notification::Inside
+        } else {
+            Notification::GaveUp
+        })
     }
 }
 
-/// How many sections began before an earlier one of the same key had ended.
+/// Counts the sections that began before an earlier section on the same key had ended.
 pub(crate) fn overlaps(mut sections: Vec<(u32, Interval)>) -> u32 {
     sections.sort_by_key(|(key, interval)| (*key, interval.start, interval.end));
     let mut overlaps = 0;
@@ -140,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn sections_of_a_key_are_compared_and_no_others() {
+    fn only_sections_on_the_same_key_overlap() {
         assert_eq!(overlaps(vec![section(0, 5, 9), section(0, 0, 5), section(1, 2, 7)]), 0);
         assert_eq!(overlaps(vec![section(0, 4, 9), section(0, 0, 5), section(1, 2, 7)]), 1);
         // Both later sections overlap the first.

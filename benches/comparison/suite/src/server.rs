@@ -56,7 +56,7 @@ impl Counters {
         sum
     }
 
-    /// `sends_set`: whether the clients send `SET` and the scripts do not call it.
+    /// Returns the usage since `earlier`. With `sends_set`, every `SET` counts as sent by a client.
     pub(crate) fn since(&self, earlier: &Self, sends_set: bool) -> Spent {
         let mut spent = Spent { sent: 0, ran: 0, cpu: self.cpu.saturating_sub(earlier.cpu) };
         let mut has_scripts = false;
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_scripts_call_is_not_sent() {
+    fn commands_in_scripts_do_not_count_as_sent() {
         let counters = |text: &str| Counters {
             calls: text.lines().filter_map(calls_of).collect(),
             cpu: Duration::ZERO,

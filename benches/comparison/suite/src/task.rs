@@ -1,4 +1,4 @@
-//! What a worker process does under locks.
+//! The tasks that a worker process runs.
 
 use std::{ops::Range, path::PathBuf, sync::Arc, time::Duration};
 
@@ -10,7 +10,7 @@ use crate::{
     implementation::{Foreign, Held, Implementation, Kind, Role, name},
     outcome::Outcome,
     sale::{self, Buyers},
-    section::{Body, Interval, Signal, Word, Work},
+    section::{Body, Interval, Notification, Signal, Work},
 };
 
 /// One process's part of a run.
@@ -18,14 +18,16 @@ use crate::{
 pub(crate) enum Task {
     /// Repeatedly acquires and releases sixteen locks in turn.
     Cycle { cycles: u32 },
-    /// Like `Cycle` on the process's own keys, but every tenth cycle uses a key of the other process.
+    /// Like `Cycle` on the process's own keys, but every tenth cycle uses a key of the other
+    /// process.
     ComeBack { cycles: u32, process: u32 },
     /// Callers that start at the same moment, spread over `keys`. Each runs `sections` sections.
     Crowd { callers: u32, keys: Range<u32>, sections: u32 },
-    /// Takes turns with the other process. One waits while the other holds the lock, and neither acquires it twice in a
-    /// row.
+    /// Takes turns with the other process. One waits while the other holds the lock, and neither
+    /// acquires it twice in a row.
     TakeTurns(Turns),
-    /// Like `TakeTurns`, but acts as a foreign program, with a plain `SET NX PX` on the lock's record.
+    /// Like `TakeTurns`, but acts as a foreign program, with a plain `SET NX PX` on the lock's
+    /// record.
     TakeTurnsAsForeigner(Turns),
     /// Holds `leases` locks for some time.
     Hold { leases: u32, milliseconds: u64 },
@@ -52,8 +54,8 @@ pub(crate) struct Turns {
     pub(crate) process: u32,
     /// The range of a section's random length, in microseconds.
     pub(crate) hold_us: (u64, u64),
-    /// The other process requests the lock that long after the section instead of during it, so the lease may be
-    /// retained by then.
+    /// If set, sections are empty and `hold_us` is a pause after the release. The other process
+    /// requests the lock after that pause, when the lease may be retained.
     pub(crate) apart: bool,
     /// The directory for the two processes' sockets.
     pub(crate) directory: PathBuf,
@@ -70,14 +72,14 @@ pub(crate) struct Prepared {
 type Section = (u32, u64, Result<Interval, Error>);
 
 enum Ready {
-    /// `process`: see [`Task::ComeBack`].
+    /// `process` is set only for [`Task::ComeBack`].
     Cycle {
         cycles: u32,
         process: Option<u32>,
     },
     Crowd {
         callers: JoinSet<Vec<Section>>,
-        doors: Arc<Barrier>,
+        barrier: Arc<Barrier>,
     },
     TakeTurns(Turns, Arc<Signal>, Player),
     Hold {
@@ -111,8 +113,8 @@ pub(crate) async fn prepare(
     url: &str,
     mongodb: Option<&str>,
 ) -> Result<Prepared, Error> {
-    if let (Task::Sell(part), Kind::Sale(way), Some(mongodb)) = (&task, kind, mongodb) {
-        let task = Ready::Sell(Buyers::connect(way, *part, url, mongodb).await?);
+    if let (Task::Sell(part), Kind::Sale(strategy), Some(mongodb)) = (&task, kind, mongodb) {
+        let task = Ready::Sell(Buyers::connect(strategy, *part, url, mongodb).await?);
         return Ok(Prepared { lock: None, run, task });
     }
     if let Task::TakeTurnsAsForeigner(turns) = task {
@@ -125,7 +127,7 @@ pub(crate) async fn prepare(
     let lock = Implementation::connect(kind, url).await?;
     // Warm up on a separate key. The run's keys start at 0.
     let warm_up = u32::MAX - std::process::id();
-    // On a cluster, enough keys to reach every node.
+    // On a cluster, use enough keys to reach every node.
     for step in 0..if matches!(kind, Kind::OnCluster(_)) { 24 } else { 1 } {
         lock.section(run, warm_up - (step << 23), Body::default()).await?;
     }
@@ -158,7 +160,7 @@ impl Prepared {
             (Ready::Cycle { cycles, process }, Some(lock)) => {
                 cycle(lock, run, cycles, process).await
             }
-            (Ready::Crowd { callers, doors }, _) => crowd(callers, &doors).await?,
+            (Ready::Crowd { callers, barrier }, _) => crowd(callers, &barrier).await?,
             (Ready::Sell(buyers), _) => buyers.buy().await?,
             (Ready::TakeTurns(turns, signal, player), _) => {
                 take_turns(&turns, &signal, player).await?
@@ -183,7 +185,7 @@ impl Prepared {
         outcome.started = started;
         outcome.ended = clock::now();
         if let Some(lock) = &lock {
-            // Background work counts towards the cost.
+            // Include the CPU time of background releases.
             lock.finish().await;
         }
         outcome.cpu = clock::cpu() - cpu;
@@ -207,12 +209,12 @@ async fn cycle(lock: &Implementation, run: u64, cycles: u32, process: Option<u32
 }
 
 fn gather(lock: &Implementation, run: u64, number: u32, keys: Range<u32>, sections: u32) -> Ready {
-    let doors = Arc::new(Barrier::new(number as usize + 1));
+    let barrier = Arc::new(Barrier::new(number as usize + 1));
     let mut callers = JoinSet::new();
     for key in keys.cycle().take(number as usize) {
-        let (lock, doors) = (lock.clone(), Arc::clone(&doors));
+        let (lock, barrier) = (lock.clone(), Arc::clone(&barrier));
         callers.spawn(async move {
-            doors.wait().await;
+            barrier.wait().await;
             let mut outcomes = Vec::with_capacity(sections as usize);
             for _ in 0..sections {
                 let requested_at = clock::now();
@@ -222,19 +224,19 @@ fn gather(lock: &Implementation, run: u64, number: u32, keys: Range<u32>, sectio
             outcomes
         });
     }
-    Ready::Crowd { callers, doors }
+    Ready::Crowd { callers, barrier }
 }
 
 fn share(lock: &Implementation, run: u64, sharing: Sharing) -> Ready {
     let Sharing { role, sections, hold_ms, .. } = sharing;
-    let doors = Arc::new(Barrier::new(sharing.callers as usize + 1));
+    let barrier = Arc::new(Barrier::new(sharing.callers as usize + 1));
     let mut callers = JoinSet::new();
     for caller in 0..sharing.callers {
-        let (lock, doors) = (lock.clone(), Arc::clone(&doors));
+        let (lock, barrier) = (lock.clone(), Arc::clone(&barrier));
         // Sections may overlap here, so each caller reports a key of its own.
         let reported = std::process::id().wrapping_mul(10_000).wrapping_add(caller);
         callers.spawn(async move {
-            doors.wait().await;
+            barrier.wait().await;
             let mut outcomes = Vec::new();
             for _ in 0..sections {
                 if role == Role::Writer {
@@ -250,12 +252,12 @@ fn share(lock: &Implementation, run: u64, sharing: Sharing) -> Ready {
             outcomes
         });
     }
-    Ready::Crowd { callers, doors }
+    Ready::Crowd { callers, barrier }
 }
 
-async fn crowd(mut callers: JoinSet<Vec<Section>>, doors: &Barrier) -> Result<Outcome, Error> {
+async fn crowd(mut callers: JoinSet<Vec<Section>>, barrier: &Barrier) -> Result<Outcome, Error> {
     let mut outcome = Outcome::default();
-    doors.wait().await;
+    barrier.wait().await;
     while let Some(caller) = callers.join_next().await {
         for (key, requested_at, section) in caller? {
             outcome.section(key, requested_at, section);
@@ -273,7 +275,7 @@ async fn take_turns(
     for turn in 0..turns.turns {
         if turn > 0 || turns.process > 0 {
             // Request the lock once the other process is in its section.
-            if signal.receive().await? == Word::GaveUp {
+            if signal.receive().await? == Notification::GaveUp {
                 break;
             }
         }
@@ -287,12 +289,12 @@ async fn take_turns(
         };
         let requested_at = clock::now();
         if !outcome.section(0, requested_at, player.section(body).await) {
-            signal.send(Word::GaveUp);
+            signal.send(Notification::GaveUp);
             break;
         }
         if turns.apart {
             Body { work, notify: None }.run().await;
-            signal.send(Word::Inside);
+            signal.send(Notification::Inside);
         }
     }
     if let Player::Foreign(foreign) = &player {

@@ -16,7 +16,7 @@ use crate::{
 /// The hidden subcommand.
 pub(crate) const ARGUMENT: &str = "worker";
 
-/// A run takes this long only if a caller hangs.
+/// Only a run in which a caller hangs reaches this timeout.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A worker's assignment.
@@ -71,24 +71,24 @@ async fn next(worker: &mut Child<Message>) -> Result<Message, Error> {
 
 /// The main function of a worker process.
 pub(crate) fn main() -> Result<(), Error> {
-    let (job, word): (Job, _) = child_process::accept()?;
+    let (job, start_signal): (Job, _) = child_process::accept()?;
     let mut runtime = match job.flavour {
         Flavour::CurrentThread => tokio::runtime::Builder::new_current_thread(),
         Flavour::MultiThread => tokio::runtime::Builder::new_multi_thread(),
     };
     let runtime = runtime.enable_all().build()?;
-    // Run in a task, as an application would. On the multi-threaded runtime, `block_on` does not run its future on a
-    // worker thread.
-    let outcome = runtime.block_on(runtime.spawn(work(job, word)));
+    // Run in a task, as an application would. On the multi-threaded runtime, `block_on` does not
+    // run its future on a worker thread.
+    let outcome = runtime.block_on(runtime.spawn(work(job, start_signal)));
     // The remaining tasks need not finish.
     runtime.shutdown_background();
     Ok(child_process::report(&Some(outcome??))?)
 }
 
-async fn work(job: Job, mut word: UnboundedReceiver<()>) -> Result<Outcome, Error> {
+async fn work(job: Job, mut start_signal: UnboundedReceiver<()>) -> Result<Outcome, Error> {
     let Job { kind, url, mongodb, run, task, .. } = job;
     let prepared = task::prepare(task, kind, run, &url, mongodb.as_deref()).await?;
     child_process::report(&None::<Outcome>)?;
-    word.recv().await;
+    start_signal.recv().await;
     prepared.start().await
 }

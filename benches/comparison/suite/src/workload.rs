@@ -34,7 +34,8 @@ pub(crate) struct Plan {
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
     pub(crate) kind: Kind,
-    /// The parameter that the workload varies, such as the number of processes. Empty if there is none.
+    /// The parameter that the workload varies, such as the number of processes. Empty if there is
+    /// none.
     pub(crate) variant: String,
     pub(crate) flavour: Flavour,
     /// One for each process.
@@ -53,20 +54,21 @@ pub(crate) enum Figure {
     Cycle,
     /// From the first caller's request to the end of the last section.
     Wall,
-    /// The median from the beginning of one process's release to the start of the other one's
+    /// The median time from the start of one process's release to the start of the other process's
     /// section.
     HandOff,
     /// Like `HandOff`, but only from process 0 to process 1.
     HandOffToSecond,
-    /// The median from the request to the start of the section.
+    /// The median time from the request to the start of the section.
     Wait,
     /// How long the locks were held.
     Held,
 }
 
 impl Plan {
-    /// Whether a case runs in a round. Only the hand-off's targets need all of its many rounds; its other cases are slow, and
-    /// run in the usual number, spread evenly.
+    /// Whether a case runs in a round. The hand-off workload has many rounds, which only the cases
+    /// with a target need. Its other cases are slow, so they run in at most [`ROUNDS`] evenly
+    /// spaced rounds.
     pub(crate) fn runs(&self, case: &Case, round: u32) -> bool {
         let has_target = matches!(
             case.kind,
@@ -79,7 +81,7 @@ impl Plan {
 }
 
 impl Case {
-    /// The implementation's name and settings.
+    /// The implementation's settings and the variant, as shown in the tables.
     pub(crate) fn settings(&self) -> String {
         // A lone caller never retries.
         let alone = self.figure == Figure::Cycle;

@@ -1,5 +1,5 @@
-//! async-redis-lock runs a script for each attempt, and a renewal task for each lock. By default it renews a lease of 3
-//! s every second, and retries every 100 ms for one second.
+//! async-redis-lock runs a script for each attempt, and a renewal task for each lock. By default it
+//! renews a lease of 3 s every second, and retries every 100 ms for one second.
 
 use std::time::Duration;
 

@@ -25,7 +25,7 @@ impl CacheLock {
         Ok(Self(LockManager::builder().retain(retain).connect(url).await?))
     }
 
-    /// The servers are new, and the wait after a restart has no effect on a request.
+    /// Disables the restart wait, which would delay the first lock on the newly started servers.
     pub(super) async fn on_quorum(urls: &str) -> Result<Self, Error> {
         Ok(Self(
             LockManager::builder()

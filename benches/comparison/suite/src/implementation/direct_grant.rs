@@ -1,7 +1,8 @@
-//! The baseline for the hand-off between processes: a waiting list in Redis, and a grant that the releasing script
-//! pushes to the next waiter's channel. It has an owner token and a fencing token, and extends the lease (`raise`)
-//! before the section starts. It does not recover from lost messages or processes. Without `raise` it is unsafe,
-//! because a grant may be delayed for any length of time.
+//! The baseline for the hand-off between processes: a waiting list in Redis, and a grant that the
+//! releasing script pushes to the next waiter's channel. It has an owner token and a fencing token,
+//! and extends the lease (`raise`) before the section starts. It does not recover from lost
+//! messages or processes. Without `raise` it is unsafe, because a grant may be delayed for any
+//! length of time.
 
 use std::{
     collections::HashMap,
@@ -36,7 +37,7 @@ static ACQUIRE: LazyLock<Script> = LazyLock::new(|| {
     )
 });
 
-/// A token is `<channel>|<number>`.
+/// Grants the lock to the next waiter, whose owner token has the form `<channel>|<number>`.
 static RELEASE: LazyLock<Script> = LazyLock::new(|| {
     Script::new(
         "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end

@@ -1,6 +1,7 @@
-//! The Redis backend of distributed-lock. With one server it ignores the timeout: `acquire` fails at once if the lock
-//! is held. Its defaults therefore fail under contention, and the tuned variant uses our own loop around `try_acquire`.
-//! It runs a renewal task for each lock, which first extends the lease right after the acquisition.
+//! The Redis backend of distributed-lock. With one server it ignores the timeout: `acquire` fails
+//! at once if the lock is held. Its defaults therefore fail under contention, and the tuned variant
+//! uses our own loop around `try_acquire`. It runs a renewal task for each lock, which first
+//! extends the lease right after the acquisition.
 
 use std::{sync::Arc, time::Duration};
 

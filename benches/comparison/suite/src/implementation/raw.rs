@@ -140,7 +140,7 @@ pub(crate) struct Foreign {
     pub(crate) sets: u32,
 }
 
-/// The commands that its release executes: the script, and the script's `GET` and `DEL`.
+/// The number of commands in a release by [`Foreign`]: the script, its `GET` and its `DEL`.
 pub(crate) const FOREIGN_RELEASE_RUNS: u64 = 3;
 
 impl Foreign {

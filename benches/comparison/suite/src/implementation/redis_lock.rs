@@ -1,5 +1,5 @@
-//! redis-lock, with `lock_across` on one connection. By default it never renews its lease of 10 ms, and retries every
-//! 100 ms for 10 s.
+//! redis-lock, with `lock_across` on one connection. By default it never renews its lease of 10 ms,
+//! and retries every 100 ms for 10 s.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::{
 #[derive(Clone)]
 pub(crate) struct RedisLock {
     connection: MultiplexedConnection,
-    /// As in its documentation: a connection behind a mutex, one for all callers.
+    /// One connection behind a mutex for all callers, as the crate's documentation shows.
     shared: Arc<Mutex<MultiplexedConnection>>,
     tuning: Tuning,
 }
@@ -33,7 +33,7 @@ impl RedisLock {
         let (connection, options) = match self.tuning {
             Tuning::Defaults => (Arc::clone(&self.shared), LockAcrossOptions::default()),
             Tuning::Retry(ms) => (
-                // A mutex for each caller: requests are pipelined on the one connection.
+                // Each caller has its own mutex, so that requests are pipelined on the connection.
                 Arc::new(Mutex::new(self.connection.clone())),
                 LockAcrossOptions {
                     ttl: EXPIRE,
@@ -43,7 +43,7 @@ impl RedisLock {
             ),
         };
         let outcome = lock_across(&[connection], name, body.run(), options).await;
-        // The error cannot be shared among threads, as it may hold a panic.
+        // The error is not `Sync`, because it may hold a panic payload.
         outcome.map_err(|error| error.to_string().into())
     }
 }

@@ -1,5 +1,6 @@
-//! rslock retries after a random pause of up to `retry_delay`, and sends a release after each failed attempt, as
-//! Redlock requires. The default delay is 200 ms, and `acquire` retries for ever.
+//! rslock retries after a random pause of up to `retry_delay`, and sends a release after each
+//! failed attempt, as Redlock requires. The default delay is 200 ms, and `acquire` retries for
+//! ever.
 
 use std::time::Duration;
 
@@ -26,7 +27,8 @@ impl Rslock {
         Ok(Self(retrying(LockManager::from_cluster_client(cluster_client(url)?), retry_ms)))
     }
 
-    /// Keeps the default delay. With a short one, the callers of a crowd split the votes and take many times as long.
+    /// Keeps the default delay. With a short delay, concurrent callers split the votes and take
+    /// many times as long.
     pub(super) fn on_quorum(urls: &str) -> Result<Self, Error> {
         let clients = urls.split(' ').map(client).collect::<Result<_, _>>()?;
         Ok(Self(LockManager::from_clients(clients)))

@@ -20,15 +20,15 @@ const INK: RGBColor = RGBColor(30, 36, 44);
 const FAINT: RGBColor = RGBColor(120, 128, 138);
 const GRID: RGBColor = RGBColor(228, 232, 237);
 
-/// The group of a bar or line, which decides its colour.
+/// The data series of a bar or line, which decides its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Whose {
+pub(super) enum Series {
     Ours,
     Baseline,
     Peer,
 }
 
-impl Whose {
+impl Series {
     fn colour(self) -> RGBColor {
         match self {
             Self::Ours => OURS,
@@ -49,7 +49,7 @@ pub(super) struct Bar {
     pub(super) value: f64,
     /// The formatted value.
     pub(super) text: String,
-    pub(super) whose: Whose,
+    pub(super) series: Series,
     /// A run with errors is drawn as an outline, because it is not comparable.
     pub(super) failed: bool,
 }
@@ -58,7 +58,7 @@ pub(super) struct Bar {
 pub(super) struct Line {
     pub(super) label: String,
     pub(super) points: Vec<(f64, f64)>,
-    pub(super) whose: Whose,
+    pub(super) series: Series,
 }
 
 /// Maps values to pixels, linearly or logarithmically.
@@ -77,7 +77,8 @@ impl Scale {
         (self.start + share * (self.end - self.start)).round() as i32
     }
 
-    /// Returns round numbers in the range: the powers of ten if there are several, or else also 2 and 5 times each.
+    /// Returns round numbers in the range: the powers of ten if there are several, or else also 2
+    /// and 5 times each.
     fn ticks(&self) -> Vec<f64> {
         if self.logarithmic {
             let steps: &[f64] = if self.to / self.from > 200.0 { &[1.0] } else { &[1.0, 2.0, 5.0] };
@@ -156,7 +157,7 @@ pub(super) fn bars(
         let middle = TOP + STEP * index as i32 + STEP / 2;
         let x = scale.place(bar.value).max(LEFT + 2);
         let corners = [(LEFT, middle - 8), (x, middle + 8)];
-        let colour = bar.whose.colour();
+        let colour = bar.series.colour();
         let fill = if bar.failed { colour.stroke_width(2) } else { colour.filled() };
         root.draw(&Rectangle::new(corners, fill))?;
         let label = style(13, INK, HPos::Right);
@@ -227,10 +228,10 @@ pub(super) fn lines(
     root.draw(&Text::new(x_label.to_owned(), at, style(13, FAINT, HPos::Center)))?;
     // Draw cache-lock last, on top of the others.
     let mut in_order: Vec<&Line> = lines.iter().collect();
-    in_order.sort_by_key(|line| line.whose == Whose::Ours);
+    in_order.sort_by_key(|line| line.series == Series::Ours);
     for line in in_order {
-        let colour = line.whose.line_colour();
-        let width = if line.whose == Whose::Ours { 3 } else { 2 };
+        let colour = line.series.line_colour();
+        let width = if line.series == Series::Ours { 3 } else { 2 };
         let path: Vec<_> =
             line.points.iter().map(|point| (x.place(point.0), y.place(point.1))).collect();
         for &point in &path {
@@ -239,7 +240,7 @@ pub(super) fn lines(
         root.draw(&PathElement::new(path, colour.stroke_width(width)))?;
     }
     for (line, height) in labels(lines, &y) {
-        let colour = if line.whose == Whose::Ours { OURS } else { INK };
+        let colour = if line.series == Series::Ours { OURS } else { INK };
         let at = (x.end as i32 + 10, height);
         root.draw(&Text::new(line.label.clone(), at, style(13, colour, HPos::Left)))?;
     }
@@ -284,7 +285,7 @@ mod tests {
     fn names_of_lines_do_not_cover_each_other() {
         let y = Scale { from: 1.0, to: 10.0, start: 100.0, end: 0.0, logarithmic: true };
         let line =
-            |value| Line { label: String::new(), points: vec![(1.0, value)], whose: Whose::Peer };
+            |value| Line { label: String::new(), points: vec![(1.0, value)], series: Series::Peer };
         let lines = [line(1.0), line(1.01), line(10.0)];
         let heights: Vec<i32> = labels(&lines, &y).iter().map(|(_, height)| *height).collect();
         assert_eq!(heights, [0, 83, 100]);

@@ -4,13 +4,13 @@ use std::path::Path;
 
 use super::{
     Row,
-    chart::{self, Bar, Line, Whose},
+    chart::{self, Bar, Line, Series},
     format::{digits, time},
 };
 use crate::{
     Error,
     cli::Workload,
-    implementation::{Kind, Peer, Way},
+    implementation::{Kind, Peer, Strategy},
     run::{Measured, Results},
     task::Task,
     worker::Flavour,
@@ -144,7 +144,8 @@ fn by_commands(row: &Row) -> (f64, String) {
     (row.commands_per_acquisition, digits(row.commands_per_acquisition))
 }
 
-/// Sorts the bars by length, the shortest first. Runs with errors are not comparable, and come last.
+/// Sorts the bars by length, the shortest first. Runs with errors are not comparable, and come
+/// last.
 fn bars(
     results: &Results<'_>,
     value: fn(&Row) -> (f64, String),
@@ -159,7 +160,7 @@ fn bars(
             let (value, text) = value(&row);
             let failed = row.errors > 0;
             let text = if failed { format!("{text}, with errors") } else { text };
-            Bar { label: label(measured), value, text, whose: whose(measured), failed }
+            Bar { label: label(measured), value, text, series: series(measured), failed }
         })
         .filter(|bar| bar.value.is_finite() && bar.value > 0.0)
         .collect();
@@ -169,12 +170,13 @@ fn bars(
     bars
 }
 
-/// The number of callers and their locks per second, if they are in one process and lock repeatedly.
+/// The number of callers and their locks per second, if they are in one process and lock
+/// repeatedly.
 fn throughput(case: &Case, row: &Row) -> Option<(f64, f64)> {
     let [Task::Crowd { callers, sections: 2.., .. }] = case.tasks[..] else { return None };
     let is_shown = !matches!(
         case.kind,
-        Kind::Numbered
+        Kind::RawFenced
             | Kind::CacheLock { background: true }
             | Kind::Peer(Peer::AsyncRedisLock | Peer::DistributedLock, _)
     );
@@ -198,7 +200,7 @@ fn lines(results: &Results<'_>, point: fn(&Case, &Row) -> Option<(f64, f64)>) ->
         let label = label(measured);
         match lines.iter_mut().find(|line| line.label == label) {
             Some(line) => line.points.push(point),
-            None => lines.push(Line { label, points: vec![point], whose: whose(measured) }),
+            None => lines.push(Line { label, points: vec![point], series: series(measured) }),
         }
     }
     lines
@@ -212,12 +214,12 @@ fn label(measured: &Measured) -> String {
     }
 }
 
-fn whose(measured: &Measured) -> Whose {
+fn series(measured: &Measured) -> Series {
     match measured.case.kind {
-        kind if kind.is_ours() => Whose::Ours,
-        kind if kind.is_peer() => Whose::Peer,
+        kind if kind.is_ours() => Series::Ours,
+        kind if kind.is_peer() => Series::Peer,
         // Pale, so that it stands apart from the lock-free lines.
-        Kind::Sale(Way::Locked) => Whose::Peer,
-        _ => Whose::Baseline,
+        Kind::Sale(Strategy::Locked) => Series::Peer,
+        _ => Series::Baseline,
     }
 }

@@ -5,8 +5,8 @@ use serde::Serialize;
 
 use crate::run::{Measured, Results, median};
 
-/// An implementation's results in a workload. Wall times are medians of the rounds, and the other figures cover all
-/// rounds together.
+/// An implementation's results in a workload. Wall times are medians of the rounds, and the other
+/// figures cover all rounds together.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Row {
     pub(crate) workload: &'static str,

@@ -1,4 +1,5 @@
-//! The page `docs/benchmarks/sale.md`. It has its own run, so it can be regenerated without the other pages.
+//! The page `docs/benchmarks/sale.md`. It has its own run, so it can be regenerated without the
+//! other pages.
 
 use super::{
     Row,
@@ -8,7 +9,7 @@ use super::{
     targets::{published, rounds_by_ratio},
 };
 use crate::{
-    implementation::{Kind, Way},
+    implementation::{Kind, Strategy},
     run::{Measured, Results},
 };
 
@@ -21,19 +22,19 @@ const METHOD: &str = "\
   driver has its default pool of 10 connections in each process.
 - Every case runs once in each round, in rotating order, in fresh processes that have already connected. Afterwards, the stock and
   the orders must match the confirmed purchases.
-- *lock-free* is the baseline: an `$inc` on the condition that a piece is left, then an insert.
+- *lock-free* is the baseline: an `$inc` on the condition that a unit is left, then an insert.
 - *under the lock* reads the stock, updates it and inserts the order. *combined* is the same body with `combine`. Neither is fenced.
 - *combined, fenced transaction* makes these three requests in a [fenced transaction](../fencing.md#transactions). Only this
-  way loses no order if a process dies between its writes. It does not look for repeated buyers, as `group_sale.rs` does.
-- *grouped by hand* has one task in each process, which takes all waiting buyers from a channel. One pipeline update takes
-  their pieces, and one `insert_many` stores their orders. The processes do not wait for each other.
+  strategy loses no order if a process dies between its writes. It does not look for repeated buyers, as `group_sale.rs` does.
+- *lock-free, grouped* has one task in each process, which takes all waiting buyers from a channel. One pipeline update takes
+  their units, and one `insert_many` stores their orders. The processes do not wait for each other.
 ";
 
-/// Compares two ways to sell, with the same number of buyers.
+/// Compares two strategies to sell, with the same number of buyers.
 struct Target {
     variant: &'static str,
-    ours: Way,
-    other: Way,
+    ours: Strategy,
+    other: Strategy,
     /// The lowest ratio of purchases a second that meets the target.
     ratio: f64,
     needs_lower_p99: bool,
@@ -41,9 +42,9 @@ struct Target {
 
 #[rustfmt::skip]
 const TARGETS: [Target; 3] = [
-    Target { variant: "1000 buyers", ours: Way::Combined, other: Way::LockFree, ratio: 20.0, needs_lower_p99: true },
-    Target { variant: "1000 buyers", ours: Way::Transaction, other: Way::LockFree, ratio: 15.0, needs_lower_p99: false },
-    Target { variant: "1 buyer", ours: Way::Combined, other: Way::Locked, ratio: 0.9, needs_lower_p99: false },
+    Target { variant: "1000 buyers", ours: Strategy::Combined, other: Strategy::LockFree, ratio: 20.0, needs_lower_p99: true },
+    Target { variant: "1000 buyers", ours: Strategy::Transaction, other: Strategy::LockFree, ratio: 15.0, needs_lower_p99: false },
+    Target { variant: "1 buyer", ours: Strategy::Combined, other: Strategy::Locked, ratio: 0.9, needs_lower_p99: false },
 ];
 
 pub(super) fn page(results: &Results<'_>) -> String {
@@ -74,12 +75,13 @@ pub(super) fn page(results: &Results<'_>) -> String {
 
 /// Every case, the most buyers first.
 pub(super) fn table(results: &Results<'_>) -> Table {
-    let heads = ["buyers", "way", "purchases a second", "rounds", "ratio", "p50", "p99", "errors"];
+    let heads =
+        ["buyers", "strategy", "purchases a second", "rounds", "ratio", "p50", "p99", "errors"];
     let mut table = vec![heads.map(str::to_owned).to_vec()];
     let sizes = results.cases.chunk_by(|left, right| left.case.variant == right.case.variant);
     for measured in sizes.rev().flatten() {
         let row = row(measured);
-        let baseline = find(results, &measured.case.variant, Way::LockFree);
+        let baseline = find(results, &measured.case.variant, Strategy::LockFree);
         let ratios = baseline.and_then(|baseline| ratios(measured, baseline));
         let rate = |us_each: f64| digits(1e6 / us_each);
         table.push(vec![
@@ -132,9 +134,9 @@ fn row(measured: &Measured) -> Row {
     Row::new("sale", measured)
 }
 
-fn find<'a>(results: &'a Results<'_>, variant: &str, way: Way) -> Option<&'a Measured> {
+fn find<'a>(results: &'a Results<'_>, variant: &str, strategy: Strategy) -> Option<&'a Measured> {
     let mut cases = results.cases.iter();
-    cases.find(|found| found.case.kind == Kind::Sale(way) && found.case.variant == variant)
+    cases.find(|found| found.case.kind == Kind::Sale(strategy) && found.case.variant == variant)
 }
 
 /// The lowest, median and highest ratio of purchases a second within a round.
@@ -162,7 +164,9 @@ mod tests {
             let cases = plan.cases.iter().filter(|case| case.variant == target.variant);
             let kinds: Vec<_> = cases.map(|case| case.kind).collect();
             assert!(
-                [target.ours, target.other].iter().all(|way| kinds.contains(&Kind::Sale(*way)))
+                [target.ours, target.other]
+                    .iter()
+                    .all(|strategy| kinds.contains(&Kind::Sale(*strategy)))
             );
         }
     }

@@ -87,8 +87,8 @@ fn waits(results: &Results<'_>, rows: &[Row]) -> Table {
     table
 }
 
-/// Returns the row to compare with: the first one under the same conditions or, if the workload compares conditions,
-/// the first one of the same implementation.
+/// Returns the row to compare with: the first one under the same conditions or, if the workload
+/// compares conditions, the first one of the same implementation.
 fn reference(results: &Results<'_>, index: usize) -> usize {
     let cases = &results.cases;
     let own = &cases[index].case;

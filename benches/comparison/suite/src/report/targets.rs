@@ -38,7 +38,7 @@ const TARGETS: [Target; 25] = {
         Target { measure: TIME, what: "1,000 callers on two keys", workload: Seckill, variant: "", ours: FENCED, other: None, limit: 0.05 },
         Target { measure: TIME, what: "4 processes with 250 callers each on one key", workload: Processes, variant: "", ours: FENCED, other: None, limit: 0.1 },
         Target { measure: TIME, what: "hand-off to another process", workload: HandOff, variant: "", ours: FENCED, other: Some(DirectGrant { raise: true }), limit: 1.3 },
-        Target { measure: TIME, what: "one caller, free lock", workload: Uncontended, variant: "multi_thread", ours: FENCED, other: Some(Numbered), limit: 1.1 },
+        Target { measure: TIME, what: "one caller, free lock", workload: Uncontended, variant: "multi_thread", ours: FENCED, other: Some(RawFenced), limit: 1.1 },
         Target { measure: TIME, what: "one caller, free lock, unfenced", workload: Uncontended, variant: "multi_thread", ours: Unfenced, other: RAW, limit: 1.05 },
         Target { measure: TIME, what: "one caller, retained lock", workload: OwnKeys, variant: "one process", ours: Retained, other: RAW, limit: 0.03 },
         Target { measure: TIME, what: "one caller, eight locks at once", workload: Sets, variant: "", ours: Set, other: Some(RawSet), limit: 1.2 },
@@ -71,7 +71,7 @@ pub(super) fn table(results: &[Results<'_>]) -> Option<Table> {
     (table.len() > 1).then_some(table)
 }
 
-/// Drops the last column. The targets guide our own work, and say nothing to a user.
+/// Drops the target column, which is meant for maintainers and not for users.
 pub(super) fn published(mut table: Table) -> Table {
     table.iter_mut().for_each(|line| drop(line.pop()));
     table

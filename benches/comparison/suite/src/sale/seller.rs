@@ -1,4 +1,4 @@
-//! The ways to sell one piece. Each checks the stock, decrements it, and inserts an order.
+//! Implements the sale strategies. Each checks the stock, decrements it, and inserts an order.
 
 use cache_lock::{FenceError, cache_lock};
 use mongodb::{
@@ -7,39 +7,39 @@ use mongodb::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-use crate::{Error, implementation::Way};
+use crate::{Error, implementation::Strategy};
 
 /// A buyer, and the channel for its response.
 type Request = (u32, oneshot::Sender<Result<bool, String>>);
 
-/// Sells one item in one way.
+/// Sells one item with one strategy.
 #[derive(Clone)]
 pub(super) struct Seller {
-    way: Way,
+    strategy: Strategy,
     shop: Shop,
     item: u32,
     requests: mpsc::UnboundedSender<Request>,
 }
 
 impl Seller {
-    pub(super) fn new(way: Way, db: Database, item: u32) -> Self {
+    pub(super) fn new(strategy: Strategy, db: Database, item: u32) -> Self {
         let shop = Shop { items: db.collection("items"), orders: db.collection("orders") };
         let (requests, queue) = mpsc::unbounded_channel();
-        if way == Way::GroupedByHand {
+        if strategy == Strategy::LockFreeGrouped {
             tokio::spawn(serve_groups(shop.clone(), item, queue));
         }
-        Self { way, shop, item, requests }
+        Self { strategy, shop, item, requests }
     }
 
-    /// Returns whether a piece was in stock.
+    /// Returns whether a unit was in stock.
     pub(super) async fn sell(&self, buyer: u32) -> Result<bool, Error> {
         let (shop, item) = (&self.shop, self.item);
-        Ok(match self.way {
-            Way::LockFree => lock_free(shop, item, buyer).await?,
-            Way::Locked => locked(shop.clone(), item, vec![buyer]).await?[0],
-            Way::Combined => combined(shop.clone(), item, vec![buyer]).await?[0],
-            Way::Transaction => in_transaction(shop.clone(), item, vec![buyer]).await?[0],
-            Way::GroupedByHand => {
+        Ok(match self.strategy {
+            Strategy::LockFree => lock_free(shop, item, buyer).await?,
+            Strategy::Locked => locked(shop.clone(), item, vec![buyer]).await?[0],
+            Strategy::Combined => combined(shop.clone(), item, vec![buyer]).await?[0],
+            Strategy::Transaction => in_transaction(shop.clone(), item, vec![buyer]).await?[0],
+            Strategy::LockFreeGrouped => {
                 let (respond, response) = oneshot::channel();
                 self.requests.send((buyer, respond))?;
                 response.await??
@@ -54,7 +54,7 @@ struct Shop {
     orders: Collection<Document>,
 }
 
-/// The buyers that get a piece of this item.
+/// Returns the buyers for whom the item has enough stock.
 fn served(item: Option<Document>, buyers: &[u32]) -> &[u32] {
     let stock = item.and_then(|item| usize::try_from(item.get_i64("stock").ok()?).ok());
     &buyers[..buyers.len().min(stock.unwrap_or(0))]
@@ -133,7 +133,7 @@ async fn in_transaction(
 
 async fn serve_groups(shop: Shop, item: u32, mut queue: mpsc::UnboundedReceiver<Request>) {
     let mut group = Vec::new();
-    // The same limit as that of `combine`.
+    // `combine` also limits a group to 1,000 callers.
     while queue.recv_many(&mut group, 1000).await > 0 {
         let (buyers, responses): (Vec<_>, Vec<_>) = group.drain(..).unzip();
         let sold = lock_free_group(&shop, item, &buyers).await.map_err(|error| error.to_string());
@@ -143,7 +143,7 @@ async fn serve_groups(shop: Shop, item: u32, mut queue: mpsc::UnboundedReceiver<
     }
 }
 
-/// Takes as many pieces as are available in one update, and returns their count.
+/// Takes as many units as are available in one update, and returns their count.
 async fn lock_free_group(shop: &Shop, item: u32, buyers: &[u32]) -> Result<usize, Error> {
     let rest = doc! { "$max": [0_i64, { "$subtract": ["$stock", buyers.len() as i64] }] };
     let take = vec![doc! { "$set": { "stock": rest } }];
@@ -160,28 +160,28 @@ mod tests {
     use test_support::leave_out;
     use tokio::task::JoinSet;
 
-    use super::{Seller, Way};
+    use super::{Seller, Strategy};
     use crate::{
         Error,
         sale::{ITEM, Stock},
     };
 
-    /// The benchmark's stock never runs out, so only this test shows that each way checks it.
+    /// The benchmark's stock never runs out, so only this test shows that each strategy checks it.
     #[tokio::test(flavor = "multi_thread")]
-    async fn each_way_sells_exactly_the_stock() -> Result<(), Error> {
+    async fn each_strategy_sells_exactly_the_stock() -> Result<(), Error> {
         let Some(mut stock) = Stock::start().await? else {
             leave_out("the sale needs mongod");
             return Ok(());
         };
-        stock.pieces = 30;
+        stock.units = 30;
         LockManager::in_memory().install()?;
-        for way in Way::ALL {
+        for strategy in Strategy::ALL {
             stock.refill().await?;
-            let seller = Seller::new(way, stock.db.clone(), ITEM);
+            let seller = Seller::new(strategy, stock.db.clone(), ITEM);
             let buy = |(buyer, seller): (_, Seller)| async move { seller.sell(buyer).await };
             let buyers: JoinSet<_> = (0..100).zip(std::iter::repeat(seller)).map(buy).collect();
             let sold: Vec<_> = buyers.join_all().await.into_iter().collect::<Result<_, _>>()?;
-            assert_eq!(sold.iter().filter(|sold| **sold).count(), 30, "{way:?}");
+            assert_eq!(sold.iter().filter(|sold| **sold).count(), 30, "{strategy:?}");
             stock.audit(30).await?;
             stock.audit(29).await.expect_err("one order has no buyer");
         }

@@ -13,16 +13,16 @@ use crate::Error;
 pub(crate) struct Stock {
     pub(super) db: Database,
     /// The stock of each item at the start of a run.
-    pub(super) pieces: i64,
+    pub(super) units: i64,
     server: MongoServer,
 }
 
 impl Stock {
-    /// `None` if the machine has no `mongod`.
+    /// Starts the server. Returns `None` if the machine has no `mongod`.
     pub(crate) async fn start() -> Result<Option<Self>, Error> {
         let Some(server) = MongoServer::replica_set() else { return Ok(None) };
         let db = Client::with_uri_str(server.uri()).await?.database(DATABASE);
-        Ok(Some(Self { db, pieces: 1_000_000_000, server }))
+        Ok(Some(Self { db, units: 1_000_000_000, server }))
     }
 
     pub(crate) fn uri(&self) -> &str {
@@ -36,20 +36,20 @@ impl Stock {
     pub(crate) async fn refill(&self) -> Result<(), Error> {
         self.db.drop().await?;
         self.db.create_collection("orders").await?;
-        let items = [WARM_UP_ITEM, ITEM].map(|item| doc! { "_id": item, "stock": self.pieces });
+        let items = [WARM_UP_ITEM, ITEM].map(|item| doc! { "_id": item, "stock": self.units });
         self.db.collection::<Document>("items").insert_many(items).await?;
         Ok(())
     }
 
-    /// Fails unless each confirmed purchase has taken one piece and left one order.
+    /// Fails unless each confirmed purchase has taken one unit and left one order.
     pub(crate) async fn audit(&self, purchases: u64) -> Result<(), Error> {
         let item = self.db.collection::<Document>("items").find_one(doc! { "_id": ITEM }).await?;
-        let taken = self.pieces - item.ok_or("the item is gone")?.get_i64("stock")?;
+        let taken = self.units - item.ok_or("the item is gone")?.get_i64("stock")?;
         let orders = self.db.collection::<Document>("orders");
         let orders = orders.count_documents(doc! { "item": ITEM }).await?;
         if u64::try_from(taken) == Ok(purchases) && orders == purchases {
             return Ok(());
         }
-        Err(format!("{purchases} purchases took {taken} pieces and left {orders} orders").into())
+        Err(format!("{purchases} purchases took {taken} units and left {orders} orders").into())
     }
 }

@@ -25,7 +25,7 @@ fn size(options: &Options) -> String {
 
 pub(super) fn uncontended(options: &Options) -> Plan {
     // The retry interval does not matter without contention.
-    let mut kinds = vec![Kind::Raw { retry_ms: RETRY }, Kind::Numbered];
+    let mut kinds = vec![Kind::Raw { retry_ms: RETRY }, Kind::RawFenced];
     kinds.extend(CACHE_LOCK);
     kinds.extend([Kind::Unfenced, Kind::BehindSentinel, Kind::InMemory]);
     kinds.extend(Peer::ALL.map(|peer| Kind::Peer(peer, Tuning::Retry(RETRY))));
@@ -76,7 +76,7 @@ pub(super) fn idle_keys(options: &Options) -> Plan {
     }
 }
 
-/// A retained lock costs so little that it needs this many times the cycles.
+/// A retained lock is so fast that it needs this many times more cycles for a stable result.
 const RETAINED_FACTOR: u32 = 20;
 
 pub(super) fn own_keys(options: &Options) -> Plan {

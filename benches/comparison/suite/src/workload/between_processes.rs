@@ -10,10 +10,12 @@ use crate::{
     worker::Flavour,
 };
 
-/// A round's ratio varies by more than its distance from the target, so the median needs many rounds.
+/// The hand-off is close to its target and varies widely between rounds, so its median needs many
+/// rounds.
 const HAND_OFF_ROUNDS: u32 = 49;
 
-/// The number of turns for each process. Locks that poll about every 100 ms need a long time for each turn.
+/// The number of turns for each process. Locks that poll about every 100 ms need a long time for
+/// each turn.
 fn turns(options: &Options, kind: Kind) -> u32 {
     match (is_slow(kind), options.quick) {
         (_, true) => 12,
@@ -26,8 +28,8 @@ fn is_slow(kind: Kind) -> bool {
     matches!(kind, Kind::Peer(_, Tuning::Defaults))
 }
 
-/// The range of a section's length. It reaches the longest retry interval, so that a release can fall anywhere in that
-/// interval. The waiter starts polling when the section begins.
+/// The range of a section's length. The waiter starts polling when the section begins, so the range
+/// must cover the longest retry interval for a release to fall anywhere in it.
 fn hold_us(kind: Kind) -> (u64, u64) {
     if is_slow(kind) { (1_000, 200_000) } else { (1_000, 20_000) }
 }
@@ -38,9 +40,10 @@ fn waits(kind: &Kind) -> bool {
 }
 
 pub(super) fn hand_off(options: &Options, directory: &Path) -> Plan {
-    let floors = [Kind::DirectGrant { raise: true }, Kind::DirectGrant { raise: false }];
+    let direct_grants = [Kind::DirectGrant { raise: true }, Kind::DirectGrant { raise: false }];
     let ours = CACHE_LOCK.into_iter().chain([Kind::Retained]);
-    let kinds = floors.into_iter().chain(baselines(options)).chain(ours).chain(peers(options));
+    let kinds =
+        direct_grants.into_iter().chain(baselines(options)).chain(ours).chain(peers(options));
     let case = |kind| {
         let task = |process| {
             Task::TakeTurns(Turns {

@@ -25,7 +25,7 @@ fn crowd(kind: Kind, processes: u32, callers: u32, keys: u32, variant: String) -
     }
 }
 
-/// The two most expensive workloads take as long as all others.
+/// Limits the rounds of `scaling` and `burst`, whose rounds are slow.
 fn few_rounds(options: &Options) -> u32 {
     options.rounds().min(5)
 }
@@ -120,10 +120,11 @@ impl Breadth {
     }
 }
 
-/// The number of callers with which all peers take part.
+/// The only number of callers at which `burst` runs every peer.
 const MANY: u32 = 256;
 
-/// Measures the throughput of a connection without contention, for a few callers that lock repeatedly and for bursts.
+/// Measures the throughput of a connection without contention, for a few callers that lock
+/// repeatedly and for bursts.
 pub(super) fn burst(options: &Options) -> Plan {
     /// Every caller has a request in flight at once.
     const FAR: Breadth = Breadth::new(1, 20_000, 1).over(50);
@@ -146,7 +147,7 @@ pub(super) fn burst(options: &Options) -> Plan {
             let is_fast = matches!(peer, Kind::Peer(Peer::Rslock | Peer::RedisLock, _));
             breadth.callers == MANY || is_fast && !options.quick && breadth.callers <= 50_000
         });
-        let ours = [Kind::Numbered].into_iter().chain(CACHE_LOCK).chain([Kind::Unfenced]);
+        let ours = [Kind::RawFenced].into_iter().chain(CACHE_LOCK).chain([Kind::Unfenced]);
         for kind in [Kind::Raw { retry_ms: RETRY }].into_iter().chain(ours).chain(peers) {
             let mut case = crowd(kind, breadth.processes, 0, 0, breadth.variant());
             case.tasks = breadth.tasks();

@@ -14,8 +14,9 @@ pub(super) fn leases(options: &Options) -> Plan {
     let (leases, milliseconds) = if options.quick { (5_000, 4_000) } else { (100_000, 60_000) };
     let mut kinds = vec![Kind::CacheLock { background: false }];
     if !options.quick {
-        // redis-lock does not extend leases, and rslock does so only while it runs a function. distributed-lock polls
-        // in a task for each lock, and cannot acquire this many locks within three minutes.
+        // redis-lock does not extend leases, and rslock does so only while it runs a function.
+        // distributed-lock polls in a task for each lock, and cannot acquire this many locks within
+        // three minutes.
         kinds.push(Kind::Peer(Peer::AsyncRedisLock, Tuning::Retry(RETRY)));
     }
     let cases = kinds.into_iter().map(|kind| Case {

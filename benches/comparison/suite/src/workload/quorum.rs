@@ -1,4 +1,5 @@
-//! A lone caller and a crowd on three independent servers, compared with rslock on the same servers.
+//! A lone caller and a crowd on three independent servers, compared with rslock on the same
+//! servers.
 
 use super::{Case, Plan, alone, crowds};
 use crate::{

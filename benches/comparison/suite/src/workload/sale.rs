@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Case, Figure, Plan};
 use crate::{
     cli::{Options, Workload},
-    implementation::{Kind, Way},
+    implementation::{Kind, Strategy},
     sale::Part,
     task::Task,
     worker::Flavour,
@@ -15,10 +15,10 @@ pub(super) fn sale(options: &Options) -> Plan {
     let (sizes, milliseconds, rounds): (&[u32], _, _) =
         if options.quick { (&[16], 300, 1) } else { (&[1, 4, 16, 64, 256, 1000], 2000, 5) };
     let duration = Duration::from_millis(milliseconds);
-    let case = |buyers: u32, way| {
+    let case = |buyers: u32, strategy| {
         let processes = buyers.min(4);
         Case {
-            kind: Kind::Sale(way),
+            kind: Kind::Sale(strategy),
             variant: format!("{buyers} buyer{}", if buyers == 1 { "" } else { "s" }),
             flavour: Flavour::MultiThread,
             tasks: vec![
@@ -35,6 +35,9 @@ pub(super) fn sale(options: &Options) -> Plan {
         rounds: options.rounds.unwrap_or(rounds),
         size: format!("{duration:?} for each run"),
         servers: vec![0],
-        cases: sizes.iter().flat_map(|&buyers| Way::ALL.map(|way| case(buyers, way))).collect(),
+        cases: sizes
+            .iter()
+            .flat_map(|&buyers| Strategy::ALL.map(|strategy| case(buyers, strategy)))
+            .collect(),
     }
 }
