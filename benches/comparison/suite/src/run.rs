@@ -51,6 +51,16 @@ pub(crate) struct Sample {
 }
 
 impl Sample {
+    /// Divides a total by the acquisitions. Returns NaN if there were none, so that medians ignore
+    /// the round.
+    pub(crate) fn per_acquisition(&self, total: f64) -> f64 {
+        if self.acquired == 0 { f64::NAN } else { total / self.acquired as f64 }
+    }
+
+    pub(crate) fn server_cpu_us_per_acquisition(&self) -> f64 {
+        self.per_acquisition(self.spent.cpu.as_secs_f64() * 1e6)
+    }
+
     fn failed(error: String) -> Self {
         Self {
             figure_us: f64::NAN,
@@ -262,7 +272,7 @@ fn sample(figure: Figure, outcomes: Vec<Outcome>, spent: Spent) -> Sample {
     }
     sample.errors += u64::from(overlaps(sections));
     match figure {
-        Figure::Cycle => sample.figure_us = wall_us / sample.acquired.max(1) as f64,
+        Figure::Cycle => sample.figure_us = sample.per_acquisition(wall_us),
         Figure::Wall | Figure::Held => {}
         Figure::Wait => sample.figure_us = median(&sample.waits_us),
         Figure::HandOff | Figure::HandOffToSecond => {

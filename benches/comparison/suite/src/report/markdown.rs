@@ -24,15 +24,15 @@ Key building, the attribute and hand-offs within a process have micro-benchmarks
 ";
 
 const RATIOS: &str = "
-Lower is better. The *ratio* is the median of the rounds' ratios, and the two times are those of that round. *Rounds* is
-the range of all ratios. A round trip on a shared machine varies severalfold between runs, so compare only within a row.
+Lower is better. Each time is the median of its rounds, and the *ratio* divides the two medians. *Rounds* is the range of
+the ratio within single rounds. A round trip on a shared machine varies severalfold between runs, so compare only within a row.
 ";
 
 const METHOD: &str = "\
 ## Method
 
 - Every implementation runs once in each round, in rotating order, in fresh processes that have already connected and
-  loaded their scripts. The charts show medians of the rounds.
+  loaded their scripts. Every figure in the results, charts and tables is the median of its rounds.
 - Each critical section records its start and end on `CLOCK_MONOTONIC`. An overlap or a failed acquisition counts as an error.
 - *raw SET + EVALSHA* is the baseline: `SET NX PX` with a fixed pause between attempts, and a compare-and-delete script. It has
   no fencing token and no renewal. *raw, fenced* acquires with a script that also increments a counter. *raw, eight locks*
@@ -51,6 +51,7 @@ const TABLES: &str = "\
 # Benchmark tables
 
 Generated with [Benchmarks](../benchmarks.md), which describes the machine, the method and the implementations.
+Every figure is computed for each round, and the tables show the median of the rounds. Only errors are totals.
 
 | column | meaning |
 |---|---|
@@ -58,7 +59,7 @@ Generated with [Benchmarks](../benchmarks.md), which describes the machine, the 
 | ratio | the time divided by that of the first row with the same conditions |
 | commands sent | what clients sent per acquisition, from `INFO commandstats`; connecting is not counted |
 | commands run | the same, including the commands that scripts called |
-| p50, p99, max | the time from the request to the start of the section, over all rounds; in (c) and (h), the hand-off |
+| p50, p99, max | the time from the request to the start of the section; in (c) and (h), the hand-off |
 | client CPU, server CPU | per acquisition; the server's comes from `INFO cpu` |
 ";
 

@@ -1,19 +1,19 @@
-//! One line of a table.
+//! Reduces the rounds of a case to one row of figures.
 
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use crate::run::{Measured, Results, median};
+use crate::run::{Measured, Results, Sample, median};
 
-/// An implementation's results in a workload. Wall times are medians of the rounds, and the other
-/// figures cover all rounds together.
+/// An implementation's results in a workload. Every time and every figure per acquisition is
+/// computed for each round, and the row holds the median of the rounds.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Row {
     pub(crate) workload: &'static str,
     pub(crate) implementation: &'static str,
     pub(crate) settings: String,
     pub(crate) rounds: usize,
-    /// The average for a round.
+    /// The median of the rounds.
     pub(crate) acquisitions: u64,
     pub(crate) wall_ms: f64,
     pub(crate) wall_ms_min: f64,
@@ -49,20 +49,22 @@ impl Row {
     pub(super) fn new(workload: &'static str, measured: &Measured) -> Self {
         let samples = &measured.samples;
         let rounds = samples.len();
-        let acquired: u64 = samples.iter().map(|sample| sample.acquired).sum();
         let [wall_ms, wall_ms_min, wall_ms_max] =
             spread(samples.iter().map(|sample| sample.wall_ms));
         let [figure_us, figure_us_min, figure_us_max] =
             spread(samples.iter().map(|sample| sample.figure_us));
-        // Avoid a division by zero if nothing was acquired.
-        let per_acquisition = |total: f64| total / acquired.max(1) as f64;
-        let waits = Waits::new(samples.iter().flat_map(|sample| &sample.waits_us).copied());
+        let median_of =
+            |value: fn(&Sample) -> f64| median(&Vec::from_iter(samples.iter().map(value)));
+        let waits: Vec<_> =
+            samples.iter().filter_map(|sample| Waits::new(&sample.waits_us)).collect();
+        let median_wait =
+            |value: fn(&Waits) -> f64| median(&Vec::from_iter(waits.iter().map(value)));
         Self {
             workload,
             implementation: measured.case.kind.name(),
             settings: measured.case.settings(),
             rounds,
-            acquisitions: acquired / rounds.max(1) as u64,
+            acquisitions: median_of(|sample| sample.acquired as f64) as u64,
             wall_ms,
             wall_ms_min,
             wall_ms_max,
@@ -71,21 +73,19 @@ impl Row {
             figure_us_max,
             errors: samples.iter().map(|sample| sample.errors).sum(),
             first_error: samples.iter().find_map(|sample| sample.first_error.clone()),
-            commands_per_acquisition: per_acquisition(
-                samples.iter().map(|sample| sample.spent.sent as f64).sum(),
-            ),
-            info_commands_per_acquisition: per_acquisition(
-                samples.iter().map(|sample| sample.spent.ran as f64).sum(),
-            ),
-            p50_us: waits.quantile(0.5),
-            p99_us: waits.quantile(0.99),
-            max_us: waits.max,
-            client_cpu_us_per_acquisition: per_acquisition(
-                samples.iter().map(|sample| sample.client_cpu_us).sum(),
-            ),
-            server_cpu_us_per_acquisition: per_acquisition(
-                samples.iter().map(|sample| sample.spent.cpu.as_secs_f64() * 1e6).sum(),
-            ),
+            commands_per_acquisition: median_of(|sample| {
+                sample.per_acquisition(sample.spent.sent as f64)
+            }),
+            info_commands_per_acquisition: median_of(|sample| {
+                sample.per_acquisition(sample.spent.ran as f64)
+            }),
+            p50_us: median_wait(|waits| waits.quantile(0.5)),
+            p99_us: median_wait(|waits| waits.quantile(0.99)),
+            max_us: median_wait(|waits| waits.max),
+            client_cpu_us_per_acquisition: median_of(|sample| {
+                sample.per_acquisition(sample.client_cpu_us)
+            }),
+            server_cpu_us_per_acquisition: median_of(Sample::server_cpu_us_per_acquisition),
         }
     }
 }
@@ -116,15 +116,16 @@ struct Waits {
 }
 
 impl Waits {
-    fn new(waits_us: impl Iterator<Item = f64>) -> Self {
+    /// Returns `None` for a round without waits, such as a failed one.
+    fn new(waits_us: &[f64]) -> Option<Self> {
         let mut histogram =
             Histogram::new(3).expect("three significant digits are a valid precision");
         let mut max: f64 = 0.0;
-        for wait in waits_us {
+        for &wait in waits_us {
             histogram += (wait * 1e3) as u64;
             max = max.max(wait);
         }
-        Self { histogram, max }
+        (!waits_us.is_empty()).then_some(Self { histogram, max })
     }
 
     fn quantile(&self, quantile: f64) -> f64 {
@@ -138,14 +139,14 @@ mod tests {
 
     #[test]
     fn quantiles_are_those_of_the_waits() {
-        let waits = Waits::new((1..=100).map(f64::from));
+        let waits = Waits::new(&Vec::from_iter((1..=100).map(f64::from))).expect("there are waits");
         assert!((waits.quantile(0.5) - 50.0).abs() < 0.1);
         assert!((waits.quantile(0.99) - 99.0).abs() < 0.1);
         assert_eq!(waits.quantile(1.0), 100.0);
     }
 
     #[test]
-    fn a_spread_has_its_ends() {
+    fn spread_is_median_minimum_and_maximum() {
         assert_eq!(spread([2.0, 9.0, 1.0].into_iter()), [2.0, 1.0, 9.0]);
     }
 }

@@ -6,7 +6,7 @@ use super::{
     format::{Table, digits, markdown, time},
     machine,
     row::errors,
-    targets::{published, rounds_by_ratio},
+    targets::{Comparison, published},
 };
 use crate::{
     implementation::{Kind, Strategy},
@@ -17,7 +17,7 @@ const METHOD: &str = "\
 ## Method
 
 - The buyers are spread over four processes, and a lone buyer has one. Each buys again as soon as it has its response. The time
-  includes the purchases that are in progress at the end, and p50 and p99 are those of whole purchases in all rounds.
+  includes the purchases that are in progress at the end, and p50 and p99 are those of whole purchases.
 - MongoDB is a replica set of one member with its default write concern, so each write or commit waits for the journal. The
   driver has its default pool of 10 connections in each process.
 - Every case runs once in each round, in rotating order, in fresh processes that have already connected. Afterwards, the stock and
@@ -65,7 +65,7 @@ pub(super) fn page(results: &Results<'_>) -> String {
         text += &format!("## Summary\n\n{}\n", markdown(&published(targets)));
     }
     text += &format!(
-        "## Results\n\n{}\nHigher is better. A *ratio* is the median of the rounds' ratios, here to *lock-free* with the same buyers.\n\
+        "## Results\n\n{}\nHigher is better. A *ratio* divides two medians, here by that of *lock-free* with the same buyers.\n\
          The disk and the shared cores set the absolute figures, so compare only within one run.\n\n",
         markdown(&table(results))
     );
@@ -82,14 +82,14 @@ pub(super) fn table(results: &Results<'_>) -> Table {
     for measured in sizes.rev().flatten() {
         let row = row(measured);
         let baseline = find(results, &measured.case.variant, Strategy::LockFree);
-        let ratios = baseline.and_then(|baseline| ratios(measured, baseline));
+        let comparison = baseline.and_then(|baseline| compare(measured, baseline));
         let rate = |us_each: f64| digits(1e6 / us_each);
         table.push(vec![
             row.settings.clone(),
             row.implementation.to_owned(),
             rate(row.figure_us),
             format!("{} to {}", rate(row.figure_us_max), rate(row.figure_us_min)),
-            digits(ratios.map_or(f64::NAN, |[_, median, _]| median)),
+            digits(comparison.map_or(f64::NAN, Comparison::ratio)),
             time(row.p50_us),
             time(row.p99_us),
             row.errors.to_string(),
@@ -110,16 +110,16 @@ impl Target {
     fn line(&self, results: &Results<'_>) -> Option<Vec<String>> {
         let ours = find(results, self.variant, self.ours)?;
         let other = find(results, self.variant, self.other)?;
-        let [lowest, median, highest] = ratios(ours, other)?;
+        let comparison = compare(ours, other)?;
         let (ours, other) = (row(ours), row(other));
-        let is_met = median >= self.ratio
+        let is_met = comparison.ratio() >= self.ratio
             && ours.errors == 0
             && (!self.needs_lower_p99 || ours.p99_us < other.p99_us);
         Some(vec![
             format!("{}, {}", ours.implementation, self.variant),
             other.implementation.to_owned(),
-            digits(median),
-            format!("{} to {}", digits(lowest), digits(highest)),
+            digits(comparison.ratio()),
+            comparison.range(),
             format!(
                 "{}{}, {}",
                 self.ratio,
@@ -139,12 +139,12 @@ fn find<'a>(results: &'a Results<'_>, variant: &str, strategy: Strategy) -> Opti
     cases.find(|found| found.case.kind == Kind::Sale(strategy) && found.case.variant == variant)
 }
 
-/// The lowest, median and highest ratio of purchases a second within a round.
-fn ratios(ours: &Measured, other: &Measured) -> Option<[f64; 3]> {
-    let times = |case: &Measured| case.samples.iter().map(|sample| sample.figure_us).collect();
-    let rounds = rounds_by_ratio(times(ours), times(other));
-    let rounds = [rounds.last()?, &rounds[rounds.len() / 2], &rounds[0]];
-    Some(rounds.map(|round| round.ratio().recip()))
+/// Compares the purchases a second of two cases. Their figure is the time per purchase, so the
+/// ratio is inverted.
+fn compare(ours: &Measured, other: &Measured) -> Option<Comparison> {
+    let times =
+        |case: &Measured| Vec::from_iter(case.samples.iter().map(|sample| sample.figure_us));
+    Comparison::new(&times(other), &times(ours))
 }
 
 #[cfg(test)]

@@ -23,8 +23,7 @@ struct Target {
 }
 
 const TIME: fn(&Sample) -> f64 = |sample| sample.figure_us;
-const SERVER_CPU: fn(&Sample) -> f64 =
-    |sample| sample.spent.cpu.as_secs_f64() * 1e6 / sample.acquired as f64;
+const SERVER_CPU: fn(&Sample) -> f64 = Sample::server_cpu_us_per_acquisition;
 
 const FENCED: Kind = Kind::CacheLock { background: false };
 const ON_CLUSTER: Kind = Kind::OnCluster(Clustered::CacheLock);
@@ -86,12 +85,11 @@ impl Target {
         };
         let (ours, other) =
             (find(self.ours)?, self.other.map_or_else(|| best_peer(results), find)?);
-        let times = |case: &Measured| case.samples.iter().map(self.measure).collect();
-        let rounds = rounds_by_ratio(times(ours), times(other));
-        let (lowest, highest) = (rounds.first()?, rounds.last()?);
-        let median = rounds[rounds.len() / 2];
+        let times = |case: &Measured| case.samples.iter().map(self.measure).collect::<Vec<_>>();
+        let comparison = Comparison::new(&times(ours), &times(other))?;
         let has_errors = ours.samples.iter().any(|sample| sample.errors > 0);
-        let verdict = if median.ratio() <= self.limit && !has_errors { "met" } else { "missed" };
+        let verdict =
+            if comparison.ratio() <= self.limit && !has_errors { "met" } else { "missed" };
         let name = match other.case.kind {
             peer if peer.is_peer() => format!("{}, {}", peer.name(), peer.settings()),
             baseline => baseline.name().to_owned(),
@@ -99,34 +97,44 @@ impl Target {
         Some(vec![
             self.what.to_owned(),
             name,
-            time(median.ours),
-            time(median.other),
-            digits(median.ratio()),
-            format!("{} to {}", digits(lowest.ratio()), digits(highest.ratio())),
+            time(comparison.numerator),
+            time(comparison.denominator),
+            digits(comparison.ratio()),
+            comparison.range(),
             format!("{}, {verdict}", digits(self.limit)),
         ])
     }
 }
 
-/// The two times of one round. Noise that slows a round slows both.
+/// The figures of two cases, each the median of its rounds.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Round {
-    ours: f64,
-    other: f64,
+pub(super) struct Comparison {
+    numerator: f64,
+    denominator: f64,
+    /// The lowest and the highest ratio within a round.
+    range: [f64; 2],
 }
 
-impl Round {
-    pub(super) fn ratio(self) -> f64 {
-        self.ours / self.other
+impl Comparison {
+    /// Takes one figure for each round. Returns `None` if no round has succeeded for both cases.
+    pub(super) fn new(numerators: &[f64], denominators: &[f64]) -> Option<Self> {
+        let ratios = || {
+            let rounds = numerators.iter().zip(denominators);
+            rounds
+                .map(|(numerator, denominator)| numerator / denominator)
+                .filter(|ratio| !ratio.is_nan())
+        };
+        let range = [ratios().reduce(f64::min)?, ratios().reduce(f64::max)?];
+        Some(Self { numerator: median(numerators), denominator: median(denominators), range })
     }
-}
 
-/// Leaves out the rounds that failed.
-pub(super) fn rounds_by_ratio(ours: Vec<f64>, other: Vec<f64>) -> Vec<Round> {
-    let rounds = ours.into_iter().zip(other).map(|(ours, other)| Round { ours, other });
-    let mut rounds: Vec<_> = rounds.filter(|round| !round.ratio().is_nan()).collect();
-    rounds.sort_by(|left, right| left.ratio().total_cmp(&right.ratio()));
-    rounds
+    pub(super) fn ratio(self) -> f64 {
+        self.numerator / self.denominator
+    }
+
+    pub(super) fn range(self) -> String {
+        format!("{} to {}", digits(self.range[0]), digits(self.range[1]))
+    }
 }
 
 /// The fastest peer setting that had no errors.
@@ -152,10 +160,13 @@ mod tests {
     use crate::{cli::Options, workload};
 
     #[test]
-    fn times_stay_paired_by_round() {
-        let rounds = rounds_by_ratio(vec![9.0, 5.0, f64::NAN, 1.0], vec![3.0, 5.0, 1.0, 2.0]);
-        let times: Vec<_> = rounds.iter().map(|round| (round.ours, round.other)).collect();
-        assert_eq!(times, [(1.0, 2.0), (5.0, 5.0), (9.0, 3.0)]);
+    fn comparison_divides_the_medians() {
+        // The round with the median ratio has the figures 5 and 5.
+        let comparison = Comparison::new(&[9.0, 5.0, f64::NAN, 1.0], &[3.0, 5.0, 1.0, 2.0]);
+        let expected = Comparison { numerator: 5.0, denominator: 2.5, range: [0.5, 3.0] };
+        assert_eq!(comparison, Some(expected));
+        assert_eq!(expected.ratio(), 2.0);
+        assert_eq!(Comparison::new(&[f64::NAN], &[1.0]), None);
     }
 
     #[test]
