@@ -8,7 +8,7 @@ use clap::{Parser, ValueEnum};
 /// Redis.
 ///
 /// It starts its own Redis servers, runs every implementation on every workload for several rounds,
-/// and writes docs/benchmarks.md with its charts. A full run takes about 50 minutes on two cores,
+/// and writes docs/benchmarks.md with its charts. A full run takes about 55 minutes on two cores,
 /// and needs an otherwise idle machine.
 #[derive(Debug, Parser)]
 #[command(name = "lock-bench", bin_name = "lock-bench", version)]
@@ -70,12 +70,14 @@ pub(crate) enum Workload {
     Shared,
     /// uncontended and processes on a quorum of three servers, compared with rslock
     Quorum,
+    /// A busy process and five quiet ones on one key, with and without `fair`
+    Fair,
     /// 1 to 1000 buyers of one item on MongoDB, with and without `combine`; needs mongod
     Sale,
 }
 
 impl Workload {
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::Uncontended,
         Self::Seckill,
         Self::HandOff,
@@ -90,6 +92,7 @@ impl Workload {
         Self::Cluster,
         Self::Shared,
         Self::Quorum,
+        Self::Fair,
         Self::Sale,
     ];
 
@@ -110,6 +113,7 @@ impl Workload {
             Self::Cluster => "cluster",
             Self::Shared => "shared",
             Self::Quorum => "quorum",
+            Self::Fair => "fair",
             Self::Sale => "sale",
         }
     }

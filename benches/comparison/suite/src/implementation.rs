@@ -50,6 +50,8 @@ pub(crate) enum Kind {
     BehindSentinel,
     /// This crate, on Redis, with leases that are retained.
     Retained,
+    /// This crate, on Redis, with `fair`. Only `section_with_timeout` sets the option.
+    FairLock,
     /// The baseline for eight locks. One script acquires all or none, each with a fencing token,
     /// and another releases them.
     RawSet,
@@ -180,6 +182,7 @@ impl Kind {
             Self::Unfenced => "cache-lock, unfenced",
             Self::BehindSentinel => "cache-lock, behind a sentinel",
             Self::Retained => "cache-lock, retained",
+            Self::FairLock => "cache-lock, fair",
             Self::RawSet => "raw, eight locks",
             Self::Set => "cache-lock, acquire_all",
             Self::InMemory => "cache-lock, in memory",
@@ -208,6 +211,7 @@ impl Kind {
             | Self::Unfenced
             | Self::BehindSentinel
             | Self::Retained
+            | Self::FairLock
             | Self::RawSet
             | Self::Set
             | Self::OnCluster(_)
@@ -251,6 +255,7 @@ impl Kind {
             | Self::CacheLock { .. }
             | Self::BehindSentinel
             | Self::Retained
+            | Self::FairLock
             | Self::RawSet
             | Self::Set
             | Self::LocalSemaphore
@@ -304,7 +309,7 @@ impl Implementation {
             Kind::CacheLock { background } => {
                 Self::CacheLock(cache_lock::CacheLock::connect(url, background).await?)
             }
-            Kind::BehindSentinel | Kind::OnCluster(Clustered::CacheLock) => {
+            Kind::BehindSentinel | Kind::FairLock | Kind::OnCluster(Clustered::CacheLock) => {
                 Self::CacheLock(cache_lock::CacheLock::connect(url, false).await?)
             }
             Kind::Retained => Self::CacheLock(cache_lock::CacheLock::retaining(url).await?),
@@ -383,6 +388,19 @@ impl Implementation {
                 lock.read_section(&name(run, 0), body).await
             }
             _ => Err("this implementation has no shared locks".into()),
+        }
+    }
+
+    /// Like `section` on key 0, but fails with [`Refused`](crate::outcome::Refused) after 2 s.
+    pub(crate) async fn section_with_timeout(
+        &self,
+        run: u64,
+        fair: bool,
+        body: Body,
+    ) -> Result<Interval, Error> {
+        match self {
+            Self::CacheLock(lock) => lock.section_with_timeout(part(run, 0), fair, body).await,
+            _ => Err("this implementation has no fair lock".into()),
         }
     }
 

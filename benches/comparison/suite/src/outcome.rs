@@ -1,6 +1,6 @@
 //! The results that a worker process reports.
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +16,8 @@ pub(crate) struct Outcome {
     pub(crate) waits: Vec<u64>,
     /// The sections, by key.
     pub(crate) sections: Vec<(u32, Interval)>,
+    /// From the request to each [`Refused`], in nanoseconds.
+    pub(crate) refusals: Vec<u64>,
     pub(crate) failed: u32,
     pub(crate) first_error: Option<String>,
     pub(crate) cpu: Duration,
@@ -42,10 +44,29 @@ impl Outcome {
                 true
             }
             Err(error) => {
-                self.failed += 1;
-                self.first_error.get_or_insert_with(|| error.to_string());
+                if let Some(refused) = error.downcast_ref::<Refused>() {
+                    self.refusals.push(refused.at - requested_at);
+                } else {
+                    self.failed += 1;
+                    self.first_error.get_or_insert_with(|| error.to_string());
+                }
                 false
             }
         }
     }
 }
+
+/// A timeout that the workload measures, and that therefore does not count as an error.
+#[derive(Debug)]
+pub(crate) struct Refused {
+    /// Nanoseconds of the clock that all processes share.
+    pub(crate) at: u64,
+}
+
+impl fmt::Display for Refused {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("the lock was not acquired before the timeout")
+    }
+}
+
+impl std::error::Error for Refused {}

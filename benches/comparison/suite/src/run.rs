@@ -48,6 +48,29 @@ pub(crate) struct Sample {
     pub(crate) waits_us: Vec<f64>,
     pub(crate) spent: Spent,
     pub(crate) client_cpu_us: f64,
+    /// Only for [`Figure::Fairness`].
+    pub(crate) fairness: Option<Fairness>,
+}
+
+/// How a lock treated one busy process and several quiet ones in a run.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Fairness {
+    /// The share of the busy process's calls that were refused, from 0 to 1.
+    pub(crate) busy_refused: f64,
+    /// The longest wait in a quiet process, whether it ended in a section or a refusal.
+    pub(crate) quiet_max_wait_us: f64,
+}
+
+impl Fairness {
+    fn new(outcomes: &[Outcome]) -> Option<Self> {
+        let (busy, quiet) = outcomes.split_first()?;
+        let calls = busy.sections.len() + busy.refusals.len();
+        let waits = quiet.iter().flat_map(|outcome| outcome.waits.iter().chain(&outcome.refusals));
+        Some(Self {
+            busy_refused: busy.refusals.len() as f64 / calls as f64,
+            quiet_max_wait_us: *waits.max()? as f64 / 1e3,
+        })
+    }
 }
 
 impl Sample {
@@ -71,6 +94,7 @@ impl Sample {
             waits_us: Vec::new(),
             spent: Spent { sent: 0, ran: 0, cpu: Duration::ZERO },
             client_cpu_us: 0.0,
+            fairness: None,
         }
     }
 }
@@ -254,6 +278,7 @@ fn sample(figure: Figure, outcomes: Vec<Outcome>, spent: Spent) -> Sample {
         waits_us: Vec::new(),
         spent,
         client_cpu_us: 0.0,
+        fairness: if figure == Figure::Fairness { Fairness::new(&outcomes) } else { None },
     };
     let mut sections = Vec::new();
     let mut turns = Vec::new();
@@ -272,7 +297,7 @@ fn sample(figure: Figure, outcomes: Vec<Outcome>, spent: Spent) -> Sample {
     }
     sample.errors += u64::from(overlaps(sections));
     match figure {
-        Figure::Cycle => sample.figure_us = sample.per_acquisition(wall_us),
+        Figure::Cycle | Figure::Fairness => sample.figure_us = sample.per_acquisition(wall_us),
         Figure::Wall | Figure::Held => {}
         Figure::Wait => sample.figure_us = median(&sample.waits_us),
         Figure::HandOff | Figure::HandOffToSecond => {
@@ -311,6 +336,7 @@ pub(crate) fn median(values: &[f64]) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::outcome::Refused;
 
     #[test]
     fn hand_offs_go_from_one_process_to_the_other() {
@@ -323,6 +349,22 @@ mod tests {
         ];
         assert_eq!(hand_offs(turns.clone(), false), [4.0, 1.0]);
         assert_eq!(hand_offs(turns, true), [4.0]);
+    }
+
+    #[test]
+    fn refusals_count_as_calls_and_waits_but_not_as_errors() {
+        let outcome = |served_at: &[u64], refused_at| {
+            let mut outcome = Outcome::default();
+            for &start in served_at {
+                outcome.section(0, 0, Ok(Interval { start, end: start }));
+            }
+            outcome.section(0, 0, Err(Refused { at: refused_at }.into()));
+            assert_eq!(outcome.failed, 0);
+            outcome
+        };
+        let outcomes = [outcome(&[1_000, 2_000, 9_000], 8_000), outcome(&[3_000], 5_000)];
+        let expected = Fairness { busy_refused: 0.25, quiet_max_wait_us: 5.0 };
+        assert_eq!(Fairness::new(&outcomes), Some(expected));
     }
 
     #[test]

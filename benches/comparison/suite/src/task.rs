@@ -33,6 +33,8 @@ pub(crate) enum Task {
     Hold { leases: u32, milliseconds: u64 },
     /// Callers that start at the same moment, and share one key.
     Share(Sharing),
+    /// Callers that request one key in a loop, with a short timeout.
+    Contend(Contention),
     /// Buyers of one item on MongoDB.
     Sell(sale::Part),
 }
@@ -44,6 +46,16 @@ pub(crate) struct Sharing {
     pub(crate) callers: u32,
     pub(crate) sections: u32,
     pub(crate) hold_ms: u64,
+}
+
+/// See [`Task::Contend`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Contention {
+    pub(crate) callers: u32,
+    /// The length of a section. With 0, the section is empty.
+    pub(crate) hold_ms: u64,
+    /// No request starts after this time.
+    pub(crate) duration: Duration,
 }
 
 /// See [`Task::TakeTurns`].
@@ -136,6 +148,7 @@ pub(crate) async fn prepare(
         Task::ComeBack { cycles, process } => Ready::Cycle { cycles, process: Some(process) },
         Task::Crowd { callers, keys, sections } => gather(&lock, run, callers, keys, sections),
         Task::Share(sharing) => share(&lock, run, sharing),
+        Task::Contend(contention) => contend(&lock, run, kind == Kind::FairLock, contention),
         Task::TakeTurns(turns) => {
             let signal = Arc::new(Signal::open(&turns.directory, turns.process)?);
             Ready::TakeTurns(turns, signal, Player::With(lock.clone(), run))
@@ -248,6 +261,31 @@ fn share(lock: &Implementation, run: u64, sharing: Sharing) -> Ready {
                 if role != Role::SteadyReader || section.is_err() {
                     outcomes.push((reported, requested_at, section));
                 }
+            }
+            outcomes
+        });
+    }
+    Ready::Crowd { callers, barrier }
+}
+
+fn contend(lock: &Implementation, run: u64, fair: bool, contention: Contention) -> Ready {
+    let work = match contention.hold_ms {
+        0 => Work::Nothing,
+        ms => Work::Sleep(Duration::from_millis(ms)),
+    };
+    let barrier = Arc::new(Barrier::new(contention.callers as usize + 1));
+    let mut callers = JoinSet::new();
+    for _ in 0..contention.callers {
+        let (lock, barrier) = (lock.clone(), Arc::clone(&barrier));
+        callers.spawn(async move {
+            barrier.wait().await;
+            let end = clock::now() + contention.duration.as_nanos() as u64;
+            let mut outcomes = Vec::new();
+            while let requested_at = clock::now()
+                && requested_at < end
+            {
+                let body = Body { work, notify: None };
+                outcomes.push((0, requested_at, lock.section_with_timeout(run, fair, body).await));
             }
             outcomes
         });

@@ -4,6 +4,7 @@ mod alone;
 mod between_processes;
 mod cluster;
 mod crowds;
+mod fair;
 mod leases;
 mod quorum;
 mod sale;
@@ -52,6 +53,8 @@ pub(crate) struct Case {
 pub(crate) enum Figure {
     /// The total time divided by the number of sections.
     Cycle,
+    /// Like `Cycle`, and also compares the busy process 0 with the other, quiet processes.
+    Fairness,
     /// From the first caller's request to the end of the last section.
     Wall,
     /// The median time from the start of one process's release to the start of the other process's
@@ -118,6 +121,7 @@ pub(crate) fn plan(options: &Options, directory: &Path) -> Vec<Plan> {
             Workload::Cluster => cluster::cluster(options, directory),
             Workload::Shared => shared::shared(options),
             Workload::Quorum => quorum::quorum(options),
+            Workload::Fair => fair::fair(options),
             Workload::Sale => sale::sale(options),
         };
         let mut first = true;

@@ -6,11 +6,14 @@ use cache_lock::{LockGuard, LockKey, LockManager, LockOptions};
 
 use super::{EXPIRE, PERMITS, Role, TIMEOUT};
 use crate::{
-    Error,
+    Error, clock,
+    outcome::Refused,
     section::{Body, Interval},
 };
 
 const OPTIONS: LockOptions = LockOptions::new().timeout(TIMEOUT).expire(EXPIRE);
+/// The timeout of the workloads that expect refusals.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
 pub(crate) struct CacheLock(LockManager);
@@ -42,6 +45,20 @@ impl CacheLock {
     pub(super) async fn section(&self, part: String, body: Body) -> Result<Interval, Error> {
         let body = async |_: &LockGuard| body.run().await;
         Ok(self.0.run(LockKey::new("bench").part(part), &OPTIONS, body).await?)
+    }
+
+    pub(super) async fn section_with_timeout(
+        &self,
+        part: String,
+        fair: bool,
+        body: Body,
+    ) -> Result<Interval, Error> {
+        let options = OPTIONS.timeout(SHORT_TIMEOUT).fair(fair);
+        let body = async |_: &LockGuard| body.run().await;
+        match self.0.run(LockKey::new("bench").part(part), &options, body).await {
+            Err(error) if error.is_contended() => Err(Refused { at: clock::now() }.into()),
+            interval => Ok(interval?),
+        }
     }
 
     pub(super) async fn unfenced_section(
@@ -79,7 +96,7 @@ impl CacheLock {
         let guard = match role {
             Role::Permit => self.0.acquire_permit(key, PERMITS, &OPTIONS).await?,
             Role::PermitWithTimeout => {
-                let options = OPTIONS.timeout(Duration::from_secs(2));
+                let options = OPTIONS.timeout(SHORT_TIMEOUT);
                 match self.0.acquire_permit(key, PERMITS, &options).await {
                     Err(error) if error.is_contended() => return Ok(Body::default().run().await),
                     permit => permit?,

@@ -85,6 +85,7 @@ pub(super) fn draw_all(results: &[Results<'_>], directory: &Path) -> Result<(), 
             | Workload::Sets
             | Workload::Shared
             | Workload::Quorum
+            | Workload::Fair
             | Workload::Cluster => {}
         }
     }
@@ -116,6 +117,7 @@ pub(super) fn of(workload: Workload) -> &'static [(&'static str, &'static str)] 
         | Workload::Shared
         | Workload::Sale
         | Workload::Quorum
+        | Workload::Fair
         | Workload::Cluster => &[],
     }
 }

@@ -15,12 +15,12 @@ use crate::{
 const INTRODUCTION: &str = "\
 # Benchmarks
 
-`cargo run --release -p lock-bench` generates this page and the [full tables](benchmarks/tables.md) in about 50 minutes,
+`cargo run --release -p lock-bench` generates this page and the [full tables](benchmarks/tables.md) in about 55 minutes,
 on servers that it starts. `--quick` takes less than a minute, and `--json FILE` writes the rows for programs.
 Key building, the attribute and hand-offs within a process have micro-benchmarks:
 `cargo bench --manifest-path benches/comparison/suite/Cargo.toml`.
 
-[The sale on MongoDB](benchmarks/sale.md), which measures `combine`, has a page and a run of its own.
+[The sale on MongoDB](benchmarks/sale.md), which measures `combine`, has a page of its own.
 ";
 
 const RATIOS: &str = "
@@ -75,6 +75,11 @@ pub(super) fn summary(options: &Options, results: &[Results<'_>]) -> String {
     );
     if let Some(targets) = targets::table(results) {
         text += &format!("\n## Results\n\n{}{RATIOS}", markdown(&targets::published(targets)));
+    }
+    if let Some(fair) = results.iter().find(|results| results.plan.workload == Workload::Fair) {
+        let (about, table) = (about(Workload::Fair), markdown(&table::of(fair)));
+        text +=
+            &format!("\n## The fair lock\n\n{about} See [Fairness](kinds.md#fairness).\n\n{table}");
     }
     text += "\n## Charts\n";
     for (file, what) in results.iter().flat_map(|results| figures::of(results.plan.workload)) {
@@ -145,6 +150,12 @@ fn about(workload: Workload) -> &'static str {
         }
         Workload::Quorum => {
             "Rows of (a) and (d). The commands and the CPU time are those of all three servers."
+        }
+        Workload::Fair => {
+            "One busy process has 31 callers, and five quiet processes have one each. Every caller \
+             requests the lock in a loop with a timeout of 2 s, for 10 s with sections of 20 ms and \
+             for 2 s with empty sections. Calls that are waiting at the end still count. A refusal \
+             is not an error."
         }
         Workload::Sale => unreachable!("it has a page of its own"),
         Workload::Cluster => {

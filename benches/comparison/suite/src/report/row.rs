@@ -3,7 +3,7 @@
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use crate::run::{Measured, Results, Sample, median};
+use crate::run::{Fairness, Measured, Results, Sample, median};
 
 /// An implementation's results in a workload. Every time and every figure per acquisition is
 /// computed for each round, and the row holds the median of the rounds.
@@ -35,6 +35,11 @@ pub(crate) struct Row {
     pub(crate) max_us: f64,
     pub(crate) client_cpu_us_per_acquisition: f64,
     pub(crate) server_cpu_us_per_acquisition: f64,
+    /// Only in the workload `fair`: see [`Fairness`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) busy_refused: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) quiet_max_wait_us: Option<f64>,
 }
 
 impl Row {
@@ -59,6 +64,11 @@ impl Row {
             samples.iter().filter_map(|sample| Waits::new(&sample.waits_us)).collect();
         let median_wait =
             |value: fn(&Waits) -> f64| median(&Vec::from_iter(waits.iter().map(value)));
+        let median_fairness = |value: fn(Fairness) -> f64| {
+            let values: Vec<_> =
+                samples.iter().filter_map(|sample| sample.fairness.map(value)).collect();
+            (!values.is_empty()).then(|| median(&values))
+        };
         Self {
             workload,
             implementation: measured.case.kind.name(),
@@ -86,6 +96,8 @@ impl Row {
                 sample.per_acquisition(sample.client_cpu_us)
             }),
             server_cpu_us_per_acquisition: median_of(Sample::server_cpu_us_per_acquisition),
+            busy_refused: median_fairness(|fairness| fairness.busy_refused),
+            quiet_max_wait_us: median_fairness(|fairness| fairness.quiet_max_wait_us),
         }
     }
 }

@@ -28,7 +28,8 @@ fn name(workload: Workload) -> &'static str {
         Workload::Cluster => "(l) Redis Cluster",
         Workload::Shared => "(m) Readers and permits",
         Workload::Quorum => "(n) A quorum",
-        Workload::Sale => "(o) A sale of one item on MongoDB",
+        Workload::Fair => "(o) The fair lock",
+        Workload::Sale => "(p) A sale of one item on MongoDB",
     }
 }
 
@@ -36,6 +37,7 @@ pub(super) fn of(results: &Results<'_>) -> Table {
     let rows = Row::all(results);
     match results.plan.workload {
         Workload::Leases => leases(&rows),
+        Workload::Fair => fair(results, &rows),
         Workload::Sale => sale::table(results),
         _ => waits(results, &rows),
     }
@@ -97,6 +99,34 @@ fn reference(results: &Results<'_>, index: usize) -> usize {
         _ => cases.iter().position(|other| other.case.variant == own.variant),
     };
     first.unwrap_or(index)
+}
+
+fn fair(results: &Results<'_>, rows: &[Row]) -> Table {
+    let heads = [
+        "implementation",
+        "settings",
+        "sections/s",
+        "range",
+        "throughput ratio",
+        "refused, busy process",
+        "longest wait, quiet processes",
+        "errors",
+    ];
+    let mut table = vec![heads.map(str::to_owned).to_vec()];
+    for (index, row) in rows.iter().enumerate() {
+        let rate = |us_each: f64| digits(1e6 / us_each);
+        table.push(vec![
+            row.implementation.to_owned(),
+            row.settings.clone(),
+            rate(row.figure_us),
+            format!("{} to {}", rate(row.figure_us_max), rate(row.figure_us_min)),
+            digits(rows[reference(results, index)].figure_us / row.figure_us),
+            format!("{} %", digits(100.0 * row.busy_refused.unwrap_or(f64::NAN))),
+            time(row.quiet_max_wait_us.unwrap_or(f64::NAN)),
+            row.errors.to_string(),
+        ]);
+    }
+    table
 }
 
 fn leases(rows: &[Row]) -> Table {

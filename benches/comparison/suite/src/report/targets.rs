@@ -31,7 +31,7 @@ const RSLOCK_ON_QUORUM: Option<Kind> = Some(Kind::OnQuorum(Voter::Rslock));
 const RAW: Option<Kind> = Some(Kind::Raw { retry_ms: RETRY });
 
 #[rustfmt::skip]
-const TARGETS: [Target; 25] = {
+const TARGETS: [Target; 27] = {
     use {Kind::*, Workload::*};
     [
         Target { measure: TIME, what: "1,000 callers on two keys", workload: Seckill, variant: "", ours: FENCED, other: None, limit: 0.05 },
@@ -59,6 +59,9 @@ const TARGETS: [Target; 25] = {
         Target { measure: TIME, what: "the same, fenced", workload: Quorum, variant: "one caller", ours: OnQuorum(Voter::Fenced), other: RSLOCK_ON_QUORUM, limit: 2.0 },
         Target { measure: TIME, what: "the same, with one server stopped", workload: Quorum, variant: "one caller", ours: OnQuorum(Voter::BesideStopped), other: Some(OnQuorum(Voter::Fenced)), limit: 1.5 },
         Target { measure: TIME, what: "4 processes with 250 callers each on a quorum", workload: Quorum, variant: "4 processes", ours: OnQuorum(Voter::Fenced), other: RSLOCK_ON_QUORUM, limit: 0.1 },
+        // 1.25 times the time per section is 0.8 of the throughput.
+        Target { measure: TIME, what: "fair lock among 6 processes, per section of 20 ms", workload: Fair, variant: "sections of 20 ms", ours: FairLock, other: Some(FENCED), limit: 1.25 },
+        Target { measure: TIME, what: "the same, per empty section", workload: Fair, variant: "empty sections", ours: FairLock, other: Some(FENCED), limit: 1.25 },
     ]
 };
 
