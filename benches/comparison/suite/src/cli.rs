@@ -13,7 +13,7 @@ use clap::{Parser, ValueEnum};
 #[derive(Debug, Parser)]
 #[command(name = "lock-bench", bin_name = "lock-bench", version)]
 pub(crate) struct Options {
-    /// Finishes in less than a minute: uses fewer rounds, sizes and settings, and writes no docs
+    /// Finishes in a few minutes: uses fewer rounds, sizes and settings, and writes no docs
     /// without --docs
     #[arg(long)]
     pub(crate) quick: bool,

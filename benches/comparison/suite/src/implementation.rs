@@ -222,12 +222,6 @@ impl Kind {
         }
     }
 
-    pub(crate) fn is_ours(self) -> bool {
-        use Kind::{BehindSentinel, CacheLock, InMemory, Retained, Set, Unfenced};
-        matches!(self, CacheLock { .. } | Unfenced | BehindSentinel | Retained | Set | InMemory)
-            || matches!(self, Self::Sale(Strategy::Combined | Strategy::Transaction))
-    }
-
     pub(crate) fn is_peer(self) -> bool {
         matches!(self, Self::Peer(..))
     }

@@ -43,7 +43,11 @@ pub(crate) fn write(options: &Options, results: &[Results<'_>]) -> Result<(), Er
     if let Some(docs) = options.docs() {
         let charts = docs.join("benchmarks");
         fs::create_dir_all(&charts)?;
-        figures::draw_all(results, &charts)?;
+        for results in results {
+            if let Some(chart) = figures::of(results) {
+                chart.draw(&charts.join(format!("{}.svg", results.plan.workload.name())))?;
+            }
+        }
         let mut pages = Vec::new();
         if !locks.is_empty() {
             pages.push((docs.join("benchmarks.md"), markdown::summary(options, locks)));

@@ -16,7 +16,7 @@ const INTRODUCTION: &str = "\
 # Benchmarks
 
 `cargo run --release -p lock-bench` generates this page and the [full tables](benchmarks/tables.md) in about 55 minutes,
-on servers that it starts. `--quick` takes less than a minute, and `--json FILE` writes the rows for programs.
+on servers that it starts. `--quick` takes a few minutes, and `--json FILE` writes the rows for programs.
 Key building, the attribute and hand-offs within a process have micro-benchmarks:
 `cargo bench --manifest-path benches/comparison/suite/Cargo.toml`.
 
@@ -82,8 +82,11 @@ pub(super) fn summary(options: &Options, results: &[Results<'_>]) -> String {
             &format!("\n## The fair lock\n\n{about} See [Fairness](kinds.md#fairness).\n\n{table}");
     }
     text += "\n## Charts\n";
-    for (file, what) in results.iter().flat_map(|results| figures::of(results.plan.workload)) {
-        text += &format!("\n![{what}](benchmarks/{file}.svg)\n");
+    for results in results {
+        if let Some(chart) = figures::of(results) {
+            let name = results.plan.workload.name();
+            text += &format!("\n![{}](benchmarks/{name}.svg)\n", chart.title);
+        }
     }
     text + "\n" + METHOD
 }

@@ -30,7 +30,7 @@ const METHOD: &str = "\
   their units, and one `insert_many` stores their orders. The processes do not wait for each other.
 ";
 
-/// Compares two strategies to sell, with the same number of buyers.
+/// Compares two strategies with the same number of buyers.
 struct Target {
     variant: &'static str,
     ours: Strategy,
@@ -55,7 +55,7 @@ pub(super) fn page(results: &Results<'_>) -> String {
          waiting buyers. `cargo run --release -p lock-bench -- --only sale --docs docs` generates this page in about 8 minutes.\n\
          It needs `mongod`, which `scripts/set-up.sh` installs.\n\n\
          The figures are medians of {} rounds, with {}, on loopback:\n{}; MongoDB {}.\n\n\
-         ![Purchases a second over the number of buyers](sale.svg)\n\n",
+         ![Purchases a second for each strategy](sale.svg)\n\n",
         plan.rounds,
         plan.size,
         machine::description(),

@@ -13,7 +13,7 @@ use crate::{
 
 pub(super) fn sale(options: &Options) -> Plan {
     let (sizes, milliseconds, rounds): (&[u32], _, _) =
-        if options.quick { (&[16], 300, 1) } else { (&[1, 4, 16, 64, 256, 1000], 2000, 5) };
+        if options.quick { (&[64], 300, 1) } else { (&[1, 4, 16, 64, 256, 1000], 2000, 5) };
     let duration = Duration::from_millis(milliseconds);
     let case = |buyers: u32, strategy| {
         let processes = buyers.min(4);
