@@ -44,7 +44,7 @@ use crate::{
         error::{BackendError, BackendErrorKind},
         fence::FencingToken,
         key::LockKey,
-        owner::TokenSource,
+        owner::{TokenSource, is_vote},
     },
     util::{clock::Instant, mutex::Mutex},
 };
@@ -267,6 +267,11 @@ impl Operator for RedisStore {
         give_up: Instant,
     ) -> Response<'a, Option<FencingToken>> {
         Box::pin(async move {
+            if str::from_utf8(token).is_ok_and(is_vote) {
+                let message = "the lock is held on a quorum, and its holder would restore the record on this server; \
+                               release it through the quorum's URL";
+                return Err(BackendError::new(BackendErrorKind::Configuration, message));
+            }
             let call = Call::force(key, token, self.nodes.first.server.settings.fence_lifetime);
             let reply = self.link(key).call(call, Priority::Release, give_up).await?;
             match reply.value {

@@ -10,17 +10,8 @@ use crate::{error::Error, server::Server};
 /// Generous, because a script may read the records of hundreds of locks on a busy server.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Connects to the server or cluster given on the command line, to read its records.
+/// Connects to the store given on the command line. A quorum need not have a majority now.
 pub(super) async fn connect(server: &Server) -> Result<LockManager, Error> {
-    if server.builder()?.connect_lazy(server.url()?)?.restart_wait().is_some() {
-        let message = "`ls`, `show` and `release` work on one server of a quorum at a time; pass that server's `redis://` URL";
-        return Err(Error::Usage(message.to_owned()));
-    }
-    connect_to_any(server).await
-}
-
-/// Like `connect`, but also accepts a quorum, even one that has no majority now.
-pub(super) async fn connect_to_any(server: &Server) -> Result<LockManager, Error> {
     let (builder, url) = (server.builder()?.attempt_timeout(RESPONSE_TIMEOUT), server.url()?);
     let error = match builder.clone().connect(url).await {
         Ok(locks) => return Ok(locks),

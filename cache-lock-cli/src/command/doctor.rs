@@ -20,7 +20,7 @@ use self::{
     report::Report,
 };
 use super::{
-    client::{command, connect_to_any},
+    client::{command, connect},
     text::{json, print},
 };
 use crate::{error::Error, server::Server};
@@ -62,7 +62,7 @@ pub(crate) async fn run(server: &Server, options: Options) -> ExitCode {
 }
 
 async fn examine(server: &Server, options: &Options) -> Result<ExitCode, Error> {
-    let locks = connect_to_any(server).await?;
+    let locks = connect(server).await?;
     let mut report = Report::new(locks.server().unwrap_or_default(), &options.ignore);
     match locks.restart_wait() {
         Some(restart_wait) => {

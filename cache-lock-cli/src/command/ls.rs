@@ -54,7 +54,11 @@ async fn list(server: &Server, options: &Options) -> Result<ExitCode, Error> {
     let (servers, unknown) = locks.servers().await;
     let mut gaps: Vec<_> = unknown.into_iter().map(Error::UnknownNodes).collect();
     let mut found = Found::default();
-    for primary in servers.iter().filter(|server| !server.is_replica) {
+    let is_quorum = locks.restart_wait().is_some();
+    if is_quorum {
+        found = search.run_on_quorum(&servers).await?;
+    }
+    for primary in servers.iter().filter(|server| !server.is_replica && !is_quorum) {
         match search.run(primary).await {
             Ok(more) => found.add(more),
             Err(error) if !primary.is_node() => return Err(error),

@@ -1,5 +1,6 @@
 //! Reads the state of locks from their records on a server.
 
+pub(super) mod quorum;
 mod search;
 
 use std::{collections::BTreeSet, fmt, slice, time::Duration};
@@ -8,7 +9,7 @@ use cache_lock::{
     BackendErrorKind, LockKey, LockKind, LockManager,
     private::records::{Owner, RecordNames, ServerHandle, Shares},
 };
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use serde::Serialize;
 
 pub(super) use self::search::{Found, Search};
@@ -182,8 +183,17 @@ impl Lease {
 /// Reads one lock.
 pub(super) async fn read(locks: &LockManager, key: &LockKey) -> Result<LockRecords, Error> {
     let names = RecordNames::of(locks.namespace(), key)?;
-    // Another node would redirect the request, but it may be down.
     let (servers, unknown) = locks.servers().await;
+    if locks.restart_wait().is_some() {
+        let records = quorum::of_majority(
+            join_all(servers.iter().map(|server| read_one(server, &names))).await,
+        )?;
+        let replied = records.len();
+        return Ok(quorum::merge(records, replied, servers.len())
+            .pop()
+            .unwrap_or(LockRecords::free(names.key)));
+    }
+    // Another node would redirect the request, but it may be down.
     let server = servers.iter().find(|server| server.has(&names.lock)).or(servers.first());
     let server = server.ok_or_else(|| unknown.map_or(Error::NoServer, Error::Server))?;
     let lock = read_one(server, &names).await?;

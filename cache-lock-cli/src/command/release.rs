@@ -26,6 +26,9 @@ Exit codes:
   64  an argument is wrong or missing
   69  the server cannot be reached, or refuses the request";
 
+/// The quorum of an earlier release does not mark its records, so they look like those of a manager without notifications.
+const MAY_BE_A_VOTE: &str = "If this server belongs to a quorum, the holder restores its lock; use the quorum's URL instead.\n";
+
 /// The exit code if no lock was released.
 const UNCHANGED: u8 = 1;
 
@@ -74,14 +77,17 @@ async fn release(server: &Server, options: &Options) -> Result<ExitCode, Error> 
         return Ok(unchanged(server, options, "has a new holder, and was not released"));
     };
     let fencing_token = fencing_token.as_i64();
+    let may_be_a_vote =
+        locks.restart_wait().is_none() && !lease.kept && lease.token.starts_with(b"cl0:");
     print(&if server.json {
         let holder = lease.holder.as_ref();
         json(&Outcome { key: &options.key, released: true, holder, fence: Some(fencing_token) })
     } else {
         format!(
-            "{name} was taken away from {}.\n{}",
+            "{name} was taken away from {}.\n{}{}",
             lease.held_by(),
-            consequence(&lease, fencing_token)
+            consequence(&lease, fencing_token),
+            if may_be_a_vote { MAY_BE_A_VOTE } else { "" }
         )
     });
     Ok(ExitCode::SUCCESS)

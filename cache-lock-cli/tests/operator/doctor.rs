@@ -85,7 +85,7 @@ fn in_quorum(mut third: Stage) -> Stage {
 type Case = (&'static [&'static str], fn() -> Stage);
 
 /// Each case causes its problems deliberately.
-const CASES: [Case; 32] = [
+const CASES: [Case; 33] = [
     (&["version"], || {
         replying(
             "INFO",
@@ -204,6 +204,17 @@ const CASES: [Case; 32] = [
         in_quorum(replying("TIME", "return {'1', '0'}"))
     }),
     (&["restart-wait", "quorum-server"], || in_quorum(after(RedisServer::kill))),
+    (&["quorum-replicas", "restart-wait"], || {
+        let primary = sound().config("repl-diskless-sync-delay", "0").start();
+        let replica = sound().replica_of(&primary).start();
+        wait_until("the replica is online", || {
+            primary.cli(&["INFO", "replication"]).contains("online")
+        });
+        in_quorum(Stage {
+            url: primary.url(),
+            _running: vec![Box::new(primary), Box::new(replica)],
+        })
+    }),
     (&["slow-commands"], || {
         after(|server| {
             server.cli(&["CONFIG", "SET", "slowlog-log-slower-than", "10000"]);

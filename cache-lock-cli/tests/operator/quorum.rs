@@ -2,7 +2,7 @@
 
 use test_support::{RedisServer, Running, quorum_url};
 
-use crate::{cache_lock, json};
+use crate::{cache_lock, hold, json, manager};
 
 #[test]
 fn exec_waits_for_fresh_servers_with_a_lease_that_fits() {
@@ -18,14 +18,36 @@ fn exec_waits_for_fresh_servers_with_a_lease_that_fits() {
     let long = cache_lock(&url, &["exec", "other", "--expire", "30s", "--", "true"]);
     assert!(long.code == Some(64) && long.stderr.contains("`restart_wait` of 3s"), "{long:?}");
     assert_eq!(cache_lock(&url, &["exec", "other", "--shared", "--", "true"]).code, Some(64));
-    let listed = cache_lock(&url, &["ls"]);
-    assert!(listed.code == Some(64) && listed.stderr.contains("one server"), "{listed:?}");
     let shown =
         servers.iter().filter(|server| cache_lock(&server.url(), &["show", "job"]).code == Some(0));
     assert!(shown.count() >= 2);
     holder.process.signal("TERM");
     let ended = holder.finish();
     assert!(ended.code == Some(143) && ended.stderr.contains("has just started"), "{ended:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn locks_are_listed_shown_and_released_through_the_quorum() {
+    let servers = [(); 3].map(|()| RedisServer::start());
+    let url = quorum_url(servers.iter().map(RedisServer::port), "0");
+    servers[2].kill();
+    let locks = manager(&url).await;
+    let guard = hold(&locks, "job").await;
+    servers[2].restart(test_support::Data::Lose);
+    servers[2].cli(&["SET", "leftover", "cl0:host.1.0:0q", "EX", "3600"]);
+    let (code, listed) = json(&url, &["ls"]);
+    assert!(code == Some(0) && listed.len() == 1 && listed[0]["key"] == "job", "{listed:?}");
+    assert_eq!(cache_lock(&url, &["show", "leftover"]).code, Some(1));
+    assert_eq!(json(&url, &["show", "job"]).1[0]["fence"], guard.token().as_i64());
+
+    let release = ["release", "--force", "--yes", "job"];
+    let refused = cache_lock(&servers[0].url(), &release);
+    assert!(refused.code != Some(0) && refused.stderr.contains("the quorum's URL"), "{refused:?}");
+    assert_eq!(cache_lock(&url, &release).code, Some(0));
+    assert!(guard.extend(test_support::LONG_LEASE).await.is_err_and(|error| error.is_lost()));
+    assert_eq!(cache_lock(&url, &["show", "job"]).code, Some(1));
+    servers[..2].iter().for_each(RedisServer::kill);
+    assert_eq!(cache_lock(&url, &["ls"]).code, Some(69));
 }
 
 #[test]

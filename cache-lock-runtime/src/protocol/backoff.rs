@@ -31,11 +31,13 @@ const LISTED: (Duration, Duration) = (Duration::from_millis(5), Duration::from_s
 pub(crate) struct Backoff {
     since: Option<Instant>,
     random: Rng,
+    /// What a yield needs beyond its usual length.
+    pub(crate) distance: Duration,
 }
 
 impl Backoff {
     pub(crate) fn new(random: u64) -> Self {
-        Self { since: None, random: Rng::with_seed(random) }
+        Self { since: None, random: Rng::with_seed(random), distance: Duration::ZERO }
     }
 
     /// A seed for the pauses of another key.
@@ -95,7 +97,7 @@ impl Backoff {
 
     /// When the manager that has yielded may request the lock again.
     pub(crate) fn after_yield(&mut self, now: Instant) -> Instant {
-        now + (IN_YIELD + self.upper_half(AFTER_YIELD))
+        now + (IN_YIELD + self.distance + self.upper_half(AFTER_YIELD))
     }
 
     fn waited(&mut self, now: Instant) -> Duration {

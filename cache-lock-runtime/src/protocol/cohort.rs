@@ -19,6 +19,8 @@ const TURN_ALONE: Duration = Duration::from_millis(100);
 const YIELD_WITHIN: Duration = Duration::from_millis(250);
 /// The period of a manager without pushes. It cannot learn of waiters, and most of its fleet probably polls too.
 const YIELD_WITHIN_NO_PUSHES: Duration = Duration::from_millis(50);
+/// Long yields are at least this many times their length apart, so that a manager without rivals loses little.
+const YIELD_SPACING: u32 = 6;
 
 /// A manager yields at a random time within each period, and a cohort yields if it lasts until such a time. So a fleet yields
 /// each lock as often as one manager would, without shared state. All keys have the same times, so a caller that locks several
@@ -53,6 +55,8 @@ pub(super) struct Cohort {
     /// A section that ends after this time yields the lock.
     yields_from: Instant,
     hand_overs: u32,
+    /// The managers that wait are on no list, so only a yield lets them in.
+    ends_with_yield: bool,
     /// Another manager is known to wait.
     pub(super) others: bool,
 }
@@ -71,7 +75,19 @@ pub(crate) enum Succession {
 impl Cohort {
     /// `others`: another manager is known to wait.
     pub(super) fn new(requested_at: Instant, others: bool, yields_from: Instant) -> Self {
-        Self { requested_at, yields_from, hand_overs: 0, others }
+        Self { requested_at, yields_from, hand_overs: 0, ends_with_yield: false, others }
+    }
+
+    /// A cohort on a store without waiting lists. `distance`: the additional length of a yield.
+    pub(super) fn among_pollers(
+        requested_at: Instant,
+        others: bool,
+        distance: Duration,
+        times: YieldTimes,
+    ) -> Self {
+        let within = YIELD_WITHIN_NO_PUSHES.max(distance * YIELD_SPACING);
+        let yields_from = times.after(requested_at, within).min(requested_at + within);
+        Self { ends_with_yield: others, ..Self::new(requested_at, others, yields_from) }
     }
 
     /// The time from which a cohort that begins `now` yields. `pushes`: the manager may receive pushes.
@@ -91,19 +107,19 @@ impl Cohort {
 
     pub(super) fn succession(&self, now: Instant) -> Succession {
         let age = now - self.requested_at;
-        if self.yields(now) {
+        if now >= self.yields_from {
             Succession::Yield
         } else if self.others && (self.hand_overs >= HAND_OVERS || age >= TURN) || age >= TURN_ALONE
         {
-            Succession::Pass
+            if self.ends_with_yield { Succession::Yield } else { Succession::Pass }
         } else {
             Succession::HandOver
         }
     }
 
-    /// Whether a section that ends `now` yields the lock.
+    /// Whether a section that ends `now`, while no local caller waits, yields the lock.
     pub(super) fn yields(&self, now: Instant) -> bool {
-        now >= self.yields_from
+        self.ends_with_yield || now >= self.yields_from
     }
 
     pub(super) fn yield_from(&mut self, now: Instant) {

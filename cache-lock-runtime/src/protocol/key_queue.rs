@@ -24,6 +24,8 @@ pub(crate) struct KeyQueue {
     pub(super) has_reported_outage: bool,
     /// The error of the last response, if that was undecided.
     pub(super) undecided: Option<BackendError>,
+    /// The last response has found the lock taken, or was undecided.
+    pub(super) is_polling: bool,
     /// The latest expiry of any record under a token that this queue has used. It excludes the tokens of unanswered requests,
     /// which the store takes back.
     pub(super) expires_by: Instant,
@@ -45,6 +47,7 @@ impl KeyQueue {
             backoff,
             has_reported_outage: false,
             undecided: None,
+            is_polling: false,
             expires_by,
             adopted: None,
             permits: Permits::new(),

@@ -25,6 +25,12 @@ pub(crate) struct AcquireRequest {
     pub(crate) wait: bool,
     /// When the first waiter's call began, if it is fair. That time is the token's position on the waiting list.
     pub(crate) arrived: Option<Instant>,
+    /// The last response has found the lock taken, so this one probably will too.
+    #[cfg_attr(
+        not(feature = "redis"),
+        expect(dead_code, reason = "only Redis has expensive polls")
+    )]
+    pub(crate) is_poll: bool,
 }
 
 impl AcquireRequest {
@@ -91,6 +97,8 @@ pub(crate) enum AcquireResponse {
         sent_at: Instant,
         /// Other managers wait for the lock.
         others: bool,
+        /// How much longer a yield has to last, because the managers that poll are far from the store.
+        distance: Duration,
     },
     /// The first tokens of a request have permits.
     Permitted {

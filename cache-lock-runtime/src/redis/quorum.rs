@@ -15,6 +15,7 @@ mod members;
 mod presence;
 mod release;
 mod renewal;
+mod round;
 mod vote;
 
 use std::{
@@ -215,11 +216,11 @@ impl Operator for QuorumStore {
 
     fn force_release<'a>(
         &'a self,
-        _: &'a LockKey,
-        _: &'a [u8],
+        key: &'a LockKey,
+        record: &'a [u8],
         _: Instant,
     ) -> Response<'a, Option<FencingToken>> {
-        Box::pin(ready(Err(BackendError::not_on_quorum("`force_release`"))))
+        Box::pin(self.quorum.force_release(key, record))
     }
 }
 

@@ -67,6 +67,7 @@ impl Setup {
         let request = AcquireRequest {
             further: Vec::new(),
             arrived: None,
+            is_poll: false,
             key,
             token,
             kind,

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeSet, HashMap, hash_map::Entry},
     fmt,
     sync::{Arc, atomic::AtomicBool},
-    time::{SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use tokio::sync::Notify;
@@ -156,6 +156,7 @@ impl MemoryStore {
             fencing_tokens: records.reserve(*block),
             sent_at: now,
             others: false,
+            distance: Duration::ZERO,
         }
     }
 

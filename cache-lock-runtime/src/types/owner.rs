@@ -29,6 +29,10 @@ const NOTIFYING: &str = "cl2";
 const SILENT: &str = "cl0";
 /// Ends the token of a lock that may be retained; `busy.lua` looks for it. It must not be a hexadecimal digit.
 const RETAINABLE: &str = "r";
+/// Ends a token that has a record on each server of a quorum.
+const VOTE: char = 'q';
+/// The bit of `SilenceReason::Store`.
+const WITHOUT_LISTS: u8 = 4;
 /// Precedes the number that ends the token of a share: 0 for a reader, or the number of permits. `shares.lua` looks for it.
 const SHARE: char = 's';
 /// Prefix of the record that keeps a lock in a store of this process.
@@ -65,7 +69,7 @@ pub(crate) enum SilenceReason {
     /// The user may not use the waiting lists.
     Lists = 2,
     /// The store has no waiting list.
-    Store = 4,
+    Store = WITHOUT_LISTS as isize,
 }
 
 /// What a token is for. Scripts and other managers read this from the end of its text.
@@ -226,6 +230,9 @@ impl TokenSource {
         let mut text = String::with_capacity(prefix.len() + identity.manager.len() + 36);
         let _ = write!(text, "{prefix}:{}:{random:016x}{serial:x}", identity.manager);
         let _ = match purpose {
+            Purpose::Exclusive if self.silent.load(Ordering::Relaxed) & WITHOUT_LISTS != 0 => {
+                text.write_char(VOTE)
+            }
             Purpose::Exclusive => Ok(()),
             Purpose::Retainable => text.write_str(RETAINABLE),
             Purpose::Read => write!(text, "{SHARE}0"),
@@ -422,6 +429,12 @@ impl OwnerToken {
     pub(crate) fn is_retainable(&self) -> bool {
         self.written().is_some_and(|written| is_retainable(&written.text))
     }
+}
+
+/// Whether a record is one of several that a quorum has for a lock.
+#[cfg(feature = "redis")]
+pub(crate) fn is_vote(record: &str) -> bool {
+    process_in(record).is_some() && record.rsplit(':').next().is_some_and(|end| end.contains(VOTE))
 }
 
 /// Whether a record keeps a lock after a section; `keep.lua` writes it.

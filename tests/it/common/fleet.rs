@@ -36,17 +36,6 @@ impl Fleet {
         matches!(self, Self::Quorum(_))
     }
 
-    /// Takes a lock away from its holder. A quorum has no `force_release`, so there the record is deleted on each server.
-    pub(crate) async fn take_away(&self, operator: &LockManager, key: &str) {
-        if let Self::Quorum(servers) = self {
-            let record = format!("{}{key}", operator.namespace().prefix());
-            let deleted = servers.iter().filter(|server| server.cli(&["DEL", &record]) == "1");
-            assert!(deleted.count() >= 2, "it was held");
-        } else {
-            operator.force_release(key).await.expect("no failure").expect("it was held");
-        }
-    }
-
     pub(crate) fn is_in_memory(&self) -> bool {
         matches!(self, Self::Memory(_))
     }

@@ -67,7 +67,7 @@ async fn lease_is_renewed_and_can_be_taken_away(fleet: Fleet) {
     guard.extend(LONG_LEASE * 2).await.expect("it is held");
     let holder = operator.holder("job").await.expect("no failure").expect("held");
     assert!(holder.remaining > Some(LONG_LEASE), "{holder:?}");
-    fleet.take_away(&operator, "job").await;
+    operator.force_release("job").await.expect("the store replies").expect("it was held");
     let error = guard.extend(LONG_LEASE * 3).await.expect_err("taken away");
     assert_eq!((loss(&error), error.key()), (Some(LostReason::Gone), Some(&"job".into())));
 }

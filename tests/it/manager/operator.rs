@@ -104,7 +104,11 @@ async fn leader_that_lost_its_lock_stands_again(fleet: Fleet) {
     let led = here.lead("scheduler", &WATCHED, async |_| {
         terms += 1;
         if terms == 1 {
-            fleet.take_away(&there, "scheduler").await;
+            there
+                .force_release("scheduler")
+                .await
+                .expect("the store replies")
+                .expect("it was held");
             std::future::pending::<()>().await;
         }
         ControlFlow::Break(())

@@ -4,6 +4,7 @@ mod connecting;
 mod failures;
 mod load;
 mod shortcuts;
+mod sites;
 
 use std::sync::{Arc, Mutex};
 

@@ -153,7 +153,7 @@ async fn set_is_lost_with_one_of_its_locks(fleet: Fleet) {
     assert_eq!(set.guard(account(2)).map(|lock| lock.token()), Some(second.token()));
     assert!(set.guard(account(3)).is_none());
     assert!(!set.is_lost());
-    fleet.take_away(&locks, &account(1).to_string()).await;
+    locks.force_release(account(1)).await.expect("the store replies").expect("it was held");
     assert_eq!(first.lost().await, LostReason::Gone);
     assert!(set.is_lost() && !second.is_lost());
     assert_eq!(set.release().await.expect("no failure"), ReleaseOutcome::AlreadyExpired);
@@ -371,7 +371,7 @@ async fn wait_for_earlier_pushes(fleet: &Fleet, here: &LockManager, there: &Lock
 async fn late_release_of_set_leaves_next_holder_alone(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let set = here.acquire_all(["job", "other"], &PATIENT).await.expect("both are free");
-    fleet.take_away(&there, "job").await;
+    there.force_release("job").await.expect("the store replies").expect("it was held");
     let next = there.acquire("job", &PATIENT).await.expect("it is free");
     assert_eq!(set.release().await.expect("no failure"), ReleaseOutcome::AlreadyExpired);
     assert!(here.try_acquire("job", &PATIENT).await.expect("no failure").is_none());

@@ -287,7 +287,7 @@ async fn loss_during_a_shutdown_cancels_the_inner_body(fleet: Fleet) {
     let outer = async |_: &_| {
         locks.shutdown().await;
         let inner = started(cancelled(locks.clone(), body)).await?;
-        fleet.take_away(&other, "cart").await;
+        other.force_release("cart").await.expect("the store replies").expect("it was held");
         inner.await
     };
     let inner = locks.run("cart", &options, outer).await.expect("the outer body finishes");

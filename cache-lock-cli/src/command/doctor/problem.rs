@@ -47,6 +47,8 @@ pub(super) enum Problem {
     QuorumServer,
     /// The clocks of the quorum's servers differ by `restart_wait` or more
     QuorumClocks,
+    /// A server of the quorum has replicas
+    QuorumReplicas,
     /// The quorum does not wait after a restart
     RestartWait,
     /// The server is a replica
@@ -125,6 +127,10 @@ impl Problem {
             Self::QuorumClocks => (
                 Error,
                 "Synchronize the clocks with NTP. Otherwise fencing tokens can fall after a restart without data.",
+            ),
+            Self::QuorumReplicas => (
+                Error,
+                "Remove the replicas: after a failover, a new process would trust a server that lacks votes.",
             ),
             Self::RestartWait => (
                 Warning,

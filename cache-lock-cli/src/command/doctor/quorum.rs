@@ -15,6 +15,8 @@ pub(super) async fn check(
     most_keys: u64,
     report: &mut Report,
 ) {
+    // A server with replicas is an error of its own.
+    report.ignore(&[Problem::MinReplicas]);
     if restart_wait.is_zero() {
         report.find(
             Problem::RestartWait,
@@ -55,13 +57,18 @@ async fn is_ready(
     restart_wait: Duration,
     report: &mut Report,
 ) -> Option<bool> {
-    let info = query::<InfoDict>(server, command(&["INFO", "server"])).await;
-    let uptime = info
-        .map_err(|error| report.find(Problem::QuorumServer, error.to_string()))
-        .ok()?
-        .get("uptime_in_seconds");
-    let remaining = (restart_wait + Duration::from_secs(1))
-        .saturating_sub(Duration::from_secs(uptime.unwrap_or(0)));
+    let info = query::<InfoDict>(server, command(&["INFO"])).await;
+    let info = info.map_err(|error| report.find(Problem::QuorumServer, error.to_string())).ok()?;
+    if let Some(replicas @ 1..) = info.get::<u64>("connected_slaves") {
+        report.find(
+            Problem::QuorumReplicas,
+            format!("the server has replicas ({replicas}), but a quorum must not fail over"),
+        );
+    }
+    // The uptime is negative if the server's clock was set back.
+    let uptime: i64 = info.get("uptime_in_seconds").unwrap_or(0);
+    let remaining =
+        Duration::from_secs_f64((restart_wait.as_secs_f64() + 1.0 - uptime as f64).max(0.0));
     let is_ready = restart_wait.is_zero() || remaining.is_zero();
     if !is_ready {
         report.find(Problem::QuorumServer, format!("the server has just started, and takes part in locks in {remaining:?} (`restart_wait`)"));

@@ -94,6 +94,20 @@ impl Search<'_> {
         Ok(found)
     }
 
+    pub(crate) async fn run_on_quorum(&self, servers: &[ServerHandle]) -> Result<Found, Error> {
+        let mut each = super::quorum::of_majority(
+            join_all(servers.iter().map(|server| self.run(server))).await,
+        )?;
+        let replied = each.len();
+        let mut locks = super::quorum::merge(
+            each.iter_mut().flat_map(|found| found.locks.drain(..)),
+            replied,
+            servers.len(),
+        );
+        locks.retain(|lock| lock.lease.is_some());
+        Ok(Found { locks, ..each.into_iter().max_by_key(|found| found.denied).unwrap_or_default() })
+    }
+
     /// Returns the strings that may be locks, and counts those that are fences or may not be read.
     async fn candidates(
         &self,

@@ -15,7 +15,7 @@ use crate::{
 impl Machine<'_> {
     /// Sends the request for a waiter that found the queue empty. `old` is a token to release with it.
     pub(super) fn request_first(&mut self, old: Option<OwnerToken>) {
-        self.queue.refusal = None;
+        (self.queue.refusal, self.queue.is_polling) = (None, false);
         if old.is_none() && self.can_use_plain_set() {
             self.request(self.new_token(), RequestKind::Plain);
         } else {
@@ -69,6 +69,7 @@ impl Machine<'_> {
             expire,
             block,
             wait: queue.waiters.can_wait(now),
+            is_poll: queue.is_polling,
             arrived: queue.waiters.fair_arrival(),
         });
         queue.expires_by = queue.expires_by.max(now + expire);

@@ -42,8 +42,13 @@ impl Machine<'_> {
         let now = self.env.now;
         self.queue.has_reported_outage &= response.is_err();
         self.queue.undecided = None;
+        if let Ok(response) = &response {
+            use AcquireResponse::{Busy, Taken, Undecided};
+            self.queue.is_polling = matches!(response, Busy { .. } | Taken | Undecided(_));
+        }
         match response {
-            Ok(AcquireResponse::Acquired { fencing_tokens, sent_at, others }) => {
+            Ok(AcquireResponse::Acquired { fencing_tokens, sent_at, others, distance }) => {
+                self.queue.backoff.distance = distance;
                 // A retainable lock is hardly ever free between its sections, so its cohort must still yield.
                 let was_free = pending.would_find_it_free() && !pending.token.is_retainable();
                 let cohort = self.new_cohort(sent_at, others || pending.others, was_free);
@@ -206,7 +211,15 @@ impl Machine<'_> {
 
     /// `was_free`: this request found the lock free, so clients that poll have just had their chance.
     pub(super) fn new_cohort(&self, requested_at: Instant, others: bool, was_free: bool) -> Cohort {
-        let Env { may_receive_pushes, yield_times, .. } = *self.env;
+        let Env { may_receive_pushes, yield_times, waiting, .. } = *self.env;
+        if waiting == Waiting::Polled {
+            return Cohort::among_pollers(
+                requested_at,
+                others,
+                self.queue.backoff.distance,
+                yield_times,
+            );
+        }
         let from = match self.env.lane {
             // After a yield, any caller could overtake the waiting list.
             _ if self.env.demandable && self.queue.waiters.fair_arrival().is_some() => Instant::FAR,

@@ -34,7 +34,12 @@ fn waiter_with(expire: Duration, wait_deadline: Duration, fenced: bool) -> Arc<W
 }
 
 fn acquired_at_start(fencing_tokens: TokenRange) -> AcquireResponse {
-    AcquireResponse::Acquired { fencing_tokens, sent_at: START, others: false }
+    AcquireResponse::Acquired {
+        fencing_tokens,
+        sent_at: START,
+        others: false,
+        distance: Duration::ZERO,
+    }
 }
 
 /// A key on its own, with all effects of its events so far.
@@ -202,6 +207,24 @@ fn waiter_on_a_polled_store_soon_polls_only_every_few_milliseconds() {
 }
 
 /// A refusal for waiters that have cancelled says nothing about the pending request.
+#[test]
+fn holder_that_had_to_poll_yields_for_as_long_as_its_rivals_need() {
+    let (mut key, caller, distance) = (Key::new(), waiter(EXPIRE), Duration::from_millis(50));
+    key.waiting = Waiting::Polled;
+    key.at(START, |machine| machine.join(&caller));
+    let token = key.request().token;
+    let granted = AcquireResponse::Acquired {
+        fencing_tokens: TokenRange::new(1, 1),
+        sent_at: START,
+        others: true,
+        distance,
+    };
+    key.at(START, |machine| machine.on_response(&token, Ok(granted)));
+    key.at(START, |machine| machine.end_section(&lease_of(&caller), true));
+    key.at(START, |machine| machine.join(&waiter(EXPIRE)));
+    assert!(key.effects.acquire.is_none() && key.due() > START + distance);
+}
+
 #[test]
 fn a_waiter_that_comes_later_is_not_told_an_old_refusal() {
     let mut key = Key::new();

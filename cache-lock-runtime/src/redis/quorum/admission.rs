@@ -17,7 +17,7 @@ use crate::{
     },
     store::Response,
     types::error::{BackendError, BackendErrorKind},
-    util::mutex::Mutex,
+    util::{clock::Instant, log, mutex::Mutex},
 };
 
 /// What the last connection to each server has found.
@@ -31,7 +31,38 @@ struct Registered {
     name: String,
     /// A random ID that Redis draws at each start.
     run_id: Option<String>,
+    /// When this manager first saw that ID.
+    first_seen: Option<Instant>,
+    /// The address has moved to a server that was running already, so its uptime says nothing.
+    has_moved: bool,
+    last_reply: Option<Instant>,
+    round_trip: Duration,
     is_waiting: bool,
+    /// It is the same server as another one, or of a kind that cannot be in a quorum.
+    is_misnamed: bool,
+}
+
+impl Registered {
+    fn note_run(&mut self, run_id: String, info: &InfoDict, uptime: i64, now: Instant) {
+        if self.run_id.as_ref() == Some(&run_id) {
+            return;
+        }
+        let ran_beside_the_old =
+            self.last_reply.is_some_and(|last| uptime > (now - last).as_secs() as i64 + 1);
+        let was_replica = info.get::<i64>("second_repl_offset").is_some_and(|offset| offset >= 0);
+        self.has_moved = self.run_id.is_some() && (ran_beside_the_old || was_replica);
+        (self.run_id, self.first_seen) = (Some(run_id), Some(now));
+    }
+
+    /// How long the server still has to stay out.
+    fn remaining(&self, wait: Duration, uptime: i64, now: Instant) -> Duration {
+        // The uptime is a difference of whole seconds, so it may be up to a second too high.
+        let wait = if wait.is_zero() { wait } else { wait + Duration::from_secs(1) };
+        let since_start = wait.saturating_sub(Duration::from_secs(uptime.try_into().unwrap_or(0)));
+        // This bound also holds if the server's clock is set back, which lowers its uptime.
+        let since_seen = self.first_seen.map_or(wait, |seen| seen + wait - now);
+        if self.has_moved { since_seen } else { since_seen.min(since_start) }
+    }
 }
 
 impl Register {
@@ -49,12 +80,32 @@ impl Register {
         self.servers.lock()[server].is_waiting
     }
 
+    pub(super) fn is_misnamed(&self, server: usize) -> bool {
+        self.servers.lock()[server].is_misnamed
+    }
+
+    /// Zero until the server has replied.
+    pub(super) fn round_trip(&self, server: usize) -> Duration {
+        self.servers.lock()[server].round_trip
+    }
+
+    /// The estimate falls at once and rises slowly, since most long round trips come from a busy machine.
+    pub(super) fn note_reply(&self, server: usize, sent_at: Instant) {
+        let (now, server) = (Instant::now(), &mut self.servers.lock()[server]);
+        let (last, sample) = (server.round_trip, now - sent_at);
+        server.round_trip = if last.is_zero() { sample } else { sample.min(last + last / 64) };
+        server.last_reply = Some(now);
+    }
+
     fn admit(&self, server: usize, info: &InfoDict) -> Result<(), BackendError> {
         let refused =
             |message: String| Err(BackendError::new(BackendErrorKind::Configuration, message));
+        let mut servers = self.servers.lock();
+        (servers[server].is_waiting, servers[server].is_misnamed) = (false, false);
         // Valkey has its own name for the field.
         let mode = info.get::<String>("redis_mode").or_else(|| info.get("server_mode"));
         if let Some(mode @ ("cluster" | "sentinel")) = mode.as_deref() {
+            servers[server].is_misnamed = true;
             return refused(format!(
                 "the server runs in {mode} mode; a quorum needs independent servers without failover"
             ));
@@ -69,23 +120,24 @@ impl Register {
         else {
             return refused("`INFO` lacks `run_id` or `uptime_in_seconds`, which a quorum needs; connect without a proxy".to_owned());
         };
-        let mut servers = self.servers.lock();
-        servers[server].run_id = None;
-        if let Some(other) = servers.iter().find(|other| other.run_id.as_ref() == Some(&run_id)) {
-            return refused(format!(
+        let is_same = |(number, other): &(usize, &Registered)| {
+            *number != server && other.run_id.as_ref() == Some(&run_id)
+        };
+        if let Some((_, other)) = servers.iter().enumerate().find(is_same) {
+            let message = format!(
                 "the server is the same as {}; a quorum needs independent servers",
                 other.name
-            ));
+            );
+            servers[server].is_misnamed = true;
+            // Otherwise two servers that have swapped their addresses would keep each other out.
+            servers[server].run_id.iter_mut().for_each(String::clear);
+            return refused(message);
         }
-        // The uptime is a difference of whole seconds, so it may be up to a second too high.
-        let uptime = Duration::from_secs(uptime.try_into().unwrap_or(0));
-        let (wait, remaining) = (
-            self.restart_wait,
-            (self.restart_wait + Duration::from_secs(1)).saturating_sub(uptime),
-        );
-        let is_waiting = !wait.is_zero() && !remaining.is_zero();
-        (servers[server].run_id, servers[server].is_waiting) = (Some(run_id), is_waiting);
-        if !is_waiting {
+        let (wait, now, server) = (self.restart_wait, Instant::now(), &mut servers[server]);
+        server.note_run(run_id, info, uptime, now);
+        let remaining = server.remaining(wait, uptime, now);
+        server.is_waiting = !remaining.is_zero();
+        if !server.is_waiting {
             return Ok(());
         }
         let seconds = remaining.as_millis().div_ceil(1000);
@@ -110,6 +162,7 @@ impl Admission for Entry {
                 let message = "a lock cannot be released without `GET`; add the ACL rule `+get`";
                 return Err(BackendError::new(BackendErrorKind::Denied, message));
             }
+            let sent_at = Instant::now();
             let reply =
                 session.connection.request(&cmd("INFO")).await.map_err(|error| match is_denied(
                     &error,
@@ -120,10 +173,15 @@ impl Admission for Entry {
                     ),
                     false => describe(error),
                 })?;
-            self.register.admit(
-                self.server,
-                &InfoDict::from_redis_value(reply).unwrap_or_else(|_| InfoDict::new("")),
-            )
+            let info = InfoDict::from_redis_value(reply).unwrap_or_else(|_| InfoDict::new(""));
+            self.register.admit(self.server, &info)?;
+            self.register.note_reply(self.server, sent_at);
+            let limit = info.get::<u64>("maxmemory").filter(|limit| *limit > 0);
+            if limit.is_some() && info.get("used_memory") > limit {
+                let server = self.register.servers.lock()[self.server].name.clone();
+                log::warn!(server, "a server of the quorum is out of memory");
+            }
+            Ok(())
         })
     }
 }

@@ -3,8 +3,10 @@
 //! An attempt has a deadline, and its task shares the driver with renewals. If a burst started all its attempts at once, they would
 //! time out in the links' queues and be retried, and that work would starve both the burst and the held leases. So only a limited
 //! number of attempts run. The rest wait here, where they have no deadline and can be withdrawn.
+//!
+//! Polls come last and have a lower limit, so that waiters for many keys leave room for the callers of free ones.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use super::Quorum;
 use crate::{protocol::messages::RequestKind, store::Acquisition, telemetry::metrics::Counted};
@@ -16,24 +18,51 @@ const LIMIT: usize = 512;
 /// An acquisition, and its share of the gauge of queued requests.
 type Queued = (Arc<dyn Acquisition>, Counted);
 
+/// This many polls may always run at once. One more may for each such part of a round trip, up to half of the limit.
+const POLLS: (usize, Duration) = (8, Duration::from_micros(250));
+
 #[derive(Default)]
 pub(super) struct Backlog {
     /// These go first, since they release a lock for which other callers may wait.
     releasing: VecDeque<Queued>,
     others: VecDeque<Queued>,
+    polls: VecDeque<Queued>,
     running: usize,
+    running_polls: usize,
 }
 
 impl Backlog {
-    /// Ends an attempt, and returns the acquisition that takes its place.
-    fn end_attempt(&mut self) -> Option<Queued> {
-        let next = self.releasing.pop_front().or_else(|| self.others.pop_front());
-        if next.is_none() {
-            // This also frees the memory of a burst.
-            *self = Self { running: self.running - 1, ..Self::default() };
+    /// Returns the next acquisition if there is room for it, and counts it as running.
+    fn begin_next(&mut self, most_polls: usize) -> Option<Queued> {
+        if self.running == LIMIT {
+            return None;
         }
-        next
+        let next = self.releasing.pop_front().or_else(|| self.others.pop_front());
+        let next =
+            next.or_else(|| (self.running_polls < most_polls).then(|| self.polls.pop_front())?)?;
+        self.running += 1;
+        self.running_polls += usize::from(is_poll(&*next.0));
+        Some(next)
     }
+
+    fn end(&mut self, acquisition: &dyn Acquisition) {
+        self.running -= 1;
+        self.running_polls -= usize::from(is_poll(acquisition));
+        for queue in [&mut self.releasing, &mut self.others, &mut self.polls] {
+            // Frees the memory of a burst.
+            if queue.is_empty() {
+                queue.shrink_to(LIMIT);
+            }
+        }
+    }
+}
+
+fn is_releasing(acquisition: &dyn Acquisition) -> bool {
+    matches!(acquisition.request().kind, RequestKind::Pass(_) | RequestKind::Again)
+}
+
+fn is_poll(acquisition: &dyn Acquisition) -> bool {
+    acquisition.request().is_poll && !is_releasing(acquisition)
 }
 
 impl Quorum {
@@ -41,34 +70,43 @@ impl Quorum {
         // A recorder is user code, so it runs outside the mutex.
         let gauge = self.members.links[0].server.metrics.request_in_backlog();
         let mut backlog = self.backlog.lock();
-        if backlog.running < LIMIT {
-            backlog.running += 1;
-            drop(backlog);
-            self.start(acquisition);
-        } else if matches!(acquisition.request().kind, RequestKind::Pass(_) | RequestKind::Again) {
-            backlog.releasing.push_back((acquisition, gauge));
+        let queue = if is_releasing(&*acquisition) {
+            &mut backlog.releasing
+        } else if is_poll(&*acquisition) {
+            &mut backlog.polls
         } else {
-            backlog.others.push_back((acquisition, gauge));
-        }
+            &mut backlog.others
+        };
+        queue.push_back((acquisition, gauge));
+        drop(backlog);
+        self.start_next();
     }
 
-    fn start(self: &Arc<Self>, acquisition: Arc<dyn Acquisition>) {
-        let attempt = Attempt(Arc::clone(self));
-        self.driver.spawn(async move { attempt.0.acquire(&*acquisition).await });
+    fn start_next(self: &Arc<Self>) {
+        let in_flight = self.members.round_trip().div_duration_f64(POLLS.1) as usize;
+        let most_polls = (POLLS.0 + in_flight).min(LIMIT / 2);
+        loop {
+            let Some((next, _gauge)) = self.backlog.lock().begin_next(most_polls) else { return };
+            if next.progress().is_withdrawn() {
+                self.backlog.lock().end(&*next);
+                continue;
+            }
+            let attempt = Attempt(Arc::clone(self), next);
+            return self.driver.spawn(async move {
+                let attempt = attempt;
+                attempt.0.acquire(&*attempt.1).await;
+            });
+        }
     }
 }
 
 /// Starts the next attempt when it is dropped, also after a panic. When the driver ends, all acquisitions have been withdrawn, so
 /// it empties the backlog.
-struct Attempt(Arc<Quorum>);
+struct Attempt(Arc<Quorum>, Arc<dyn Acquisition>);
 
 impl Drop for Attempt {
     fn drop(&mut self) {
-        loop {
-            let Some((next, _gauge)) = self.0.backlog.lock().end_attempt() else { return };
-            if !next.progress().is_withdrawn() {
-                return self.0.start(next);
-            }
-        }
+        self.0.backlog.lock().end(&*self.1);
+        self.0.start_next();
     }
 }

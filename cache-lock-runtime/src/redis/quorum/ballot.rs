@@ -10,7 +10,11 @@ use crate::{
         node::link::{Exchange, Order, Submitted},
         wire::reply::read_rival,
     },
-    types::{key::LockKey, owner::OwnerToken},
+    types::{
+        error::{BackendError, BackendErrorKind},
+        key::LockKey,
+        owner::OwnerToken,
+    },
     util::mutex::Mutex,
 };
 
@@ -25,8 +29,8 @@ pub(super) type Ballot = Vec<Seat>;
 pub(super) struct Seat {
     /// The server may have executed one of them.
     pub(super) may_hold: bool,
-    /// The server has replied to one of them.
-    pub(super) has_replied: bool,
+    /// The error with which the server has refused one of them for a lasting reason.
+    pub(super) refusal: Option<BackendError>,
     /// One of them got no reply, and may still be executed.
     pub(super) unanswered: Option<Order>,
     /// Those whose outcome is not known yet.
@@ -35,9 +39,14 @@ pub(super) struct Seat {
 
 impl Seat {
     pub(super) fn note(&mut self, exchange: &Exchange) {
+        if let Err(failure) = &exchange.reply {
+            let is_lasting = |error: &BackendError| {
+                !error.is_transient() || error.kind() == BackendErrorKind::OutOfMemory
+            };
+            self.refusal = Some(failure.clone().into_error()).filter(is_lasting);
+        }
         match (&exchange.reply, Order::after(exchange)) {
             (Ok(reply), _) => {
-                self.has_replied = true;
                 self.may_hold |= *reply != Value::Nil && read_rival(reply).is_none();
             }
             (Err(_), Some(order)) => {

@@ -1,4 +1,6 @@
-//! Finds the holder of a lock.
+//! Finds the holder of a lock, and takes the lock away.
+
+use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use redis::Value;
@@ -10,11 +12,69 @@ use crate::{
         wire::{call::Call, reply::read_record},
     },
     store::FoundRecord,
-    types::{error::BackendError, key::LockKey},
+    types::{
+        error::{BackendError, BackendErrorKind},
+        fence::FencingToken,
+        key::LockKey,
+    },
     util::clock::Instant,
 };
 
+/// The time for a repair that is already on its way, beyond two round trips.
+const REPAIR: Duration = Duration::from_millis(50);
+/// A holder that keeps winning the race with so many rounds is reported.
+const ROUNDS: usize = 5;
+
 impl Quorum {
+    /// Deletes a holder's record, and returns a fencing token between the holder's and the next one's.
+    ///
+    /// A renewal that sees only some of the deletions repairs them, so they are repeated until a round finds no record.
+    pub(super) async fn force_release(
+        &self,
+        key: &LockKey,
+        record: &[u8],
+    ) -> Result<Option<FencingToken>, BackendError> {
+        let lifetime = self.settings.fence_lifetime;
+        let fence = self
+            .on_each(&Call::revoke(key, record, 0, lifetime))
+            .await?
+            .into_iter()
+            .fold(0, i64::max);
+        let call = Call::revoke(key, record, fence, lifetime);
+        for round in 0..ROUNDS {
+            if self.on_each(&call).await?.iter().all(|deleted| *deleted == 0) {
+                return Ok((round > 0).then_some(FencingToken::new(fence)));
+            }
+            self.driver.sleep_until(Instant::now() + REPAIR + self.members.round_trip() * 2).await;
+        }
+        let message = "the holder keeps restoring its lock; try again";
+        Err(BackendError::new(BackendErrorKind::Unavailable, message))
+    }
+
+    /// Returns the numbers with which at least a majority has replied.
+    async fn on_each(&self, call: &Call) -> Result<Vec<i64>, BackendError> {
+        let (members, give_up) = (&self.members, Instant::now() + self.settings.attempt);
+        let send = |server: usize| async move {
+            let reply = members.links[server].call(call.clone(), Priority::Release, give_up).await;
+            let number = reply.and_then(|reply| match reply.value {
+                Value::Int(number) => Ok(number),
+                other => Err(unexpected(&other)),
+            });
+            number.map_err(|error| members.locate(server, error))
+        };
+        let mut replies: FuturesUnordered<_> =
+            members.to_ask(Instant::now()).into_iter().map(send).collect();
+        let (mut numbers, mut errors) = (Vec::new(), Vec::new());
+        while let Some(reply) = replies.next().await {
+            reply.map_or_else(|error| errors.push(error), |number| numbers.push(number));
+        }
+        if numbers.len() < members.majority() {
+            Err(members.summarize(errors))
+        } else {
+            Ok(numbers)
+        }
+    }
+
     /// Returns the record that a majority has, or `None` if no record can have a majority.
     pub(super) async fn find(
         &self,

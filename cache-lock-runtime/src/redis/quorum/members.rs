@@ -1,6 +1,12 @@
 //! The servers of a quorum: their links, which of them get a request, and how their errors add up.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use smallvec::SmallVec;
@@ -26,7 +32,7 @@ use crate::{
     util::{clock::Instant, log, mutex::Mutex},
 };
 
-/// A server that has owed a reply for this long gets no further vote while a majority responds. That bounds its backlog.
+/// A server that has owed a reply for this long, beyond two of its round trips, gets no further vote while a majority responds. That bounds its backlog.
 pub(super) const STALLED: Duration = Duration::from_millis(100);
 
 /// One item for each server, or for some of them.
@@ -36,8 +42,9 @@ pub(super) struct Members {
     pub(super) links: Vec<Arc<Link>>,
     /// The addresses, without a password.
     pub(super) name: String,
-    register: Arc<Register>,
+    pub(super) register: Arc<Register>,
     presence: Mutex<Vec<Presence>>,
+    is_refusing: Vec<AtomicBool>,
     tokens: Arc<TokenSource>,
     events: mpsc::UnboundedSender<Event>,
 }
@@ -54,6 +61,7 @@ impl Members {
         let names = Vec::from_iter(addresses.iter().map(|address| address.name()));
         let name = format!("the quorum of {}", names.join(", "));
         let presence = Mutex::new(vec![Presence::Responsive; names.len()]);
+        let is_refusing = names.iter().map(|_| AtomicBool::new(false)).collect();
         let register = Register::new(names.into_iter(), restart_wait);
         let link = |(number, address)| {
             let mut server = server(address, settings, &tokens);
@@ -65,6 +73,7 @@ impl Members {
             name,
             register,
             presence,
+            is_refusing,
             tokens,
             events,
         }
@@ -92,10 +101,29 @@ impl Members {
         self.len() - servers < self.majority()
     }
 
+    /// The time in which a majority replies.
+    pub(super) fn round_trip(&self) -> Duration {
+        let mut each: PerServer<_> =
+            (0..self.len()).map(|server| self.register.round_trip(server)).collect();
+        each.sort_unstable();
+        each[self.majority() - 1]
+    }
+
+    /// Logs that a server refuses votes, once until it has granted one again. No call fails, so an operator would not notice.
+    pub(super) fn note_refusal(&self, server: usize, refusal: Option<&BackendError>) {
+        let has_warned = self.is_refusing[server].swap(refusal.is_some(), Ordering::Relaxed);
+        if let Some(error) = refusal.filter(|_| !has_warned) {
+            log::warn!(server = self.links[server].server.name(), %error, "a server of the quorum refuses locks");
+        }
+    }
+
     /// The servers that respond, and the others. Logs the changes.
     pub(super) fn survey(&self, now: Instant) -> (PerServer<usize>, PerServer<usize>) {
         let (responsive, others): (PerServer<_>, PerServer<_>) =
-            (0..self.len()).partition(|server| self.links[*server].is_responsive(now - STALLED));
+            (0..self.len()).partition(|server| {
+                self.links[*server]
+                    .is_responsive(now - (STALLED + self.register.round_trip(*server) * 2))
+            });
         for (server, presence) in self.presence.lock().iter_mut().enumerate() {
             presence.update(responsive.contains(&server), now, self.links[server].server.name());
         }
@@ -130,7 +158,7 @@ impl Members {
         no_majority(kind, self.len(), &cause)
     }
 
-    /// Connects to all servers. A majority must respond, and none may be misconfigured.
+    /// Connects to all servers. A majority must be usable, and the URL must name independent servers.
     pub(super) async fn connect(
         &self,
         driver: &Driver,
@@ -144,7 +172,7 @@ impl Members {
             driver.within(give_up + STALLED, results.next()).await
         {
             match result.map_err(|error| self.locate(server, error)) {
-                Err(error) if !error.is_transient() => return Err(error),
+                Err(error) if self.register.is_misnamed(server) => return Err(error),
                 Err(error) if !self.register.is_waiting(server) => {
                     errors.push(error);
                     continue;
@@ -162,12 +190,12 @@ impl Members {
             return Err(self.summarize(errors));
         }
         if reached < self.len() {
-            let error = errors.first().map(ToString::to_string);
+            let error = Vec::from_iter(errors.iter().map(ToString::to_string)).join("; ");
             log::warn!(
                 reached,
                 servers = self.len(),
                 error,
-                "some servers of the quorum cannot be reached"
+                "some servers of the quorum cannot be used"
             );
         }
         Ok(())

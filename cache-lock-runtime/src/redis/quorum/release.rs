@@ -41,17 +41,17 @@ impl Quorum {
         mut ballot: Ballot,
         caller: Option<Arc<dyn Release>>,
     ) {
-        for seat in &mut ballot {
+        for (server, seat) in ballot.iter_mut().enumerate() {
             seat.open.retain(|request| !request.withdraw());
             seat.collect();
+            if seat.refusal.is_some() || seat.may_hold {
+                self.members.note_refusal(server, seat.refusal.as_ref());
+            }
         }
         let is_needed = |seat: &Seat| seat.may_hold || !seat.open.is_empty();
         let outcomes = Outcomes {
             pending: ballot.iter().filter(|seat| is_needed(seat)).count(),
-            without_record: ballot
-                .iter()
-                .filter(|seat| !is_needed(seat) && seat.has_replied)
-                .count(),
+            without_record: ballot.iter().filter(|seat| !is_needed(seat)).count(),
             caller,
             ..Outcomes::default()
         };
@@ -100,7 +100,7 @@ struct Outcomes {
     /// The release has found the record, or may have found it in an attempt without a reply.
     released: usize,
     unknown: usize,
-    /// The server has reported that it lacks the record.
+    /// The server has not got the vote, or has reported that it lacks the record.
     without_record: usize,
     /// The last failure, until it is reported.
     error: Option<BackendError>,

@@ -56,7 +56,8 @@ impl Quorum {
                 continue;
             };
             match reply {
-                Ok((_, extended)) => {
+                Ok((sent_at, extended)) => {
+                    members.register.note_reply(server, sent_at);
                     replied += 1;
                     counts
                         .iter_mut()

@@ -1,93 +1,46 @@
 //! An attempt to acquire a lock: collect the votes of a majority, and then raise their fences.
 
-use std::{sync::OnceLock, time::Duration};
+use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 
 use super::{
     Quorum,
     ballot::{Ballot, Seat},
-    members::{PerServer, STALLED},
+    members::STALLED,
+    round::{Round, Tally},
 };
 use crate::{
     protocol::messages::{
         AcquireError, AcquireRequest, AcquireResponse, Fate, ReleaseRequest, RequestKind,
     },
     redis::{
-        node::{
-            failure::{Failure, unexpected},
-            link::{Exchange, Priority},
-        },
-        wire::{
-            call::Call,
-            reply::{is_raised, read_acquired, read_rival},
-        },
+        node::link::Priority,
+        wire::{call::Call, reply::is_raised},
     },
     store::Acquisition,
     types::{
         error::{BackendError, BackendErrorKind},
         fence::TokenRange,
         lease::attempt,
-        owner::OwnerToken,
     },
     util::clock::Instant,
 };
 
-/// Once a majority has replied without a decision, the other servers have this long.
-const STRAGGLERS: Duration = Duration::from_millis(50);
+/// The pauses before the winner of a tie votes again, in which its rivals release their votes.
+const TIE_PAUSES: [Duration; 3] =
+    [Duration::ZERO, Duration::from_millis(1), Duration::from_millis(4)];
 
-/// The replies to one attempt's votes.
-#[derive(Default)]
-struct Tally {
-    /// The servers that have granted the lock.
-    granted: PerServer<usize>,
-    /// The greatest ends of their blocks of fencing tokens, and the earliest time at which one of their votes was sent.
-    grant: Option<(TokenRange, Instant)>,
-    /// The record and the response of each server that has refused. A plain `SET` returns no record.
-    rivals: Vec<(Vec<u8>, AcquireResponse)>,
-    errors: Vec<BackendError>,
-}
-
-impl Tally {
-    fn add(&mut self, server: usize, exchange: Exchange) -> Result<(), BackendError> {
-        let reply = exchange.reply.map_err(Failure::into_error)?;
-        match (read_acquired(&reply, exchange.sent_at), read_rival(&reply)) {
-            (Some(AcquireResponse::Acquired { fencing_tokens, sent_at, .. }), _) => {
-                let (tokens, first) = self.grant.unwrap_or((fencing_tokens, sent_at));
-                self.grant = Some((tokens.max(fencing_tokens), first.min(sent_at)));
-                self.granted.push(server);
-            }
-            (Some(busy), Some(record)) => self.rivals.push((record.to_vec(), busy)),
-            (Some(taken @ AcquireResponse::Taken), _) => self.rivals.push((Vec::new(), taken)),
-            _ => return Err(unexpected(&reply)),
-        }
-        Ok(())
-    }
-
-    fn replies(&self) -> usize {
-        self.granted.len() + self.rivals.len()
-    }
-
-    /// The response for a rival that holds a majority. `old` is a token of this manager whose release is under way.
-    fn rival_with(&self, majority: usize, old: Option<&OwnerToken>) -> Option<&AcquireResponse> {
-        let (last, busy) = self.rivals.last()?;
-        let is_own = old.is_some_and(|old| old.as_str().as_bytes() == last);
-        (!is_own && self.rivals.iter().filter(|(record, _)| record == last).count() >= majority)
-            .then_some(busy)
-    }
-}
+type Response = Result<AcquireResponse, AcquireError>;
 
 impl Quorum {
     pub(super) async fn acquire(&self, acquisition: &dyn Acquisition) {
         if acquisition.progress().begin(Instant::now()) {
-            let response = self.attempt(acquisition.request()).await;
-            // Whatever went wrong, the token has ended.
-            acquisition
-                .complete(response.map_err(|error| AcquireError { error, fate: Fate::Unanswered }));
+            acquisition.complete(self.attempt(acquisition.request()).await);
         }
     }
 
-    async fn attempt(&self, request: &AcquireRequest) -> Result<AcquireResponse, BackendError> {
+    async fn attempt(&self, request: &AcquireRequest) -> Response {
         let AcquireRequest { key, token, expire, .. } = request;
         let ended = || ReleaseRequest::new(token.clone(), *expire, Instant::now() + *expire);
         match &request.kind {
@@ -102,68 +55,70 @@ impl Quorum {
                 self.end(key, &ended());
                 return Ok(split());
             }
+            // A vote would occupy a server that lacks the holder's record, so that the holder could not repair it.
+            _ if request.is_poll => {
+                let (call, mut tally) = (Call::look(key), Tally::default());
+                self.run(self.round(request, &call), &mut tally, &mut self.ballot()).await;
+                if tally.granted.len() < self.members.majority() {
+                    return self.lose(request, tally);
+                }
+            }
             _ => {}
         }
-        let mut ballot: Ballot = self.members.links.iter().map(|_| Seat::default()).collect();
+        let mut ballot = self.ballot();
         let tally = self.vote(request, &mut ballot).await;
-        let response = self.decide(request, tally).await;
+        let response = match tally.grant.filter(|_| tally.granted.len() >= self.members.majority())
+        {
+            Some(grant) => self.win(request, &tally.granted, grant).await,
+            None => self.lose(request, tally),
+        };
         match response {
             Ok(AcquireResponse::Acquired { .. }) => self.held.insert(key, token, ballot),
             _ => self.release_ballot(key, &ended(), ballot, None),
         }
+        if matches!(response, Ok(AcquireResponse::Undecided(_))) {
+            // The winner of the tie needs a round trip to take the released votes.
+            let pause = self.members.round_trip().mul_f64(1.0 + fastrand::f64());
+            self.driver.sleep_until(Instant::now() + pause).await;
+        }
         response
     }
 
-    /// Sends each vote once, and collects replies until they decide the attempt.
-    async fn vote(&self, request: &AcquireRequest, ballot: &mut Ballot) -> Tally {
-        let (members, majority, now) = (&self.members, self.members.majority(), Instant::now());
+    fn ballot(&self) -> Ballot {
+        self.members.links.iter().map(|_| Seat::default()).collect()
+    }
+
+    fn round<'a>(&self, request: &'a AcquireRequest, call: &'a Call) -> Round<'a> {
+        let now = Instant::now();
         let (fall_back, give_up) = self.deadlines(request, now);
+        Round { call, first: self.members.to_ask(now), fall_back, give_up, old: request.kind.old() }
+    }
+
+    /// After a split, the winner of the tie keeps its votes and requests the others again.
+    async fn vote(&self, request: &AcquireRequest, ballot: &mut Ballot) -> Tally {
         let call = match request.kind {
             RequestKind::Plain => Call::set(&request.key, &request.token, request.expire),
             _ => Call::vote(request, self.settings.fence_lifetime),
         };
-        let submit = |server: usize, now: Instant| {
-            members.links[server].submit_call(call.clone(), Priority::Acquisition, give_up - now)
-        };
-        let votes: PerServer<_> = members.links.iter().map(|_| OnceLock::new()).collect();
-        for server in members.to_ask(now) {
-            votes[server].get_or_init(|| submit(server, now));
-        }
-        let reply = |server: usize| {
-            let vote = &votes[server];
-            async move {
-                if vote.get().is_none() {
-                    self.driver.sleep_until(fall_back).await;
-                }
-                let vote = vote.get_or_init(|| submit(server, Instant::now()));
-                (server, members.links[server].wait_for(vote, give_up).await)
+        let (round, mut tally) = (self.round(request, &call), Tally::default());
+        let (majority, give_up, old) = (self.members.majority(), round.give_up, round.old);
+        self.run(round, &mut tally, ballot).await;
+        for pause in TIE_PAUSES {
+            let is_split = tally.granted.len() < majority
+                && tally.replies() >= majority
+                && tally.rival_with(majority, old).is_none();
+            let start = Instant::now() + pause;
+            if !is_split || !tally.wins_tie() || start + self.members.round_trip() * 3 > give_up {
+                break;
             }
-        };
-
-        let (mut tally, mut replied, mut end) = (Tally::default(), PerServer::new(), None);
-        let mut replies: FuturesUnordered<_> = (0..members.len()).map(reply).collect();
-        while tally.granted.len() < majority
-            && tally.rival_with(majority, request.kind.old()).is_none()
-            && tally.replies() + replies.len() >= majority
-        {
-            let next = if tally.replies() < majority {
-                replies.next().await
-            } else if votes.iter().filter_map(OnceLock::get).count() > replied.len() {
-                let end = *end.get_or_insert_with(|| Instant::now() + STRAGGLERS);
-                self.driver.within(end, replies.next()).await.flatten()
-            } else {
-                None
-            };
-            let Some((server, exchange)) = next else { break };
-            replied.push(server);
-            ballot[server].note(&exchange);
-            if let Err(error) = tally.add(server, exchange) {
-                tally.errors.push(members.locate(server, error));
-            }
-        }
-        drop(replies);
-        for (server, vote) in votes.into_iter().enumerate() {
-            ballot[server].open.extend(vote.into_inner().filter(|_| !replied.contains(&server)));
+            self.driver.sleep_until(start).await;
+            let first = tally.rivals.drain(..).map(|rival| rival.server).collect();
+            self.run(
+                Round { call: &call, first, fall_back: give_up, give_up, old },
+                &mut tally,
+                ballot,
+            )
+            .await;
         }
         tally
     }
@@ -175,24 +130,31 @@ impl Quorum {
         (now + STALLED.min(timeout / 4), now + (timeout - timeout / 10))
     }
 
-    async fn decide(
+    async fn win(
         &self,
         request: &AcquireRequest,
-        tally: Tally,
-    ) -> Result<AcquireResponse, BackendError> {
-        let majority = self.members.majority();
-        if let Some((fencing_tokens, sent_at)) =
-            tally.grant.filter(|_| tally.granted.len() >= majority)
-        {
-            if request.block > 0 {
-                self.raise(request, &tally.granted, fencing_tokens).await?;
-            }
-            return Ok(AcquireResponse::Acquired { fencing_tokens, sent_at, others: false });
+        granted: &[usize],
+        (fencing_tokens, sent_at): (TokenRange, Instant),
+    ) -> Response {
+        if request.block > 0 {
+            let raised = self.raise(request, granted, fencing_tokens).await;
+            raised.map_err(|error| AcquireError { error, fate: Fate::Unanswered })?;
         }
+        // A rival needs up to a round trip to find the lock free, and another to vote.
+        let distance = self.members.round_trip() * 5 / 2;
+        Ok(AcquireResponse::Acquired { fencing_tokens, sent_at, others: request.is_poll, distance })
+    }
+
+    fn lose(&self, request: &AcquireRequest, tally: Tally) -> Response {
+        let majority = self.members.majority();
         match tally.rival_with(majority, request.kind.old()) {
             Some(busy) => Ok(busy.clone()),
             None if tally.replies() >= majority => Ok(split()),
-            None => Err(self.members.summarize(tally.errors)),
+            // Whatever went wrong, the token has ended.
+            None => {
+                let fate = if tally.is_broken { Fate::Broken } else { Fate::Unanswered };
+                Err(AcquireError { error: self.members.summarize(tally.errors), fate })
+            }
         }
     }
 

@@ -236,6 +236,23 @@ impl Call {
         call.with_fence_lifetime(fence_lifetime)
     }
 
+    pub(crate) fn look(key: &LockKey) -> Self {
+        let mut call = Self::new(&script::LOOK, 1);
+        call.arg(key.as_str());
+        call
+    }
+
+    pub(crate) fn revoke(
+        key: &LockKey,
+        record: &[u8],
+        fence: i64,
+        fence_lifetime: Duration,
+    ) -> Self {
+        let mut call = Self::new(&script::REVOKE, 2);
+        call.arg(key.as_str()).record_names([key.fence_key()]).arg(record).arg(fence);
+        call.with_fence_lifetime(fence_lifetime)
+    }
+
     pub(crate) fn raise(request: &AcquireRequest, fence: i64, fence_lifetime: Duration) -> Self {
         let mut call = Self::new(&script::RAISE, 2);
         call.arg(request.key.as_str()).record_names([request.key.fence_key()]);

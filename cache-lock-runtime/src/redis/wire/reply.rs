@@ -39,7 +39,12 @@ const RAISED: i64 = 1;
 /// The reply to `acquire`.
 pub(crate) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireResponse> {
     let acquired = |fencing_tokens, others| {
-        Some(AcquireResponse::Acquired { fencing_tokens, sent_at, others })
+        Some(AcquireResponse::Acquired {
+            fencing_tokens,
+            sent_at,
+            others,
+            distance: Duration::ZERO,
+        })
     };
     let reply = match value {
         Value::Array(reply) => &reply[..],

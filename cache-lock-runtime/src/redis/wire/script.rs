@@ -44,7 +44,9 @@ scripts! {
     FORCE: drop notify grant fence force;
     ADOPT: fence adopt;
     VOTE: drop fence vote;
+    LOOK: look;
     RAISE: raise;
+    REVOKE: fence revoke;
     #[cfg(feature = "serde")]
     RECORD: record;
     #[cfg(feature = "serde")]

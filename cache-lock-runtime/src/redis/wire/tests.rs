@@ -162,6 +162,7 @@ fn batch_is_equivalent_to_single_requests() {
                 requests.push(AcquireRequest {
                     further: Vec::new(),
                     arrived: None,
+                    is_poll: false,
                     key,
                     token,
                     kind,

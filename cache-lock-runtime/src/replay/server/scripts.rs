@@ -97,6 +97,7 @@ fn replay(
                     block: many(block),
                     wait: true,
                     arrived,
+                    is_poll: false,
                 };
                 if block == 0 {
                     StoreRequest::Acquire { request, has_inbox: true }
@@ -115,6 +116,7 @@ fn replay(
                     block: many(block),
                     wait: true,
                     arrived,
+                    is_poll: false,
                 };
                 StoreRequest::Acquire { request, has_inbox: wait }
             }
@@ -131,6 +133,7 @@ fn replay(
                     block: many(block),
                     wait: true,
                     arrived,
+                    is_poll: false,
                 };
                 StoreRequest::Acquire { request, has_inbox: wait }
             }

@@ -72,6 +72,7 @@ impl Shares {
                 fencing_tokens: TokenRange::NONE,
                 sent_at,
                 others: false,
+                distance: Duration::ZERO,
             },
         }
     }

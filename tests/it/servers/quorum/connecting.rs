@@ -62,23 +62,61 @@ async fn lease_above_restart_wait_is_refused_with_both_values() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cluster_node_replica_and_second_name_are_refused() {
+async fn cluster_node_and_second_name_are_refused() {
     let (a, b) = (RedisServer::start(), RedisServer::start());
     let (alias, node) =
         (Proxy::start(a.port()), RedisServer::builder().config("cluster-enabled", "yes").start());
-    let replica = RedisServer::builder().replica_of(&a).start();
     // Fresh servers must not hide the mistake.
     for restart_wait in ["0", "1h"] {
         for (third, advice) in [
             (alias.port(), "is the same as"),
             (a.port(), "listed twice"),
             (node.port(), "cluster mode"),
-            (replica.port(), "is a replica"),
         ] {
             let text = refusal(&quorum_url([a.port(), b.port(), third], restart_wait)).await;
             assert!(text.contains(advice), "{text}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unusable_minority_is_a_warning_and_unusable_majority_an_error() {
+    let ([a, b, primary], log) = (servers(), Log::record());
+    let user = |rule| {
+        let server = RedisServer::start();
+        server.cli(&["ACL", "SETUSER", "default", rule]);
+        server
+    };
+    let full = || RedisServer::builder().config("maxmemory", "1").start();
+    let unusable: [(&dyn Fn() -> RedisServer, _); 5] = [
+        (&|| RedisServer::builder().replica_of(&primary).start(), "is a replica"),
+        (&|| user("-info"), "`+info`"),
+        (&|| RedisServer::builder().password("word").start(), "password"),
+        (&|| user("resetkeys"), "permission"),
+        (&full, "memory"),
+    ];
+    for (start, cause) in unusable {
+        let third = start();
+        let locks = super::connect([a.port(), b.port(), third.port()]).await;
+        let port = format!(":{}", third.port());
+        let is_warned = || {
+            let warnings = log.matching(|record| {
+                let text =
+                    [record.message(), record.field("server"), record.field("error")].concat();
+                text.contains(&port) && text.contains(cause)
+            });
+            !warnings.is_empty()
+        };
+        guarded(async {
+            while !is_warned() {
+                release(locks.acquire(KEY, &PATIENT).await.expect("two are usable")).await;
+            }
+        })
+        .await;
+    }
+    let replicas = [(); 2].map(|()| RedisServer::builder().replica_of(&primary).start());
+    let text = refusal(&quorum_url([a.port(), replicas[0].port(), replicas[1].port()], "0")).await;
+    assert!(text.contains("is a replica"), "{text}");
 }
 
 #[tokio::test]
@@ -122,7 +160,9 @@ async fn each_server_has_its_own_user_with_minimal_rights() {
         guard.extend(Duration::from_secs(1)).await.expect("it is held");
         guard.release().await.expect("no failure");
     }
-    servers[1].cli(&["ACL", "SETUSER", "app", "-info"]);
+    for server in &servers[1..] {
+        server.cli(&["ACL", "SETUSER", "app", "-info"]);
+    }
     let text = connect().await.expect_err("it could not detect a restart").to_string();
     assert!(text.contains("`+info`") && !text.contains("two"), "{text}");
 }
@@ -156,7 +196,6 @@ async fn missing_features_are_named_and_retain_warns_once() {
     let mut errors = vec![
         ("read locks", locks.acquire_read("doc", &PATIENT).await.map(drop)),
         ("permits", locks.acquire_permit("gateway", 2, &PATIENT).await.map(drop)),
-        ("`force_release`", locks.force_release("free").await.map(drop)),
         ("tickets", locks.adopt(&ticket, &PATIENT).await.map(drop)),
     ];
     errors.push(("tickets", guard.into_ticket().await.map(drop)));

@@ -164,7 +164,12 @@ fn caller_that_comes_back_each_millisecond_sends_about_ten_requests_a_second() {
         if let Some(request) = key.effects.acquire.take() {
             requests += 1;
             let fencing_tokens = TokenRange::new(requests * 1000, requests * 1000 + 999);
-            let granted = AcquireResponse::Acquired { fencing_tokens, sent_at: now, others: false };
+            let granted = AcquireResponse::Acquired {
+                fencing_tokens,
+                sent_at: now,
+                others: false,
+                distance: Duration::ZERO,
+            };
             key.at(now, |machine| machine.on_response(&request.token, Ok(granted)));
         }
         let lease = lease_of(&caller);
