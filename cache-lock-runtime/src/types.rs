@@ -13,4 +13,5 @@ pub(crate) mod owner;
 pub(crate) mod renewal_state;
 #[cfg(feature = "redis")]
 pub(crate) mod shares;
+pub(crate) mod turns;
 pub(crate) mod waiter;

@@ -11,10 +11,10 @@ use crate::{
     },
     types::{
         error::{LockError, LostReason},
-        inner_calls::Turn,
         key::LockKey,
         kind::{Lane, LockKind},
         options::Settings,
+        turns::{HEAD_START, Turn},
     },
     util::clock::Instant,
 };
@@ -61,9 +61,21 @@ async fn wait_for_turn(
     timeout: Duration,
     started: Instant,
 ) -> Result<Option<Turn>, LockError> {
-    manager.driver.within(started + timeout, caller.inner_calls().turn()).await.ok_or_else(|| {
-        let (key, waited) = (caller.lease.key.clone(), started.elapsed());
-        manager.counts.contended(&key, timeout);
-        LockError::contended(key, waited)
-    })
+    let calls = caller.inner_calls();
+    let candidate = calls.turns.join();
+    loop {
+        let woken = candidate.woken.notified();
+        if calls.has_ended() {
+            return Ok(None);
+        }
+        if let Some(turn) = candidate.try_take() {
+            return Ok(Some(turn));
+        }
+        let (now, deadline) = (Instant::now(), started + timeout);
+        if now >= deadline {
+            manager.counts.contended(&caller.lease.key, timeout);
+            return Err(LockError::contended(caller.lease.key.clone(), now - started));
+        }
+        manager.driver.within(deadline.min(now + HEAD_START), woken).await;
+    }
 }

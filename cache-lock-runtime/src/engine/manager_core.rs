@@ -48,7 +48,7 @@ pub(crate) struct Core {
     pub(crate) attempt_timeout: Duration,
     pub(crate) counts: Arc<Counts>,
     /// A caller counts its section here before it checks for a drain, so either the caller is refused or the drain waits for it.
-    pub(crate) sections: WaitGroup,
+    pub(crate) sections: Arc<WaitGroup>,
     pub(crate) closed: AtomicBool,
 }
 

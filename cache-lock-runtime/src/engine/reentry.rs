@@ -11,8 +11,9 @@ use super::scope::{self, Body};
 use crate::{
     types::{
         error::{LockError, LostReason},
-        inner_calls::{Entered, InnerCalls, Turn},
+        inner_calls::{Entered, InnerCalls},
         options::OnLost,
+        turns::Turn,
     },
     util::clock::Instant,
 };

@@ -54,6 +54,8 @@ pub(super) struct Cohort {
     pub(super) requested_at: Instant,
     /// A section that ends after this time yields the lock.
     yields_from: Instant,
+    /// How long it lasts while another manager waits.
+    turn: Duration,
     hand_overs: u32,
     /// The managers that wait are on no list, so only a yield lets them in.
     ends_with_yield: bool,
@@ -75,7 +77,14 @@ pub(crate) enum Succession {
 impl Cohort {
     /// `others`: another manager is known to wait.
     pub(super) fn new(requested_at: Instant, others: bool, yields_from: Instant) -> Self {
-        Self { requested_at, yields_from, hand_overs: 0, ends_with_yield: false, others }
+        Self {
+            requested_at,
+            yields_from,
+            turn: TURN,
+            hand_overs: 0,
+            ends_with_yield: false,
+            others,
+        }
     }
 
     /// A cohort on a store without waiting lists. `distance`: the additional length of a yield.
@@ -87,7 +96,12 @@ impl Cohort {
     ) -> Self {
         let within = YIELD_WITHIN_NO_PUSHES.max(distance * YIELD_SPACING);
         let yields_from = times.after(requested_at, within).min(requested_at + within);
-        Self { ends_with_yield: others, ..Self::new(requested_at, others, yields_from) }
+        // The acquisition itself has taken about as long as the distance.
+        Self {
+            ends_with_yield: others,
+            turn: TURN + distance,
+            ..Self::new(requested_at, others, yields_from)
+        }
     }
 
     /// The time from which a cohort that begins `now` yields. `pushes`: the manager may receive pushes.
@@ -109,7 +123,8 @@ impl Cohort {
         let age = now - self.requested_at;
         if now >= self.yields_from {
             Succession::Yield
-        } else if self.others && (self.hand_overs >= HAND_OVERS || age >= TURN) || age >= TURN_ALONE
+        } else if self.others && (self.hand_overs >= HAND_OVERS || age >= self.turn)
+            || age >= TURN_ALONE
         {
             if self.ends_with_yield { Succession::Yield } else { Succession::Pass }
         } else {

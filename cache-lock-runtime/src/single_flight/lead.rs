@@ -104,7 +104,7 @@ where
         &self,
         mut computing: Pin<&mut F>,
     ) -> Result<F::Output, LockError> {
-        let flights = &self.manager.flights;
+        let (flights, _section) = (&self.manager.flights, self.manager.sections.enter());
         let cancel = self.settings.on_lost == OnLost::Cancel;
         let mut closing = pin!(flights.closing());
         poll_fn(|context| {

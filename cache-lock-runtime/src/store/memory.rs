@@ -141,7 +141,7 @@ impl MemoryStore {
             if let Entry::Occupied(entry) = entry {
                 entry.remove();
             }
-            return AcquireResponse::Free { listed: false };
+            return if yields { AcquireResponse::Free { listed: false } } else { fair::reserved() };
         }
         if token.lane().is_shared() {
             records.by_key.remove(key);

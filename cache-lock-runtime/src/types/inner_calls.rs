@@ -4,21 +4,16 @@
 //! Once the outer body has [ended](InnerCalls::end), no inner body can enter. What the outer body holds, be it the lock or its
 //! own turn, is dropped when the last inner body has left.
 
-use std::{
-    fmt,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-};
+use std::{fmt, sync::Arc};
 
-use crate::util::{mutex::Mutex, signal::Signal};
+use super::turns::Turns;
+use crate::util::mutex::Mutex;
 
 pub(crate) struct InnerCalls {
     /// Set if the body is itself a reentrant one that can be cancelled: the calls of its caller. When that caller ends, the
     /// body is cancelled, and so are its inner bodies.
     outer: Option<Arc<InnerCalls>>,
-    turns: Arc<Turns>,
+    pub(crate) turns: Arc<Turns>,
     state: Mutex<State>,
 }
 
@@ -27,23 +22,6 @@ struct State {
     has_ended: bool,
     running: usize,
     deferred: Option<Box<dyn Send>>,
-}
-
-/// Keeps `join!` from running two inner bodies at once. A free turn wakes all waiting calls and goes to the first that is
-/// polled, so a parked call blocks no other.
-#[derive(Default)]
-struct Turns {
-    is_taken: AtomicBool,
-    changed: Signal,
-}
-
-pub(crate) struct Turn(Arc<Turns>);
-
-impl Drop for Turn {
-    fn drop(&mut self) {
-        self.0.is_taken.store(false, Ordering::SeqCst);
-        self.0.changed.notify();
-    }
 }
 
 /// Keeps the lock held for an inner body.
@@ -62,18 +40,8 @@ impl InnerCalls {
         Arc::new(Self { outer: None, turns: Arc::clone(&self.turns), state: Mutex::default() })
     }
 
-    /// Waits until no other inner body runs. Returns `None` if the body has ended.
-    pub(crate) async fn turn(&self) -> Option<Turn> {
-        loop {
-            let changed = self.turns.changed.notified();
-            if self.state.lock().has_ended {
-                return None;
-            }
-            if !self.turns.is_taken.swap(true, Ordering::SeqCst) {
-                return Some(Turn(Arc::clone(&self.turns)));
-            }
-            changed.await;
-        }
+    pub(crate) fn has_ended(&self) -> bool {
+        self.state.lock().has_ended
     }
 
     /// Returns `None` if the body, or one that it depends on, has ended.
@@ -99,7 +67,7 @@ impl InnerCalls {
             state.deferred = Some(held());
         }
         drop(state);
-        self.turns.changed.notify();
+        self.turns.wake_all();
         is_deferred
     }
 

@@ -70,3 +70,16 @@ fn unused_manager_drains_at_once() {
     assert!(matches!(locks.drain(Duration::MAX), Ok(0)));
     assert!(matches!(locks.lock("job"), Err(LockError::ShutDown)));
 }
+
+#[tokio::test]
+async fn local_single_flight_counts_as_a_section() {
+    let job = Job::new(LockManager::in_memory(), PATIENT);
+    let options = cache_lock::SingleFlight::new().local();
+    let mut flight = pin!(job.locks.single_flight("rates", &options, async || job.work().await));
+    assert!(poll_once(flight.as_mut()).await.is_none());
+    let mut drain = pin!(job.locks.drain(Duration::MAX));
+    assert!(poll_once(drain.as_mut()).await.is_none());
+    job.gate.add_permits(1);
+    assert!(flight.await.is_ok());
+    assert_eq!(drain.await, 0);
+}

@@ -158,3 +158,20 @@ async fn plain_functions_have_all_kinds(fleet: Fleet) {
     tokio::task::spawn_blocking(calls).await.expect("it does not panic").expect("all are free");
     assert_eq!(fleet.records(), 0);
 }
+
+#[tokio::test]
+async fn inner_call_in_a_loop_lets_an_earlier_one_in() {
+    let (locks, order) = (LockManager::in_memory(), std::sync::Mutex::new(Vec::new()));
+    let call = |name| {
+        let order = &order;
+        write(&locks, async move {
+            order.lock().expect("no panic").push(name);
+            tokio::task::yield_now().await;
+            Ok(())
+        })
+    };
+    let looping = async { call("loop").await.and(call("loop").await) };
+    let both = write(&locks, async { tokio::try_join!(biased; looping, call("other")) });
+    both.await.expect("each gets its turn");
+    assert_eq!(*order.lock().expect("no panic"), ["loop", "other", "loop"]);
+}

@@ -127,7 +127,7 @@ impl Machine<'_> {
                 self.queue
                     .refusal
                     .take_if(|refusal| !is_recent || !matches!(refusal, Refusal::Busy { .. }));
-                let due = self.queue.backoff.slowly(now);
+                let due = self.queue.backoff.polling_sparingly(now, None);
                 self.register(pending, false, due);
             }
             Err(failed) => self.on_failure(pending, failed),

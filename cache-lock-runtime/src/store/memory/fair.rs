@@ -4,7 +4,7 @@ use std::{collections::HashMap, time::Duration};
 
 use crate::{
     protocol::messages::{AcquireRequest, AcquireResponse},
-    types::{key::LockKey, owner::OwnerToken},
+    types::{key::LockKey, kind::Contention, owner::OwnerToken},
     util::clock::Instant,
 };
 
@@ -18,6 +18,19 @@ struct Member {
     token: OwnerToken,
     arrived: Instant,
     polled: Instant,
+}
+
+/// The response for a free lock that is an older waiter's.
+pub(super) fn reserved() -> AcquireResponse {
+    AcquireResponse::Busy {
+        remaining: Some(STALE_AFTER),
+        holder: None,
+        label: None,
+        listed: false,
+        retains: false,
+        kept: false,
+        cause: Contention::Holder,
+    }
 }
 
 impl WaitingLists {

@@ -45,8 +45,8 @@ const ALREADY_INSTALLED: &str = "a lock manager is already installed in this pro
                                  replaced; for another manager, as in a test, use \
                                  `LockManager::scope` or `with = ..`";
 
-const SHUT_DOWN: &str = "the lock manager was shut down and cannot be restarted; call \
-                         `LockManager::shutdown` only when the program needs no more locks";
+const SHUT_DOWN: &str = "the lock manager was shut down or is draining, and cannot be restarted; retry \
+                         in another process";
 
 impl fmt::Display for LockError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

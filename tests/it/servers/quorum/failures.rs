@@ -239,6 +239,8 @@ async fn late_release_is_reported_although_one_server_still_has_the_record() {
     let scripts = recorder.scripts.lock().expect("no panic").clone();
     let raise = scripts.iter().rfind(|script| script[4].ends_with(":fence")).expect("it has won");
     occupy(a, &raise[5]);
+    // Only the server with the record replies.
+    b.stop();
     assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::AlreadyExpired));
     assert!(!has_lock(a));
 }
