@@ -128,7 +128,7 @@ faults() { # MINUTES
     # Unoptimised, these callers saturate two cores. More would hardly enlarge the batches, and each hand-off would queue behind them.
     step "Fault lab with batches" "${lab[@]}" --stores redis --processes 2 --callers 125 --keys 3000 --sections guard,body
     if git cat-file -e "$last_release^{commit}" 2>/dev/null; then
-        step "Fault lab beside $last_release" "${lab[@]}" --stores redis --beside $last_release
+        step "Fault lab beside $last_release" "${lab[@]}" --stores redis,quorum-3 --beside $last_release
     else
         leave_out "Fault lab beside $last_release" "it needs: git fetch --unshallow"
     fi
