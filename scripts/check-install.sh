@@ -21,6 +21,17 @@ cp Cargo.lock "$outside/shop"
 echo "as a path dependency"
 (cd "$outside/shop" && cargo check --quiet --bins --examples)
 
+echo "a missing feature"
+cat >"$outside/shop/examples/fleet.rs" <<'END'
+#[cache_lock::cache_lock(prefix = "stock", combine = items, fleet = "v1")]
+async fn sell(items: Vec<u32>) -> Result<Vec<u32>, cache_lock::LockError> {
+    Ok(items)
+}
+fn main() {}
+END
+errors=$(cd "$outside/shop" && ! cargo check --quiet --example fleet 2>&1)
+grep -qF 'needs the feature' <<<"$errors"
+
 if [ -e .git ] && [ "$(git rev-parse --is-shallow-repository)" = false ]; then
     echo "as a git dependency"
     (cd "$outside/shop" && cargo add --quiet cache-lock --git "file://$root" && cargo check --quiet)

@@ -22,6 +22,9 @@ pub(crate) struct Args {
     pub(crate) permits: Option<Expr>,
     pub(crate) reentrant: Option<Span>,
     pub(crate) fair: Option<Span>,
+    pub(crate) fleet: Option<LitStr>,
+    /// The place of `on_drop = "cancel"`.
+    pub(crate) cancel_on_drop: Option<Span>,
     /// The parameter whose items a group joins.
     pub(crate) combine: Option<Ident>,
     pub(crate) combine_at_most: Option<Expr>,

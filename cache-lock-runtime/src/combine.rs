@@ -8,6 +8,8 @@
 
 mod bounds;
 mod caller;
+#[cfg(feature = "serde")]
+pub(crate) mod fleet;
 mod group;
 
 use std::{
@@ -55,9 +57,40 @@ where
     if items.count() == 0 {
         return Ok(B::Output::join(Ok(Vec::new())));
     }
-    let (manager, started) = (manager?, Instant::now());
-    let runtime = Handle::try_current().map_err(|_| LockError::NoRuntime)?;
-    let settings = settings(&manager, &key, options, G::IS_FENCED)?;
+    let start = Start::new(manager, key, options, G::IS_FENCED)?;
+    in_this_process(start, grouping, items, body).await
+}
+
+/// A call whose arguments have been checked.
+struct Start {
+    manager: Arc<Core>,
+    runtime: Handle,
+    key: LockKey,
+    settings: Settings,
+    started: Instant,
+}
+
+impl Start {
+    fn new(
+        manager: Result<Arc<Core>, LockError>,
+        key: LockKey,
+        options: &LockOptions,
+        is_fenced: bool,
+    ) -> Result<Self, LockError> {
+        let (manager, started) = (manager?, Instant::now());
+        let runtime = Handle::try_current().map_err(|_| LockError::NoRuntime)?;
+        let settings = settings(&manager, &key, options, is_fenced)?;
+        Ok(Self { manager, runtime, key, settings, started })
+    }
+}
+
+async fn in_this_process<I: Items, G: Guard, B: Body<I, G>>(
+    start: Start,
+    grouping: Grouping,
+    items: I,
+    body: B,
+) -> Result<B::Output, LockError> {
+    let Start { manager, runtime, key, settings, started } = start;
     let caller = Arc::new(Caller::default());
     let call = Call {
         items,
@@ -119,11 +152,7 @@ struct Place<'a, C: 'static> {
     call: PhantomData<fn() -> C>,
 }
 
-impl<'a, I: Items, B: Send + 'static, R: Send + 'static> Place<'a, Call<I, B, R>> {
-    fn new(manager: &'a Core, name: ListName, call: Call<I, B, R>) -> Self {
-        Self { manager, serial: manager.calls.push(&name, call), name, call: PhantomData }
-    }
-
+impl<I: Items, B: Send + 'static, R: Send + 'static> Place<'_, Call<I, B, R>> {
     /// Takes the oldest calls whose items fit, and at least one. It skips other calls whose time has run out, so that they fail
     /// without having been processed.
     fn take_group(&self, most_items: usize) -> Taken<I, B, R> {
@@ -148,6 +177,12 @@ impl<'a, I: Items, B: Send + 'static, R: Send + 'static> Place<'a, Call<I, B, R>
                 .collect();
             (taken, enclosing)
         })
+    }
+}
+
+impl<'a, C: Send> Place<'a, C> {
+    fn new(manager: &'a Core, name: ListName, call: C) -> Self {
+        Self { manager, serial: manager.calls.push(&name, call), name, call: PhantomData }
     }
 }
 

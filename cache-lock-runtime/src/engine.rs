@@ -1,6 +1,8 @@
 //! Executes the protocol's decisions, and keeps leases alive. It sends its requests to a [`Store`](crate::store::Store).
 
 pub(crate) mod call_lists;
+#[cfg(feature = "serde")]
+pub(crate) mod fleets;
 pub(crate) mod flights;
 pub(crate) mod key_queues;
 pub(crate) mod lock_order;

@@ -3,6 +3,8 @@
 //! [`route`] finds the server, [`node`] talks to it, and [`wire`] is the format of what they exchange. [`quorum`] is a
 //! separate store on several independent servers.
 
+#[cfg(feature = "serde")]
+mod groups;
 mod handle;
 mod node;
 mod quorum;
@@ -152,6 +154,8 @@ impl Deployment for RedisStore {
             tickets: Ok(self.clone()),
             #[cfg(feature = "serde")]
             values: Ok(self.clone()),
+            #[cfg(feature = "serde")]
+            groups: Some(Ok(self.clone())),
             store: self,
         }
     }

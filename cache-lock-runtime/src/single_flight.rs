@@ -27,8 +27,6 @@ use crate::{
 };
 
 mod error;
-#[cfg(feature = "serde")]
-mod fingerprint;
 mod lead;
 mod options;
 #[cfg(feature = "serde")]

@@ -4,6 +4,9 @@
 //! dropping a future, or not polling it, cannot strand one.
 
 mod capabilities;
+#[cfg(feature = "serde")]
+#[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has groups"))]
+pub(crate) mod groups;
 pub(crate) mod memory;
 pub(crate) mod namespaced;
 mod requests;
@@ -47,6 +50,9 @@ pub(crate) struct Backend {
     pub(crate) tickets: Offered<dyn Tickets>,
     #[cfg(feature = "serde")]
     pub(crate) values: Offered<dyn values::Values>,
+    /// `None` if there is no other process to form groups with.
+    #[cfg(feature = "serde")]
+    pub(crate) groups: Option<Offered<dyn groups::Groups>>,
 }
 
 /// What every store does. One suite of tests runs on all of them.

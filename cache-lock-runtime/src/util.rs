@@ -2,6 +2,8 @@
 
 pub(crate) mod catch_panic;
 pub(crate) mod clock;
+#[cfg(feature = "serde")]
+pub(crate) mod fingerprint;
 pub(crate) mod log;
 pub(crate) mod mutex;
 pub(crate) mod number_hasher;

@@ -1,6 +1,8 @@
 //! `combine`: one critical section for many callers.
 
 mod failures;
+#[cfg(feature = "serde")]
+mod fleet;
 mod groups;
 mod random;
 

@@ -11,7 +11,7 @@ use crate::{cache_lock, json, unreachable::announce_dead_end};
 /// The ACL rules of docs/redis.md, plus those needed to inspect the server.
 const RULES: &str = "~* resetchannels &cl2:* +eval +evalsha +set +get +del +pttl +pexpire +time \
                      +publish +subscribe +zadd +zscore +zrange +zrem +zcard +pubsub|numsub \
-                     +info +config|get +slowlog +scan +getrange";
+                     +hset +hmget +hgetall +info +config|get +slowlog +scan +getrange";
 
 /// A server without problems.
 fn sound() -> RedisBuilder {
@@ -85,7 +85,7 @@ fn in_quorum(mut third: Stage) -> Stage {
 type Case = (&'static [&'static str], fn() -> Stage);
 
 /// Each case causes its problems deliberately.
-const CASES: [Case; 33] = [
+const CASES: [Case; 34] = [
     (&["version"], || {
         replying(
             "INFO",
@@ -243,6 +243,7 @@ const CASES: [Case; 33] = [
     (&["no-maxmemory"], || with("maxmemory", "0")),
     (&["fsync-delay"], || with("appendfsync", "everysec")),
     (&["subscriber-count"], || without("+pubsub|numsub")),
+    (&["fleet-rights"], || without("+hmget")),
 ];
 
 fn problems(url: &str) -> (Option<i32>, Vec<String>, Value) {

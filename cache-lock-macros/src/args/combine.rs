@@ -1,7 +1,7 @@
-//! The arguments `combine` and `combine_at_most`, and those that they exclude.
+//! The arguments `combine`, `combine_at_most` and `fleet`, and those that they exclude.
 
 use proc_macro2::Span;
-use syn::{Expr, ExprLit, Ident, Lit, Token, parse::ParseStream, spanned::Spanned as _};
+use syn::{Expr, ExprLit, Ident, Lit, LitStr, Token, parse::ParseStream, spanned::Spanned as _};
 
 use super::{Args, OrElse, Time, values};
 use crate::errors::Errors;
@@ -27,6 +27,18 @@ pub(super) fn at_most(input: ParseStream<'_>) -> syn::Result<Expr> {
     if is_valid { Ok(most) } else { Err(syn::Error::new_spanned(most, expected)) }
 }
 
+/// Reads `fleet = ".."`. The name becomes part of a Redis key.
+pub(super) fn fleet(input: ParseStream<'_>) -> syn::Result<LitStr> {
+    let expected = "`fleet` must be a name of 1 to 64 letters, digits, `-`, `_` or `.`, such as `fleet = \"sell-v1\"`";
+    let is_valid = |name: &str| {
+        (1..=64).contains(&name.len())
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+    };
+    let span = input.span();
+    let name = input.parse::<LitStr>().ok().filter(|name| is_valid(&name.value()));
+    name.ok_or_else(|| syn::Error::new(span, expected))
+}
+
 impl Args {
     /// Reports the first argument that does not work with or without `combine`. Returns whether there is none.
     pub(super) fn check_combine(&self, errors: &mut Errors) -> bool {
@@ -36,7 +48,16 @@ impl Args {
     }
 
     fn combine_conflict(&self) -> Option<(Span, String)> {
+        if let Some(cancel) = self.cancel_on_drop.filter(|_| self.fleet.is_some()) {
+            let message =
+                "a call with `fleet` cannot be cancelled once it is posted; remove `on_drop`";
+            return Some((cancel, message.to_owned()));
+        }
         if !self.has_seen("combine") {
+            if let Some(name) = &self.fleet {
+                let message = "`fleet` lets the groups of `combine` span processes; add `combine = ..`, or remove it";
+                return Some((name.span(), message.to_owned()));
+            }
             let message = "`combine_at_most` limits the groups of `combine`; add `combine = ..`, or remove it";
             return Some((self.combine_at_most.as_ref()?.span(), message.to_owned()));
         }

@@ -104,6 +104,7 @@ impl Args {
             }
             "permits" => self.permits = Some(kind::permits(input)?),
             "combine" => self.combine = Some(combine::parameter(input)?),
+            "fleet" => self.fleet = Some(combine::fleet(input)?),
             "combine_at_most" => self.combine_at_most = Some(combine::at_most(input)?),
             "timeout" => self.timeout = Some(values::time(name, input, errors)?),
             "expire" => self.expire = Some(values::limited_time(name, input, errors)?),
@@ -116,8 +117,9 @@ impl Args {
                 self.on_lost = Some(values::choice(name, input, choices)?);
             }
             "on_drop" => {
-                let choices = [("cancel", None), ("finish", Some(input.span()))];
-                self.finish_on_drop = values::choice(name, input, choices)?;
+                let place = Some(input.span());
+                let choices = [("cancel", (place, None)), ("finish", (None, place))];
+                (self.cancel_on_drop, self.finish_on_drop) = values::choice(name, input, choices)?;
             }
             "release" => {
                 let choices = [("background", true), ("wait", false)];

@@ -18,7 +18,7 @@ const fn row(
 }
 
 /// Every argument, in the order of the documentation.
-pub(super) const ARGUMENTS: [Argument; 25] = [
+pub(super) const ARGUMENTS: [Argument; 26] = [
     row("prefix", "prefix = \"orders\"", &["lockedPrefix", "namespace", "name", "resource"]),
     row("key", "key = \"{id}\"", &["id"]),
     row("keys", "keys = items", &["ids", "multi"]),
@@ -28,6 +28,7 @@ pub(super) const ARGUMENTS: [Argument; 25] = [
     row("fair", "fair", &["fifo", "ordered", "fairness"]),
     row("combine", "combine = items", &["batch", "group", "batched", "group_commit", "coalesce"]),
     row("combine_at_most", "combine_at_most = 100", &["batch_size", "max_batch", "group_size"]),
+    row("fleet", "fleet = \"sell-v1\"", &["distributed", "cluster"]),
     row(
         "timeout",
         "timeout = \"2s\"",

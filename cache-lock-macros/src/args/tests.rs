@@ -105,6 +105,7 @@ fn each_row_fills_its_own_field_and_is_documented() {
             ("fair", args.fair.is_some()),
             ("combine", args.combine.is_some()),
             ("combine_at_most", args.combine_at_most.is_some()),
+            ("fleet", args.fleet.is_some()),
             ("timeout", args.timeout.is_some()),
             ("expire", args.expire.is_some()),
             ("renew", args.renew.is_some()),

@@ -20,7 +20,8 @@ impl Expansion<'_> {
         let (key, manager, most, failed) =
             (self.lock_key(), self.manager(), self.most_items(), self.failed());
         let ((pattern, future), finishes) =
-            (self.body_of_task(), self.args.finish_on_drop.is_some());
+            (self.body_of_task(), self.args.finish_on_drop.is_some() || self.args.fleet.is_some());
+        let (function, fleet) = self.fleet();
         let kind =
             Ident::new(if self.args.bind.is_some() { "LockGuard" } else { "UnfencedGuard" }, site);
         quote_spanned! {site=>
@@ -29,8 +30,8 @@ impl Expansion<'_> {
             let key = #key;
             let options = #options;
             let manager = #manager;
-            let grouping = #private::combine::Grouping { most_items: #most, finishes: #finishes };
-            let call = #private::combine::combine::<#returns, #cache_lock::#kind, _, _, _>(
+            let grouping = #private::combine::Grouping { most_items: #most, finishes: #finishes, fleet: #fleet };
+            let call = #private::combine::#function::<#returns, #cache_lock::#kind, _, _, _>(
                 manager, key, options, grouping, #items,
                 move |#items, #pattern| #future,
             );
@@ -39,6 +40,21 @@ impl Expansion<'_> {
                 #private::Err(error) => #failed,
             }
         }
+    }
+
+    /// The function to call, and the name of the fleet.
+    fn fleet(&self) -> (Ident, TokenStream) {
+        let (site, private) = (Span::mixed_site(), self.private());
+        let Some(name) = &self.args.fleet else {
+            return (Ident::new("combine", site), quote_spanned!(site=> #private::None));
+        };
+        let span = name.span().resolved_at(site);
+        let checked = self.crate_path.private(span);
+        let checked = quote_spanned!(span=> #checked::combine::check_fleet(#name));
+        (
+            Ident::new("fleet", site),
+            quote_spanned!(site=> { const __FLEET: #private::combine::FleetName = #checked; __FLEET }),
+        )
     }
 
     fn most_items(&self) -> TokenStream {

@@ -14,6 +14,7 @@ async fn sell(
     let grouping = ::cache_lock::private::combine::Grouping {
         most_items: ::cache_lock::private::combine::MOST_ITEMS,
         finishes: false,
+        fleet: ::cache_lock::private::None,
     };
     let call = ::cache_lock::private::combine::combine::<
         Result<Vec<bool>, Error>,

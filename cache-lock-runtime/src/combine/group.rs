@@ -28,6 +28,8 @@ pub struct Grouping {
     pub most_items: usize,
     /// `on_drop = "finish"`.
     pub finishes: bool,
+    /// The name of `fleet`.
+    pub fleet: Option<&'static str>,
 }
 
 /// A call in a list.
@@ -58,7 +60,7 @@ pub(super) fn start<I: Items, G: Guard, B: Body<I, G>>(
     let mut calls = calls.into_iter();
     let Some(Call { mut items, body, context, .. }) = calls.next() else { return };
     let lock = guard.unfenced();
-    let receiver = Callers { key: lock.key().clone(), waiting, finishes: grouping.finishes };
+    let receiver = Callers { key: lock.key().clone(), waiting, grouping };
     lock.manager().counts.group(lock.key(), receiver.items());
     let task = Section { guard, enclosing, receiver }.task(context, move |guard| async move {
         let take_items = |call: Call<I, B, _>| {
@@ -84,7 +86,7 @@ pub(super) fn start<I: Items, G: Guard, B: Body<I, G>>(
 struct Callers<R> {
     key: LockKey,
     waiting: Vec<(Weak<Caller<R>>, usize)>,
-    finishes: bool,
+    grouping: Grouping,
 }
 
 impl<R> Callers<R> {
@@ -95,6 +97,9 @@ impl<R> Callers<R> {
     /// Gives `of_oldest` to the oldest caller that still waits, and `GroupFailed` to all others.
     fn fail(&mut self, of_oldest: Option<Outcome<R>>, reason: &str) {
         let error = LockError::GroupFailed { key: self.key.clone(), reason: reason.into() };
+        // A typed error cannot reach another process, and callers should not depend on where their group has run.
+        let of_oldest =
+            of_oldest.filter(|_| self.grouping.fleet.is_none() || self.waiting.len() == 1);
         self.fail_with(of_oldest, &error);
     }
 
@@ -111,35 +116,18 @@ impl<R: Results> Receiver for Callers<R> {
     type Output = R;
 
     fn deliver(&mut self, outcome: Outcome<R>) {
-        let results = match outcome {
-            Outcome::Returned(returned) => returned.split(),
-            Outcome::Failed(error) => return self.fail_with(None, &error),
-            Outcome::Panicked(payload) => {
-                let reason = describe_panic(&*payload);
-                return self.fail(Some(Outcome::Panicked(payload)), &reason);
-            }
+        let results = match split(outcome, self.items()) {
+            Ok(results) => results,
+            Err(Failed::Lock(error)) => return self.fail_with(None, &error),
+            Err(Failed::Body(outcome, reason)) => return self.fail(outcome, &reason),
         };
-        match results {
-            Ok(results) if results.len() == self.items() => {
-                let mut results = results.into_iter();
-                for (caller, items) in self.waiting.drain(..) {
-                    let outcome =
-                        Outcome::Returned(R::join(Ok(results.by_ref().take(items).collect())));
-                    match caller.upgrade() {
-                        Some(caller) => caller.deliver(Delivery { outcome, failure: None }),
-                        // A result that panics in its drop must not keep the other callers waiting.
-                        None => catch_panic(|| drop(outcome)),
-                    }
-                }
-            }
-            Ok(results) => {
-                let (results, items) = (results.len(), self.items());
-                self.fail(None, &format!("the body must return one result for each item, but returned {results} for {items}"));
-            }
-            Err(error) => {
-                // With its causes, if the type prints them in its alternate form, as `anyhow::Error` does.
-                let reason = format!("{error:#}");
-                self.fail(Some(Outcome::Returned(R::join(Err(error)))), &reason);
+        let mut results = results.into_iter();
+        for (caller, items) in self.waiting.drain(..) {
+            let outcome = Outcome::Returned(R::join(Ok(results.by_ref().take(items).collect())));
+            match caller.upgrade() {
+                Some(caller) => caller.deliver(Delivery { outcome, failure: None }),
+                // A result that panics in its drop must not keep the other callers waiting.
+                None => catch_panic(|| drop(outcome)),
             }
         }
     }
@@ -148,8 +136,52 @@ impl<R: Results> Receiver for Callers<R> {
 impl<R> Drop for Callers<R> {
     fn drop(&mut self) {
         // A group that is cancelled with its last caller has not failed.
-        if self.waiting.iter().any(|(caller, _)| self.finishes || caller.strong_count() > 0) {
-            self.fail(None, "its task ended early, as when its runtime shuts down");
+        if self
+            .waiting
+            .iter()
+            .any(|(caller, _)| self.grouping.finishes || caller.strong_count() > 0)
+        {
+            self.fail(None, ENDED_EARLY);
+        }
+    }
+}
+
+pub(super) const ENDED_EARLY: &str = "its task ended early, as when its runtime shuts down";
+
+/// Why a group has no results.
+pub(super) enum Failed<R> {
+    Lock(LockError),
+    /// The body's error or panic, if there is one, and the reason as text.
+    Body(Option<Outcome<R>>, String),
+}
+
+/// Returns one result for each of this many items.
+pub(super) fn split<R: Results>(
+    outcome: Outcome<R>,
+    items: usize,
+) -> Result<Vec<R::One>, Failed<R>> {
+    match outcome {
+        Outcome::Returned(returned) => match returned.split() {
+            Ok(results) if results.len() == items => Ok(results),
+            Ok(results) => {
+                let results = results.len();
+                Err(Failed::Body(
+                    None,
+                    format!(
+                        "the body must return one result for each item, but returned {results} for {items}"
+                    ),
+                ))
+            }
+            Err(error) => {
+                // With its causes, if the type prints them in its alternate form, as `anyhow::Error` does.
+                let reason = format!("{error:#}");
+                Err(Failed::Body(Some(Outcome::Returned(R::join(Err(error)))), reason))
+            }
+        },
+        Outcome::Failed(error) => Err(Failed::Lock(error)),
+        Outcome::Panicked(payload) => {
+            let reason = describe_panic(&*payload);
+            Err(Failed::Body(Some(Outcome::Panicked(payload)), reason))
         }
     }
 }

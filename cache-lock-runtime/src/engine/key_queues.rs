@@ -196,6 +196,12 @@ impl KeyQueues {
         self.tokens.next_silent()
     }
 
+    /// Returns an ID for a parcel of a fleet group. It names the manager's inbox for as long as it exists.
+    #[cfg(feature = "serde")]
+    pub(crate) fn parcel_id(&self) -> OwnerToken {
+        self.tokens.next_with(crate::types::owner::Purpose::Exclusive)
+    }
+
     /// Begins the tenure of a lock that was adopted with a ticket.
     pub(crate) fn adopt(
         self: &Arc<Self>,

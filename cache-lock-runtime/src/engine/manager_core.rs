@@ -42,6 +42,8 @@ pub(crate) struct Core {
     pub(crate) renewer: Arc<Renewer>,
     pub(crate) flights: Arc<Flights>,
     pub(crate) calls: CallLists,
+    #[cfg(feature = "serde")]
+    pub(crate) fleets: Arc<super::fleets::Fleets>,
     pub(crate) defaults: Defaults,
     pub(crate) prefixes: PrefixOptions,
     pub(crate) order: LockOrder,
@@ -61,11 +63,17 @@ impl Core {
                 Arc::clone(&self.queues),
                 Arc::clone(&self.renewer),
             );
+            #[cfg(feature = "serde")]
+            let fleets = Arc::clone(&self.fleets);
             async move {
                 tokio::spawn(Arc::clone(&queues).keep_timers());
                 tokio::spawn(Arc::clone(&renewer).run());
                 loop {
                     match store.next_event().await {
+                        #[cfg(feature = "serde")]
+                        Event::Push(crate::protocol::messages::Push::Done { group, .. }) => {
+                            fleets.on_done(&group)
+                        }
                         Event::Push(push) => catch_panic(|| queues.pushed(push)),
                         Event::Reconnected => renewer.check_all(),
                     }

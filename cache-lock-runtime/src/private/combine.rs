@@ -2,6 +2,8 @@
 
 use std::{pin::Pin, sync::Arc};
 
+#[cfg(feature = "serde")]
+pub use crate::combine::fleet::Json;
 pub use crate::combine::{Grouping, Guard, Items, Results};
 use crate::{
     api::manager::LockManager,
@@ -47,4 +49,51 @@ where
     let manager = manager.map(|manager| Arc::clone(manager.core()));
     // Boxed, so that the user's future stays small, and rustc reports a missing bound only once.
     Box::pin(crate::combine::combine(manager, key, options, grouping, items, body))
+}
+
+/// Like [`combine`], but the group may run in another process.
+///
+/// # Errors
+/// The same as [`combine`].
+///
+/// # Cancel safety
+/// Once the call has been posted to a group, it cannot be cancelled.
+#[cfg(feature = "serde")]
+pub fn fleet<R, G, I, B, F>(
+    manager: Result<LockManager, LockError>,
+    key: LockKey,
+    options: &LockOptions,
+    grouping: Grouping,
+    items: I,
+    body: B,
+) -> Pin<Box<dyn Future<Output = Result<R, LockError>> + Send + '_>>
+where
+    R: Results<One: Json>,
+    G: Guard,
+    I: Items + Json,
+    B: FnOnce(I, Arc<G>) -> F + Send + 'static,
+    F: Future<Output = R> + Send + 'static,
+{
+    let manager = manager.map(|manager| Arc::clone(manager.core()));
+    Box::pin(crate::combine::fleet::combine(manager, key, options, grouping, items, body))
+}
+
+#[cfg(not(feature = "serde"))]
+pub use self::combine as fleet;
+
+/// The type of [`Grouping::fleet`].
+pub type FleetName = Option<&'static str>;
+
+/// Checks that `fleet` is available.
+///
+/// # Panics
+/// Without the feature `serde`.
+#[must_use]
+pub const fn check_fleet(name: &'static str) -> FleetName {
+    if !cfg!(feature = "serde") {
+        panic!(
+            "`fleet` needs the feature `serde` of cache-lock; add `features = [\"serde\"]` in Cargo.toml"
+        );
+    }
+    Some(name)
 }

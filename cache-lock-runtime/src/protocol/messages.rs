@@ -262,6 +262,8 @@ pub(crate) enum Push {
     Yielded { key: LockKey, token: String },
     /// An operator has released the token's lock.
     Revoked { key: LockKey, token: String },
+    /// A fleet group has its verdict.
+    Done { key: LockKey, group: String },
     /// Pushes may have been lost.
     Missed,
 }
@@ -272,6 +274,7 @@ impl Push {
             Self::Grant { key, .. }
             | Self::Demand { key, .. }
             | Self::Yielded { key, .. }
+            | Self::Done { key, .. }
             | Self::Revoked { key, .. } => Some(key),
             Self::Missed => None,
         }
@@ -283,6 +286,7 @@ impl Push {
             Self::Grant { key, .. }
             | Self::Demand { key, .. }
             | Self::Yielded { key, .. }
+            | Self::Done { key, .. }
             | Self::Revoked { key, .. } => Some(key),
             Self::Missed => None,
         }

@@ -111,6 +111,8 @@ impl Deployment for QuorumStore {
             tickets: Err(BackendError::not_on_quorum("tickets")),
             #[cfg(feature = "serde")]
             values: Err(BackendError::not_on_quorum("recorded single flights")),
+            #[cfg(feature = "serde")]
+            groups: Some(Err(BackendError::not_on_quorum("`fleet`"))),
             store: self,
         }
     }

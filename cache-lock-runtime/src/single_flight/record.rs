@@ -4,13 +4,16 @@ use std::{fmt::Display, time::Duration};
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::fingerprint::fingerprint;
 use crate::{
     api::guard::UnfencedGuard,
     engine::manager_core::Core,
     store::values::{StoredValue, ValueName},
     types::{error::LockError, key::LockKey},
-    util::{clock::Instant, log},
+    util::{
+        clock::Instant,
+        fingerprint::{CHANGED_BY_JSON, fingerprint},
+        log,
+    },
 };
 
 /// How values `T` are recorded.
@@ -136,10 +139,7 @@ impl<T> ValueRecord<T> {
             .and_then(|read| Ok((self.fingerprint)(&read)? == (self.fingerprint)(value)?));
         match is_same {
             Ok(true) => Destination::Store(text),
-            Ok(false) => not_kept(
-                &"it reads back as a different value: JSON has no NaN, no infinity, and one `null` \
-                  for `None`, `Some(None)` and `()`",
-            ),
+            Ok(false) => not_kept(&CHANGED_BY_JSON),
             Err(error) => not_kept(&format_args!("it cannot be read back: {error}")),
         }
     }

@@ -5,11 +5,14 @@
 
 use std::sync::Arc;
 
-#[cfg(feature = "serde")]
-use super::values::{StoredValue, ValueName, Values};
 use super::{
     Acquisition, Backend, BoxFuture, Deadline, Event, FoundRecord, LocalStore, Operator, Progress,
     Pushes, Release, Response, Status, Store, Tickets,
+};
+#[cfg(feature = "serde")]
+use super::{
+    groups::{ByParcel, Fleet, GroupState, Groups, Joined, Parcel},
+    values::{StoredValue, ValueName, Values},
 };
 #[cfg(feature = "serde")]
 use crate::types::owner::OwnerToken;
@@ -37,6 +40,10 @@ pub(crate) fn wrap(backend: Backend, namespace: &Namespace) -> Backend {
         tickets: backend.tickets.map(|inner| Namespaced::new(namespace, inner) as _),
         #[cfg(feature = "serde")]
         values: backend.values.map(|inner| Namespaced::new(namespace, inner) as _),
+        #[cfg(feature = "serde")]
+        groups: backend
+            .groups
+            .map(|groups| groups.map(|inner| Namespaced::new(namespace, inner) as _)),
     }
 }
 
@@ -68,6 +75,11 @@ impl<T: ?Sized> Namespaced<T> {
 
     fn qualify(&self, key: &LockKey) -> LockKey {
         self.namespace.qualify(key)
+    }
+
+    #[cfg(feature = "serde")]
+    fn fleet(&self, fleet: &Fleet) -> Fleet {
+        Fleet { key: self.qualify(&fleet.key), name: fleet.name }
     }
 
     #[cfg(feature = "serde")]
@@ -190,6 +202,44 @@ impl Values for Namespaced<dyn Values> {
     ) -> Response<'a, bool> {
         let name = self.value_name(name);
         Box::pin(async move { self.inner.record(&name, token, text, lifetime, give_up).await })
+    }
+}
+
+#[cfg(feature = "serde")]
+impl Groups for Namespaced<dyn Groups> {
+    fn join<'a>(
+        &'a self,
+        fleet: &'a Fleet,
+        open: Option<&'a str>,
+        parcel: Parcel<'a>,
+    ) -> BoxFuture<'a, Result<Joined, AcquireError>> {
+        Box::pin(async move { self.inner.join(&self.fleet(fleet), open, parcel).await })
+    }
+
+    fn renew<'a>(&'a self, fleet: &'a Fleet, group: &'a str) -> Response<'a, ()> {
+        Box::pin(async move { self.inner.renew(&self.fleet(fleet), group).await })
+    }
+
+    fn take<'a>(&'a self, fleet: &'a Fleet, group: &'a str) -> Response<'a, ByParcel> {
+        Box::pin(async move { self.inner.take(&self.fleet(fleet), group).await })
+    }
+
+    fn finish<'a>(
+        &'a self,
+        fleet: &'a Fleet,
+        group: &'a str,
+        verdict: &'a ByParcel,
+    ) -> Response<'a, ()> {
+        Box::pin(async move { self.inner.finish(&self.fleet(fleet), group, verdict).await })
+    }
+
+    fn read<'a>(
+        &'a self,
+        fleet: &'a Fleet,
+        group: &'a str,
+        parcels: &'a [String],
+    ) -> Response<'a, GroupState> {
+        Box::pin(async move { self.inner.read(&self.fleet(fleet), group, parcels).await })
     }
 }
 

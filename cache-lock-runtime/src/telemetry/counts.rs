@@ -41,6 +41,9 @@ pub struct LockStats {
     pub groups: u64,
     /// The items of those groups. Divide it by `groups` for their mean size.
     pub group_items: u64,
+    /// Calls of functions with `fleet` that could form a group only within this process. A store in
+    /// memory counts only those that could not have been sent.
+    pub went_local: u64,
 }
 
 /// A manager's counters and metrics.
@@ -52,6 +55,7 @@ pub(crate) struct Counts {
     lost: AtomicU64,
     groups: AtomicU64,
     group_items: AtomicU64,
+    pub(crate) went_local: AtomicU64,
     lease_events: [AtomicU64; LeaseEvent::COUNT],
     metrics: LockMetrics,
 }
@@ -65,6 +69,7 @@ impl Counts {
             lost: AtomicU64::new(0),
             groups: AtomicU64::new(0),
             group_items: AtomicU64::new(0),
+            went_local: AtomicU64::new(0),
             lease_events: Default::default(),
             metrics: LockMetrics::new(),
         }
@@ -140,6 +145,7 @@ impl Counts {
             lost: self.lost.load(Ordering::Relaxed),
             groups: self.groups.load(Ordering::Relaxed),
             group_items: self.group_items.load(Ordering::Relaxed),
+            went_local: self.went_local.load(Ordering::Relaxed),
             handed_over: event(LeaseEvent::HandedOver),
             retained: event(LeaseEvent::Retained),
             reused: event(LeaseEvent::Reused),

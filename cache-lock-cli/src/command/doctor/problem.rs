@@ -101,6 +101,8 @@ pub(super) enum Problem {
     FsyncDelay,
     /// The user may not count the subscribers of a channel
     SubscriberCount,
+    /// The user lacks the ACL rules for `fleet`
+    FleetRights,
 }
 
 impl Problem {
@@ -212,6 +214,9 @@ impl Problem {
                 "Set `appendfsync always` if that is unacceptable. It makes each lock slower.",
             ),
             Self::SubscriberCount => (Hint, "Give the user the ACL rule `+pubsub|numsub`."),
+            Self::FleetRights => {
+                (Hint, "If your program uses `fleet`, give the user these ACL rules.")
+            }
         }
     }
 

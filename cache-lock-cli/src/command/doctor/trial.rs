@@ -40,6 +40,13 @@ pub(super) async fn check(
             "if a process dies while it waits, the next waiter gets the lock half a second late",
         );
     }
+    if !lacks.to_group.is_empty() {
+        let rules = lacks.to_group.join(" ");
+        report.find(
+            Problem::FleetRights,
+            format!("without `{rules}`, calls with `fleet` form groups only within their process"),
+        );
+    }
     polling(locks, &lacks, report).await;
 }
 
@@ -112,6 +119,7 @@ fn unique() -> String {
 pub(super) struct Lacks {
     to_lock: Vec<&'static str>,
     to_wait: Vec<&'static str>,
+    to_group: Vec<&'static str>,
     to_count: bool,
 }
 
@@ -148,6 +156,16 @@ async fn lacking_rules(node: &ServerHandle, names: &RecordNames) -> Result<Lacks
     ] {
         if is_denied(node, words).await? {
             lacks.to_wait.push(rule);
+        }
+    }
+    // The server checks permissions before the record's type.
+    for (rule, words) in [
+        ("+hset", &["HSET", waiting, "doctor", "1"][..]),
+        ("+hmget", &["HMGET", waiting, "doctor"]),
+        ("+hgetall", &["HGETALL", waiting]),
+    ] {
+        if is_denied(node, words).await? {
+            lacks.to_group.push(rule);
         }
     }
     lacks.to_count = is_denied(node, &["PUBSUB", "NUMSUB", CHANNEL]).await?;

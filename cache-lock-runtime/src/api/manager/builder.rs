@@ -425,6 +425,8 @@ impl LockManagerBuilder {
             driver,
             queues,
             calls: CallLists::default(),
+            #[cfg(feature = "serde")]
+            fleets: Arc::default(),
             renewer: Arc::new(renewer),
             flights: Arc::default(),
             #[cfg(feature = "redis")]

@@ -15,7 +15,7 @@ impl LockManager {
     ///
     /// Returns the number of sections that were still running after `grace`, which
     /// [`shutdown`](Self::shutdown) then ends. A set or a group counts once, and a nested lock
-    /// counts separately. The term of a [leader](Self::lead) is a section too, so stop it first.
+    /// counts separately. So does each call that `fleet` has posted to a group. The term of a [leader](Self::lead) is a section too, so stop it first.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -69,6 +69,8 @@ impl LockManager {
         queues.close();
         renewer.close();
         self.core.flights.close();
+        #[cfg(feature = "serde")]
+        self.core.fleets.wake_all();
         // Runs on the driver, since this future may be dropped, and a guard would then be renewed forever.
         let core = Arc::clone(&self.core);
         driver.spawn(async move { core.release_stopped().await });

@@ -16,6 +16,7 @@ impl KeyQueues {
             Push::Demand { key, token } => (key, token, |at, token| at.on_demand(token)),
             Push::Yielded { key, token } => (key, token, |at, token| at.on_yield(token)),
             Push::Revoked { key, token } => (key, token, |at, token| at.on_revoke(token)),
+            Push::Done { .. } => return,
             Push::Missed => {
                 for entry in self.keys.all() {
                     self.at(&entry, |machine| machine.on_missed_pushes());

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use redis::{Cmd, RedisWrite, ToRedisArgs};
 
+#[cfg(feature = "serde")]
+mod groups;
+
 use super::script::{self, LuaScript};
 #[cfg(feature = "serde")]
 use crate::store::values::ValueName;

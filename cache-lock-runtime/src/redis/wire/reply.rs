@@ -218,6 +218,7 @@ pub(crate) fn read_push(message: &Value) -> Option<Push> {
         "grant" => Some(Push::Grant { key, token }),
         "demand" => Some(Push::Demand { key, token }),
         "yielded" => Some(Push::Yielded { key, token }),
+        "done" => Some(Push::Done { key, group: token }),
         "revoked" => Some(Push::Revoked { key, token }),
         _ => None,
     }

@@ -51,4 +51,14 @@ scripts! {
     RECORD: record;
     #[cfg(feature = "serde")]
     RECORDED: recorded;
+    #[cfg(feature = "serde")]
+    GROUP_JOIN: group_codes group_join;
+    #[cfg(feature = "serde")]
+    GROUP_RENEW: group_codes group_renew;
+    #[cfg(feature = "serde")]
+    GROUP_TAKE: group_take;
+    #[cfg(feature = "serde")]
+    GROUP_FINISH: group_codes group_finish;
+    #[cfg(feature = "serde")]
+    GROUP_READ: group_read;
 }

@@ -32,6 +32,8 @@ impl MemoryStore {
             tickets: Ok(store.clone()),
             #[cfg(feature = "serde")]
             values: Ok(store.clone()),
+            #[cfg(feature = "serde")]
+            groups: None,
             store,
         }
     }

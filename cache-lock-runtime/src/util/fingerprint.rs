@@ -14,8 +14,12 @@ use serde::ser::{self, Serialize};
 
 type Error = serde_json::Error;
 
+/// Why a value that was encoded and decoded has another fingerprint.
+pub(crate) const CHANGED_BY_JSON: &str = "it reads back as a different value: JSON has no NaN, no infinity, and one `null` \
+                                          for `None`, `Some(None)` and `()`";
+
 /// Returns a hash that is equal for values that serde cannot distinguish.
-pub(super) fn fingerprint<T: Serialize + ?Sized>(value: &T) -> Result<u64, Error> {
+pub(crate) fn fingerprint<T: Serialize + ?Sized>(value: &T) -> Result<u64, Error> {
     value.serialize(Fingerprinter)
 }
 

@@ -1,0 +1,50 @@
+//! Items and results as JSON. A parcel and its outcome have one line for each call.
+
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::util::fingerprint::{CHANGED_BY_JSON, fingerprint};
+
+/// A type that `fleet` can send to another process.
+#[diagnostic::on_unimplemented(
+    message = "`fleet` cannot send `{Self}` to another process",
+    label = "items and results travel as JSON",
+    note = "add `#[derive(Serialize, Deserialize)]` to the types of the items and the results"
+)]
+pub trait Json: Serialize + DeserializeOwned {}
+
+#[diagnostic::do_not_recommend]
+impl<T: Serialize + DeserializeOwned> Json for T {}
+
+/// Begins a line that has the reason for a failure in place of results.
+const FAILURE: char = '!';
+/// Each call of a group gets the reason, so it has to be short.
+const LONGEST_REASON: usize = 500;
+
+/// Returns one line, or the reason why the value would not arrive unchanged.
+pub(super) fn encode<T: Json>(value: &T) -> Result<String, String> {
+    let encoded = || {
+        // Only a `RawValue` can contain a line break.
+        let line = serde_json::to_string(value)?.replace('\n', " ");
+        let is_same = fingerprint(&serde_json::from_str::<T>(&line)?)? == fingerprint(value)?;
+        Ok::<_, serde_json::Error>(is_same.then_some(line))
+    };
+    encoded().map_err(|error| error.to_string())?.ok_or_else(|| CHANGED_BY_JSON.to_owned())
+}
+
+#[expect(clippy::ptr_arg, reason = "a slice cannot be decoded")]
+pub(super) fn encode_results<T: Json>(results: &Vec<T>) -> Result<String, String> {
+    encode(results).map_err(|why| format!("a result does not survive a JSON round trip: {why}"))
+}
+
+pub(super) fn failure_line(reason: &str) -> String {
+    let reason = reason.chars().take(LONGEST_REASON).map(|one| if one == '\n' { ' ' } else { one });
+    [FAILURE].into_iter().chain(reason).collect()
+}
+
+pub(super) fn failure_in(line: &[u8]) -> Option<&str> {
+    str::from_utf8(line).ok()?.strip_prefix(FAILURE)
+}
+
+pub(super) fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    text.split(|byte| *byte == b'\n')
+}

@@ -1,0 +1,68 @@
+//! What the tasks of fleet groups share in a manager: who posts each list, and which groups have sent a push.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use super::call_lists::ListName;
+use crate::util::{clock::Instant, mutex::Mutex, signal::Signal};
+
+#[derive(Default)]
+pub(crate) struct Fleets {
+    /// Wakes the task that posts a list's calls.
+    pub(crate) posters: Mutex<HashMap<ListName, Arc<Signal>>>,
+    /// The server has denied a `join`, so none is sent until this time.
+    pub(crate) denied_until: Mutex<Option<Instant>>,
+    /// The names whose calls were reported to go local.
+    pub(crate) reported: Mutex<HashSet<&'static str>>,
+    watched: Mutex<HashMap<String, Weak<Watch>>>,
+}
+
+/// Receives the push for one group. It exists before `join` is sent, since the push may overtake the reply.
+pub(crate) struct Watch {
+    pub(crate) group: String,
+    pub(crate) is_done: AtomicBool,
+    pub(crate) changed: Signal,
+    fleets: Arc<Fleets>,
+}
+
+impl Fleets {
+    pub(crate) fn watch(self: &Arc<Self>, group: String) -> Arc<Watch> {
+        let mut watched = self.watched.lock();
+        watched.get(&group).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let (is_done, changed, fleets) =
+                (AtomicBool::new(false), Signal::default(), Arc::clone(self));
+            let watch = Arc::new(Watch { group: group.clone(), is_done, changed, fleets });
+            watched.insert(group, Arc::downgrade(&watch));
+            watch
+        })
+    }
+
+    pub(crate) fn on_done(&self, group: &str) {
+        let Some(watch) = self.watched.lock().get(group).and_then(Weak::upgrade) else { return };
+        watch.is_done.store(true, Ordering::SeqCst);
+        watch.changed.notify();
+    }
+
+    /// Lets the tasks notice a shutdown.
+    pub(crate) fn wake_all(&self) {
+        let posters = Vec::from_iter(self.posters.lock().values().cloned());
+        posters.iter().for_each(|poster| poster.notify());
+        let watches = Vec::from_iter(self.watched.lock().values().filter_map(Weak::upgrade));
+        watches.iter().for_each(|watch| watch.changed.notify());
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        let mut watched = self.fleets.watched.lock();
+        // Another watch may have replaced this one.
+        if watched.get(&self.group).is_some_and(|watch| watch.strong_count() == 0) {
+            watched.remove(&self.group);
+        }
+    }
+}

@@ -1,0 +1,40 @@
+-- Adds a parcel to the open group, or opens a group that the requester leads.
+--
+-- KEYS[1]  the pointer, which holds the ID of the open group
+-- KEYS[2]  the group that the requester takes for the open one
+-- KEYS[3]  the group that the requester would open
+-- ARGV[1]  the ID of KEYS[2], or nothing
+-- ARGV[2]  the ID of the parcel, and of KEYS[3]
+-- ARGV[3]  the parcel's number of items
+-- ARGV[4]  the most items of a new group
+-- ARGV[5]  the milliseconds until the parcel's deadline
+-- ARGV[6]  the parcel's JSON
+--
+-- Returns MEMBER or LEADER. If it has done nothing, it returns the ID of the open group, or an empty string.
+
+local pointer, named, new = KEYS[1], KEYS[2], KEYS[3]
+-- These reads also check the rights that the group's later requests need.
+local was_taken_back = redis.call('HGETALL', new)[1]
+local group = redis.call('HMGET', named, 'room', 'bytes')
+local open = redis.call('GET', pointer)
+if was_taken_back or open and open ~= ARGV[1] then
+  return open or ''
+end
+
+if open and group[1] then
+  local room, bytes = group[1] - ARGV[3], group[2] + #ARGV[6]
+  -- A leader that has missed two renewals may be dead.
+  local is_alive = redis.call('PTTL', named) > GROUP_LIFETIME - 500
+  -- The pointer expires when the leader stops waiting for the lock.
+  local ends_in_time = redis.call('PTTL', pointer) <= ARGV[5] + 100
+  if room >= 0 and bytes <= GROUP_BYTES and is_alive and ends_in_time then
+    -- A hash has no order, so the number of bytes so far serves as the parcel's position.
+    redis.call('HSET', named, 'room', room, 'bytes', bytes, ARGV[2], bytes .. ' ' .. ARGV[6])
+    return MEMBER
+  end
+end
+
+redis.call('HSET', new, 'room', ARGV[4] - ARGV[3], 'bytes', 0)
+redis.call('PEXPIRE', new, GROUP_LIFETIME)
+redis.call('SET', pointer, ARGV[2], 'PX', ARGV[5])
+return LEADER

@@ -1,0 +1,9 @@
+use cache_lock::{LockError, cache_lock};
+
+#[cache_lock(prefix = "stock", combine = buyers, fleet = SELL)]
+async fn sell(buyers: Vec<u32>) -> Result<Vec<u32>, LockError> {
+    drop(buyers);
+    Ok(Vec::new())
+}
+
+fn main() {}
