@@ -7,6 +7,7 @@ mod action;
 mod canonical;
 mod config;
 mod display;
+pub mod fleet;
 mod manager;
 mod message;
 mod model;
