@@ -1,4 +1,4 @@
-//! What may happen next.
+//! The model's actions, and the conditions under which each is enabled.
 
 use crate::{
     config::{Broken, Config},
@@ -6,37 +6,36 @@ use crate::{
     state::{Health, Inbox, Manager, Phase, Record, World},
 };
 
-/// One step. The number is the manager to which it happens.
+/// One step. Its first number is the index of the manager that it affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// A waiter arrives.
     Arrive(u8),
-    /// A waiter gives up.
+    /// A waiter is cancelled.
     Cancel(u8),
     /// The critical section ends, and the next local waiter runs under the same lease.
     HandOver(u8),
     /// The critical section ends, and the lock is released or passed on.
     End(u8),
-    /// The section ends, and the manager yields the lock, with or without waiters.
+    /// The section ends, and the manager yields the lock, whether or not it has waiters.
     Yield(u8),
     /// The section ends, no caller waits, and the manager retains the lease.
     Retain(u8),
-    /// The lease is to be extended.
+    /// The manager sends a renewal.
     Renew(u8),
     /// The lease expires.
     Lose(u8),
-    /// The timer of a registered or retaining manager goes off.
+    /// The timer of a manager that is registered, is retaining or has yielded fires.
     Timer(u8),
     /// A registered manager sends a request before its pause has ended.
     TryEarly(u8),
     /// The server executes the next request of the connection.
     Serve(u8),
-    /// The server executes a pass before the release that went out before it, over another
-    /// connection.
+    /// The server executes a pass before a release that was sent earlier on another connection.
     Overtake(u8),
     /// The server executes the next request of a connection that was cut.
     ServeLate(u8),
-    /// What may have been left behind by a cut connection is forgotten again.
+    /// The manager repeats the take-back of tokens that a cut connection may have left behind.
     ForgetAgain(u8),
     /// The next reply is read.
     Reply(u8),
@@ -44,13 +43,14 @@ pub enum Action {
     Push(u8, usize),
     /// A push is lost.
     LosePush(u8, usize),
-    /// The connection is cut; this many of its requests still reach the server.
+    /// The connection is cut. The second number says how many of its requests still reach the
+    /// server.
     Cut(u8, usize),
     /// The manager reconnects.
     Reconnect(u8),
     /// The server notices that a subscriber has disconnected.
     DropInbox(u8),
-    /// The process dies; this many of its requests still reach the server.
+    /// The process crashes. The second number says how many of its requests still reach the server.
     Crash(u8, usize),
     /// The process is stopped.
     Pause(u8),
@@ -62,7 +62,7 @@ pub enum Action {
     Flow(u8),
     /// The server loses its data.
     Flush,
-    /// The next fair request turns out to have the oldest waiter.
+    /// The next fair request will have an older waiter than any member of the waiting list.
     Age,
     /// The foreign holder deletes its record.
     ForeignEnds,
@@ -75,7 +75,8 @@ pub enum Action {
 }
 
 impl Action {
-    /// The names of all actions without fair requests, for tests that long walks have taken each of them.
+    /// The names of all actions except `Age`, so that tests can check that their walks cover each
+    /// one.
     pub const NAMES: [&str; 30] = [
         "Arrive",
         "Cancel",
@@ -109,7 +110,7 @@ impl Action {
         "Yield",
     ];
 
-    /// The manager to which it happens.
+    /// Returns the manager that the action affects.
     #[must_use]
     pub fn manager(self) -> Option<u8> {
         match self {
@@ -144,7 +145,7 @@ impl Action {
     }
 }
 
-/// Collects what may happen in `world`.
+/// Collects the actions that are enabled in `world`.
 pub(crate) fn collect(config: &Config, world: &World, actions: &mut Vec<Action>) {
     for (id, manager) in (0..).zip(&world.managers) {
         by_itself(config, world, id, manager, actions);
@@ -250,7 +251,8 @@ fn on_the_way(id: u8, manager: &Manager, actions: &mut Vec<Action>) {
     }
 }
 
-/// The places of a pass and of the release before it, neither of which was executed.
+/// Returns the positions of a pass and of the release or `keep` before it, if the server has
+/// executed neither.
 pub(crate) fn overtaking(manager: &Manager) -> Option<(usize, usize)> {
     let open = |wanted: &dyn Fn(Request) -> bool| {
         manager.flights.iter().position(|flight| flight.reply.is_none() && wanted(flight.request))
@@ -287,8 +289,8 @@ fn faults(config: &Config, id: u8, manager: &Manager, actions: &mut Vec<Action>)
     }
 }
 
-/// What a process does by its own clock is done before the clock goes on. What is on its way
-/// arrives before, too, unless the network is slow.
+/// Time advances only after all due timers have fired and, unless the network is slow, all messages
+/// in flight have arrived.
 fn ticks(config: &Config, world: &World, actions: &mut Vec<Action>) {
     let counted = world.server.lock.is_some()
         || !world.server.waiting.is_empty()

@@ -1,8 +1,9 @@
 //! Treats states that differ only in names as equal.
 //!
-//! Serials of tokens and fencing tokens grow for ever, but only their order and, between fencing tokens,
-//! gaps of up to a block matter; managers that are alike may change places. So a state is hashed by
-//! a representative, and kept as it is, that traces can be read.
+//! The serial numbers of owner tokens and the fencing tokens grow without bound. Only their order
+//! matters, and for fencing tokens also gaps of up to one block. Managers are interchangeable too.
+//! So the hash of a state is that of a canonical representative, while the state itself stays
+//! unchanged to keep traces readable.
 
 use std::hash::{Hash, Hasher};
 
@@ -15,7 +16,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct State {
     pub(crate) world: World,
-    /// The largest gap between fencing tokens that matters.
+    /// The gap between fencing tokens beyond which all gaps are equivalent.
     pub(crate) gap: u16,
 }
 
@@ -32,7 +33,7 @@ fn representative(world: &World, gap: u16) -> World {
     for manager in &mut world.managers {
         manager.pushes.sort_unstable();
         for Flight { request, reply, .. } in &mut manager.flights {
-            // Its reply changes nothing.
+            // The manager handles all replies to such a request alike.
             if request.takes_back().is_some() && reply.is_some() {
                 *reply = Some(Reply::Done);
             }
@@ -42,7 +43,7 @@ fn representative(world: &World, gap: u16) -> World {
     permutations(&order).iter().map(|places| rearranged(&world, places)).min().unwrap_or(world)
 }
 
-/// All orders of `items`, of which there are two or three.
+/// Returns all permutations of `items`. There are few, because a model has few managers.
 fn permutations(items: &[u8]) -> Vec<Vec<u8>> {
     if items.len() <= 1 {
         return vec![items.to_vec()];
@@ -58,7 +59,7 @@ fn permutations(items: &[u8]) -> Vec<Vec<u8>> {
     orders
 }
 
-/// `places[m]` is where manager `m` goes.
+/// Returns `world` with each manager `m` moved to the index `places[m]`.
 fn rearranged(world: &World, places: &[u8]) -> World {
     let mut moved = world.clone();
     for (manager, &place) in world.managers.iter().zip(places) {
@@ -106,7 +107,7 @@ fn rename_tokens(world: &mut World) {
         token.serial = u16::try_from(rank).unwrap_or(u16::MAX);
     });
     for manager in &mut world.managers {
-        // Only that it is new matters of the next one.
+        // The next token only has to be new, so the counter's value does not matter.
         manager.serial = 0;
     }
 }

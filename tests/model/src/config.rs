@@ -1,15 +1,15 @@
-//! What is checked: how many take part, what may go wrong, and which rule is left out.
+//! The configuration of a check: its size, its faults and the rule to break.
 
-/// Lengths of time, in ticks. A tick is the step in which all clocks move.
+/// Durations in ticks. One tick advances all clocks.
 #[derive(Clone, Copy, Debug)]
 pub struct Times {
-    /// A lease.
+    /// The length of a lease.
     pub expire: u8,
-    /// What a manager takes off its lease for the difference of two clocks.
+    /// The allowance for clock drift, which a manager subtracts from its lease.
     pub drift: u8,
-    /// The short lease that a grant comes with.
+    /// How long a grant waits for its claim.
     pub claim: u8,
-    /// The longest pause of a registered manager.
+    /// The longest time that a registered manager waits before it retries.
     pub cap: u8,
     /// How long a waiting list outlives the last request to wait.
     pub wait: u8,
@@ -22,19 +22,19 @@ pub struct Times {
 /// Which faults may happen, up to the number in [`Config::faults`].
 #[derive(Clone, Copy, Debug)]
 pub struct Kinds {
-    /// A connection is cut. Its replies are lost, its requests may be executed later.
+    /// A connection is cut. Its replies are lost, but its requests may be executed later.
     pub cut: bool,
     /// A process dies.
     pub crash: bool,
-    /// A process is stopped for some time, in which its clock goes on.
+    /// A process is stopped for a while, and its clock keeps running.
     pub pause: bool,
     /// The server loses its data, once.
     pub flush: bool,
     /// A push is lost.
     pub lost_push: bool,
-    /// A tick passes while requests, replies or pushes are on their way.
+    /// A tick passes while requests, replies or pushes are in flight.
     pub slow: bool,
-    /// Nothing moves on a connection for some time.
+    /// A connection delivers nothing for a while.
     pub stall: bool,
     /// The clock of a process falls behind by a tick.
     pub lag: bool,
@@ -68,41 +68,41 @@ impl Kinds {
 /// A rule of the protocol that is broken on purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Broken {
-    /// A grant lets its receiver hold at once, counted from when the push arrived.
+    /// A grant counts as a lease that starts when the push arrives.
     ValidityFromPush,
     /// A lease is counted from when the reply arrived.
     ValidityFromReply,
-    /// Nothing is taken off the lease for the difference of two clocks.
+    /// A lease has no allowance for clock drift.
     NoDrift,
-    /// A reply makes a lease valid again that had run out.
+    /// A reply revives an expired lease.
     Revival,
-    /// A manager that keeps the lock in a pass goes on under the old token.
+    /// A pass reuses the old owner token.
     TokenReusedInPass,
-    /// A token whose request was cut off is used again over the next connection.
+    /// The token of a request on a cut connection is used again on the next connection.
     AskAgainAfterCut,
-    /// A token whose request was cut off is forgotten at once, and not again later.
+    /// The token of a request on a cut connection is taken back only once.
     NoForgetOfStrays,
     /// A registered manager sleeps for as long as the holder's lease lasts.
     NoTimerCap,
-    /// A registered manager waits for a push alone.
+    /// A registered manager has no timer, and relies on pushes.
     NoTimer,
     /// Ranges of fencing tokens are reserved ahead of the server's time.
     ForwardBlocks,
-    /// A block is filled up backwards though the fence is missing.
+    /// A block of fencing tokens is reserved backwards even if the fence is missing.
     BackwardBlockWithoutFence,
     /// A release deletes the record of any owner.
     DeleteWithoutCompare,
-    /// The token of a waiter that gives up stays in the waiting list.
+    /// The token of a cancelled waiter stays in the waiting list.
     NoForgetOfWait,
-    /// A lock that comes when no caller waits any more is not released.
+    /// A lock that is acquired after the last waiter has left is not released.
     NoReleaseWithoutWaiters,
-    /// After a pass was cut off, the old token only is forgotten.
+    /// If a pass gets no reply, only its old token is taken back.
     ForgetOldOnlyInPass,
     /// A grant for a retired token is ignored.
     NoForgetOfGrant,
     /// A grant that overtakes the reply to an earlier request is ignored.
     GrantIgnoredWhileAsking,
-    /// Releases and forgets that were not answered over a connection are not sent over the next.
+    /// Releases and forgets that got no reply are not retried on the next connection.
     UnansweredForgetsDropped,
     /// No request is repeated on a new connection.
     NoAskOnReconnect,
@@ -110,72 +110,76 @@ pub enum Broken {
     FairPassWithoutMark,
     /// An extension shortens a lease.
     LoweredLease,
-    /// A grant is not taken out of the waiting list, nor is a token that has got the lock.
+    /// A token stays in the waiting list after it is granted the lock or acquires it.
     GrantStaysInList,
     /// The manager yields, and no registered manager is notified.
     NoneToldOfYield,
-    /// A lease without a fencing token that is left goes to a caller that needs one.
+    /// A lease with no fencing token left is handed over to a caller that needs one.
     HandOverWithoutNumber,
-    /// A member that leaves the list while the lock is free leaves it to the timers of the others.
+    /// A member that leaves the waiting list while the lock is free does not grant it to the next
+    /// member.
     ForgetLeavesFree,
-    /// A token joins the waiting list, and the record does not say so.
+    /// A token joins the waiting list without marking the lock's record.
     JoinWithoutMark,
-    /// A script takes the marked token of a record for another one.
+    /// A script does not recognise an owner token once the record is marked.
     MarkedTokenUnknown,
-    /// A retained lease is kept though another manager demands it.
+    /// A lease stays retained although another manager demands it.
     DemandIgnored,
-    /// A lease is retained though another manager was known to wait before the section ended.
+    /// A lease is retained although another manager was known to wait before the section ended.
     RetainedBesideOthers,
-    /// The section that follows a retention has the time of a new lease.
+    /// Reusing a retained lease restarts its validity.
     RetainedAnew,
     /// A lock is kept under the token of the section that has ended.
     KeptUnderOldToken,
-    /// A waiter that arrives while the lock is about to be kept requests it at once, as it does during a release.
+    /// A waiter that arrives while `keep` is pending sends a pass immediately, as it would during a
+    /// release.
     PassWhileKeeping,
 }
 
-/// One model.
+/// The configuration of a [`LockModel`](crate::LockModel).
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Managers, each a process with a connection of its own.
+    /// The number of managers. Each is a process with its own connection.
     pub managers: u8,
-    /// Local waiters of each manager; each runs one critical section.
+    /// The number of local waiters in each manager. Each waiter runs one critical section.
     pub waiters: u8,
-    /// How many faults happen at most.
+    /// The maximum number of faults.
     pub faults: u8,
-    /// Which.
+    /// The kinds of fault that may happen.
     pub kinds: Kinds,
     /// Whether every second waiter of a manager requests a shorter lease than the others.
     pub mixed: bool,
-    /// Whether every second waiter of a manager needs no fencing token, the first one among them.
+    /// Whether every second waiter of a manager, starting with the first, needs no fencing token.
     pub unfenced: bool,
-    /// Whether a waiter that finds its manager idle requests the lock like one lock of a set.
+    /// Whether a waiter that finds its manager idle requests the lock as part of a lock set.
     pub sets: bool,
-    /// Whether every second waiter of a manager keeps the lock after its section, the first one among them.
+    /// Whether every second waiter of a manager, starting with the first, keeps the lock after its
+    /// section.
     pub keeps: bool,
-    /// How many waiters give up at most.
+    /// The maximum number of cancelled waiters.
     pub cancels: u8,
-    /// How often at most a registered manager sends a request before its pause has ended, as it does before a timeout.
+    /// The maximum number of retries that are sent before their timer fires, as a manager does
+    /// shortly before a timeout.
     pub early_tries: u8,
-    /// How many renewals there are at most.
+    /// The maximum number of renewals.
     pub renewals: u8,
-    /// How often at most a manager leaves the lock free for a moment.
+    /// The maximum number of yields.
     pub yields: u8,
-    /// How often at most a manager retains a lease after a section.
+    /// The maximum number of times that a lease is retained after a section.
     pub retains: u8,
-    /// The most fencing tokens reserved at a time.
+    /// The maximum number of fencing tokens that one request reserves.
     pub block: u16,
-    /// How many fencing tokens' worth of time goes by at least between two reservations.
+    /// The minimum time between two reservations, in the unit of the fencing tokens.
     pub pace: u16,
     /// Whether the server permits pushes.
     pub push: bool,
-    /// Whether a process that knows nothing of the protocol holds the lock at first.
+    /// Whether a foreign holder, which does not follow the protocol, has the lock at the start.
     pub foreign: bool,
     /// Whether requests are fair, so that one may go ahead of the members of the waiting list.
     pub fair: bool,
-    /// Lengths of time.
+    /// The durations of leases and timers.
     pub times: Times,
-    /// The rule that is left out.
+    /// The rule to break.
     pub broken: Option<Broken>,
 }
 
@@ -207,7 +211,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// How long a request that succeeds lets its sender hold, counted from when it was sent.
+    /// Returns how long the lease from a successful request is valid, counted from the send time.
     pub(crate) fn validity(&self, expire: u8) -> u8 {
         if self.breaks(Broken::NoDrift) { expire } else { expire - self.times.drift }
     }

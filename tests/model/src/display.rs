@@ -158,7 +158,7 @@ fn name_yield(yields: bool) -> &'static str {
     if yields { ", yields" } else { "" }
 }
 
-/// An exhausted range is empty.
+/// An exhausted range is printed as `none`.
 impl Display for Block {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         if self.low > self.high {

@@ -1,7 +1,8 @@
-//! A model of the protocol in `docs/protocol.md`, by which managers wait for a key and hand it over.
+//! A model of the protocol in `docs/protocol.md`, which managers use to wait for a lock and pass it
+//! on.
 //!
-//! The checker goes through all states that a few managers and waiters can get into while a bounded
-//! number of faults happens, and looks for one in which a property does not hold.
+//! The checker visits every state that a few managers and waiters can reach with a bounded number
+//! of faults, and reports any state that violates a property.
 
 mod action;
 mod canonical;

@@ -1,4 +1,4 @@
-//! Checks the model in a size of your choice, and shows how a property is violated.
+//! Checks the model with the given configuration, and prints the steps that lead to a violation.
 
 use std::{
     io::{self, Write},
@@ -10,19 +10,19 @@ use clap::{Parser, builder::RangedU64ValueParser};
 use lock_model::{Action, Broken, Config, Kinds, LockModel, State};
 use stateright::{Checker, Expectation, HasDiscoveries, Model, Path};
 
-/// Goes through the states of the protocol for one key, and looks for a violation.
+/// Explores the states of the protocol for one key, and reports any violated property.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Processes, each with a manager and a connection.
+    /// The number of processes, each with one manager and one connection.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=4))]
     managers: u8,
-    /// Local waiters of each manager.
+    /// The number of local waiters in each manager.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(..=8))]
     waiters: u8,
-    /// How many faults happen at most.
+    /// The maximum number of faults.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(..=8))]
     faults: u8,
-    /// Which faults [default: all].
+    /// The kinds of fault that may happen [default: all].
     #[arg(long, value_enum, value_delimiter = ',')]
     kinds: Vec<Kind>,
     /// Every second waiter of a manager requests a shorter lease than the others.
@@ -31,37 +31,37 @@ struct Arguments {
     /// Every second waiter of a manager needs no fencing token.
     #[arg(long)]
     unfenced: bool,
-    /// A waiter that finds its manager idle requests the lock like one lock of a set.
+    /// A waiter that finds its manager idle requests the lock as part of a lock set.
     #[arg(long)]
     sets: bool,
     /// Every second waiter of a manager keeps the lock after its section.
     #[arg(long)]
     keeps: bool,
-    /// How many waiters give up at most.
+    /// The maximum number of cancelled waiters.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=8))]
     cancels: u8,
-    /// How many renewals there are at most.
+    /// The maximum number of renewals.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=8))]
     renewals: u8,
-    /// How often at most a manager leaves the lock free for a moment.
+    /// The maximum number of yields.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=8))]
     yields: u8,
-    /// How often at most a registered manager sends a request before its pause has ended.
+    /// The maximum number of retries that are sent before their timer fires.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=8))]
     early_tries: u8,
-    /// How often at most a manager retains a lease after a section.
+    /// The maximum number of times that a lease is retained after a section.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=8))]
     retains: u8,
-    /// Has no effect. Command lines written for 07581bf may have it.
+    /// Has no effect. It is accepted so that command lines for release 07581bf still work.
     #[arg(long = "echoes", hide = true, value_parser = clap::value_parser!(u8).range(..=8))]
     _echoes: Option<u8>,
-    /// The most fencing tokens reserved at a time.
+    /// The maximum number of fencing tokens that one request reserves.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=9))]
     block: u16,
     /// The server permits no pushes.
     #[arg(long)]
     no_push: bool,
-    /// A holder that knows nothing of the protocol comes first.
+    /// A foreign holder, which does not follow the protocol, has the lock at the start.
     #[arg(long)]
     foreign: bool,
     /// Requests are fair.
@@ -70,13 +70,13 @@ struct Arguments {
     /// The rule to break.
     #[arg(long, value_enum)]
     broken: Option<Broken>,
-    /// Stop after this many states were generated.
+    /// Stop after generating this many states.
     #[arg(long, value_parser = RangedU64ValueParser::<usize>::new().range(1..=1_000_000_000))]
     states: Option<usize>,
     /// Stop after this many seconds.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=7 * 86_400))]
     seconds: Option<u64>,
-    /// How many threads search.
+    /// The number of search threads.
     #[arg(long, default_value_t = 2, value_parser = RangedU64ValueParser::<usize>::new().range(1..=256))]
     threads: usize,
 }

@@ -1,6 +1,6 @@
-//! A manager's events for one key.
+//! How a manager handles each event for one key.
 //!
-//! Each function changes the manager and puts requests on its connection, nothing else.
+//! The handlers only change the manager's state and send requests on its connection.
 
 use crate::{
     config::{Broken, Config, Times},
@@ -16,7 +16,7 @@ pub(crate) struct Section {
     pub(crate) epoch: u8,
 }
 
-/// One manager during one event.
+/// A manager, with the configuration and index that its event handlers need.
 pub(crate) struct ManagerState<'a> {
     pub(crate) config: &'a Config,
     pub(crate) id: u8,
@@ -29,7 +29,7 @@ impl ManagerState<'_> {
         self.manager.queue += 1;
         match self.manager.phase {
             Phase::Idle => self.acquire_first(),
-            // It was left to others for a moment.
+            // The manager has yielded, so other managers get their chance first.
             Phase::Releasing { yields: true, .. } | Phase::Yielded { timer: 1.. } => {
                 let token = self.new_token();
                 self.register(token, 0);
@@ -37,7 +37,7 @@ impl ManagerState<'_> {
             Phase::Keeping { token } if self.config.breaks(Broken::PassWhileKeeping) => {
                 self.pass(token, false);
             }
-            // The release may be executed before the pass or after it: either will do.
+            // The pass has the same result whether it is executed before or after the release.
             Phase::Releasing { token, .. } => self.pass(token, false),
             Phase::Yielded { .. } => self.acquire_first(),
             Phase::Retaining { lease, .. } => return self.reuse(lease),
@@ -46,7 +46,7 @@ impl ManagerState<'_> {
         None
     }
 
-    /// The waiter runs under the lease that was retained, if that suits it.
+    /// Runs the waiter under the retained lease if that lease suits it, and otherwise sends a pass.
     fn reuse(&mut self, mut lease: Lease) -> Option<Section> {
         if self.config.breaks(Broken::RetainedAnew) {
             lease.validity = self.config.validity(self.expire());
@@ -60,9 +60,9 @@ impl ManagerState<'_> {
         self.begin(lease)
     }
 
-    /// A waiter gives up. If it led, the next one goes on in its place, under the same token. If it
-    /// was the last one, the pending request is answered first: only the reply tells what is to be
-    /// undone.
+    /// Cancels a waiter. If it was the first in the queue, the next waiter inherits its token. If
+    /// it was the only one, the manager waits for the reply to any pending request, because the
+    /// reply shows what to undo.
     pub(crate) fn cancel(&mut self) {
         self.manager.queue -= 1;
         let connected = self.manager.connected;
@@ -79,7 +79,8 @@ impl ManagerState<'_> {
     /// The section ends, and the next local waiter runs under the same lease.
     pub(crate) fn hand_over(&mut self) -> Option<Section> {
         let Phase::Holding(mut lease) = self.manager.phase else { return None };
-        // A section that was overtaken is over, the next one was not.
+        // The flag concerned the section that has just ended, so the next section starts without
+        // it.
         lease.overtaken = false;
         self.begin(lease)
     }
@@ -96,13 +97,14 @@ impl ManagerState<'_> {
         }
     }
 
-    /// The section ends, and others than those in the list get a chance before the next one.
+    /// Ends the section and leaves the lock free, so that clients outside the waiting list can take
+    /// it.
     pub(crate) fn yield_lock(&mut self) {
         let Phase::Holding(Lease { token, .. }) = self.manager.phase else { return };
         self.hand_off(token, true);
     }
 
-    /// The section ends, and the next waiter may have the lease without a request.
+    /// Ends the section and retains the lease, so that the next waiter needs no request.
     pub(crate) fn retain(&mut self) {
         let Phase::Holding(lease) = self.manager.phase else { return };
         let timer = self.config.times.retain.min(lease.validity);
@@ -123,7 +125,7 @@ impl ManagerState<'_> {
         }
     }
 
-    /// The lease has expired, or a response has reported its loss.
+    /// Handles a lease that has expired, or whose loss a reply has reported.
     pub(crate) fn lose(&mut self) {
         let Phase::Holding(Lease { token, .. }) = self.manager.phase else { return };
         if self.manager.queue == 0 {
@@ -196,7 +198,8 @@ impl ManagerState<'_> {
         }
     }
 
-    /// Another manager waits. That bounds the cohort; here a cohort may end after any section anyway.
+    /// Handles a demand. The real manager also limits its cohort, but in the model a cohort may
+    /// already end after any section.
     fn on_demand(&mut self, token: Token) {
         match self.manager.phase {
             Phase::Retaining { .. } if self.config.breaks(Broken::DemandIgnored) => {}
@@ -257,8 +260,8 @@ impl ManagerState<'_> {
         }
     }
 
-    /// Under the token that is held nothing but extensions is out. Anything else is answered only
-    /// where a rule is broken.
+    /// Only extensions can be in flight under a held token. Replies to other requests arrive here
+    /// only if a rule is broken.
     fn on_reply_while_holding(&mut self, mut lease: Lease, reply: Reply, validity: u8) {
         match reply {
             Reply::Busy { .. } | Reply::Taken | Reply::Free | Reply::Lost => return self.lose(),
@@ -299,7 +302,7 @@ impl ManagerState<'_> {
                 }
                 return self.begin(lease);
             }
-            // The token is on no list.
+            // A `Set` does not join the waiting list, so there is nothing to undo.
             Reply::Taken if self.manager.queue == 0 => self.manager.phase = Phase::Idle,
             Reply::Taken => self.acquire(token),
             Reply::Busy { .. } | Reply::Free if self.manager.queue == 0 => self.forget(token),
@@ -311,8 +314,8 @@ impl ManagerState<'_> {
         None
     }
 
-    /// The connection has ended, and its requests get no reply. One may still reach the
-    /// server, at any time, so that its token is of no use any more.
+    /// Handles the end of the connection. Its requests get no reply but may still reach the server
+    /// at any time, so their tokens cannot be used for another acquisition.
     pub(crate) fn disconnect(&mut self) {
         self.manager.connected = false;
         self.manager.stalled = false;
@@ -332,7 +335,7 @@ impl ManagerState<'_> {
             }
             Phase::Passing { old, new, .. } => self.give_up(&[old, new]),
             Phase::Releasing { .. } => self.manager.phase = Phase::Idle,
-            // Nothing would tell of a manager that waits.
+            // Without a connection, no demand can arrive to end the retention.
             Phase::Retaining { lease, .. } => self.release(lease.token, false),
             // A demand may be lost.
             Phase::Holding(_) => self.manager.others = self.config.retains > 0,
@@ -370,7 +373,7 @@ impl ManagerState<'_> {
         }
     }
 
-    /// What a late request has brought into the record or the list goes.
+    /// Removes the tokens that late requests have written to the lock's record or the waiting list.
     pub(crate) fn forget_strays(&mut self) {
         for token in std::mem::take(&mut self.manager.strays) {
             self.send(Request::Forget { token });
@@ -416,7 +419,7 @@ impl ManagerState<'_> {
         self.manager.phase = if out { Phase::Releasing { token, yields } } else { Phase::Idle };
     }
 
-    /// The lock is kept. Waiters retry later, as after the lease of another holder.
+    /// Handles the reply to `keep`. Local waiters retry later, as they would behind another holder.
     fn kept(&mut self) {
         if self.manager.queue == 0 {
             self.manager.phase = Phase::Idle;
@@ -461,8 +464,9 @@ impl ManagerState<'_> {
         self.manager.phase = Phase::Registered { token, timer };
     }
 
-    /// The first request for a waiter that finds the manager idle. A lock without a fencing token is requested by
-    /// a plain command, as it is likely free. A lock of a set is requested in the same way, with fencing tokens.
+    /// Sends the first request for a waiter that finds the manager idle. An unfenced waiter uses a
+    /// plain `SET`, because the lock is probably free. A lock set uses the same request, but also
+    /// reserves fencing tokens.
     fn acquire_first(&mut self) {
         let token = self.new_token();
         if self.manager.leader_needs_fencing_token(self.config) && !self.config.sets {
@@ -497,7 +501,7 @@ impl ManagerState<'_> {
         self.send(Request::Pass { token: old, new, expire, block, wait, yields });
     }
 
-    /// The request has the lease length of the first waiter.
+    /// Returns the first waiter's lease length, which the next request uses.
     fn expire(&self) -> u8 {
         let Times { expire, .. } = self.config.times;
         if self.config.mixed && self.manager.leader(self.config) % 2 == 1 {
@@ -507,8 +511,9 @@ impl ManagerState<'_> {
         }
     }
 
-    /// A fencing token for each waiter that needs one. After the last one has gone, as for one that may come. With
-    /// those for callers that may come while the lease is retained.
+    /// Returns how many fencing tokens to reserve: one for each waiter that needs one. If all
+    /// callers are fenced, it is at least one, in case a waiter arrives before the reply. A manager
+    /// that may retain the lease reserves a full block for later callers.
     fn block(&self) -> u16 {
         let wanted = self.manager.fencing_tokens_wanted(self.config).min(self.config.block);
         let wanted = if self.config.unfenced { wanted } else { wanted.max(1) };
@@ -525,8 +530,8 @@ impl ManagerState<'_> {
         Token { manager: self.id, serial: self.manager.serial }
     }
 
-    /// Without a connection, what takes back is kept, once for each token; the rest follows from the
-    /// phase when there is one again.
+    /// Sends a request. Without a connection, it queues at most one release, `keep` or forget for
+    /// each token. It drops other requests, because `reconnect` recreates them from the phase.
     fn send(&mut self, request: Request) {
         if self.manager.connected {
             let validity = match request {

@@ -1,29 +1,30 @@
 //! The messages between the managers and the server.
 
-/// The manager that a token names, and which of its tokens it is.
+/// An owner token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Token {
-    /// The manager, or [`Token::FOREIGN`]'s.
+    /// The index of the manager that created the token, or `u8::MAX` for [`Token::FOREIGN`].
     pub manager: u8,
-    /// Tokens of a manager are numbered from 1 on, in the order in which it makes them.
+    /// Each manager numbers its tokens from 1, in the order of their creation.
     pub serial: u16,
 }
 
 impl Token {
-    /// The token of a holder that knows nothing of the protocol.
+    /// The token of a foreign holder, which does not follow the protocol.
     pub const FOREIGN: Self = Self { manager: u8::MAX, serial: 0 };
 }
 
 /// A request, which the server executes atomically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Request {
-    /// Take the lock if it is free, without a look at the waiting list: a plain command, or one lock of a set.
+    /// Take the lock if it is free, without reading the waiting list. This stands for a plain `SET`
+    /// or for one lock of a lock set.
     Set {
         /// An unused owner token.
         token: Token,
         /// The lease length in ticks.
         expire: u8,
-        /// How many fencing tokens to reserve: none for a plain command.
+        /// How many fencing tokens to reserve. A plain `SET` reserves none.
         block: u16,
     },
     /// Acquire the lock, or claim a grant.
@@ -32,9 +33,9 @@ pub enum Request {
         token: Token,
         /// The lease length in ticks.
         expire: u8,
-        /// How many fencing tokens are wanted, 0 for none.
+        /// How many fencing tokens to reserve, which may be 0.
         block: u16,
-        /// Whether the token is to wait in the list if the lock is taken.
+        /// Whether the token joins the waiting list if the lock is taken.
         wait: bool,
     },
     /// Release the lock, or else leave the waiting list.
@@ -44,12 +45,12 @@ pub enum Request {
         /// Leave the lock free for a moment instead of granting it.
         yields: bool,
     },
-    /// Keep the lock from all others for a while.
+    /// Leave the lock taken for a while, without a holder.
     Keep {
         /// The retired token.
         token: Token,
     },
-    /// Release the lock and request it again, behind the waiting list.
+    /// Release the lock and request it again, behind the members of the waiting list.
     Pass {
         /// The retired token.
         token: Token,
@@ -57,9 +58,9 @@ pub enum Request {
         new: Token,
         /// The lease length in ticks.
         expire: u8,
-        /// How many fencing tokens are wanted, 0 for none.
+        /// How many fencing tokens to reserve, which may be 0.
         block: u16,
-        /// Whether the new token is to wait in the list if the lock is taken.
+        /// Whether the new token joins the waiting list if the lock is taken.
         wait: bool,
         /// Leave the lock free for a moment instead of granting it or taking it again.
         yields: bool,
@@ -79,7 +80,7 @@ pub enum Request {
 }
 
 impl Request {
-    /// The token that it takes back, so that it has to be executed whatever happens.
+    /// Returns the token that this request retires. Such a request is retried until it is executed.
     #[must_use]
     pub fn takes_back(self) -> Option<Token> {
         match self {
@@ -92,7 +93,7 @@ impl Request {
         }
     }
 
-    /// The token that this request may bring into the record or the list.
+    /// Returns the token that this request may write to the lock's record or the waiting list.
     pub(crate) fn acquires_under(self) -> Option<Token> {
         match self {
             Self::Set { token, .. }
@@ -106,12 +107,12 @@ impl Request {
     }
 }
 
-/// Fencing tokens that were reserved, of which `low` is the next one.
+/// A range of reserved fencing tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Block {
-    /// The lowest.
+    /// The lowest token, which is used next.
     pub low: u16,
-    /// The highest.
+    /// The highest token.
     pub high: u16,
 }
 
@@ -125,14 +126,17 @@ impl Block {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Reply {
-    /// The lock is granted to the requester. `epoch` is not sent: it tells the properties what may be expected. `others`:
-    /// `W` has other members, which matters only to a manager that may retain the lock.
+    /// The requester has acquired the lock.
+    ///
+    /// The real reply has no `epoch`, which the properties use to recognise leases from before a
+    /// data loss. `others` says that the waiting list has other members, which matters only to a
+    /// manager that may retain the lock.
     Acquired { block: Option<Block>, epoch: u8, others: bool },
-    /// A `Set` has not taken it: it is another's, and nothing more is known.
+    /// A `Set` found the lock taken. The reply has no further details.
     Taken,
-    /// It is taken, for this time.
+    /// The lock is taken, and its record expires in `ttl` ticks.
     Busy { ttl: u8 },
-    /// It was left free.
+    /// A pass left the lock free.
     Free,
     /// The lease was extended.
     Kept,
@@ -142,19 +146,20 @@ pub(crate) enum Reply {
     Done,
 }
 
-/// What the server sends to an inbox.
+/// A notification that the server publishes to a manager's inbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Push {
     /// The token's manager may claim the lock.
     Grant(Token),
     /// Another manager waits for the lock that is held under the token.
     Demand(Token),
-    /// The holder yields: the lock is free for a moment, and then it is the token's turn.
+    /// The holder has yielded. The lock stays free for a moment, and then the token's manager
+    /// should retry.
     Yielded(Token),
 }
 
 impl Push {
-    /// The token, which names the inbox too.
+    /// Returns the token, which also identifies the receiving manager.
     #[must_use]
     pub fn token(self) -> Token {
         match self {

@@ -1,4 +1,4 @@
-//! The protocol as the checker sees it.
+//! The implementation of stateright's `Model` for the waiting protocol.
 
 use stateright::{Model, Property};
 
@@ -12,14 +12,14 @@ use crate::{
     step,
 };
 
-/// Managers, their waiters and a server, that contend for one key.
+/// A model of one server and of several managers whose waiters contend for one key.
 #[derive(Clone, Debug)]
 pub struct LockModel {
     pub(crate) config: Config,
 }
 
 impl LockModel {
-    /// The model for `config`.
+    /// Creates the model for `config`.
     #[must_use]
     pub fn new(config: Config) -> Self {
         Self { config }
@@ -85,7 +85,7 @@ impl LockModel {
         World { server, managers, ghost, budget }
     }
 
-    /// The largest gap between fencing tokens that matters.
+    /// Returns the gap between fencing tokens beyond which all gaps are equivalent.
     pub(crate) fn gap(&self) -> u16 {
         self.config.block + 1
     }

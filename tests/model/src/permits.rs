@@ -1,8 +1,9 @@
 //! A model of the managers that queue their callers for the permits of one key.
 //!
-//! [`shares`](crate::shares) checks single owner tokens beside readers and writers. This model adds what a manager does with
-//! several: it requests them together, hands them over, renews them together and releases those that it does not need.
-//! Each connection keeps its order, any message may be arbitrarily late, and a push may be lost.
+//! [`shares`](crate::shares) checks single owner tokens beside readers and writers. This model adds
+//! managers with several tokens, which they request together, hand over, renew together and release
+//! when unneeded. Each connection delivers its messages in order, any message may be arbitrarily
+//! late, and a push may be lost.
 
 mod manager;
 mod server;
@@ -16,36 +17,37 @@ pub use self::{
     server::{Push, Reply, Request, Server},
 };
 
-/// The name of a property.
+/// The property that neither sections nor entries outnumber the greatest limit.
 pub const BOUNDED: &str = "permits stay within the greatest limit";
-/// The name of a property.
+/// The property that a section's entry never expires before its lease.
 pub const SECTIONS_HAVE_ENTRIES: &str = "each section has an entry that outlasts it";
-/// The name of a property.
+/// The property that a manager with waiters is idle only if it holds all permits.
 pub const WAITERS_ARE_MOVED: &str = "a waiter has a request, a timer or all permits ahead of it";
-/// The name of a property.
+/// The property that no unused token stays on the server once its manager has read all replies.
 pub const NOTHING_IS_LEFT: &str = "a manager without messages has only the tokens that it uses";
-/// The name of a property.
+/// The property that a waiting token's limit is never below its manager's.
 pub const RAISED_LIMIT_IS_USED: &str = "no manager waits under a limit that it has raised";
 
 /// An owner token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Token {
-    /// The manager that created it.
+    /// The index of the manager that created the token.
     pub manager: usize,
-    /// Unique within that manager.
+    /// A number that is unique among that manager's tokens.
     pub serial: u8,
     /// The number of permits.
     pub limit: u8,
 }
 
-/// How a manager takes part.
+/// How a manager waits for permits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It joins the waiting list.
+    /// The manager joins the waiting list and receives pushes.
     Listening,
-    /// It gets no pushes, and polls.
+    /// The manager receives no pushes, and polls.
     Polling,
-    /// Release c7af817: it requests one permit at a time, and neither hands over nor yields.
+    /// The manager runs release c7af817, which requests one permit at a time and neither hands over
+    /// nor yields.
     Earlier,
 }
 
@@ -56,18 +58,18 @@ pub enum Succession {
     HandOver,
     /// The first manager on the waiting list.
     Pass,
-    /// Whoever requests it first.
+    /// The first manager that requests it.
     Yield,
 }
 
-/// A rule that is broken on purpose, to show that the checker notices.
+/// A deliberate violation of the protocol, for which the checker must find a counterexample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BrokenRule {
     /// A request gets all of its permits if the first one fits.
     FurtherTokensIgnoreTheBound,
     /// A hand-over starts a full lease.
     HandOverRestartsTheLease,
-    /// A renewal extends all leases if it finds one of their entries.
+    /// A renewal extends all of its leases even if it finds the entry of only one.
     OneEntryRenewsAll,
     /// Only the first token of an unanswered request is taken back.
     FirstTokenIsTakenBack,
@@ -75,18 +77,18 @@ pub enum BrokenRule {
     SurplusIsKept,
     /// A manager that held all permits sends no request after a release.
     NoRequestAfterRelease,
-    /// A waiting token keeps its limit when the manager's is raised.
+    /// A waiting token keeps its old limit after the manager's limit is raised.
     WaitingTokenKeepsItsLimit,
 }
 
-/// One step. Most have the number of a manager.
+/// One step. Its first number is the index of a manager.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Time passes.
     Tick,
     /// A caller arrives with this limit.
     Arrive(usize, u8),
-    /// The last waiter in the queue gives up.
+    /// The last waiter in the queue is cancelled.
     Cancel(usize),
     /// The server executes the oldest request of a connection.
     Execute(usize),
@@ -106,7 +108,7 @@ pub enum Action {
     End(usize, usize, Succession),
 }
 
-/// The managers, and how often each thing may happen.
+/// The configuration.
 #[derive(Clone, Debug)]
 pub struct PermitsModel {
     /// Each manager, with the number of its callers.
@@ -115,13 +117,13 @@ pub struct PermitsModel {
     pub limits: Vec<u8>,
     /// The length of a lease, in ticks.
     pub expire: u8,
-    /// The most that the whole run uses.
+    /// The limits for the whole run.
     pub budget: Budget,
     /// The rule to break.
     pub broken: Option<BrokenRule>,
 }
 
-/// The steps that could otherwise repeat for ever.
+/// How many times each repeatable action may happen, which keeps the state space finite.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each counts the action of its name")]
 pub struct Budget {
@@ -141,7 +143,7 @@ pub struct State {
     pub now: u8,
     /// The record and the waiting list.
     pub server: Server,
-    /// By their numbers.
+    /// The managers, by index.
     pub managers: Vec<Manager>,
     left: Budget,
 }
@@ -151,10 +153,12 @@ impl PermitsModel {
         self.broken == Some(rule)
     }
 
-    /// The random walk of this seed: each action with the state after it. It ends when nothing more can happen.
+    /// Returns the random walk for `seed`, as pairs of an action and the resulting state. The walk
+    /// ends when no action is enabled.
     pub fn walk(&self, seed: u64) -> impl Iterator<Item = (Action, State)> {
         let (mut random, mut state) = (ChaCha8Rng::seed_from_u64(seed), self.init_states().pop());
-        // Messages and arrivals come first, so that queues form and leases are used before they expire.
+        // Messages and arrivals are the most likely actions, so that queues form and leases are
+        // used before they expire.
         let weight = |action: &Action| match action {
             Action::Arrive(..) | Action::Execute(_) | Action::Read(_) | Action::Notify(_) => 12,
             Action::End(.., Succession::HandOver | Succession::Pass) => 3,

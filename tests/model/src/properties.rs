@@ -1,4 +1,4 @@
-//! What has to be true in every state, and what has to be possible.
+//! The properties that every state must have, and those that some state must have.
 
 use stateright::Property;
 
@@ -10,9 +10,9 @@ use crate::{
     state::{Claim, Flight, Health, Manager, Phase, World},
 };
 
-/// No two managers hold the lock at once, each by its own clock.
+/// No two managers have a valid lease at once, each judged by its own clock.
 pub const EXCLUSION: &str = "exclusion";
-/// No section goes on under a lease that had run out while another manager held the lock.
+/// No section continues after its lease has expired and another manager has begun a section.
 pub const NO_REVIVAL: &str = "no revival";
 /// Sections get rising fencing tokens, and none is reserved twice.
 pub const TOKENS_RISE: &str = "fencing tokens rise";
@@ -20,21 +20,21 @@ pub const TOKENS_RISE: &str = "fencing tokens rise";
 pub const FENCED: &str = "sections are fenced";
 /// No fencing token lies ahead of the server's time.
 pub const NOT_AHEAD: &str = "fencing tokens are not ahead of time";
-/// A lock that is free does not stay so for longer than the cap while a manager waits.
+/// While a manager waits, the lock stays free for no longer than the longest retry pause.
 pub const PROGRESS: &str = "a free lock is taken";
-/// Without a fault, a yielded lock is taken right after the moment.
+/// Without a fault, a yielded lock is taken within one tick.
 pub const YIELDS: &str = "a yielded lock is taken";
-/// Without a fault, no lock is retained that another manager has demanded.
+/// Without a fault, no lock stays retained after another manager has demanded it.
 pub const DEMANDS: &str = "a demanded lock is released";
-/// No section begins while the lock is kept after another one.
+/// No section begins while the lock is kept after an earlier section.
 pub const KEPT_LONG: &str = "a kept lock has no holder";
-/// A waiter has a request on its way, a timer, or a local holder to wait for.
+/// Each waiter has a request in flight, a timer, or a local holder ahead of it.
 pub const MOVER: &str = "a waiter will be moved";
-/// An idle manager has left nothing behind.
+/// An idle manager has no token in the lock's record or the waiting list.
 pub const CLEAN: &str = "nothing is left behind";
-/// No granted lock waits for its claim to run out, unless a fault came between.
+/// No grant expires unclaimed unless a fault affected it.
 pub const CLAIMS: &str = "claims are used";
-/// Each of these is always true, in a protocol with all of its rules.
+/// The properties that hold in every state unless a rule is broken.
 pub const ALWAYS: [&str; 12] = [
     EXCLUSION,
     NO_REVIVAL,
@@ -50,11 +50,11 @@ pub const ALWAYS: [&str; 12] = [
     CLAIMS,
 ];
 
-/// A grant by push is possible.
+/// In some run, a release grants the lock to a waiting manager.
 pub const GRANTED: &str = "a grant is made";
-/// A pass that finds the waiting list empty is possible.
+/// In some run, a pass acquires the lock again immediately.
 pub const KEPT: &str = "a pass is kept";
-/// Everything can come to an end without a fault.
+/// In some run, all waiters finish and the lock ends up free.
 pub const DONE: &str = "all come to an end";
 
 pub(crate) fn all() -> Vec<Property<LockModel>> {
@@ -98,7 +98,7 @@ fn can_contend(config: &Config) -> bool {
     config.managers > 1
 }
 
-/// A lease of data that the server has lost since is worth nothing: only fencing helps there.
+/// Leases from before a data loss are exempt, because only fencing tokens protect against them.
 fn excludes(world: &World) -> bool {
     let lasting =
         |manager: &&Manager| manager.holds().is_some_and(|lease| lease.epoch == world.server.epoch);
@@ -128,8 +128,8 @@ fn will_be_moved(manager: &Manager) -> bool {
     }
 }
 
-/// As long as requests of a connection that was cut may be executed behind what forgets them,
-/// it is forgotten again from time to time.
+/// A late request may be executed after its take-back, so a manager counts as finished only when it
+/// has no take-back left to repeat.
 fn is_clean(world: &World) -> bool {
     (0..).zip(&world.managers).all(|(id, manager)| {
         let through = manager.health == Health::Up

@@ -1,7 +1,8 @@
 //! A model of two managers that lock one key on three independent servers.
 //!
-//! The network is not a part of the state: a request that has been sent may be executed at any later time, never, or several
-//! times. A reply arrives at once or not at all, since a lease counts from the sending and a later reply would only shorten it.
+//! The state does not include the network: a request that has been sent may be executed at any
+//! later time, several times or never. A reply arrives immediately or not at all, because a lease
+//! counts from the send time and a later reply would only shorten it.
 
 use stateright::{Model, Property};
 
@@ -10,14 +11,14 @@ const MAJORITY: u32 = 2;
 /// A server's clock advances by this many fencing tokens in a tick.
 const TOKENS_PER_TICK: u8 = 6;
 
-/// The name of a property.
+/// The property that two managers never have valid leases at the same time.
 pub const EXCLUSION: &str = "at most one manager has a valid lease";
-/// The name of a property.
+/// The property that each holder's fencing tokens exceed those of all earlier holders.
 pub const TOKENS_RISE: &str = "fencing tokens rise";
-/// The name of a property that shows that the model is not stuck.
+/// A property that some state must have, which shows that the model is not stuck.
 pub const BOTH_HOLD: &str = "both managers get the lock";
 
-/// A shortcut that is taken on purpose, to show that the checker notices.
+/// A deliberate deviation from the protocol, for which the checker must find a counterexample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortcut {
     /// A manager keeps its owner token after a failed attempt.
@@ -28,7 +29,7 @@ pub enum Shortcut {
     VoteSetsExpiry,
     /// A holder repairs and extends its record on a server that has just restarted.
     RestartedServerIsRepaired,
-    /// A manager waits out a restart only for the length of its own lease.
+    /// After a server restarts, a manager avoids it only for the length of its own lease.
     WaitsForOwnLease,
     /// A block of fencing tokens extends from the server's time into the future.
     ForwardBlocks,
@@ -41,11 +42,11 @@ pub enum Shortcut {
 pub struct Caller {
     /// The length of its lease.
     pub expire: u8,
-    /// The length of its one extension, or 0 if it makes none.
+    /// The length of its only extension, or 0 if it makes none.
     pub extension: u8,
     /// How many fencing tokens it reserves. With 0, its vote is a plain `SET NX PX`.
     pub block: u8,
-    /// How often it votes.
+    /// How many attempts it makes to acquire the lock.
     pub attempts: u8,
 }
 
@@ -54,7 +55,7 @@ pub struct Caller {
 pub struct QuorumModel {
     /// The two managers.
     pub callers: [Caller; 2],
-    /// No lease or extension is longer.
+    /// How long managers avoid a restarted server. No lease or extension may be longer.
     pub restart_wait: u8,
     /// How many times a server restarts without its data.
     pub restarts: u8,
@@ -83,10 +84,10 @@ pub struct QuorumState {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Server {
-    /// The lock's record and its end.
+    /// The lock's owner token, and the tick at which the record expires.
     record: Option<(Token, u8)>,
     fence: Option<u8>,
-    /// Forgotten once `restart_wait` has passed.
+    /// The tick of the last restart. It is cleared once `restart_wait` has passed.
     restarted_at: Option<u8>,
 }
 
@@ -98,7 +99,7 @@ struct Manager {
     has_held: bool,
 }
 
-/// Sets of servers are bit masks.
+/// A manager's phase. Sets of servers are stored as bit masks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 enum Phase {
     #[default]
@@ -116,7 +117,8 @@ enum Phase {
         low: u8,
         high: u8,
     },
-    /// `renewal`: the end that the extension requests, and the servers that have confirmed it.
+    /// `renewal` has the expiry that the extension requests, and the servers that have confirmed
+    /// it.
     Holding {
         until: u8,
         granted: u8,
@@ -124,7 +126,7 @@ enum Phase {
     },
 }
 
-/// One step, with the number of its manager and then of its server.
+/// One step. Its numbers are the index of a manager and then the index of a server, if it has both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuorumAction {
     /// Time passes.

@@ -1,7 +1,7 @@
-//! The scripts: what the server does with a request, in one step.
+//! The server's scripts, each of which executes one request atomically.
 //!
-//! Each is a function of the server's records, as the Lua script is. What it publishes is returned,
-//! as is the reply.
+//! Like its Lua counterpart, each script depends only on the server's records and subscriptions. It
+//! produces a reply and a list of published pushes.
 
 use crate::{
     config::{Broken, Config},
@@ -49,7 +49,7 @@ impl Execution<'_> {
         }
     }
 
-    /// Does not look at `W`, so the record is not marked, even if `W` has members.
+    /// Does not read the waiting list, so the record is unmarked even if the list has members.
     fn set_if_free(&mut self, token: Token, ttl: u8, block: u16) -> Reply {
         if self.server.lock.is_some() {
             return Reply::Taken;
@@ -67,7 +67,7 @@ impl Execution<'_> {
                 self.server.lock = Some(Record { ttl: expire, claim: Claim::Requested, ..record });
                 self.acquired(token, block)
             }
-            // A foreign holder hands nothing over.
+            // A foreign holder never grants the lock, so joining the waiting list would not help.
             Some(record) if !wait || record.token == Token::FOREIGN => {
                 Reply::Busy { ttl: record.ttl }
             }
@@ -99,7 +99,7 @@ impl Execution<'_> {
         Reply::Lost
     }
 
-    /// No manager owns the record that keeps the lock, so none releases it, and none can demand it.
+    /// No manager owns the record of a kept lock, so no manager can release or demand it.
     fn keep(&mut self, token: Token) -> Reply {
         if !self.is_held_by(token) {
             self.leave(token);
@@ -160,12 +160,13 @@ impl Execution<'_> {
         self.server.lock.is_some_and(|record| record.token == token && !(unknown && record.marked))
     }
 
-    /// Whether a member may be in `W`. Otherwise the end of the lease does not look.
+    /// Whether the waiting list may have members. A release of an unmarked record does not read the
+    /// list.
     fn is_marked(&self) -> bool {
         self.server.lock.is_some_and(|record| record.marked)
     }
 
-    /// Marks the record if `W` has a member.
+    /// Marks the record if the waiting list has a member.
     fn mark(&mut self) {
         if let Some(record) = &mut self.server.lock {
             record.marked |= !self.server.waiting.is_empty();
@@ -181,7 +182,8 @@ impl Execution<'_> {
         self.acquired(token, block)
     }
 
-    /// Never lowers: the sender may count on a longer lease that it requested before.
+    /// Never lowers the expiry, because the sender may rely on a longer lease that it requested
+    /// earlier.
     fn raise(&mut self, expire: u8) {
         let lowers = self.config.breaks(Broken::LoweredLease);
         if let Some(record) = &mut self.server.lock {
@@ -200,8 +202,8 @@ impl Execution<'_> {
         Reply::Acquired { block, epoch: self.server.epoch, others }
     }
 
-    /// Fencing tokens are reserved backwards from the server's time, some of which has gone by since the last ones
-    /// were.
+    /// Reserves fencing tokens backwards from the server's time, which has advanced since the last
+    /// reservation.
     fn reserve(&mut self, block: u16) -> Block {
         let server = &mut *self.server;
         server.time += self.config.pace;
@@ -224,7 +226,8 @@ impl Execution<'_> {
         Block { low, high }
     }
 
-    /// A token that waits already keeps its place, unless the request is fair.
+    /// Adds the token to the waiting list. An existing member keeps its position unless the request
+    /// is fair.
     fn wait(&mut self, token: Token) {
         if self.config.fair {
             self.server.waiting.retain(|&waiting| waiting != token);
@@ -247,8 +250,8 @@ impl Execution<'_> {
         }
     }
 
-    /// Grants the lock to the next member that has a receiver. Without the right to push no member is
-    /// known to be dead, so a list would stay.
+    /// Grants the lock to the first member that is subscribed. Without pushes, the script cannot
+    /// detect dead members, so it leaves the list unchanged.
     fn grant_next(&mut self) {
         self.server.lock = None;
         if !self.config.push {
@@ -268,7 +271,8 @@ impl Execution<'_> {
         }
     }
 
-    /// Leaves the lock free for waiters on no list. The first member is notified, and keeps its position.
+    /// Leaves the lock free for clients outside the waiting list. The first member is notified, and
+    /// keeps its position.
     fn leave_it_free(&mut self) {
         self.server.lock = None;
         if !self.config.push || self.config.breaks(Broken::NoneToldOfYield) {
@@ -282,7 +286,8 @@ impl Execution<'_> {
         }
     }
 
-    /// Returns whether there was a receiver, and if so, whether it is a real one.
+    /// Returns `None` if the push has no subscriber, and `Claim::Excused` if its subscriber has
+    /// disconnected without the server noticing.
     fn publish(&mut self, push: Push) -> Option<Claim> {
         if !self.config.push {
             return None;

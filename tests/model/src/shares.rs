@@ -1,7 +1,8 @@
 //! A model of readers and permits beside writers, on one key.
 //!
-//! Each client stands for one owner token. A request may be executed at any later time, or never, and a client may stop
-//! at any point. A reply arrives at once: a lease counts from the sending, so a later reply would only shorten a section.
+//! Each client stands for one owner token. A request may be executed at any later time, or never,
+//! and a client may stop at any point. Replies arrive immediately: a lease counts from the send
+//! time, so a later reply would only shorten a section.
 
 use std::collections::BTreeMap;
 
@@ -9,34 +10,35 @@ use stateright::{Model, Property};
 
 /// The number of permits.
 const PERMITS: usize = 2;
-/// In ticks: how long a grant waits for its claim, and how long a bar stands.
+/// How many ticks a grant waits for its claim.
 const CLAIM: u8 = 1;
+/// How many ticks a bar lasts.
 const BAR: u8 = 1;
 
-/// The name of a property.
+/// The property that a writer's section overlaps no other section.
 pub const WRITER_IS_ALONE: &str = "no writer runs beside another holder";
-/// The name of a property.
+/// The property that at most two permits are held, and never beside a reader or writer.
 pub const PERMITS_ARE_BOUNDED: &str = "permits stay within their bound";
-/// The name of a property.
+/// The property that no bar is set for a writer whose process was killed.
 pub const BARS_ARE_FOR_THE_LIVING: &str = "no bar begins for a killed writer";
 
-/// How a client wants the key.
+/// The kind of access that a client requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
-    /// Alone.
+    /// Exclusive access.
     Writer,
-    /// Beside any number of readers.
+    /// Access that is shared with any number of readers.
     Reader,
-    /// With one of two permits.
+    /// One of two permits.
     Permit,
 }
 
-/// A rule that is broken on purpose, to show that the checker notices.
+/// A deliberate violation of the protocol, for which the checker must find a counterexample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BrokenRule {
     /// The record expires with the share that was written last.
     ShortShareEndsTheRecord,
-    /// An extension adds a share that has ended.
+    /// An extension recreates a share that has expired.
     ExtensionRevives,
     /// A writer takes a barred record that still has shares.
     WriterTakesBarredRecord,
@@ -48,10 +50,10 @@ pub enum BrokenRule {
     BarForAnyWriter,
 }
 
-/// The clients, each with its role and its lease in ticks.
+/// The configuration.
 #[derive(Clone, Debug)]
 pub struct SharesModel {
-    /// The role and the lease of each client.
+    /// The role of each client, and the length of its lease in ticks.
     pub clients: Vec<(Role, u8)>,
     /// The last tick.
     pub ticks: u8,
@@ -63,9 +65,9 @@ pub struct SharesModel {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct SharesState {
     now: u8,
-    /// The ends of the record's entries, by client. An exclusive record has one.
+    /// The tick at which each client's entry expires. An exclusive record has one entry.
     record: BTreeMap<usize, u8>,
-    /// The end of the bar, and its writer.
+    /// The tick at which the bar expires, and the writer that it is for.
     bar: Option<(u8, usize)>,
     waiting: Vec<usize>,
     clients: Vec<Client>,
@@ -76,7 +78,7 @@ pub struct SharesState {
 struct Client {
     /// A section runs until this tick.
     valid_until: u8,
-    /// The request that is on its way, and when it was sent.
+    /// The request in flight, and the tick at which it was sent.
     request: Option<(Request, u8)>,
     has_acquired: bool,
     has_released: bool,
@@ -89,7 +91,7 @@ enum Request {
     Extend,
 }
 
-/// One step, with the number of its client.
+/// One step. Its number is the index of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SharesAction {
     /// Time passes.
@@ -171,7 +173,7 @@ impl SharesModel {
         }
     }
 
-    /// Returns whether the client has the key.
+    /// Returns whether the client holds the lock or a share afterwards.
     fn execute(&self, state: &mut SharesState, client: usize, request: Request) -> bool {
         let end = state.now + self.clients[client].1;
         let own = state.record.get(&client).copied();
@@ -264,7 +266,7 @@ impl Model for SharesModel {
                 let (request, sent) = state.clients[at].request.take()?;
                 let has_key = self.execute(&mut state, at, request);
                 let client = &mut state.clients[at];
-                // A lease that has ended stays ended.
+                // An extension does not revive an expired lease.
                 let counts = request == Request::Acquire || now < client.valid_until;
                 if has_key && counts && !client.has_released {
                     client.valid_until = client.valid_until.max(sent + self.clients[at].1);

@@ -1,53 +1,55 @@
-//! What a state of the model is made of.
+//! The parts of the model's state.
 
 use crate::{
     config::Config,
     message::{Block, Push, Reply, Request, Token},
 };
 
-/// How the record came to its token.
+/// How the lock's record got its owner token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Claim {
-    /// It was requested.
+    /// The token's manager requested the lock.
     Requested,
-    /// It was granted, and the one it was granted to is able to know.
+    /// A release granted the lock, and no fault has prevented the claim.
     Granted,
-    /// It was granted, and a fault came between.
+    /// A release granted the lock, but a fault may prevent the claim.
     Excused,
 }
 
-/// The lock's record, `L`.
+/// The lock's record, which a printed trace shows as `L`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Record {
     pub(crate) token: Token,
     pub(crate) ttl: u8,
     pub(crate) claim: Claim,
-    /// The record is marked: `W` has had a member since it was set.
+    /// Whether the waiting list has had a member since the record was set.
     pub(crate) marked: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Server {
-    /// The lock's record, `L`.
+    /// The lock's record, which a printed trace shows as `L`.
     pub(crate) lock: Option<Record>,
-    /// The fence, `F`.
+    /// The fence, which a printed trace shows as `F`.
     pub(crate) fence: Option<u16>,
-    /// The waiting list `W`, in the order of its scores.
+    /// The waiting list, ordered by score. A printed trace shows it as `W`.
     pub(crate) waiting: Vec<Token>,
     pub(crate) waiting_ttl: u8,
-    /// The next fair request has an older waiter than any member of `W`. The model has no times of arrival, so this changes freely.
+    /// Whether the next fair request has an older waiter than any member of the waiting list. The
+    /// model has no arrival times, so the checker tries both values.
     pub(crate) next_is_oldest: bool,
-    /// In the unit of the fencing tokens.
+    /// The server's time, in the unit of the fencing tokens.
     pub(crate) time: u16,
-    /// How often the data was lost.
+    /// How many times the server has lost its data.
     pub(crate) epoch: u8,
 }
 
-/// A request, and its reply as soon as the server has executed it.
+/// A request in flight, with its reply once the server has executed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Flight {
     pub(crate) request: Request,
-    /// How long the sender may hold, if it succeeds: counted down from when it was sent.
+    /// The remaining ticks of the lease that a successful reply would give. They count down from
+    /// the send time.
     pub(crate) validity: u8,
     pub(crate) reply: Option<Reply>,
 }
@@ -55,22 +57,22 @@ pub(crate) struct Flight {
 /// The state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Health {
-    /// It runs.
+    /// The process is running.
     Up,
-    /// It is stopped, while its clock goes on.
+    /// The process is stopped, but its clock keeps running.
     Paused,
-    /// It is dead.
+    /// The process has crashed.
     Crashed,
 }
 
 /// A manager's subscription, as the server sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Inbox {
-    /// There is none.
+    /// The manager is not subscribed.
     Gone,
-    /// There is one, and it is read.
+    /// The manager is subscribed and receives its pushes.
     Live,
-    /// The other side is gone, which the server has not noticed.
+    /// The manager has disconnected, but the server has not noticed yet.
     Stale,
 }
 
@@ -78,34 +80,35 @@ pub enum Inbox {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Lease {
     pub(crate) token: Token,
-    /// How long it is still valid on this side.
+    /// For how many ticks the lease is still valid by the manager's clock.
     pub(crate) validity: u8,
-    /// The fencing tokens that are left. `None`: none were reserved.
+    /// The unused fencing tokens, or `None` if none were reserved.
     pub(crate) block: Option<Block>,
     pub(crate) epoch: u8,
-    /// Whether another manager began a section after the validity had run out.
+    /// Whether another manager began a section after this lease had expired.
     pub(crate) overtaken: bool,
-    /// The lock is kept after the section.
+    /// Whether the lock is kept after the section.
     pub(crate) keeps: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Phase {
     Idle,
-    /// `granted`: a grant for the token was read, which the reply may not know of. `plain`: the
-    /// request is a `Set`.
+    /// An acquisition is pending. `granted` says that a grant for the token has arrived, which may
+    /// be newer than the reply. `plain` says that the request is a `Set`.
     Requesting {
         token: Token,
         granted: bool,
         plain: bool,
     },
-    /// Waits in the list, or without pushes beside it, or pauses under a token that is new.
+    /// The manager waits for a push or its timer. The token is not on the waiting list if it is new
+    /// or the manager gets no pushes.
     Registered {
         token: Token,
         timer: Option<u8>,
     },
     Holding(Lease),
-    /// No section runs, and the next waiter has the lease without a request.
+    /// No section runs, and the next waiter can reuse the lease without a request.
     Retaining {
         lease: Lease,
         timer: u8,
@@ -120,11 +123,11 @@ pub(crate) enum Phase {
         token: Token,
         yields: bool,
     },
-    /// A request is pending that keeps the lock from all, those of this manager too.
+    /// A `keep` request is pending. It will exclude all callers, including this manager's own.
     Keeping {
         token: Token,
     },
-    /// The lock was left free, and no caller waits.
+    /// The manager has yielded the lock, and no caller waits.
     Yielded {
         timer: u8,
     },
@@ -134,27 +137,27 @@ pub(crate) enum Phase {
 pub(crate) struct Manager {
     pub(crate) health: Health,
     pub(crate) connected: bool,
-    /// Nothing moves on the connection, which is not noticed.
+    /// Whether the connection has stopped delivering messages, which neither side notices.
     pub(crate) stalled: bool,
     pub(crate) inbox: Inbox,
     /// Waiters that have not arrived yet.
     pub(crate) to_come: u8,
-    /// Waiters in the local queue, without the one whose section runs.
+    /// The waiters in the local queue, excluding the caller whose section is running.
     pub(crate) queue: u8,
     pub(crate) phase: Phase,
-    /// Another manager is known to wait for the lock that is held or requested. It matters only where leases are
+    /// Whether another manager is known to wait for the lock. This matters only if leases may be
     /// retained.
     pub(crate) others: bool,
     pub(crate) serial: u16,
-    /// The connection: requests in order, those that are executed first.
+    /// The requests in flight, in order. Those that the server has executed come first.
     pub(crate) flights: Vec<Flight>,
-    /// Requests of cut connections that are still to be executed.
+    /// The requests from cut connections that the server will still execute.
     pub(crate) late: Vec<Request>,
-    /// Releases and forgets that are to be sent over the next connection.
+    /// The releases and forgets that will be sent on the next connection.
     pub(crate) unsent: Vec<Request>,
-    /// Tokens that requests of cut connections may still bring into `L` or `W`.
+    /// The tokens that late requests may still write to the lock's record or the waiting list.
     pub(crate) strays: Vec<Token>,
-    /// Pushes on their way, in no order.
+    /// The pushes in flight, which may arrive in any order.
     pub(crate) pushes: Vec<Push>,
 }
 
@@ -169,8 +172,8 @@ impl Lease {
 }
 
 impl Manager {
-    /// Waiters are served in the order in which they came, so which one leads follows from how many
-    /// have not arrived yet, and have not been served.
+    /// Returns the index of the first waiter in the queue. Waiters are served in order of arrival,
+    /// so the index is the number of waiters that have left the queue.
     pub(crate) fn leader(&self, config: &Config) -> u8 {
         config.waiters.saturating_sub(self.to_come + self.queue)
     }
@@ -183,7 +186,7 @@ impl Manager {
         config.keeps && self.leader(config).is_multiple_of(2)
     }
 
-    /// How many of those that wait need a fencing token.
+    /// Returns how many queued waiters need a fencing token.
     pub(crate) fn fencing_tokens_wanted(&self, config: &Config) -> u16 {
         let leader = self.leader(config);
         let wanted =
@@ -200,7 +203,7 @@ impl Manager {
         }
     }
 
-    /// Runs, can reach the server and has a waiter.
+    /// Whether the manager is running, can reach the server and has a waiter.
     pub(crate) fn waits(&self) -> bool {
         self.health == Health::Up && self.connected && !self.stalled && self.queue > 0
     }
@@ -210,31 +213,31 @@ fn needs_fencing_token(waiter: u8, config: &Config) -> bool {
     !config.unfenced || waiter % 2 == 1
 }
 
-/// What the properties need to know about the past.
+/// The history that the properties need. It has no effect on the protocol.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Ghost {
     /// The highest fencing token ever reserved.
     pub(crate) top: u16,
     /// The last fencing token that a critical section was given.
     pub(crate) used: u16,
-    /// A fencing token was reserved that is not greater than all before.
+    /// A reserved fencing token did not exceed all earlier ones.
     pub(crate) reserved_again: bool,
-    /// A fencing token was reserved that lies ahead of the server's time.
+    /// A reserved fencing token was ahead of the server's time.
     pub(crate) ahead: bool,
     /// A section that needs a fencing token got none.
     pub(crate) missing: bool,
-    /// A section got a fencing token that is not greater than that of the section before.
+    /// A section's fencing token did not exceed that of the previous section.
     pub(crate) disordered: bool,
-    /// A claim ran out though no fault came between.
+    /// A grant expired unclaimed, although no fault affected it.
     pub(crate) lapsed: bool,
-    /// A lock was retained while a manager waited that had demanded it.
+    /// A lock stayed retained after another manager had demanded it.
     pub(crate) hoarded: bool,
     /// For how many ticks the lock has to be kept.
     pub(crate) kept: u8,
     /// A section began while the lock had to be kept.
     pub(crate) kept_too_short: bool,
-    /// Ticks in which the lock was free, a manager waited, and nothing was on its way, since a
-    /// fault was over.
+    /// For how many ticks the lock has been free while a manager waited and no message was in
+    /// flight. The count restarts when a manager recovers from a fault.
     pub(crate) idle: u8,
 }
 
@@ -246,7 +249,7 @@ pub(crate) struct Budget {
     pub(crate) yields: u8,
     pub(crate) retains: u8,
     pub(crate) early_tries: u8,
-    /// A clock falls behind once: the drift taken off a lease is good for no more.
+    /// A clock may fall behind only once, because the drift allowance covers only one tick.
     pub(crate) lags: u8,
 }
 

@@ -1,4 +1,4 @@
-//! What each action does to the world.
+//! How each action changes the state.
 
 use crate::{
     action::{Action, overtaking},
@@ -125,8 +125,8 @@ pub(crate) fn apply(config: &Config, world: &mut World, action: Action) -> Effec
     effects
 }
 
-/// Once nothing is late any more, forgetting what is neither in the record nor in the list makes no
-/// difference.
+/// Drops the stray tokens that need no further take-back, because they are not on the server and no
+/// late request can put them there.
 fn drop_gone_strays(world: &mut World) {
     let World { server, managers, .. } = world;
     for manager in managers.iter_mut().filter(|manager| manager.late.is_empty()) {
@@ -201,7 +201,7 @@ fn execute(config: &Config, world: &mut World, request: Request) -> Served {
     let published = execution.published;
     for &push in &published {
         let manager = &mut world.managers[usize::from(push.token().manager)];
-        // Reading the same push twice in a row is reading it once.
+        // A repeated push has no further effect, so the model stores it only once.
         if !manager.pushes.contains(&push) {
             manager.pushes.push(push);
         }
@@ -212,7 +212,7 @@ fn execute(config: &Config, world: &mut World, request: Request) -> Served {
     Served { request, reply, published }
 }
 
-/// What the properties keep of a section that began.
+/// Records the start of a section for the properties.
 fn began(world: &mut World, id: u8, section: Option<Section>) {
     let Some(section) = section else { return };
     for (other, manager) in (0..).zip(&mut world.managers) {
@@ -225,7 +225,8 @@ fn began(world: &mut World, id: u8, section: Option<Section>) {
     }
     world.ghost.missing |= section.needs_fencing_token && section.fencing_token.is_none();
     world.ghost.kept_too_short |= world.ghost.kept > 0 && section.epoch == world.server.epoch;
-    // A lease from before the server lost its data may have any fencing token: fenced writes refuse it.
+    // A lease from before a data loss is exempt, because fenced writes reject its token if it is
+    // outdated.
     if let Some(fencing_token) = section.fencing_token
         && section.epoch == world.server.epoch
     {
@@ -234,7 +235,7 @@ fn began(world: &mut World, id: u8, section: Option<Section>) {
     }
 }
 
-/// Both sides lose the connection; the server may be late to notice.
+/// Cuts the connection. The server may notice only later.
 fn cut(config: &Config, world: &mut World, id: u8, late: usize) {
     excuse(world, id);
     let manager = &mut world.managers[usize::from(id)];
@@ -242,8 +243,8 @@ fn cut(config: &Config, world: &mut World, id: u8, late: usize) {
     let late = unserved.map(|flight| flight.request).take(late);
     for request in late {
         manager.late.push(request);
-        // The manager does not know which requests are lost, and forgets again for each. Here it
-        // does so where that makes a difference.
+        // The real manager cannot know which requests were lost, so it repeats the take-back for
+        // all of them. The model repeats it only for those that will still be executed.
         if !config.breaks(Broken::AskAgainAfterCut) && !config.breaks(Broken::NoForgetOfStrays) {
             manager.strays.extend(request.acquires_under());
         }
@@ -304,7 +305,8 @@ fn tick(config: &Config, world: &mut World, lagging: Option<u8>, calm: bool) {
     }
 }
 
-/// The lock is retained, and a manager waits that has demanded it: it has marked the record.
+/// Whether the lock is retained although a waiting manager has demanded it, as the record's mark
+/// shows.
 fn is_hoarded(world: &World) -> bool {
     let is_retained = |token| {
         world.managers.iter().any(|manager| {

@@ -1,6 +1,7 @@
-//! Random walks through the model, by which the code that implements the protocol is checked: a
-//! replay does to the code what a step tells, and compares what the code does with what the step
-//! shows.
+//! Random walks through the model, for testing the implementation of the protocol.
+//!
+//! A replay test applies each step's action to the real code, and compares the result with the
+//! step's recorded effects.
 
 use rand::{SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
@@ -20,18 +21,18 @@ use crate::{
 /// One step of a walk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// What happened, and to which manager.
+    /// The action, which also names the affected manager.
     pub action: Action,
     /// The push that was read or lost.
     pub push: Option<Push>,
-    /// Requests that the manager has put on its connection, in this order.
+    /// The requests that the manager sent in this step, in order.
     pub sent: Vec<Request>,
-    /// Releases and forgets that wait for its next connection.
+    /// The releases and forgets that the manager queued for its next connection.
     pub kept: Vec<Request>,
     /// The request whose reply was read.
     pub completed: Option<Request>,
-    /// The request that the server has executed. Its reply is read later, in the order of the
-    /// connection, or never.
+    /// The request that the server executed. Its reply is read in a later step, in the order of the
+    /// connection, or is lost.
     pub served: Option<ServedView>,
     /// The section that began.
     pub began: Option<SectionView>,
@@ -42,14 +43,16 @@ pub struct Step {
 /// A section that began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SectionView {
-    /// Its manager.
+    /// The index of the manager that runs the section.
     pub manager: u8,
-    /// Its fencing token, on the model's scale, if it needs one.
+    /// The section's fencing token, on the model's scale, if it needs one.
     pub fencing_token: Option<u16>,
 }
 
-/// A walk: an iterator over its steps. It ends after as many as were asked for, or when nothing can
-/// happen any more, since sections and faults are bounded by the [`Config`].
+/// An iterator over the steps of a random walk.
+///
+/// It ends after the requested number of steps, or earlier if no action is enabled. That can happen
+/// because the [`Config`] bounds the sections and faults.
 #[derive(Clone, Debug)]
 pub struct Trace {
     model: LockModel,
@@ -58,10 +61,9 @@ pub struct Trace {
     left: usize,
 }
 
-/// The walk of at most `steps` steps that belongs to `seed`: always the same one.
+/// Returns a random walk of at most `steps` steps. The same `seed` always gives the same walk.
 ///
-/// The steps of a manager that works are many times as likely as faults are. Traces are longest
-/// where `config` has many waiters.
+/// Ordinary steps are much more likely than faults. Walks are longest if `config` has many waiters.
 ///
 /// ```
 /// use lock_model::{Config, trace};
@@ -86,13 +88,13 @@ pub fn trace(config: Config, seed: u64, steps: usize) -> Trace {
 }
 
 impl Trace {
-    /// The present state.
+    /// Returns the current state.
     #[must_use]
     pub fn view(&self) -> View {
         View::from(&self.world)
     }
 
-    /// The names of the properties that do not hold at present.
+    /// Returns the names of the properties that the current state violates.
     #[must_use]
     pub fn violated(&self) -> Vec<&'static str> {
         let state = State { world: self.world.clone(), gap: self.model.gap() };
@@ -136,7 +138,7 @@ impl Iterator for Trace {
     }
 }
 
-/// What the manager has read and sent in the step.
+/// Records what the manager read and sent in the step.
 fn record_manager(step: &mut Step, before: &Manager, after: &Manager) {
     let mut known = before.flights.len();
     match step.action {
@@ -153,7 +155,7 @@ fn record_manager(step: &mut Step, before: &Manager, after: &Manager) {
     step.kept = after.unsent.iter().skip(before.unsent.len()).copied().collect();
 }
 
-/// How likely an action is, compared with the others that may happen instead.
+/// Returns the action's probability, relative to the other enabled actions.
 fn weight(action: &Action) -> u32 {
     match action {
         Action::Serve(_) | Action::Reply(_) | Action::Push(..) | Action::Timer(_) => 40,

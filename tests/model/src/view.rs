@@ -1,4 +1,4 @@
-//! What a trace shows: as much as is seen from outside of a manager and of the server.
+//! The public view of a state, with the details that a replay test can observe.
 
 use crate::{
     message::{Block, Push, Reply, Request, Token},
@@ -9,34 +9,34 @@ use crate::{
 /// The server's records and the managers, after a step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
-    /// The lock's record, `L`.
+    /// The lock's record.
     pub lock: Option<LockView>,
-    /// The fence `F`, on the model's scale. `None`: the record is absent.
+    /// The fence, on the model's scale, or `None` if its record is absent.
     pub fence: Option<u16>,
-    /// The waiting list `W`, in the order of its scores.
+    /// The waiting list, ordered by score.
     pub waiting: Vec<Token>,
-    /// The remaining ticks of `W`. 0 if it is empty.
+    /// The ticks until the waiting list expires, or 0 if it is empty.
     pub waiting_ttl: u8,
-    /// The next fair request has an older waiter than any member of `W`.
+    /// Whether the next fair request has an older waiter than any member of the waiting list.
     pub next_is_oldest: bool,
     /// The server's time, in the unit of the fencing tokens.
     pub time: u16,
-    /// In the order of their numbers.
+    /// The managers, by index.
     pub managers: Vec<ManagerView>,
 }
 
-/// The lock's record, `L`.
+/// The lock's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LockView {
-    /// Whose it is: [`Token::FOREIGN`] if not one of ours.
+    /// The owner token, which is [`Token::FOREIGN`] if no manager owns the record.
     pub token: Token,
-    /// Its remaining ticks.
+    /// The ticks until the record expires.
     pub ttl: u8,
-    /// Whether the record says that `W` may have members.
+    /// Whether the record is marked, which means that the waiting list may have members.
     pub marked: bool,
 }
 
-/// A manager, for the one key that there is.
+/// A manager's state for the model's only key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ManagerView {
     /// The state of its process.
@@ -51,17 +51,16 @@ pub struct ManagerView {
     pub phase: PhaseView,
     /// Waiters that have not arrived yet.
     pub to_come: u8,
-    /// Waiters in the local queue, without the one whose section runs.
+    /// The waiters in the local queue, excluding the caller whose section is running.
     pub queue: u8,
-    /// Requests on the connection, in the order in which they are answered, and whether the server
-    /// has executed them.
+    /// The requests in flight, in the order of their replies. The flag says whether the server has
+    /// executed the request.
     pub flights: Vec<(Request, bool)>,
-    /// Requests of cut connections that will still be executed, in this order.
+    /// The requests from cut connections that the server will still execute, in order.
     pub late: Vec<Request>,
-    /// Releases and forgets that are sent first over the next connection.
+    /// The releases and forgets that will be sent first on the next connection.
     pub unsent: Vec<Request>,
-    /// Pushes on their way, each of them once. A push of the same content that was published again
-    /// before the first one was read is not a second one.
+    /// The pushes in flight. A push that is published again before it is read appears only once.
     pub pushes: Vec<Push>,
 }
 
@@ -70,14 +69,14 @@ pub struct ManagerView {
 pub enum PhaseView {
     /// No caller waits, and no lock is held.
     Idle,
-    /// The acquisition is pending, or will be as soon as there is a connection.
+    /// An acquisition is pending, or will be sent as soon as there is a connection.
     Requesting {
         /// The owner token.
         token: Token,
-        /// A grant for it was read since.
+        /// Whether a grant for the token has arrived since the request was sent.
         granted: bool,
     },
-    /// A timer runs, after which the request is repeated under this token.
+    /// The manager waits for its timer, and then repeats the request under this token.
     Registered {
         /// The token.
         token: Token,
@@ -93,7 +92,7 @@ pub enum PhaseView {
         /// How many fencing tokens are left for hand-overs.
         left: u16,
     },
-    /// No section runs, and the next caller has the lease without a request.
+    /// No section runs, and the next caller can reuse the lease without a request.
     Retaining {
         /// The owner token.
         token: Token,
@@ -101,33 +100,33 @@ pub enum PhaseView {
         validity: u8,
         /// How many fencing tokens are left.
         left: u16,
-        /// After how many ticks it is released.
+        /// The ticks until the lock is released.
         timer: u8,
     },
-    /// The pass is pending, or will be as soon as there is a connection.
+    /// A pass is pending, or will be sent as soon as there is a connection.
     Passing {
         /// The retired token.
         old: Token,
         /// The new token.
         new: Token,
-        /// A grant for the new token was read since.
+        /// Whether a grant for the new token has arrived since the request was sent.
         granted: bool,
     },
-    /// The release is pending, and no waiter has arrived since.
+    /// A release is pending, and no waiter has arrived since it was sent.
     Releasing {
         /// The owner token.
         token: Token,
         /// Whether the lock is left free for a moment.
         yields: bool,
     },
-    /// A request is pending that keeps the lock after a section.
+    /// A `keep` request is pending.
     Keeping {
         /// The owner token.
         token: Token,
     },
-    /// The lock was left free, and no waiter has arrived since.
+    /// The manager has yielded the lock, and no waiter has arrived since then.
     Yielded {
-        /// For how many ticks a waiter that arrives leaves the lock to other managers.
+        /// For how many more ticks a new waiter must leave the lock to other managers.
         timer: u8,
     },
 }
@@ -135,35 +134,36 @@ pub enum PhaseView {
 /// The server's reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// The lock is granted to the requester.
+    /// The requester has acquired the lock.
     Acquired {
-        /// The fencing tokens. Only their order and their count are compared. `None`: none
-        /// were wanted.
+        /// The reserved fencing tokens, or `None` if none were requested. A replay compares only
+        /// their order and their count.
         block: Option<Block>,
-        /// Whether others are in `W`.
+        /// Whether the waiting list has other members.
         others: bool,
     },
     /// The lock is taken.
     Busy {
-        /// For how many ticks, unless it is extended.
+        /// The ticks until the record expires, unless it is extended.
         ttl: u8,
-        /// Whether the holder knows nothing of the protocol.
+        /// Whether the holder is foreign.
         foreign: bool,
     },
-    /// A `Set` has not taken it.
+    /// A `Set` found the lock taken.
     Taken,
-    /// After a pass the lock is free: no member of the list had a receiver, or the pass yielded.
+    /// A pass left the lock free, because it yielded or no member of the waiting list was
+    /// subscribed.
     Free,
     /// The lease was extended.
     Kept {
-        /// Whether others are in `W`.
+        /// Whether the waiting list has other members.
         others: bool,
     },
     /// The lease was not extended: the record does not belong to the requester.
     Lost,
     /// A release or forget has released the lock.
     Released,
-    /// A release or forget met another record, or none.
+    /// A release or forget found another owner's record, or no record.
     NotHeld,
 }
 
@@ -174,12 +174,12 @@ pub struct ServedView {
     pub request: Request,
     /// Its reply.
     pub response: Response,
-    /// What was published to inboxes that are read.
+    /// The pushes that were published to live inboxes.
     pub published: Vec<Push>,
 }
 
 impl ServedView {
-    /// `world` is that after the request.
+    /// `world` is the state after the request was executed.
     pub(crate) fn new(served: Served, world: &World) -> Self {
         let others = !world.server.waiting.is_empty();
         let foreign = world.server.lock.is_some_and(|record| record.token == Token::FOREIGN);

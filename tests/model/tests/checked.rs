@@ -1,12 +1,12 @@
-//! The protocol has its properties in all states of sizes that are quickly gone through, and loses
-//! one as soon as a rule is broken.
+//! Checks that the properties hold in every state of small configurations, and that breaking any
+//! rule violates one of them.
 
 use std::collections::BTreeSet;
 
 use lock_model::{Broken, Config, Kinds, LockModel, properties};
 use stateright::{Checker, HasDiscoveries, Model};
 
-/// Goes through all states. Returns how many different ones there are.
+/// Checks all states, and returns the number of distinct ones.
 fn assert_holds(config: Config) -> usize {
     let checker =
         LockModel::new(config).checker().threads(2).finish_when(HasDiscoveries::AnyFailures);
@@ -15,12 +15,11 @@ fn assert_holds(config: Config) -> usize {
     checker.unique_state_count()
 }
 
-/// How many states are gone through with the rule kept, beside the sizes that are gone through to
-/// the end.
+/// The maximum number of states that `assert_needed` checks with the rule intact.
 const COMPARED: usize = 200_000;
 
-/// The model with the rule broken violates the property, and with the rule kept it does not, as far
-/// as both are looked at.
+/// Asserts that breaking the rule violates the property. As a control, it checks that the intact
+/// model has no violation in the same number of states, up to `COMPARED`.
 fn assert_needed(rule: Broken, property: &'static str, config: Config) {
     let broken = Config { broken: Some(rule), ..config.clone() };
     let wanted = HasDiscoveries::AllOf(BTreeSet::from([property]));
@@ -53,28 +52,28 @@ fn cancels(cancels: u8) -> Config {
 }
 
 #[test]
-fn two_managers_of_two_waiters_without_faults() {
+fn properties_hold_for_two_managers_with_two_waiters_each() {
     let config = Config { faults: 0, cancels: 1, renewals: 1, yields: 1, ..Config::default() };
     let states = assert_holds(config);
     assert!(states > 100_000, "only {states} states");
 }
 
 #[test]
-fn two_managers_of_one_waiter_and_a_fault_of_any_kind() {
+fn properties_hold_with_one_fault_of_any_kind() {
     let states = assert_holds(Config { waiters: 1, cancels: 1, renewals: 1, ..Config::default() });
     assert!(states > 50_000, "only {states} states");
 }
 
 #[test]
-fn two_managers_of_one_waiter_and_two_faults_but_cuts() {
+fn properties_hold_with_two_faults_other_than_cuts() {
     let kinds = Kinds { cut: false, ..Kinds::ALL };
     let states = assert_holds(Config { waiters: 1, cancels: 1, ..faults(2, kinds) });
     assert!(states > 50_000, "only {states} states");
 }
 
-/// All of them are more than a test has time for.
+/// An exhaustive search of this configuration would take too long.
 #[test]
-fn the_first_states_of_two_managers_of_two_waiters_and_two_faults_of_any_kind() {
+fn properties_hold_in_the_first_million_states_with_two_faults() {
     let checker = LockModel::new(faults(2, Kinds::ALL))
         .checker()
         .threads(2)
@@ -84,19 +83,19 @@ fn the_first_states_of_two_managers_of_two_waiters_and_two_faults_of_any_kind() 
 }
 
 #[test]
-fn three_managers_without_faults() {
+fn properties_hold_for_three_managers_without_faults() {
     let config = Config { managers: 3, waiters: 1, yields: 1, ..cancels(1) };
     let states = assert_holds(config);
     assert!(states > 10_000, "only {states} states");
 }
 
 #[test]
-fn leases_of_different_lengths() {
+fn properties_hold_with_leases_of_different_lengths() {
     assert_holds(Config { mixed: true, ..cancels(1) });
 }
 
 #[test]
-fn unfenced_locks() {
+fn properties_hold_with_unfenced_waiters() {
     assert_holds(Config { unfenced: true, renewals: 1, yields: 1, ..cancels(1) });
     assert_holds(Config { unfenced: true, waiters: 1, cancels: 1, ..Config::default() });
     let checker = LockModel::new(Config { unfenced: true, ..faults(2, Kinds::ALL) })
@@ -108,7 +107,7 @@ fn unfenced_locks() {
 }
 
 #[test]
-fn locks_of_sets() {
+fn properties_hold_with_lock_sets() {
     assert_holds(Config { sets: true, yields: 1, ..cancels(1) });
     assert_holds(Config {
         sets: true,
@@ -122,7 +121,7 @@ fn locks_of_sets() {
 }
 
 #[test]
-fn retained_leases() {
+fn properties_hold_with_retained_leases() {
     let config = Config { retains: 2, unfenced: true, renewals: 1, yields: 1, ..cancels(1) };
     assert_holds(config);
     assert_holds(Config { managers: 3, waiters: 1, retains: 1, ..cancels(1) });
@@ -150,30 +149,30 @@ fn kept_locks() {
 }
 
 #[test]
-fn a_server_without_pushes() {
+fn properties_hold_without_pushes() {
     assert_holds(Config { push: false, cancels: 1, waiters: 1, ..Config::default() });
     assert_holds(Config { push: false, ..cancels(1) });
 }
 
 #[test]
-fn a_foreign_holder() {
+fn properties_hold_with_a_foreign_holder() {
     assert_holds(Config { foreign: true, waiters: 1, cancels: 1, ..Config::default() });
 }
 
 #[test]
-fn a_grant_is_no_lease() {
+fn a_grant_is_not_a_lease() {
     let kinds = Kinds { slow: true, pause: true, ..Kinds::NONE };
     assert_needed(Broken::ValidityFromPush, properties::EXCLUSION, faults(1, kinds));
 }
 
 #[test]
-fn a_lease_counts_from_the_sending() {
+fn a_lease_counts_from_the_send_time() {
     let kinds = Kinds { slow: true, pause: true, ..Kinds::NONE };
     assert_needed(Broken::ValidityFromReply, properties::EXCLUSION, faults(1, kinds));
 }
 
 #[test]
-fn a_lease_ends_early_by_the_drift() {
+fn a_lease_allows_for_clock_drift() {
     let kinds = Kinds { lag: true, ..Kinds::NONE };
     assert_needed(Broken::NoDrift, properties::EXCLUSION, faults(1, kinds));
 }
@@ -186,8 +185,8 @@ fn an_expired_lease_stays_invalid() {
 }
 
 #[test]
-fn a_pass_goes_on_under_a_new_token() {
-    // A release that is overtaken is enough, without a fault.
+fn a_pass_uses_a_new_token() {
+    // No fault is needed, because a pass may overtake a release.
     assert_needed(Broken::TokenReusedInPass, properties::EXCLUSION, faults(0, Kinds::NONE));
 }
 
@@ -198,7 +197,7 @@ fn the_token_of_an_interrupted_request_is_retired() {
 }
 
 #[test]
-fn the_token_of_an_interrupted_request_is_forgotten_again() {
+fn the_take_back_of_an_interrupted_request_is_repeated() {
     let kinds = Kinds { cut: true, ..Kinds::NONE };
     assert_needed(Broken::NoForgetOfStrays, properties::CLEAN, faults(1, kinds));
 }
@@ -230,13 +229,13 @@ fn a_block_has_one_fencing_token_without_a_fence() {
 }
 
 #[test]
-fn a_release_compares() {
+fn a_release_compares_the_owner_token() {
     let kinds = Kinds { cut: true, ..Kinds::NONE };
     assert_needed(Broken::DeleteWithoutCompare, properties::EXCLUSION, faults(1, kinds));
 }
 
 #[test]
-fn a_cancelled_wait_is_forgotten() {
+fn a_cancelled_waiter_leaves_the_waiting_list() {
     assert_needed(Broken::NoForgetOfWait, properties::CLEAN, cancels(1));
 }
 
@@ -246,7 +245,7 @@ fn a_lock_acquired_without_waiters_is_released() {
 }
 
 #[test]
-fn both_tokens_of_a_pass_are_forgotten() {
+fn both_tokens_of_an_interrupted_pass_are_taken_back() {
     let kinds = Kinds { cut: true, ..Kinds::NONE };
     let config = Config { cancels: 1, ..faults(1, kinds) };
     assert_needed(Broken::ForgetOldOnlyInPass, properties::CLEAN, config);
@@ -259,7 +258,7 @@ fn an_unwanted_grant_is_released() {
 }
 
 #[test]
-fn a_grant_is_taken_out_of_the_list() {
+fn a_granted_token_leaves_the_waiting_list() {
     assert_needed(Broken::GrantStaysInList, properties::CLEAN, faults(0, Kinds::NONE));
 }
 
@@ -288,7 +287,7 @@ fn waiters_retry_on_a_new_connection() {
 }
 
 #[test]
-fn a_new_connection_forgets_again() {
+fn releases_are_retried_on_a_new_connection() {
     let kinds = Kinds { cut: true, ..Kinds::NONE };
     assert_needed(Broken::UnansweredForgetsDropped, properties::CLEAN, faults(1, kinds));
 }
@@ -322,14 +321,14 @@ fn a_marked_token_is_the_same_token() {
 }
 
 #[test]
-fn a_lease_is_not_lowered() {
+fn an_extension_never_shortens_a_lease() {
     let kinds = Kinds { lag: true, ..Kinds::NONE };
     let config = Config { mixed: true, renewals: 1, ..faults(1, kinds) };
     assert_needed(Broken::LoweredLease, properties::EXCLUSION, config);
 }
 
 #[test]
-fn requests_before_the_end_of_a_pause() {
+fn properties_hold_with_early_retries() {
     assert_holds(Config { early_tries: 1, keeps: true, yields: 1, ..cancels(1) });
     assert_holds(Config { early_tries: 1, waiters: 1, retains: 1, ..Config::default() });
 }
@@ -354,13 +353,13 @@ fn reuse_does_not_restart_a_retained_lease() {
 }
 
 #[test]
-fn a_lock_is_kept_under_no_token() {
+fn a_kept_lock_does_not_use_the_old_owner_token() {
     let config = Config { keeps: true, ..faults(0, Kinds::NONE) };
     assert_needed(Broken::KeptUnderOldToken, properties::KEPT_LONG, config);
 }
 
 #[test]
-fn a_waiter_does_not_pass_a_lock_that_is_about_to_be_kept() {
+fn no_pass_is_sent_while_keep_is_pending() {
     let config = Config { keeps: true, ..faults(0, Kinds::NONE) };
     assert_needed(Broken::PassWhileKeeping, properties::KEPT_LONG, config);
 }

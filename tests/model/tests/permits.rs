@@ -1,4 +1,5 @@
-//! Checks the model of a manager's permits, and that it notices each broken rule.
+//! Checks the model of a manager's permits, and that it finds a counterexample for each broken
+//! rule.
 
 use lock_model::permits::{
     BOUNDED, BrokenRule, Budget,
@@ -31,7 +32,7 @@ fn permits_stay_bounded_and_none_is_left_behind() {
 }
 
 #[test]
-fn each_broken_rule_is_found() {
+fn each_broken_rule_has_a_counterexample() {
     let timed = Budget { ticks: 1, renewals: 1, ..NONE };
     let (two, alone) = ([(Listening, 3), (Listening, 1)], [(Listening, 3)]);
     for (rule, model, property) in [

@@ -1,4 +1,5 @@
-//! Checks the model of readers and permits, and that it notices each broken rule.
+//! Checks the model of readers and permits, and that it finds a counterexample for each broken
+//! rule.
 
 use lock_model::shares::{
     BARS_ARE_FOR_THE_LIVING, BrokenRule, PERMITS_ARE_BOUNDED,
@@ -25,7 +26,7 @@ fn writers_run_alone_and_permits_stay_within_their_bound() {
 }
 
 #[test]
-fn each_broken_rule_is_found() {
+fn each_broken_rule_has_a_counterexample() {
     for (rule, clients, property) in [
         (BrokenRule::ShortShareEndsTheRecord, READERS, WRITER_IS_ALONE),
         (BrokenRule::WriterTakesBarredRecord, READERS, WRITER_IS_ALONE),

@@ -1,5 +1,5 @@
-//! Walks through the model are the same each time, see all there is, and violate nothing even
-//! where the sizes are beyond what can be gone through.
+//! Checks that random walks are reproducible, cover the whole model, and violate no property in
+//! configurations that are too large for an exhaustive search.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ fn large() -> Config {
     }
 }
 
-/// The name of a variant.
+/// Returns the name of an enum variant.
 fn name(variant: impl std::fmt::Debug) -> String {
     format!("{variant:?}").chars().take_while(|letter| letter.is_alphanumeric()).collect()
 }
@@ -38,7 +38,7 @@ fn a_seed_gives_the_same_walk_each_time() {
 }
 
 #[test]
-fn walks_violate_nothing() {
+fn walks_violate_no_property() {
     for seed in 0..1000 {
         let mut walk = trace(Config { unfenced: seed % 2 == 0, ..large() }, seed, 500);
         while let Some(step) = walk.next() {
@@ -48,7 +48,7 @@ fn walks_violate_nothing() {
 }
 
 #[test]
-fn a_walk_reports_what_is_violated() {
+fn a_walk_reports_violated_properties() {
     let broken = Config { broken: Some(Broken::DeleteWithoutCompare), ..large() };
     let violates = |seed| {
         let mut walk = trace(broken.clone(), seed, 500);
@@ -58,7 +58,7 @@ fn a_walk_reports_what_is_violated() {
 }
 
 #[test]
-fn walks_see_all_there_is() {
+fn walks_cover_the_actions_responses_and_phases() {
     let mut actions = BTreeSet::new();
     let mut responses = BTreeSet::new();
     let mut phases = BTreeSet::new();
@@ -100,9 +100,9 @@ fn walks_see_all_there_is() {
     assert!(!foreign.is_empty() && foreign.iter().all(|&lock| lock == Some(Token::FOREIGN)));
 }
 
-/// What a step shows belongs together.
+/// The requests, replies and pushes that a step reports must match the states before and after it.
 #[test]
-fn a_step_shows_what_was_done_in_it() {
+fn a_step_reports_effects_that_match_its_states() {
     for seed in 0..300 {
         let walk = trace(Config { unfenced: seed % 2 == 0, ..large() }, seed, 500);
         let mut before = walk.view();

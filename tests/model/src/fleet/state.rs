@@ -171,7 +171,7 @@ impl FleetState {
         let (named, new) = self.join_arguments(model, call);
         let reply = self.server.join(model, named, new, fit);
         let call = &mut self.calls[call];
-        // A *try* leaves no trace of its ID on the server, so the next `join` can stand for a new one.
+        // A *try* does not store its ID, so the model need not count that ID as used.
         call.joins += u8::from(!matches!(reply, JoinReply::Try(_)));
         call.phase = match reply {
             JoinReply::Try(open) => open.map_or(Phase::Unposted, Phase::Redirected),
@@ -242,7 +242,8 @@ impl FleetState {
         Some(())
     }
 
-    /// The link resends `take` and `finish`, so they stay in `late`. A `join` is executed only once.
+    /// The link resends `take` and `finish`, so they stay in `late`. A `join` is executed only
+    /// once.
     fn execute_late(&mut self, model: &FleetModel, position: usize, fit: Fit) -> Option<()> {
         let request = self.late.iter().nth(position)?.clone();
         match request {

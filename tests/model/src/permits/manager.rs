@@ -4,25 +4,25 @@ use std::collections::VecDeque;
 
 use super::{BrokenRule, Kind, PermitsModel, Push, Reply, Request, Succession, Token};
 
-/// The state of the manager's one acquisition.
+/// The state of the manager's acquisition. A manager has at most one at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Phase {
     /// No caller waits, or the manager holds all permits.
     Idle,
     /// A request is in flight.
     Requesting {
-        /// Its tokens.
+        /// The request's tokens.
         tokens: Vec<Token>,
-        /// The last of them that a push has named meanwhile.
+        /// The token that the latest push has named since the request was sent.
         notified: Option<Token>,
-        /// The first token may be on the waiting list.
+        /// Whether the first token may be on the waiting list.
         listed: bool,
     },
     /// The manager waits for a push or its timer.
     Registered {
         /// The first token of the next request.
         token: Token,
-        /// It may be on the waiting list.
+        /// Whether the token may be on the waiting list.
         listed: bool,
     },
 }
@@ -49,9 +49,9 @@ pub struct Manager {
     pub limit: u8,
     /// The state of its acquisition.
     pub phase: Phase,
-    /// In the order of their acquisition.
+    /// The permits that the manager holds, in the order of their acquisition.
     pub permits: Vec<Permit>,
-    /// Each with the tick at which it was sent.
+    /// The requests that the server has not executed yet, each with the tick at which it was sent.
     pub requests: VecDeque<(Request, u8)>,
     /// Executed requests whose replies have not been read.
     pub replies: VecDeque<(Request, u8, Reply)>,
@@ -181,7 +181,8 @@ impl Manager {
                 let next = tokens.get(granted).copied();
                 self.phase = next.map_or(Phase::Idle, |token| Phase::Registered { token, listed });
                 let is_granted = next.is_some() && notified == next && self.waiters > 0;
-                // The waiting token leaves first, so that it is not granted the surplus.
+                // The waiting token leaves the list first, so that it is not granted a surplus
+                // permit.
                 if !is_granted {
                     self.leave_list(model, now);
                 }
@@ -196,7 +197,7 @@ impl Manager {
             (Request::Extend(tokens), Reply::Found(found), _) => {
                 let renews_all =
                     model.breaks(BrokenRule::OneEntryRenewsAll) && found.contains(&true);
-                // A lease that has ended stays ended.
+                // A renewal does not revive an expired lease.
                 for permit in self.permits.iter_mut().filter(|permit| now < permit.valid_until) {
                     let position = tokens.iter().position(|token| *token == permit.token);
                     if renews_all || position.is_some_and(|position| found[position]) {
@@ -208,7 +209,7 @@ impl Manager {
         }
     }
 
-    /// Leaves the waiting list if its token is of no use.
+    /// Leaves the waiting list if no caller waits or the token's limit is outdated.
     fn leave_list(&mut self, model: &PermitsModel, now: u8) {
         if let Phase::Registered { token, listed } = self.phase {
             let is_raised =

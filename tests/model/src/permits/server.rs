@@ -1,4 +1,4 @@
-//! The scripts, on a record of permits.
+//! The scripts that operate on a record of permits.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +14,9 @@ pub enum Request {
     Share(Vec<Token>),
     /// Extends each token's entry.
     Extend(Vec<Token>),
-    /// Ends each token's entry or wait.
+    /// Removes each token from the record and from the waiting list.
     Release(Vec<Token>),
-    /// Ends an entry, and grants it to no manager.
+    /// Removes an entry without granting its permit to another manager.
     Yield(Token),
 }
 
@@ -25,9 +25,9 @@ pub enum Request {
 pub enum Reply {
     /// The reply to a request for permits.
     Share {
-        /// So many of the first tokens have a permit.
+        /// How many tokens got a permit, counted from the start of the request.
         granted: usize,
-        /// The next token is on the waiting list.
+        /// Whether the first token without a permit is on the waiting list.
         listed: bool,
     },
     /// Whether each token had an entry.
@@ -37,14 +37,14 @@ pub enum Reply {
 /// A notification. The model has no demands, since it leaves open when hand-overs end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Push {
-    /// The token has an entry until its claim ends.
+    /// The token has been granted an entry, which expires unless it is claimed.
     Grant(Token),
     /// A permit was left free, and the token is first on the waiting list.
     Yielded(Token),
 }
 
 impl Push {
-    /// The token that it names.
+    /// Returns the token that the push names.
     #[must_use]
     pub fn token(self) -> Token {
         let (Self::Grant(token) | Self::Yielded(token)) = self;
@@ -55,11 +55,11 @@ impl Push {
 /// The records of the key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Server {
-    /// The end of each entry.
+    /// The tick at which each entry expires.
     pub entries: BTreeMap<Token, u8>,
     /// The waiting list.
     pub waiting: Vec<Token>,
-    /// The only entry is the grant of a free key, which has the form of an exclusive lock.
+    /// Whether the only entry is the grant of a free key, which is stored like an exclusive lock.
     is_plain_grant: bool,
 }
 
@@ -149,7 +149,7 @@ impl Script<'_> {
 
     fn release(&mut self, tokens: &[Token], yields: bool) -> Vec<bool> {
         let has_shares = !self.server.entries.is_empty() && !self.server.is_plain_grant;
-        // Only a record of shares is changed for several tokens at once.
+        // The script releases several tokens at once only from a record of shares.
         if !has_shares && tokens.len() > 1 {
             return tokens.iter().flat_map(|token| self.release(&[*token], yields)).collect();
         }
