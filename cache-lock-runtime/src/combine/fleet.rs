@@ -122,8 +122,9 @@ fn prepare<B: 'static>(
 
 /// Whether `B` is the body that has used this name first, on keys that could be equal to this one.
 fn is_first_function<B: 'static>(fleet: &Fleet) -> bool {
-    static FIRST: LazyLock<Mutex<HashMap<&str, Vec<(String, TypeId)>>>> =
-        LazyLock::new(Mutex::default);
+    /// The first function for each prefix.
+    type Functions = Vec<(String, TypeId)>;
+    static FIRST: LazyLock<Mutex<HashMap<&str, Functions>>> = LazyLock::new(Mutex::default);
     let (prefix, mut first) =
         (fleet.key.as_str().split(':').next().unwrap_or_default(), FIRST.lock());
     let functions = first.entry(fleet.name).or_default();

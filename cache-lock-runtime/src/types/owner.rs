@@ -40,8 +40,6 @@ const KEPT_IN_MEMORY: &str = "kept:";
 /// A map with more capacity than this shrinks when it is less than an eighth full.
 const SHRINK_ABOVE: usize = 1024;
 
-/// The bit of `SilenceReason::Quorum`.
-
 /// How many retired tokens are remembered. A late request may acquire a lock under one, which must then be released.
 const MAX_RETIRED: usize = 1 << 16;
 

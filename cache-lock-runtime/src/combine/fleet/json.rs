@@ -31,7 +31,6 @@ pub(super) fn encode<T: Json>(value: &T) -> Result<String, String> {
     encoded().map_err(|error| error.to_string())?.ok_or_else(|| CHANGED_BY_JSON.to_owned())
 }
 
-#[expect(clippy::ptr_arg, reason = "a slice cannot be decoded")]
 pub(super) fn encode_results<T: Json>(results: &Vec<T>) -> Result<String, String> {
     encode(results).map_err(|why| format!("a result does not survive a JSON round trip: {why}"))
 }
