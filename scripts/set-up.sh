@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs what `scripts/test.sh` needs, or with `--all` what `scripts/test.sh --all` needs. That takes root and
-# apt; without them it names what is missing and fails.
+# Installs what `scripts/test.sh` needs with the same arguments. That takes root and apt; without them, this script names what
+# is missing and fails.
 set -euo pipefail
 
 has() { command -v "$1" >/dev/null; }
@@ -31,6 +31,10 @@ if [ "${1:-}" = --all ]; then
     has chromium || has google-chrome || packages+=(chromium fonts-dejavu-core)
     has chromedriver || packages+=(chromium-driver)
     has prometheus || packages+=(prometheus)
+fi
+if [ "${1:-}" = --soak ]; then
+    has haproxy || packages+=(haproxy)
+    has nutcracker || packages+=(nutcracker)
 fi
 # Debian has no MongoDB, and conda-forge has.
 mongodb=$target/mongodb

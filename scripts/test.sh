@@ -17,7 +17,7 @@ case $mode in
 esac
 
 # A shell that is not a login shell may lack rustup's directory.
-export PATH="$PATH:${CARGO_HOME:-${HOME:-/root}/.cargo}/bin:$PWD/target/actionlint/bin"
+export PATH="$PATH:${CARGO_HOME:-${HOME:-/root}/.cargo}/bin:$PWD/target/actionlint/bin:/usr/sbin"
 # Both take gigabytes. The variable also reaches the builds that have a manifest of their own.
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-false}
 target=${CARGO_TARGET_DIR:-target}
@@ -148,10 +148,12 @@ soak() {
     # Unoptimised, the manager's thread needs more CPU for this load than it gets on two cores.
     step "Renewals beside 200,000 callers" cargo test --config profile.dev.package.cache-lock-runtime.opt-level=2 \
         --test it -- --ignored bursts::
+    step "HAProxy and twemproxy" cargo test --test it -- --ignored deployed:: --skip kvrocks
     step "Applications, each alone" applications_alone
     if command -v micromamba >/dev/null; then
         step "Oldest Rust, macOS and Windows" scripts/check-platforms.sh
         step "Other servers" scripts/test-servers.sh
+        step "Kvrocks" env KVROCKS="$(scripts/fetch-server.sh kvrocks=2.14)" cargo test --test it -- --ignored kvrocks
     else
         leave_out "Other servers, toolchains and platforms" "they need micromamba"
     fi

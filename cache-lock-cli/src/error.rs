@@ -126,6 +126,8 @@ pub(crate) enum Warning {
     Lingering { key: String },
     #[error("the watchdog process was killed, so the command was killed too")]
     WatchdogKilled,
+    #[error("{0}")]
+    Logged(String),
 }
 
 impl Warning {

@@ -5,6 +5,7 @@ mod cli;
 mod command;
 mod duration;
 mod error;
+mod log;
 mod server;
 mod shown;
 
@@ -47,6 +48,11 @@ async fn run() -> ExitCode {
             return ExitCode::SUCCESS;
         }
     };
+    match &options.command {
+        Command::Doctor(_) => {}
+        Command::Exec(exec) => log::print(options.server.json, exec.waits()),
+        _ => log::print(options.server.json, false),
+    }
     match options.command {
         Command::Exec(exec) => command::exec::run(&options.server, exec).await,
         Command::Ls(ls) => command::ls::run(&options.server, ls).await,

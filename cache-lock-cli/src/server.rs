@@ -8,6 +8,9 @@ use crate::error::Error;
 #[cfg(feature = "tls")]
 mod tls;
 
+/// The variable in which `exec` passes its namespace to its command.
+pub(crate) const OUTER_NAMESPACE: &str = "CACHE_LOCK_OUTER_NAMESPACE";
+
 /// The options that all subcommands share.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Global options")]
@@ -33,10 +36,21 @@ impl Server {
     /// A builder with the settings of the command line.
     pub(crate) fn builder(&self) -> Result<LockManagerBuilder, Error> {
         let builder = LockManager::builder().client_name("cache-lock").replicas(self.replicas);
-        let builder = builder.namespace(self.namespace.as_deref().unwrap_or_default());
+        let builder = builder.namespace(self.namespace());
+        // It is not inherited, because the key would then differ from that of earlier releases.
+        if let (None, Ok(outer)) = (&self.namespace, std::env::var(OUTER_NAMESPACE)) {
+            tracing::warn!(
+                "this command has no namespace, but the `exec` around it has; add `--namespace {outer}`, or `--namespace ''` if that is intended"
+            );
+        }
         #[cfg(feature = "tls")]
         let builder = builder.tls(self.tls.config(self.url()?)?);
         Ok(builder)
+    }
+
+    /// Empty if there is none.
+    pub(crate) fn namespace(&self) -> &str {
+        self.namespace.as_deref().unwrap_or_default()
     }
 
     /// Says where a lock was looked for, after a text that says that it was not found.

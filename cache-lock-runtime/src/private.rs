@@ -25,8 +25,8 @@ pub mod records;
 mod report;
 
 pub use self::{check::*, names::*, report::*};
-#[cfg(feature = "serde")]
-pub use crate::types::options::configured::parse_duration;
+#[cfg(any(feature = "redis", feature = "serde"))]
+pub use crate::types::duration::parse_duration;
 pub use crate::{
     api::body::{hold, hold_to_end, release},
     types::key::KeyBuilder,

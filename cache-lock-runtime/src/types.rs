@@ -1,5 +1,7 @@
 //! The values that all layers share.
 
+#[cfg(any(feature = "redis", feature = "serde"))]
+pub(crate) mod duration;
 pub(crate) mod error;
 pub(crate) mod fence;
 pub(crate) mod inner_calls;

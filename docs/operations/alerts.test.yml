@@ -4,7 +4,7 @@ rule_files:
 evaluation_interval: 30s
 
 tests:
-  - name: a lost lock is told for ten minutes, and one that a shutdown has ended is not
+  - name: a lost lock raises an alert for ten minutes, unless a shutdown has ended it
     interval: 30s
     input_series:
       - series: cache_lock_lost_total{prefix="room",reason="gone"}
@@ -23,7 +23,7 @@ tests:
       - eval_time: 15m
         alertname: CacheLockLost
 
-  - name: a renewal that fails is told at once
+  - name: a failed renewal raises an alert at once
     interval: 30s
     input_series:
       - series: cache_lock_renewals_total{prefix="room",outcome="renewed"}
@@ -40,7 +40,7 @@ tests:
             exp_annotations:
               summary: Locks of room are not renewed, and will be lost at the end of their leases
 
-  - name: a server that fails for longer than a moment is told
+  - name: failed calls raise an alert after a minute
     interval: 30s
     input_series:
       - series: cache_lock_acquisitions_total{prefix="room",outcome="failed"}
@@ -53,9 +53,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, prefix: room }
             exp_annotations:
-              summary: Callers get no locks of room, since the server cannot be asked
+              summary: Calls for locks of room fail with server errors
 
-  - name: contention is told where it lasts, by prefix
+  - name: lasting contention raises an alert for its prefix
     interval: 1m
     input_series:
       - series: cache_lock_acquisitions_total{prefix="room",outcome="acquired"}
@@ -76,7 +76,7 @@ tests:
             exp_annotations:
               summary: More than 5 % of the calls for locks of room give up
 
-  - name: a backlog that is never empty is told, and a burst is not
+  - name: a backlog that is never empty raises an alert, and a burst does not
     interval: 30s
     input_series:
       - series: cache_lock_requests_in_backlog{instance="one"}

@@ -4,6 +4,7 @@ mod access;
 mod cluster;
 mod cluster_slots;
 mod credentials;
+mod deployed;
 mod dns;
 mod foreign_records;
 mod imitated;

@@ -23,7 +23,11 @@ use super::{
     client::{command, connect},
     text::{json, print},
 };
-use crate::{error::Error, server::Server};
+use crate::{
+    error::{Error, Warning},
+    log,
+    server::Server,
+};
 
 const AFTER_HELP: &str = "\
 It acquires and releases a test lock, and leaves nothing behind. On a cluster or a quorum it checks each server. The report lists \
@@ -62,7 +66,10 @@ pub(crate) async fn run(server: &Server, options: Options) -> ExitCode {
 }
 
 async fn examine(server: &Server, options: &Options) -> Result<ExitCode, Error> {
-    let locks = connect(server).await?;
+    let warnings = log::collect();
+    let report_all =
+        || warnings().into_iter().for_each(|text| Warning::Logged(text).report(server.json));
+    let locks = connect(server).await.inspect_err(|_| report_all())?;
     let mut report = Report::new(locks.server().unwrap_or_default(), &options.ignore);
     match locks.restart_wait() {
         Some(restart_wait) => {
@@ -70,6 +77,7 @@ async fn examine(server: &Server, options: &Options) -> Result<ExitCode, Error> 
         }
         None => check_nodes(&locks, options, &mut report).await,
     }
+    warnings().into_iter().for_each(|text| report.find(Problem::Input, text));
     print(&if server.json { json(&report) } else { report.text() });
     let counts = if options.strict { Severity::Warning } else { Severity::Error };
     let is_sound = report.worst().is_none_or(|worst| worst > counts);

@@ -34,6 +34,8 @@ mod watchdog_handle;
 /// The command starts once the lock is acquired, and the lock is released when the command exits.
 /// CACHE_LOCK_KEY contains the key. CACHE_LOCK_TOKEN contains a fencing token, which increases with
 /// each holder, so that a database can reject the writes of a stale holder.
+/// CACHE_LOCK_OUTER_NAMESPACE contains the namespace. A nested cache-lock does not use it, but warns
+/// if it is given no namespace of its own.
 ///
 /// Job control and all signals except KILL, STOP, PIPE and CHLD are forwarded to the command's
 /// process group, including WINCH, ALRM and the real-time signals. TERM, INT, HUP and QUIT reach all
@@ -99,6 +101,12 @@ pub(crate) struct Options {
     command: Vec<OsString>,
 }
 
+impl Options {
+    pub(crate) fn waits(&self) -> bool {
+        !self.nonblock && self.wait != Some(Duration::ZERO)
+    }
+}
+
 const DEFAULT_EXPIRE: Duration = Duration::from_secs(30);
 
 const EXIT_CODES: &str = "\
@@ -142,7 +150,7 @@ async fn connect_and_hold(server: &Server, options: &Options) -> Result<Ended, E
         .label(options.label.as_deref().unwrap_or_default())
         .connect(server.url()?)
         .await?;
-    let ended = hold(&locks, signals, server.json, options).await;
+    let ended = hold(&locks, signals, server, options).await;
     locks.shutdown().await;
     ended
 }
@@ -150,9 +158,10 @@ async fn connect_and_hold(server: &Server, options: &Options) -> Result<Ended, E
 async fn hold(
     locks: &LockManager,
     mut signals: Signals,
-    json: bool,
+    server: &Server,
     options: &Options,
 ) -> Result<Ended, Error> {
+    let json = server.json;
     if locks.restart_wait().is_some() && (options.shared || options.permits.is_some()) {
         return Err(Error::Usage("a quorum supports neither --shared nor --permits".to_owned()));
     }
@@ -191,6 +200,7 @@ async fn hold(
         program: options.command[0].clone(),
         arguments: options.command[1..].to_vec(),
         timing: Timing { lease: expire, grace: options.grace },
+        namespace: server.namespace().to_owned(),
         needs_lock: options.on_lost == OnLost::Kill,
     };
     let ended = match Job::prepare(setup, &guard, signals, json) {

@@ -11,6 +11,12 @@ pub(crate) struct Options {
     _arguments: Vec<OsString>,
 }
 
+impl Options {
+    pub(crate) fn waits(&self) -> bool {
+        false
+    }
+}
+
 pub(crate) async fn run(server: &Server, _: Options) -> ExitCode {
     let message = "`exec` is not available on this system, since it needs the process groups and \
                    signals of Unix to stop a command whose lock is lost; on Windows, run it in WSL";

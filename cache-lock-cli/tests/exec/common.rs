@@ -33,8 +33,8 @@ pub(crate) fn try_lock(url: &str) -> Option<i32> {
 pub(crate) fn assert_lost(command: Running) {
     let output = command.finish();
     assert_eq!(output.code, Some(76), "{}", output.stderr);
-    // A shell may also report that its commands were terminated.
-    let error = output.stderr.lines().find(|line| line.starts_with("cache-lock: "));
+    // Warnings may precede the error, and a shell may also report that its commands were terminated.
+    let error = output.stderr.lines().rfind(|line| line.starts_with("cache-lock: "));
     let error = error.expect("an error");
     assert!(error.starts_with("cache-lock: lock `job` was lost: "), "{error}");
     assert!(error.ends_with("; the command was terminated"), "{error}");

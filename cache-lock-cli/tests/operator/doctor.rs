@@ -85,7 +85,11 @@ fn in_quorum(mut third: Stage) -> Stage {
 type Case = (&'static [&'static str], fn() -> Stage);
 
 /// Each case causes its problems deliberately.
-const CASES: [Case; 34] = [
+const CASES: [Case; 35] = [
+    (&["input"], || {
+        let stage = Stage::from(sound().start());
+        Stage { url: format!("{}?timeout=5", stage.url), ..stage }
+    }),
     (&["version"], || {
         replying(
             "INFO",

@@ -11,6 +11,7 @@ mod release;
 mod shares;
 mod show;
 mod unreachable;
+mod warnings;
 
 use std::time::Duration;
 

@@ -55,7 +55,8 @@ fn failure_of_ls(url: &str) -> String {
     let Output { code, stderr, .. } = cache_lock(url, &["ls", "--json"]);
     let is_error =
         |line| serde_json::from_str(line).is_ok_and(|line: Value| line["exit_code"] == 69);
-    assert!(code == Some(69) && !stderr.is_empty() && stderr.lines().all(is_error), "{stderr}");
+    let errors = Vec::from_iter(stderr.lines().filter(|line| !line.starts_with(r#"{"warning":"#)));
+    assert!(code == Some(69) && !errors.is_empty() && errors.into_iter().all(is_error), "{stderr}");
     text.stderr
 }
 

@@ -32,6 +32,11 @@ use crate::{
 /// [`LockError::InAsyncCode`]. The check does not detect a task under `tokio::task::unconstrained`
 /// or a task of another async runtime. There the call blocks the thread.
 ///
+/// **Outside tokio, reentrancy is per thread.** If a body uses rayon, its thread runs other jobs
+/// while it waits, and those count as inner calls. A `reentrant` job on the same key then runs in
+/// the middle of the body, and any other job on that key fails with [`LockError::Nested`]. So take
+/// the lock outside the pool, or use no rayon in the body.
+///
 /// ```
 /// use cache_lock::{LockManager, LockOptions};
 ///

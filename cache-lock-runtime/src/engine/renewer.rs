@@ -107,6 +107,13 @@ impl Renewer {
 
     /// Handles the timers. It runs on the driver, and never returns.
     pub(crate) async fn run(self: Arc<Self>) {
+        #[cfg(feature = "metrics")]
+        {
+            let (counts, renewer) = (Arc::clone(&self.counts), Arc::clone(&self));
+            tokio::spawn(crate::telemetry::holders::sample(counts, move || {
+                renewer.timers.to_vec()
+            }));
+        }
         loop {
             let mut leases = self.timers.due().await;
             leases.retain(|lease| self.on_timer(lease));
@@ -377,7 +384,7 @@ fn warn_of_long_hold(lease: &Lease, now: Instant) {
     let is_due = renewal.long_holds < spans;
     renewal.long_holds = renewal.long_holds.max(spans);
     drop(renewal);
-    if is_due && lease.settings.max_hold.is_none() {
+    if is_due && lease.settings.max_hold.is_none() && !lease.settings.is_term {
         log::warn!(
             key = %lease.key, fence = lease.fence(), ?held,
             "lock held for a long time and still being renewed; set `max_hold` to limit this"

@@ -51,7 +51,7 @@ const TICK_MILLISECONDS: i64 = 500;
 /// The token of a holder that knows nothing of the protocol.
 const FOREIGN: &str = "another library";
 /// The test's Redis user has all rights.
-pub(crate) const ALL: Rights = Rights { counts: true, reads: true };
+pub(crate) const ALL: Rights = Rights { counts: true, reads: true, is_restricted: false };
 
 pub(crate) const FENCE_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 

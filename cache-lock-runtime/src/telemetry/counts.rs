@@ -57,7 +57,7 @@ pub(crate) struct Counts {
     group_items: AtomicU64,
     pub(crate) went_local: AtomicU64,
     lease_events: [AtomicU64; LeaseEvent::COUNT],
-    metrics: LockMetrics,
+    pub(super) metrics: LockMetrics,
 }
 
 impl Counts {
@@ -107,6 +107,10 @@ impl Counts {
     pub(crate) fn failed(&self, key: &LockKey) {
         self.failed.fetch_add(1, Ordering::Relaxed);
         self.metrics.failed(self.metrics.prefix(key));
+    }
+
+    pub(crate) fn failed_request(&self, key: &LockKey) {
+        self.metrics.failed_request(self.metrics.prefix(key));
     }
 
     /// Counts a release at `now`. `in_time` says that the lease was still valid.

@@ -142,6 +142,8 @@ pub enum LockError {
     InvalidName {
         /// The name of the setting.
         option: &'static str,
+        /// The beginning of its value.
+        value: Box<str>,
         /// The rule that its value breaks.
         limit: &'static str,
     },
@@ -218,6 +220,16 @@ pub enum LockError {
 }
 
 impl LockError {
+    pub(crate) fn invalid_name(option: &'static str, value: &str, limit: &'static str) -> Self {
+        // A URL that was put here by mistake may contain a password.
+        let value = value.split_inclusive("://").next().unwrap_or_default();
+        Self::InvalidName {
+            option,
+            value: value.chars().take(130).collect::<String>().into(),
+            limit,
+        }
+    }
+
     pub(crate) fn invalid_option(
         option: &'static str,
         value: Duration,

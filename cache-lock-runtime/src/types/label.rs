@@ -24,12 +24,14 @@ pub(crate) type Label = Arc<String>;
 pub(crate) fn check(label: &str) -> Result<(), LockError> {
     let limit = if label.len() > MAX_LEN {
         "it must have at most 64 bytes; use a short text such as a pod's name"
-    } else if !is_printable(label) {
+    } else if label.contains(['\r', '\n']) {
         "it may contain only printable characters; if it comes from a file, remove the line break"
+    } else if !is_printable(label) {
+        "it may contain only printable characters and plain spaces; replace the character that is shown as an escape"
     } else {
         return Ok(());
     };
-    Err(LockError::InvalidName { option: "label", limit })
+    Err(LockError::invalid_name("label", label, limit))
 }
 
 /// Whether a text lacks characters that control a terminal, break a line or change the direction of text.

@@ -9,6 +9,7 @@ use super::{
     error::LockError,
     key::{KeyBuilder, LockKey},
 };
+use crate::util::log;
 
 const MAX_LEN: usize = 128;
 
@@ -32,13 +33,36 @@ impl Namespace {
             "it must not contain braces, which would put all locks into one cluster slot; put a hash tag into a lock's prefix instead"
         } else if self.0.contains(['*', '?', '[', ']', '\\']) {
             "it must not contain `*`, `?`, `[`, `]` or `\\`, which are special in ACL patterns; write a plain name such as `shop:locks`"
+        } else if self.0.contains(['\r', '\n']) {
+            "it contains a line break; if it comes from a file with Windows line endings, convert that file"
         } else if self.0.len() > MAX_LEN + 1 || !self.0.bytes().all(|byte| byte.is_ascii_graphic())
         {
             "it must have at most 128 printable ASCII characters and no spaces, as in `shop:locks`"
         } else {
             return Ok(());
         };
-        Err(LockError::InvalidName { option: "namespace", limit })
+        Err(LockError::invalid_name("namespace", self.name(), limit))
+    }
+
+    /// Such a name is still used as it is, since another name would not exclude the processes that already use it.
+    pub(crate) fn warn_if_suspicious(&self) {
+        let cause = if self.0.contains(['"', '\'', '`']) {
+            "it contains quotes, which a shell would have removed"
+        } else if self.0.contains('$') || self.0.matches('%').count() > 1 {
+            "it seems to contain a variable that was not expanded"
+        } else if self.0.starts_with(':') {
+            "it begins with a colon, as after an empty variable"
+        } else {
+            return;
+        };
+        log::warn!(
+            namespace = %self.name().split_inclusive("://").next().unwrap_or_default(),
+            "the namespace looks wrong, because {cause}; processes with the intended name are not excluded"
+        );
+    }
+
+    fn name(&self) -> &str {
+        self.0.strip_suffix(':').unwrap_or_default()
     }
 
     /// The text that precedes each key. It is empty if there is no namespace.

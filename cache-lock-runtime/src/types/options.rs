@@ -49,6 +49,7 @@ pub struct LockOptions {
     hold_at_least: Option<Duration>,
     reentrant: Option<bool>,
     fair: Option<bool>,
+    is_term: bool,
 }
 
 impl LockOptions {
@@ -65,6 +66,7 @@ impl LockOptions {
             hold_at_least: None,
             reentrant: None,
             fair: None,
+            is_term: false,
         }
     }
 
@@ -189,6 +191,9 @@ impl LockOptions {
     /// attribute and [`LockManager::run`](crate::LockManager::run), because a guard could outlive
     /// the outer body. A lock set is never reentrant.
     ///
+    /// Outside tokio, reentrancy is per thread. Do not use it on rayon's threads if the body also uses
+    /// rayon; see [`BlockingLockManager`](crate::BlockingLockManager).
+    ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
     /// use cache_lock::{LockManager, LockOptions};
@@ -219,6 +224,11 @@ impl LockOptions {
     pub const fn fair(mut self, fair: bool) -> Self {
         self.fair = Some(fair);
         self
+    }
+
+    /// The options of a candidate for leadership, which waits without a limit.
+    pub(crate) fn for_term(&self) -> Self {
+        Self { is_term: true, ..self.timeout(Duration::MAX) }
     }
 
     /// Refuses the options that only an exclusive lock has, and turns off those that a share would inherit.
@@ -254,6 +264,7 @@ impl LockOptions {
             hold_at_least: self.hold_at_least.or(others.hold_at_least),
             reentrant: self.reentrant.or(others.reentrant),
             fair: self.fair.or(others.fair),
+            is_term: self.is_term,
         }
     }
 
@@ -286,6 +297,7 @@ impl LockOptions {
             fair: self.fair.unwrap_or(false),
             is_in_set: false,
             is_enclosed: false,
+            is_term: self.is_term,
         };
         check_lease("expire", settings.expire)?;
         if let Some(max_hold) = settings.max_hold {
@@ -446,6 +458,8 @@ pub(crate) struct Settings {
     pub(crate) is_in_set: bool,
     /// The caller runs in a body of the same manager, so a drain admits it.
     pub(crate) is_enclosed: bool,
+    /// The section is a leader's term, which is meant to last.
+    pub(crate) is_term: bool,
 }
 
 #[cfg(test)]

@@ -100,6 +100,14 @@ impl<T> TimerQueue<T> {
         std::mem::take(&mut self.entries.lock().by_time).into_values().collect()
     }
 
+    #[cfg(feature = "metrics")]
+    pub(crate) fn to_vec(&self) -> Vec<T>
+    where
+        T: Clone,
+    {
+        self.entries.lock().by_time.values().cloned().collect()
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.entries.lock().by_time.len()
     }

@@ -374,6 +374,7 @@ async fn without_hello_older_protocol_is_spoken() {
 fn closes_at_unknown(parts: &[String], scripts: bool) -> Verdict {
     match parts.first().map(String::as_str) {
         Some("EVAL" | "EVALSHA") if scripts => Verdict::Pass,
+        Some("GET") if !scripts => Verdict::Pass,
         Some(_) => Verdict::Close(""),
         None => Verdict::Pass,
     }
@@ -428,6 +429,21 @@ async fn proxy_without_scripts_over_several_keys_is_refused() {
         let (message, kind, retryable) = refusal(front.port()).await;
         assert!(message.contains("does not run scripts with several keys"), "{message}");
         assert_eq!((kind, retryable), (BackendErrorKind::Configuration, false), "{message}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn proxy_whose_server_is_down_is_a_retryable_error() {
+    let server = RedisServer::start();
+    let closes = Proxy::with_rule(server.port(), |_, _| Verdict::Close(""));
+    let refuses =
+        Proxy::with_rule(server.port(), |parts, _| match parts.first().map(String::as_str) {
+            Some("GET" | "EVAL") => Verdict::Refuse("ERR Connection refused"),
+            _ => Verdict::Close(""),
+        });
+    for front in [closes, refuses] {
+        let (message, _, is_retryable) = refusal(front.port()).await;
+        assert!(is_retryable && !message.contains("several keys"), "{message}");
     }
 }
 

@@ -82,7 +82,7 @@ async fn longest_label_gets_pushes_and_fits_the_tickets_of_earlier_releases() {
 }
 
 #[test]
-fn invalid_label_is_explained_and_not_shown() {
+fn invalid_label_is_explained_and_escaped() {
     for (label, advice) in [
         ("pod-7\n", "line break"),
         ("\u{1b}[2J", "only printable"),

@@ -42,7 +42,10 @@ fn numbers(recorder: &PrometheusRecorder) -> BTreeMap<String, f64> {
         let (name, number) = line.rsplit_once(' ')?;
         Some((name.replace('"', ""), number.parse().expect("it is a number")))
     });
-    let is_counted = |name: &str| !name.contains("_seconds_sum") && !name.contains("quantile");
+    // The gauges of held locks are sampled, so their values depend on the time. The tests of the alerts check them.
+    let is_counted = |name: &str| {
+        !["_seconds_sum", "quantile", "_held", "_oldest"].iter().any(|part| name.contains(part))
+    };
     numbers.filter(|(name, number)| *number != 0.0 && is_counted(name)).collect()
 }
 

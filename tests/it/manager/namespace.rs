@@ -149,7 +149,7 @@ fn invalid_namespace_is_explained() {
         ("{shop}", "braces"),
         ("shop:*", "ACL patterns"),
         ("my shop", "no spaces"),
-        ("shop\n", "printable"),
+        ("shop\n", "line break"),
         (&"x".repeat(129), "at most 128"),
     ] {
         let error =

@@ -72,6 +72,25 @@ async fn each_right_is_needed() {
     }
 }
 
+/// The server would allow a plain `SET` in each case, but not the release.
+#[tokio::test]
+async fn user_who_could_not_release_takes_no_unfenced_lock() {
+    let without_scripts = "~* +@all -@scripting".to_owned();
+    for rules in [without_scripts, RULES.replace("~room:*", "~shop:job ~shop:job:*")] {
+        let server = RedisServer::builder().user("app", "word", &rules).start();
+        let locks =
+            LockManager::builder().namespace("shop").connect_lazy(&server.url_of_user("app"));
+        let waiting = LockOptions::new().expire(LONG_LEASE);
+        let error = locks
+            .expect("the URL is valid")
+            .acquire_unfenced("job", &waiting)
+            .await
+            .expect_err(&rules);
+        let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
+        assert_eq!((source.kind(), server.calls("set")), (BackendErrorKind::Denied, 0), "{error}");
+    }
+}
+
 /// A release reads the record, so a user without GET gets no lock.
 #[tokio::test]
 async fn user_without_get_takes_no_lock() {

@@ -139,6 +139,27 @@ async fn locks_work_behind_sharding_proxy_that_the_url_declares() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn builder_declares_the_sharding_proxy_of_a_client() {
+    let server = RedisServer::start();
+    let proxy = sharding_proxy(&server, true);
+    let url = server.url_through(proxy.port()) + "?sharded=true";
+    let client = redis::Client::open(&*url).expect("the URL is valid");
+    let here = LockManager::builder().sharded(true).connect_to(client.get_connection_info()).await;
+    let _set =
+        here.expect("the server runs").acquire_all(rooms(), &PATIENT).await.expect("all are free");
+    let there = LockManager::connect(&url).await.expect("the server runs");
+    for key in rooms() {
+        assert!(there.try_acquire(key, &PATIENT).await.expect("the server runs").is_none());
+    }
+    for (sharded, url, advice) in
+        [(false, &*url, "set twice"), (true, "redis-cluster://127.0.0.1:1", "remove it")]
+    {
+        let error = LockManager::builder().sharded(sharded).connect_lazy(url).expect_err(url);
+        assert!(error.to_string().contains(advice), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_confirm_locks_of_different_slots() {
     let server = RedisServer::cluster_of_one();
     let replica = RedisServer::builder().config("cluster-enabled", "yes").start();

@@ -45,6 +45,17 @@ async fn own_root_certificate_is_trusted() {
 }
 
 #[tokio::test]
+async fn byte_order_marks_in_a_bundle_are_ignored() {
+    let (server, other) =
+        (RedisServer::builder().tls().start(), RedisServer::builder().tls().start());
+    let marked = |server: &RedisServer| ["\u{feff}".into(), read(server.ca_certificate())].concat();
+    let bundle = TlsConfig::new().root_certificate([marked(&other), marked(&server)].concat());
+    for server in [&server, &other] {
+        connect(server, bundle.clone()).await.expect("the certificate is trusted");
+    }
+}
+
+#[tokio::test]
 async fn foreign_root_certificate_is_refused() {
     let (server, other) =
         (RedisServer::builder().tls().start(), RedisServer::builder().tls().start());

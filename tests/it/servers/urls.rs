@@ -109,6 +109,15 @@ async fn unknown_parameters_are_logged_once_without_values() {
     assert!(logged.len() == 1 && !format!("{logged:?}").contains("hunter"), "{logged:?}");
 }
 
+#[test]
+fn restart_wait_is_read_like_any_other_duration() {
+    for (text, seconds) in [("0", 0), ("30S", 30), ("1m30s", 90), ("2000ms", 2), ("1h", 3600)] {
+        let url = format!("redis-quorum://127.0.0.1:1?node=127.0.0.1:2&restart_wait={text}");
+        let locks = LockManager::builder().connect_lazy(&url).expect(text);
+        assert_eq!(locks.restart_wait().map(|wait| wait.as_secs()), Some(seconds));
+    }
+}
+
 #[tokio::test]
 async fn sharded_takes_true_or_false() {
     assert!(refusal("redis://127.0.0.1:1/?sharded=perhaps").await.contains("`sharded=true`"));

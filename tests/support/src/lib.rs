@@ -25,6 +25,7 @@ pub use crate::command_line::unbounded_numbers;
 pub use crate::left_out::leave_out;
 pub use crate::mongo::MongoServer;
 pub use crate::namespace::unshare;
+pub use crate::port::free_port;
 pub use crate::process::{Process, signal};
 pub use crate::prometheus::Prometheus;
 pub use crate::proxy::{Direction, Fault, Proxy, Verdict};

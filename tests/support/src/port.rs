@@ -5,7 +5,11 @@ use std::net::TcpListener;
 ///
 /// It lies below the ephemeral range, so that no outgoing connection takes it while a server that
 /// owns it is down, and so that a client cannot connect to itself there.
-pub(crate) fn free_port() -> u16 {
+///
+/// # Panics
+/// When no port is free.
+#[must_use]
+pub fn free_port() -> u16 {
     let random = RandomState::new();
     (0_u32..)
         .map(|attempt| 10_000 + (random.hash_one(attempt) % 20_000) as u16)

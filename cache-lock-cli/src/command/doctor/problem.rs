@@ -33,6 +33,8 @@ impl fmt::Display for Severity {
 /// A problem. The variants' comments appear in `--help`, so they end without a full stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Problem {
+    /// The URL or the namespace is probably not what was meant
+    Input,
     /// The server is too old
     Version,
     /// The cluster is down, or its nodes are not known
@@ -110,6 +112,10 @@ impl Problem {
     pub(super) fn row(self) -> (Severity, &'static str) {
         use Severity::{Error, Hint, Warning};
         match self {
+            Self::Input => (
+                Error,
+                "Correct it for all processes. If that changes the namespace or the servers, stop them all first.",
+            ),
             Self::Version => (Error, "Update the server: the scripts need Redis 6.2 or Valkey."),
             Self::Cluster => (Warning, "Inspect the cluster with `redis-cli --cluster check`."),
             Self::UnreachablePrimary => (

@@ -26,6 +26,8 @@ pub(super) struct Setup {
     pub(super) program: OsString,
     pub(super) arguments: Vec<OsString>,
     pub(super) timing: Timing,
+    /// Empty if there is none.
+    pub(super) namespace: String,
     /// False with `--on-lost warn`.
     pub(super) needs_lock: bool,
 }

@@ -26,6 +26,7 @@ use super::{
     guard::Guard,
     watchdog::NAME,
 };
+use crate::server::OUTER_NAMESPACE;
 
 /// The path of this program. On Linux it stays valid if the file is replaced or removed while the program runs.
 const PROGRAM: Option<&str> = if cfg!(target_os = "linux") { Some("/proc/self/exe") } else { None };
@@ -54,6 +55,8 @@ impl WatchdogHandle {
             // An enclosing `exec` may have set it to the token of another lock.
             .env_remove("CACHE_LOCK_TOKEN")
             .envs(guard.token().map(|token| ("CACHE_LOCK_TOKEN", token.to_string())))
+            .env_remove(OUTER_NAMESPACE)
+            .envs((!setup.namespace.is_empty()).then_some((OUTER_NAMESPACE, &setup.namespace)))
             .process_group(0)
             .stdin(OwnedFd::from(theirs))
             .spawn()?;

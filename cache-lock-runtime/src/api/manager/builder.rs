@@ -299,6 +299,18 @@ impl LockManagerBuilder {
         self
     }
 
+    /// Declares whether the address leads to a proxy that shards keys, like `?sharded=` in a URL.
+    ///
+    /// **Set it to `true` if you reach such a proxy through [`connect_to`](Self::connect_to)**, because
+    /// redis-rs drops that parameter. Otherwise a script that names several locks may write them to the
+    /// wrong shard, and a second holder can acquire them. Default: the URL's parameter, or else `true`
+    /// only for a server that refuses `HELLO`.
+    #[cfg(feature = "redis")]
+    pub fn sharded(mut self, sharded: bool) -> Self {
+        self.redis.sharded = Some(sharded);
+        self
+    }
+
     /// Sets a provider of credentials for each new connection, overriding those in the URL.
     ///
     /// Use it for tokens that expire and passwords that rotate. If the credentials have a
@@ -401,6 +413,7 @@ impl LockManagerBuilder {
     }
 
     fn build(self, backend: Backend, driver: Arc<Driver>, tokens: Arc<TokenSource>) -> Core {
+        self.namespace.warn_if_suspicious();
         let backend = namespaced::wrap(backend, &self.namespace);
         let (id, attempt_timeout) = (TokenSource::number(), self.attempt_timeout);
         let counts = Arc::new(Counts::new());

@@ -61,7 +61,7 @@ impl LockManager {
         options: &LockOptions,
         mut term: impl AsyncFnMut(&LockGuard) -> ControlFlow<T>,
     ) -> Result<T, LockError> {
-        let (key, options) = (key.into(), options.timeout(Duration::MAX));
+        let (key, options) = (key.into(), options.for_term());
         loop {
             match self.run(key.clone(), &options, &mut term).await {
                 Ok(ControlFlow::Break(value)) => return Ok(value),

@@ -31,6 +31,9 @@ impl Acquisition for KeyAcquisition {
     }
 
     fn complete(&self, result: Result<AcquireResponse, AcquireError>) {
+        if result.is_err() {
+            self.queues.counts.failed_request(&self.entry.key);
+        }
         self.queues.at(&self.entry, |machine| machine.on_response(&self.request.token, result));
     }
 }

@@ -40,6 +40,8 @@ pub(crate) struct Capabilities {
     is_replica: AtomicBool,
     may_count: AtomicBool,
     may_not_read: AtomicBool,
+    /// The user may run no script, or has access only to some keys.
+    is_restricted: AtomicBool,
     warned_of_time: AtomicBool,
 }
 
@@ -54,7 +56,11 @@ impl Capabilities {
     }
 
     pub(crate) fn rights(&self) -> Rights {
-        Rights { counts: self.may_count.load(Relaxed), reads: !self.may_not_read.load(Relaxed) }
+        Rights {
+            counts: self.may_count.load(Relaxed),
+            reads: !self.may_not_read.load(Relaxed),
+            is_restricted: self.is_restricted.load(Relaxed),
+        }
     }
 
     pub(crate) fn is_replica(&self) -> bool {
@@ -119,9 +125,11 @@ impl Capabilities {
                 reply => reply,
             };
         }
-        // An error, such as BUSY, says nothing about rights.
-        if let Ok(Value::Array(refusals)) = probed {
-            self.note_rights(&refusals, server);
+        match probed {
+            Ok(Value::Array(refusals)) => self.note_rights(&refusals, server),
+            Err(error) if failure::is_denied(&error) => self.is_restricted.store(true, Relaxed),
+            // Another error, such as BUSY, says nothing about rights.
+            _ => {}
         }
         Ok(refusal)
     }
@@ -132,6 +140,7 @@ impl Capabilities {
             return;
         };
         self.may_not_read.store(is_command_denied(get), Relaxed);
+        self.is_restricted.store(is_key_denied(get), Relaxed);
         self.may_count.store(count.is_empty(), Relaxed);
         if !time.is_empty() && !self.warned_of_time.swap(true, Relaxed) {
             let why = &*String::from_utf8_lossy(time);
@@ -168,4 +177,9 @@ fn is_command_denied(refusal: &[u8]) -> bool {
     let refusal = String::from_utf8_lossy(refusal);
     // Redis 7.2 changed the wording.
     refusal.contains("can't run this command") || refusal.contains("no permissions to run the")
+}
+
+fn is_key_denied(refusal: &[u8]) -> bool {
+    let refusal = String::from_utf8_lossy(refusal);
+    refusal.contains("can't access") || refusal.contains("permissions to access")
 }

@@ -1,6 +1,6 @@
 //! What `connect` checks before it returns a manager.
 
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::sync::Arc;
 
 use redis::cmd;
 
@@ -9,6 +9,9 @@ use crate::{
     types::error::{BackendError, BackendErrorKind},
     util::clock::Instant,
 };
+
+/// They lie on one shard, and are never written.
+const KEYS: [&str; 2] = ["{cache-lock}:1", "{cache-lock}:2"];
 
 impl Link {
     /// Connects, and checks that the server can hold locks.
@@ -27,32 +30,42 @@ impl Link {
         Ok(())
     }
 
-    /// Some proxies run no script with several keys.
+    /// Some proxies run no script with several keys. A proxy whose server is down refuses such a script too, and may do it in the
+    /// same way. So a refusal is permanent only if it is repeated after a plain command has reached the server.
     async fn check_proxy(self: &Arc<Self>, give_up: Instant) -> Result<(), BackendError> {
-        let script =
-            cmd("EVAL").arg("return 1").arg(2).arg("{cache-lock}:1").arg("{cache-lock}:2").take();
-        let why = match self.call_once(script, give_up).await {
-            Ok(_) | Err(Failure::Aborted(_)) => return Ok(()),
-            // A refusal of these two keys says nothing about others.
-            Err(Failure::Refused(error)) if error.kind() != BackendErrorKind::Server => {
-                return Ok(());
+        if self.script_refusal(give_up).await?.is_none() {
+            return Ok(());
+        }
+        match self.call_once(cmd("GET").arg(KEYS[0]).take(), give_up).await {
+            Ok(_) => {}
+            Err(Failure::Refused(error)) if !error.is_transient() => {}
+            Err(failure) => {
+                let error = failure.into_error();
+                let message = format!("{error}; the server behind this address may be down");
+                return Err(BackendError::new(error.kind(), message));
             }
-            Err(Failure::NotSent(error) | Failure::Overdue(error)) => return Err(error),
-            Err(Failure::Refused(error) | Failure::Unknown(error)) => error.to_string(),
-            Err(Failure::Closed(error))
-                if self.server.capabilities.closes_at_hello.load(Relaxed) =>
-            {
-                let message = format!(
-                    "{error}; otherwise this endpoint does not run scripts with several keys, which locks need"
-                );
-                return Err(BackendError::new(BackendErrorKind::Configuration, message));
-            }
-            Err(Failure::Closed(_)) => "the connection was closed".to_owned(),
-        };
+        }
+        let Some(why) = self.script_refusal(give_up).await? else { return Ok(()) };
         let message = format!(
             "this endpoint does not run scripts with several keys, which locks need ({why}); \
              connect directly to the server instead of its proxy"
         );
         Err(BackendError::new(BackendErrorKind::Configuration, message))
+    }
+
+    /// Returns why a script with two keys has failed, unless the failure has another known cause.
+    async fn script_refusal(
+        self: &Arc<Self>,
+        give_up: Instant,
+    ) -> Result<Option<String>, BackendError> {
+        let script = cmd("EVAL").arg("return 1").arg(2).arg(&KEYS).take();
+        match self.call_once(script, give_up).await {
+            Ok(_) | Err(Failure::Aborted(_)) => Ok(None),
+            // A refusal of these two keys says nothing about others.
+            Err(Failure::Refused(error)) if error.kind() != BackendErrorKind::Server => Ok(None),
+            Err(Failure::NotSent(error) | Failure::Overdue(error)) => Err(error),
+            Err(Failure::Refused(error) | Failure::Unknown(error)) => Ok(Some(error.to_string())),
+            Err(Failure::Closed(_)) => Ok(Some("the connection was closed".to_owned())),
+        }
     }
 }

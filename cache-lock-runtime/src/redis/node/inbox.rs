@@ -180,17 +180,18 @@ impl Inbox {
 
     async fn read(&self, connection: &mut Connection, accepts: Accepts<'_>) {
         loop {
-            match connection.next().await {
-                Ok(Value::Push { kind: PushKind::Message, data }) => {
-                    if let Some(push) = data.get(1).and_then(read_push)
-                        && push.key().is_none_or(accepts)
-                    {
-                        self.report(Event::Push(push));
-                    }
-                }
+            let message = match connection.next().await {
+                Ok(Value::Push { kind: PushKind::Message, mut data }) => data.pop(),
+                // Kvrocks sends a message as an array, even under RESP3. No reply on this connection ends in a push's text.
+                Ok(Value::Array(mut data)) => data.pop(),
                 // Some servers accept no AUTH on a subscribed connection. A new connection logs in first.
                 Ok(Value::ServerError(_)) | Err(_) => return,
-                Ok(_) => {}
+                Ok(_) => None,
+            };
+            if let Some(push) = message.as_ref().and_then(read_push)
+                && push.key().is_none_or(accepts)
+            {
+                self.report(Event::Push(push));
             }
         }
     }

@@ -21,6 +21,8 @@ pub(crate) struct RedisSettings {
     pub(crate) client_name: Option<String>,
     /// Overrides the URL's database.
     pub(crate) database: Option<u32>,
+    /// Whether a proxy routes keys to several servers. `None` leaves it to the URL.
+    pub(crate) sharded: Option<bool>,
     pub(crate) credentials: Option<CredentialsProvider>,
     #[cfg(feature = "tls-no-provider")]
     pub(crate) tls: Option<TlsConfig>,
@@ -55,6 +57,7 @@ impl Default for RedisSettings {
             cluster_refresh: Duration::from_secs(30),
             client_name: None,
             database: None,
+            sharded: None,
             credentials: None,
             #[cfg(feature = "tls-no-provider")]
             tls: None,

@@ -23,7 +23,7 @@ impl TlsConfig {
     /// Trusts this root certificate, or every certificate in this bundle, instead of the system's.
     #[must_use]
     pub fn root_certificate(mut self, pem: impl Into<Vec<u8>>) -> Self {
-        self.root = Some(pem.into());
+        self.root = Some(without_bom(pem.into()));
         self
     }
 
@@ -34,7 +34,7 @@ impl TlsConfig {
         certificate_pem: impl Into<Vec<u8>>,
         key_pem: impl Into<Vec<u8>>,
     ) -> Self {
-        self.client = Some((certificate_pem.into(), key_pem.into()));
+        self.client = Some((without_bom(certificate_pem.into()), without_bom(key_pem.into())));
         self
     }
 
@@ -58,6 +58,12 @@ impl TlsConfig {
         self.accepts_any = true;
         self
     }
+}
+
+/// An editor may put a byte order mark before a file, and a bundle may consist of several such files. The parser would skip each
+/// certificate that follows one.
+fn without_bom(pem: Vec<u8>) -> Vec<u8> {
+    String::from_utf8_lossy(&pem).replace('\u{feff}', "").into_bytes()
 }
 
 impl fmt::Debug for TlsConfig {

@@ -8,7 +8,10 @@ use super::{
 };
 use crate::{
     redis::node::{address::Address, settings::RedisSettings},
-    types::error::{BackendError, BackendErrorKind},
+    types::{
+        duration::parse_duration,
+        error::{BackendError, BackendErrorKind},
+    },
 };
 
 const DEFAULT_RESTART_WAIT: Duration = Duration::from_secs(10);
@@ -60,7 +63,9 @@ impl QuorumServers {
                     addresses.push(first.at(host, port));
                 }
                 "restart_wait" => {
-                    let wait = duration(value).ok_or_else(|| refused("`restart_wait` is 0, or a whole number with the unit `ms`, `s`, `m` or `h`"))?;
+                    let wait = parse_duration(value).map_err(|_| {
+                        refused("`restart_wait` is 0, or a duration with the unit, such as `30s` or `1m30s`")
+                    })?;
                     if restart_wait.replace(wait).is_some_and(|other| other != wait) {
                         return Err(invalid(
                             "`restart_wait` is set twice, with different values; set it only in the URL",
@@ -130,19 +135,4 @@ impl QuorumServers {
 
 fn invalid(message: &str) -> BackendError {
     BackendError::new(BackendErrorKind::Configuration, message)
-}
-
-fn duration(text: &str) -> Option<Duration> {
-    let (number, unit) =
-        text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    let number: u64 = number.parse().ok()?;
-    let unit = match unit {
-        "" if number == 0 => 0,
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return None,
-    };
-    number.checked_mul(unit).map(Duration::from_millis)
 }

@@ -26,6 +26,17 @@ pub(crate) enum Servers {
 
 impl Target<'_> {
     pub(crate) fn parse(self, settings: &RedisSettings) -> Result<Servers, BackendError> {
+        let servers = self.servers(settings)?;
+        let is_sharded =
+            matches!(&servers, Servers::Single(parsed) if parsed.endpoint.sharded == Some(true));
+        if settings.sharded == Some(true) && !is_sharded {
+            let message = "`sharded` is for the address of a proxy; remove it with Sentinel, seeds or a quorum";
+            return Err(BackendError::new(BackendErrorKind::Configuration, message));
+        }
+        Ok(servers)
+    }
+
+    fn servers(self, settings: &RedisSettings) -> Result<Servers, BackendError> {
         let info = match self {
             Self::Url(url) => {
                 return match QuorumServers::of_url(url, settings) {
@@ -54,7 +65,8 @@ impl Target<'_> {
             redis = redis.set_db(database.into());
         }
         let address = Address::new(info.clone().set_redis_settings(redis), settings)?;
-        let endpoint = Endpoint { name: address.name(), address, failover: None, sharded: None };
+        let endpoint =
+            Endpoint { name: address.name(), address, failover: None, sharded: settings.sharded };
         Ok(Servers::Single(Parsed { endpoint, sentinels: None, seeds: Vec::new() }.into()))
     }
 }

@@ -49,7 +49,12 @@ pub(crate) fn parse(url: &str, settings: &RedisSettings) -> Result<Parsed, Backe
         return cluster(url, &format!("{scheme}://{rest}"), settings);
     }
     let (info, query) = (connection_info(url, url, settings)?, Query::of(url));
-    let sharded = query.sharded().map_err(refused_url)?;
+    let sharded = query.sharded().map_err(refused_url)?.or(settings.sharded);
+    if settings.sharded.is_some() && settings.sharded != sharded {
+        return Err(refused_url(
+            "`sharded` is set twice, with different values; set it only in the URL".to_owned(),
+        ));
+    }
     let address = address(url, info, settings)?;
     let name = address.name();
     if let Some(parameters) = query.ignored(&address.info) {
@@ -63,6 +68,12 @@ pub(crate) fn parse(url: &str, settings: &RedisSettings) -> Result<Parsed, Backe
         log::warn!(
             server = &*name,
             "only this server is used; for several, write `redis-quorum://` or `redis-cluster://`"
+        );
+    }
+    if query.get("namespace").is_some() {
+        log::warn!(
+            server = &*name,
+            "a URL cannot set the namespace; use `LockManagerBuilder::namespace`, or `--namespace` for the command"
         );
     }
     let endpoint = Endpoint { name, address, failover: None, sharded };
@@ -246,6 +257,14 @@ pub(super) fn node(text: &str, default_port: u16) -> Option<(String, u16)> {
         None if host.contains(':') => return None,
         None => host,
     };
+    // Earlier releases accept such a name, and their other servers work. It may be a part of a password, and is not shown.
+    if let Some(character) = host.chars().find(|c| "/?#@&=;\"'$".contains(*c) || c.is_whitespace())
+    {
+        log::warn!(
+            ?character,
+            "a `node` of the URL is not a host name, so that server is never reached; {ONE_NODE}"
+        );
+    }
     (!host.is_empty()).then(|| (host.to_owned(), port))
 }
 

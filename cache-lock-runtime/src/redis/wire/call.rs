@@ -26,6 +26,8 @@ pub(crate) struct Rights {
     pub(crate) counts: bool,
     /// Read a record, without which no lock can be released.
     pub(crate) reads: bool,
+    /// The server might allow a plain `SET` and then deny the release. A script is denied before it takes the lock.
+    pub(crate) is_restricted: bool,
 }
 
 /// How long an unclaimed grant lasts, in case its manager is paused. The scripts have the same constant.
@@ -139,7 +141,7 @@ impl Call {
             }
             return call;
         }
-        if matches!(kind, RequestKind::Plain) && rights.reads {
+        if matches!(kind, RequestKind::Plain) && rights.reads && !rights.is_restricted {
             return Self::set(key, token, *expire);
         }
         let old = match kind {

@@ -18,7 +18,7 @@ use crate::{
 };
 
 const EXPIRE: Duration = Duration::from_secs(3600);
-const RIGHTS: Rights = Rights { counts: true, reads: true };
+const RIGHTS: Rights = Rights { counts: true, reads: true, is_restricted: false };
 /// A fence that is ahead of the server's clock, as after that clock was set back.
 const AHEAD: &str = "8000000000000000";
 const MINIMAL: &str = "~* resetchannels +select +eval +set +get +del +pttl +pexpire +time";

@@ -39,6 +39,8 @@ impl LockMetrics {
 
     pub(crate) fn failed(&self, _: Prefix) {}
 
+    pub(crate) fn failed_request(&self, _: Prefix) {}
+
     pub(crate) fn held(&self, _: Prefix, _: Duration) {}
 
     pub(crate) fn lost(&self, _: Prefix, _: LostReason) {}

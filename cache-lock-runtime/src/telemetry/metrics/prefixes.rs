@@ -16,7 +16,7 @@ const OTHER: &str = "other";
 const PLACES: usize = 256;
 
 /// A prefix, as its index in [`Prefixes`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Prefix(usize);
 
 /// A value for each prefix. It is read for each lock, so a look-up takes no lock and allocates nothing. Prefixes are

@@ -28,9 +28,12 @@ struct PrefixMetrics {
     contended: Counter,
     skipped: Counter,
     failed: Counter,
+    failed_requests: Counter,
     waited: Histogram,
     held: Histogram,
     waiters: Gauge,
+    holders: Gauge,
+    oldest_hold: Gauge,
     readers: Gauge,
     permits: Gauge,
     lost: [Counter; 4],
@@ -77,6 +80,18 @@ impl LockMetrics {
 
     pub(crate) fn failed(&self, prefix: Prefix) {
         self.record(prefix, |metrics| metrics.failed.increment(1));
+    }
+
+    pub(crate) fn failed_request(&self, prefix: Prefix) {
+        self.record(prefix, |metrics| metrics.failed_requests.increment(1));
+    }
+
+    /// Changes the number of held locks, to which all managers add, and sets the age of the oldest if it is given.
+    pub(crate) fn holders(&self, prefix: Prefix, change: f64, oldest: Option<Duration>) {
+        self.record(prefix, |metrics| {
+            metrics.holders.increment(change);
+            oldest.inspect(|oldest| metrics.oldest_hold.set(*oldest));
+        });
     }
 
     pub(crate) fn held(&self, prefix: Prefix, held: Duration) {
@@ -137,6 +152,9 @@ impl PrefixMetrics {
             contended: acquisitions("contended"),
             skipped: acquisitions("skipped"),
             failed: acquisitions("failed"),
+            failed_requests: counter!("cache_lock_failed_requests_total", "prefix" => prefix()),
+            holders: gauge!("cache_lock_held", "prefix" => prefix()),
+            oldest_hold: gauge!("cache_lock_oldest_hold_seconds", "prefix" => prefix()),
             waited: histogram!("cache_lock_wait_seconds", "prefix" => prefix()),
             held: histogram!("cache_lock_hold_seconds", "prefix" => prefix()),
             groups: counter!("cache_lock_groups_total", "prefix" => prefix()),
@@ -230,6 +248,16 @@ fn describe() {
     describe_counter!(
         "cache_lock_acquisitions_total",
         "Acquisitions by outcome: acquired, contended (the lock was held until the timeout), skipped (the lock was held, and the caller did not wait), failed (server failure)"
+    );
+    describe_counter!(
+        "cache_lock_failed_requests_total",
+        "Requests for a lock that failed, whether or not the caller keeps waiting"
+    );
+    describe_gauge!("cache_lock_held", "Locks that are held");
+    describe_gauge!(
+        "cache_lock_oldest_hold_seconds",
+        Unit::Seconds,
+        "Age of the oldest held lock, not counting the terms of leaders"
     );
     describe_histogram!(
         "cache_lock_wait_seconds",

@@ -106,7 +106,9 @@ impl fmt::Display for LockError {
                 }
                 write!(f, "; {limit}")
             }
-            Self::InvalidName { option, limit } => write!(f, "`{option}` is invalid; {limit}"),
+            Self::InvalidName { option, value, limit } => {
+                write!(f, "`{option}` is invalid: \"{}\"; {limit}", value.escape_default())
+            }
             Self::InvalidKey { key, problem } => write!(f, "lock key `{key}` {problem}"),
             Self::InvalidSet { locks } => {
                 write!(f, "a lock set must have 1 to 1000 distinct keys; this one has {locks}")

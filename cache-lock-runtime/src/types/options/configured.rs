@@ -8,19 +8,7 @@ use serde::{
 };
 
 use super::{LockOptions, OnLost};
-
-/// Reads a duration as files, the command and the attribute write it.
-///
-/// # Errors
-/// What is wrong with the text, and an example.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
-        return Err(format!("`M` in {text:?} may mean minutes or months; write `m` for minutes"));
-    }
-    humantime::parse_duration(&text.trim().to_lowercase()).map_err(|error| {
-        format!("{text:?} is not a duration such as \"10s\" or \"250ms\": {error}")
-    })
-}
+use crate::types::duration::parse_duration;
 
 /// The names are those of the attribute's arguments and of the setters.
 #[derive(Default, Deserialize)]
@@ -156,6 +144,7 @@ impl<'de> Deserialize<'de> for LockOptions {
             hold_at_least: time(configured.hold_at_least),
             reentrant: configured.reentrant,
             fair: configured.fair,
+            is_term: false,
         })
     }
 }

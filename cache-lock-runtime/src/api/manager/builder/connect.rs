@@ -32,7 +32,8 @@ impl LockManagerBuilder {
     /// client.
     ///
     /// The manager opens its own connections, and prefers RESP3 whatever the client uses. It cannot
-    /// read the client's certificates, so pass those to `LockManagerBuilder::tls`.
+    /// read the client's certificates, so pass those to `LockManagerBuilder::tls`. The client also
+    /// drops the parameters of its URL, so **behind a sharding proxy, call [`sharded`](Self::sharded)**.
     ///
     /// ```no_run
     /// # async fn main_(client: redis::Client) -> Result<(), cache_lock::LockError> {

@@ -2,6 +2,7 @@
 
 mod dashboard;
 mod monitor;
+mod outages;
 mod picture;
 
 use std::path::{Path, PathBuf};

@@ -1,0 +1,57 @@
+//! The gauges of held locks. An age changes without an event, so they are sampled, which also costs an acquisition nothing.
+
+use std::{collections::HashMap, mem, sync::Arc, time::Duration};
+
+use super::{counts::Counts, metrics::Prefix};
+use crate::{types::lease::Lease, util::clock::Instant};
+
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// Samples a manager's leases until the future is dropped, which resets the gauges.
+pub(crate) async fn sample(counts: Arc<Counts>, leases: impl Fn() -> Vec<Arc<Lease>>) {
+    let mut gauges = Gauges { counts, shown: HashMap::new() };
+    loop {
+        tokio::time::sleep(PERIOD).await;
+        gauges.show(&leases());
+    }
+}
+
+struct Gauges {
+    counts: Arc<Counts>,
+    shown: HashMap<Prefix, Held>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Held {
+    locks: f64,
+    /// `None` if all are younger than [`PERIOD`], so that short sections do not hide a hung one of another manager.
+    oldest: Option<Duration>,
+}
+
+impl Gauges {
+    fn show(&mut self, leases: &[Arc<Lease>]) {
+        let (now, metrics) = (Instant::now(), &self.counts.metrics);
+        let mut before = mem::take(&mut self.shown);
+        for lease in leases {
+            let held = self.shown.entry(metrics.prefix(&lease.key)).or_default();
+            let age = Some(now - lease.acquired());
+            held.locks += 1.0;
+            held.oldest =
+                held.oldest.max(age.filter(|age| *age >= PERIOD && !lease.settings.is_term));
+        }
+        let change = |prefix, before: Held, held: Held| {
+            let oldest = held.oldest.or(before.oldest.map(|_| Duration::ZERO));
+            metrics.holders(prefix, held.locks - before.locks, oldest);
+        };
+        for (prefix, held) in &self.shown {
+            change(*prefix, before.remove(prefix).unwrap_or_default(), *held);
+        }
+        before.into_iter().for_each(|(prefix, before)| change(prefix, before, Held::default()));
+    }
+}
+
+impl Drop for Gauges {
+    fn drop(&mut self) {
+        self.show(&[]);
+    }
+}

@@ -1,0 +1,167 @@
+//! The real HAProxy and twemproxy with the configurations of the manual, and the real Kvrocks. `scripts/test.sh --soak` runs these.
+
+use std::{env, fs, net::TcpStream, process::Command};
+
+use cache_lock::{LockKey, LockManager, LostReason};
+use futures_util::future::try_join_all;
+use test_support::{Data, Process, RedisServer, Reply, TempDir, free_port, wait_until};
+
+use crate::common::fleet::{PATIENT, guarded};
+
+const HAPROXY: &str = include_str!("../../../docs/operations/haproxy.cfg");
+const TWEMPROXY: &str = include_str!("../../../docs/operations/twemproxy.yml");
+
+struct Daemon {
+    _process: Process,
+    dir: TempDir,
+    url: String,
+}
+
+impl Daemon {
+    /// The last argument is followed by the configuration's path. Its addresses are replaced with a free port and with `servers`.
+    fn start(program: &str, arguments: &[&str], config: &str, servers: &[RedisServer]) -> Self {
+        let (dir, port) = (TempDir::new("daemon"), free_port());
+        let mut config = config.to_owned();
+        for (name, server) in ["a", "b", "c"].iter().zip(servers) {
+            config = config
+                .replace(&format!("redis-{name}:6379"), &format!("127.0.0.1:{}", server.port()));
+        }
+        fs::write(dir.join("config"), config.replace("6379\n", &format!("{port}\n")))
+            .expect("the directory is writable");
+        let mut command = Command::new(program);
+        command.args(arguments).arg("config").current_dir(dir.path());
+        let mut process = Process::spawn(command, dir.path());
+        wait_until("the daemon listens", || {
+            assert!(process.is_running(), "{}", dir.log_tail("err.log"));
+            TcpStream::connect(("127.0.0.1", port)).is_ok()
+        });
+        Self { _process: process, dir, url: format!("redis://127.0.0.1:{port}") }
+    }
+
+    fn haproxy(config: &str, servers: &[RedisServer]) -> Self {
+        Self::start(
+            "haproxy",
+            &["-db", "-f"],
+            &format!("global\n    log stderr local0\n{config}    log global\n"),
+            servers,
+        )
+    }
+
+    fn twemproxy(config: &str, servers: &[RedisServer]) -> Self {
+        let statistics = free_port().to_string();
+        Self::start("nutcracker", &["-a", "127.0.0.1", "-s", &statistics, "-c"], config, servers)
+    }
+
+    /// Waits until HAProxy has last reported these states for its servers. They begin as up.
+    fn wait_for_states(&self, expected: [&str; 3]) {
+        wait_until("HAProxy has checked its servers", || {
+            let log = fs::read_to_string(self.dir.join("err.log")).expect("it was created");
+            let state =
+                |name| log.rsplit_once(&format!("locks/{name} is ")).map_or("UP", |(_, rest)| rest);
+            ["a", "b", "c"]
+                .into_iter()
+                .zip(expected)
+                .all(|(name, expected)| state(name).starts_with(expected))
+        });
+    }
+}
+
+/// Returns how many of 10 new managers get a held lock after the old primary has restarted.
+async fn second_holders_behind_haproxy(config: &str, old_primary: &str) -> usize {
+    let plain = || RedisServer::builder().config("repl-diskless-sync-delay", "0").start();
+    let servers = [plain(), plain(), plain()];
+    let [old, new, replica] = &servers;
+    let follow = |replica: &RedisServer, primary: &RedisServer| {
+        replica.cli(&["REPLICAOF", "127.0.0.1", &primary.port().to_string()]);
+        wait_until("the replica follows", || {
+            replica.cli(&["INFO", "replication"]).contains("master_link_status:up")
+        });
+    };
+    follow(new, old);
+    follow(replica, old);
+    let proxy = Daemon::haproxy(config, &servers);
+    proxy.wait_for_states(["UP", "DOWN", "DOWN"]);
+    // These are the steps of Sentinel, which has not demoted the old primary yet when the test ends.
+    old.kill();
+    new.cli(&["REPLICAOF", "NO", "ONE"]);
+    follow(replica, new);
+    proxy.wait_for_states(["DOWN", "UP", "DOWN"]);
+    let holder = LockManager::connect(&proxy.url).await.expect("the new primary runs");
+    let _guard = holder.acquire("room", &PATIENT).await.expect("the lock is free");
+    old.restart(Data::Lose);
+    wait_until("the old primary has had more checks than it needs to rise", || {
+        old.calls("info") > 5
+    });
+    proxy.wait_for_states([old_primary, "UP", "DOWN"]);
+    // All connect first, so that HAProxy distributes their connections for requests in turn.
+    let managers = try_join_all((0..10).map(|_| LockManager::connect(&proxy.url))).await;
+    let mut second_holders = 0;
+    for locks in managers.expect("a primary runs") {
+        second_holders +=
+            usize::from(locks.try_lock("room").await.expect("a primary runs").is_some());
+    }
+    second_holders
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "it needs haproxy"]
+async fn haproxy_keeps_a_restarted_primary_out() {
+    assert_eq!(second_holders_behind_haproxy(HAPROXY, "DOWN").await, 0);
+    let only_the_role = HAPROXY.replace("[[:space:]]+connected_slaves:[1-9]", "");
+    assert_ne!(second_holders_behind_haproxy(&only_the_role, "UP").await, 0);
+}
+
+/// Returns whether a lock is granted again while its shard pauses.
+async fn has_second_holder_behind_twemproxy(config: &str) -> bool {
+    let servers = [RedisServer::start(), RedisServer::start()];
+    let proxy = Daemon::twemproxy(config, &servers);
+    let url = format!("{}?sharded=true", proxy.url);
+    let connect = async || LockManager::connect(&url).await.expect("both shards run");
+    let (holder, rival) = (connect().await, connect().await);
+    let rooms = (0..8).map(|room| LockKey::new("room").part(room));
+    let _set = holder.acquire_all(rooms, &PATIENT).await.expect("all are free");
+    let has_lock =
+        |server: &&RedisServer| server.command(&["EXISTS", "room:0"]) == Ok(Reply::Integer(1));
+    servers.iter().find(has_lock).expect("one shard has the lock").stop();
+    let mut is_granted = false;
+    for _ in 0..5 {
+        is_granted |= matches!(rival.try_lock("room:0").await, Ok(Some(_)));
+    }
+    is_granted
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "it needs nutcracker"]
+async fn twemproxy_keeps_a_key_on_its_paused_shard() {
+    assert!(!has_second_holder_behind_twemproxy(TWEMPROXY).await);
+    let ejecting = TWEMPROXY.replace("auto_eject_hosts: false", "auto_eject_hosts: true");
+    assert!(has_second_holder_behind_twemproxy(&ejecting).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "it needs haproxy and nutcracker"]
+async fn connecting_through_a_proxy_without_servers_is_retryable() {
+    let servers = [RedisServer::start(), RedisServer::start(), RedisServer::start()];
+    servers.iter().for_each(RedisServer::kill);
+    let proxies = [Daemon::haproxy(HAPROXY, &servers), Daemon::twemproxy(TWEMPROXY, &servers)];
+    proxies[0].wait_for_states(["DOWN"; 3]);
+    for proxy in proxies {
+        let error = LockManager::connect(&proxy.url).await.expect_err("no server runs");
+        assert!(error.is_retryable() && !error.to_string().contains("several keys"), "{error}");
+    }
+}
+
+/// No renewal is due during the test, so only a push can notify the holder.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "it needs the path of kvrocks in KVROCKS"]
+async fn pushes_arrive_from_kvrocks() {
+    let program = env::var("KVROCKS").expect("KVROCKS is set");
+    let config = "bind 127.0.0.1\ndir .\nresp3-enabled yes\nport 6379\n";
+    let kvrocks = Daemon::start(&program, &["-c"], config, &[]);
+    let locks = LockManager::connect(&kvrocks.url).await.expect("the server runs");
+    assert!(locks.receives_pushes().await.expect("the server runs"));
+    let guard = locks.acquire("room", &PATIENT).await.expect("the lock is free");
+    let operator = LockManager::connect(&kvrocks.url).await.expect("the server runs");
+    operator.force_release("room").await.expect("the server runs");
+    assert_eq!(guarded(guard.lost()).await, LostReason::Gone);
+}
