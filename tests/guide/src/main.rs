@@ -1,0 +1,64 @@
+//! The web service of `docs/guide/web-service.md`.
+
+mod sale;
+
+use std::{env, time::Duration};
+
+use axum::extract::{Path, State};
+use axum::{Router, http::StatusCode, routing::put};
+use cache_lock::{FenceError, LockError, LockManager};
+use mongodb::bson::{Document, doc};
+use mongodb::{Client, Database};
+use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
+
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error(transparent)]
+    Lock(#[from] LockError),
+    #[error(transparent)]
+    Database(#[from] mongodb::error::Error),
+    /// The next chapter uses this.
+    #[error(transparent)]
+    Fence(#[from] FenceError),
+}
+
+async fn order(State(db): State<Database>, Path((item, id)): Path<(i32, String)>) -> StatusCode {
+    match sale::buy(db, item, format!("{item}/{id}")).await {
+        Ok(true) => StatusCode::OK,
+        Ok(false) => StatusCode::CONFLICT,
+        Err(Error::Lock(error)) if !error.may_have_taken_effect() => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
+        Err(error) => {
+            eprintln!("order {id} may or may not have been placed: {error}");
+            StatusCode::INTERNAL_SERVER_ERROR
+        }
+    }
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let locks = LockManager::builder().namespace("locks").connect(&env::var("REDIS_URL")?).await?;
+    locks.install()?;
+    let db = Client::with_uri_str(env::var("MONGODB_URI")?).await?.database("sale");
+    let (items, stock) = (db.collection::<Document>("items"), doc! { "stock": 100 });
+    items.update_one(doc! { "_id": 1 }, doc! { "$setOnInsert": stock }).upsert(true).await?;
+
+    let routes = Router::new().route("/items/{item}/orders/{id}", put(order)).with_state(db);
+    let listener = TcpListener::bind(env::var("LISTEN")?).await?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let stop = async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = tokio::signal::ctrl_c() => {}
+        }
+    };
+    axum::serve(listener, routes).with_graceful_shutdown(stop).await?;
+    // The purchases of clients that have disconnected may still be running.
+    locks.drain(Duration::from_secs(20)).await;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

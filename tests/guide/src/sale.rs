@@ -1,0 +1,28 @@
+//! The sale of `docs/guide/web-service.md`.
+
+use cache_lock::cache_lock;
+use mongodb::Database;
+use mongodb::bson::{Document, doc};
+
+use crate::Error;
+
+/// Returns false if the item is sold out.
+#[cache_lock(
+    prefix = "stock",
+    key = "{item}",
+    timeout = "5s",
+    on_drop = "finish",
+    max_hold = "15s"
+)]
+pub(crate) async fn buy(db: Database, item: i32, order: String) -> Result<bool, Error> {
+    let (items, orders) = (db.collection::<Document>("items"), db.collection::<Document>("orders"));
+    if orders.find_one(doc! { "_id": &order }).await?.is_some() {
+        return Ok(true);
+    }
+    if items.find_one(doc! { "_id": item, "stock": { "$gt": 0 } }).await?.is_none() {
+        return Ok(false);
+    }
+    items.update_one(doc! { "_id": item }, doc! { "$inc": { "stock": -1 } }).await?;
+    orders.insert_one(doc! { "_id": order }).await?;
+    Ok(true)
+}

@@ -1,0 +1,64 @@
+//! Each version of the sale keeps stock and orders consistent while clients retry and disconnect.
+
+mod combined;
+mod fenced;
+
+use cache_lock::LockManager;
+use mongodb::bson::{Document, doc};
+use mongodb::{Client, Database};
+use test_support::{MongoServer, RedisServer, leave_out};
+
+use crate::{Error, sale};
+
+const STOCK: i32 = 5;
+
+async fn check<F>(buy: fn(Database, i32, String) -> F)
+where
+    F: Future<Output = Result<bool, Error>> + Send + 'static,
+{
+    let Some(mongo) = MongoServer::replica_set() else {
+        return leave_out("transactions need mongod");
+    };
+    let (redis, client) = (RedisServer::start(), Client::with_uri_str(mongo.uri()).await);
+    let locks = LockManager::connect(&redis.url()).await.expect("Redis runs");
+    let db = client.expect("the URI is valid").database("sale");
+    let (items, orders) = (db.collection::<Document>("items"), db.collection::<Document>("orders"));
+    items.insert_one(doc! { "_id": 1, "stock": STOCK }).await.expect("MongoDB runs");
+
+    let mut placed = 0;
+    for id in 0..STOCK + 2 {
+        let before = locks.stats().acquired;
+        let call = || {
+            let (locks, buying) = (locks.clone(), buy(db.clone(), 1, id.to_string()));
+            tokio::spawn(async move { locks.scope(buying).await })
+        };
+        let disconnecting = call();
+        while locks.stats().acquired == before {
+            tokio::task::yield_now().await;
+        }
+        disconnecting.abort();
+        // The retry's own timeout must not depend on the speed of MongoDB.
+        let patient = cache_lock::LockOptions::new().timeout(test_support::LONG_LEASE);
+        locks.run("stock:1", &patient, async |_| ()).await.expect("the purchase ends");
+        let stored = orders.count_documents(doc! {}).await.expect("MongoDB runs");
+        placed += u64::from(call().await.expect("no panic").expect("the retry succeeds"));
+        assert_eq!(stored, placed, "the dropped call has finished, and its retry is recognised");
+    }
+    let item = items.find_one(doc! {}).await.expect("MongoDB runs").expect("the item exists");
+    assert_eq!((placed, item.get_i32("stock").ok()), (STOCK as u64, Some(0)));
+}
+
+#[tokio::test]
+async fn sale_of_the_web_service() {
+    check(sale::buy).await;
+}
+
+#[tokio::test]
+async fn fenced_sale() {
+    check(fenced::buy).await;
+}
+
+#[tokio::test]
+async fn combined_sale() {
+    check(combined::buy).await;
+}

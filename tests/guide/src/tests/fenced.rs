@@ -1,0 +1,30 @@
+//! The sale of `docs/guide/fencing.md`.
+
+use cache_lock::cache_lock;
+use mongodb::Database;
+use mongodb::bson::{Document, doc};
+
+use crate::Error;
+
+#[cache_lock(
+    prefix = "stock", key = "{item}", timeout = "5s", on_drop = "finish", max_hold = "15s",
+    bind = lock
+)]
+pub(crate) async fn buy(db: Database, item: i32, order: String) -> Result<bool, Error> {
+    let (items, orders) = (db.collection::<Document>("items"), db.collection::<Document>("orders"));
+    let (items, which) = (lock.fenced(&items), doc! { "_id": item });
+    lock.transaction(&db, async |session| {
+        // This write changes only the fence. From here on, all older holders are rejected.
+        let found = items.session(session).find_one_and_update(which.clone(), doc! {}).await?;
+        if orders.find_one(doc! { "_id": &order }).session(&mut *session).await?.is_some() {
+            return Ok(true);
+        }
+        if found.and_then(|item| item.get_i32("stock").ok()).unwrap_or(0) <= 0 {
+            return Ok(false);
+        }
+        items.session(session).update_one(which.clone(), doc! { "$inc": { "stock": -1 } }).await?;
+        orders.insert_one(doc! { "_id": &order }).session(session).await?;
+        Ok(true)
+    })
+    .await
+}
