@@ -18,7 +18,7 @@ Module = tuple[str, ...]
 ROOT = Path(__file__).resolve().parent.parent
 CRATES = ["cache-lock-runtime", "cache-lock-macros", "cache-lock-cli", "tests/fault-lab", "benches/comparison/suite"]
 TESTS = {"tests", "replay", "view", "snapshots", "loom_tests"}
-# The diagram of docs/architecture.md, from the top.
+# The diagram of docs/internals/architecture.md, from the top.
 LAYERS = [
     ["private"],
     ["combine", "single_flight", "fenced"],
@@ -78,7 +78,7 @@ def resolve(module: Module, path: Module) -> Module:
 def layer_problems(modules: set[Module], imports: dict[Module, set[Module]]) -> Iterator[str]:
     for module in sorted(module for module in modules if len(module) == 1):
         if module not in DEPTHS:
-            yield f"{module[0]} has no layer: add it to docs/architecture.md and to LAYERS"
+            yield f"{module[0]} has no layer: add it to docs/internals/architecture.md and to LAYERS"
             continue
         for target in sorted(imports[module]):
             if DEPTHS.get(target, len(LAYERS)) < DEPTHS[module]:

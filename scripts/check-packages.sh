@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks that the crates compile from the files that would be published, and that these include the README's pages.
+# Checks that the crates compile from the files that would be published, and that their pages have no dead links.
 #
 # `cargo package` verifies a crate against its siblings as it has first unpacked them into CARGO_HOME. It
 # never unpacks the same version again, so each later run would check new code against old.
@@ -20,11 +20,14 @@ for crate in "${crates[@]}"; do
     # Without -m each file has the same old date, and cargo takes it for unchanged.
     tar -xzmf "$target/package/$crate-$version.crate" -C "$unpacked/$crate" --strip-components 1
 done
-grep -oP '\]\(\K[^)#:]+(?=[)#])' README.md | while read -r page; do
-    if ! [ -e "$unpacked/cache-lock/$page" ]; then
-        echo "README.md links to $page, which the package lacks" >&2
-        exit 1
-    fi
+find "$unpacked" -name '*.md' | while read -r page; do
+    { grep -oP '\]\(\K[^)#:]+(?=[)#])' "$page" || true; } | while read -r link; do
+        # A link must not leave its own package either.
+        if [[ $link = ../* ]] || ! [ -e "$(dirname "$page")/$link" ]; then
+            echo "${page#"$unpacked"/} links to $link, which its package lacks" >&2
+            exit 1
+        fi
+    done
 done
 cp Cargo.lock "$unpacked"
 {

@@ -24,32 +24,38 @@
 //! # }
 //! ```
 //!
-//! - [`macro@cache_lock`] documents the attribute: its arguments, keys, errors and cancellation.
-//! - [`LockManager`] connects to Redis, and also acquires locks without the attribute. A program
-//!   needs only one.
-//! - [`LockManager::blocking`] is for threads without an async runtime.
-//! - [`LockManager::single_flight`] computes a value once for many callers, in one process or
-//!   across processes.
-//! - [`LockManager::acquire_all`] acquires several locks, [`LockManager::lead`] elects a leader,
-//!   and [`LockManager::holder`] returns the holder of a lock.
-//! - [`LockManager::acquire_read`] and [`LockManager::acquire_permit`] acquire shared locks.
-//! - [`LockError`] distinguishes contention, server failures and lost locks.
-//! - [`FencingToken`] protects your data from a stale holder, such as a process that is paused for
-//!   longer than its lease and then finishes its write.
+//! [`macro@cache_lock`] documents all arguments of the attribute. [`LockManager`] connects to Redis,
+//! and also acquires locks without the attribute. A program needs only one manager.
+//!
+//! | you want to | use |
+//! |---|---|
+//! | protect your data from a holder that was paused for longer than its lease | `bind` and its [`FencingToken`] |
+//! | let a body finish although its client disconnects, or during a deploy | `on_drop = "finish"`, and [`LockManager::drain`] |
+//! | serve many callers of a hot key in one critical section | `combine`, and `fleet` across processes |
+//! | admit many readers, or a limited number of callers | `read`, `permits` |
+//! | call a locked function from a body that holds its key | `reentrant` |
+//! | serve callers in the order of their arrival across processes | `fair` |
+//! | hold several locks at once | `keys`, [`LockManager::acquire_all`] |
+//! | run a job on one process, or elect a leader | `skip_if_locked`, [`LockManager::lead`] |
+//! | compute a value once for many callers | [`LockManager::single_flight`] |
+//! | lock without an async runtime | [`LockManager::blocking`] |
+//! | keep locks apart from other keys | [`LockManagerBuilder::namespace`] |
+//! | use Sentinel, a cluster or a quorum of servers (Redlock) | their URLs in `LockManager::connect` |
+//! | know whether to retry, and whether the body may have run | [`LockError`] |
+//! | test without a server | [`LockManager::in_memory`] |
 //!
 //! | feature | enables |
 //! |---|---|
-//! | `redis` (default) | locks on a Redis server; without it, only in-memory locks are available |
-//! | `tls` | `rediss://` URLs |
+//! | `redis` (default) | locks on Redis; without it, only in-memory locks are available |
+//! | `tls` | `rediss://` URLs, with the process's rustls provider, or else with `ring` |
+//! | `tls-no-provider` | `rediss://` URLs without `ring`; the program installs a provider |
 //! | `uuid` | `Uuid` as a key part |
 //! | `bson-2`, `bson-3` | `ObjectId` as a key part; `mongodb` 3 uses bson 2 by default |
-//! | `mongodb` | `LockGuard::fenced`, which rejects the MongoDB writes of a stale holder |
+//! | `mongodb` | `LockGuard::fenced` and `LockGuard::transaction`, which reject the writes of a stale holder |
 //! | `metrics` | metrics through the [`metrics`](https://docs.rs/metrics) facade |
-//! | `serde` | serializing [`FencingToken`] as an integer and [`LockTicket`] as a string, deserializing [`LockOptions`], and sharing single-flight values between processes |
+//! | `serde` | `fleet`, single-flight values that processes share, [`LockOptions`] from a file, and serializing [`FencingToken`] and [`LockTicket`] |
 //!
-//! In the repository, `docs/fencing.md` explains how a lock can fail, `docs/redis.md` lists the
-//! supported servers and the required ACL rules, and `docs/in-a-program.md` shows how to set up a
-//! program.
+//! The repository has the manual. Its guide begins with `docs/guide/first-lock.md`.
 
 #[doc(inline)]
 pub use cache_lock_macros::cache_lock_facade as cache_lock;

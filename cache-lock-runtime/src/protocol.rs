@@ -1,4 +1,4 @@
-//! The waiting protocol (`docs/protocol.md`): how a manager's callers wait for a key, and how the lock moves between managers.
+//! The waiting protocol (`docs/internals/protocol.md`): how a manager's callers wait for a key, and how the lock moves between managers.
 //!
 //! This layer has no clock, no network and no mutex. The engine gives [`machine::Machine`] an event and its time. The machine
 //! updates the key's [`KeyQueue`](key_queue::KeyQueue), and returns effects for the engine to execute. Tests replay random walks

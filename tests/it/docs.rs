@@ -43,7 +43,7 @@ fn links(page: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// The pages that a source file names, such as `docs/redis.md#failover`.
+/// The pages that a source file names, such as `docs/redis/sentinel.md`.
 fn pages_named(source: &str) -> impl Iterator<Item = String> {
     let words = source.split(|c: char| !c.is_ascii_alphanumeric() && !"/.#-_".contains(c));
     let pages = words.filter(|word| word.starts_with("docs/") && word.contains(".md"));
@@ -174,4 +174,26 @@ fn book_has_every_page_once() {
     chapters.sort_unstable();
     pages.sort_unstable();
     assert_eq!(chapters, pages, "docs/SUMMARY.md, and the pages of docs/");
+}
+
+#[test]
+fn each_page_has_one_title() {
+    let (summary, readme) = (read("docs/SUMMARY.md"), read("README.md"));
+    for path in links(&summary) {
+        let page = read(format!("docs/{path}"));
+        let title = page.lines().find_map(|line| line.strip_prefix("# ")).expect("it has a title");
+        assert!(summary.contains(&format!("[{title}]({path})")), "docs/SUMMARY.md lacks {title}");
+        // The page of the benchmarks links to its own parts.
+        let is_listed =
+            path.starts_with("benchmarks/") || readme.contains(&format!("[{title}](docs/{path})"));
+        assert!(is_listed, "README.md lacks {title}");
+    }
+}
+
+#[test]
+fn guide_can_be_read_in_one_sitting() {
+    let pages =
+        files("md").filter(|(path, _)| path.starts_with(Path::new(ROOT).join("docs/guide")));
+    let words: usize = pages.map(|(_, text)| text.split_whitespace().count()).sum();
+    assert!((1..=8000).contains(&words), "the guide has {words} words");
 }

@@ -8,7 +8,7 @@ use test_support::{
 
 use crate::{cache_lock, json, unreachable::announce_dead_end};
 
-/// The ACL rules of docs/redis.md, plus those needed to inspect the server.
+/// The ACL rules of docs/redis/acl.md, plus those needed to inspect the server.
 const RULES: &str = "~* resetchannels &cl2:* +eval +evalsha +set +get +del +pttl +pexpire +time \
                      +publish +subscribe +zadd +zscore +zrange +zrem +zcard +pubsub|numsub \
                      +hset +hmget +hgetall +info +config|get +slowlog +scan +getrange";

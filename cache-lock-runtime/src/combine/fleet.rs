@@ -1,4 +1,4 @@
-//! `fleet`: groups that span processes. See `docs/protocol.md#fleet-groups`.
+//! `fleet`: groups that span processes. See `docs/internals/protocol.md#fleet-groups`.
 //!
 //! A call waits in a list until that list's [poster](poster) sends it to the store as part of a *parcel*. The first parcel opens a
 //! group, and its process [leads](leader) it: it waits for the lock, runs the body with all parcels, and writes a *verdict*. The

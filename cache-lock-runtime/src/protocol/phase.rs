@@ -1,4 +1,4 @@
-//! A manager's state for one key. The names are those of `docs/protocol.md`.
+//! A manager's state for one key. The names are those of `docs/internals/protocol.md`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Locks on a majority of independent servers: Redlock, with fencing tokens. See `docs/protocol.md#a-quorum`.
+//! Locks on a majority of independent servers: Redlock, with fencing tokens. See `docs/internals/protocol.md#a-quorum`.
 //!
 //! Each [vote](vote) or [renewal](renewal) is a server's promise to admit no other owner token until the lease ends. A server either
 //! remembers its promises, or [stays out](admission) after a restart until they have expired. Any two majorities share a server, so

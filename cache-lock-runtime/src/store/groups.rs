@@ -1,4 +1,4 @@
-//! The records through which the calls of several processes form one group. See `docs/protocol.md#fleet-groups`.
+//! The records through which the calls of several processes form one group. See `docs/internals/protocol.md#fleet-groups`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Runs locks under faults and checks the recorded history. See `docs/testing.md`.
+//! Runs locks under faults and checks the recorded history. See `docs/internals/testing.md`.
 
 mod beside;
 mod checks;

@@ -70,7 +70,7 @@ async fn waiters_keep_their_order_on_dragonfly() {
     wait_until_clean(&server);
 }
 
-/// The user of docs/redis.md may not access the key that the ping names.
+/// The user of docs/redis/acl.md may not access the key that the ping names.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ping_works_where_scripts_need_a_key() {
     let rules = "resetchannels ~room:* +eval +evalsha +set +get +del +pttl +pexpire +time";

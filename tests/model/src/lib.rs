@@ -1,4 +1,4 @@
-//! A model of the protocol in `docs/protocol.md`, which managers use to wait for a lock and pass it
+//! A model of the protocol in `docs/internals/protocol.md`, which managers use to wait for a lock and pass it
 //! on.
 //!
 //! The checker visits every state that a few managers and waiters can reach with a bounded number

@@ -16,11 +16,10 @@ mod attribute {}
 /// Pages whose listings are whole programs.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/combine.md")]
-#[doc = include_str!("../../../docs/expire-and-timeout.md")]
-#[doc = include_str!("../../../docs/first-steps.md")]
+#[doc = include_str!("../../../docs/guide/errors.md")]
+#[doc = include_str!("../../../docs/guide/first-lock.md")]
 #[doc = include_str!("../../../docs/kinds.md")]
 #[doc = include_str!("../../../docs/migrating.md")]
 #[doc = include_str!("../../../docs/recipes.md")]
-#[doc = include_str!("../../../docs/redis.md")]
-#[doc = include_str!("../../../docs/web-service.md")]
+#[doc = include_str!("../../../docs/redis/sentinel.md")]
 mod docs {}

@@ -1,4 +1,4 @@
-//! The listings of `docs/test-code-that-locks.md`.
+//! The listings of `docs/guide/testing.md`.
 
 use cache_lock::{LockError, LockManager, LockOptions, MemoryStore, cache_lock};
 
@@ -31,8 +31,8 @@ async fn job_ends_with_its_lock() -> Result<(), LockError> {
     let store = MemoryStore::new();
     let locks = LockManager::builder().in_memory(store.clone())?;
     let job = async |_: &_| {
-        store.lose("job"); // as a server does that is restarted without its data
-        std::future::pending::<()>().await; // it is dropped here
+        store.lose("job"); // like a restart of Redis without its data
+        std::future::pending::<()>().await; // the body is cancelled here
     };
     assert!(locks.run("job", &LockOptions::new(), job).await.unwrap_err().is_lost());
     Ok(())

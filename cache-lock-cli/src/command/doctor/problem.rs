@@ -171,7 +171,7 @@ impl Problem {
             }
             Self::Polling => (
                 Warning,
-                "Give the user the ACL rules for channels and waiting lists in docs/redis.md, and avoid proxies that only speak RESP2.",
+                "Give the user the ACL rules for channels and waiting lists in docs/redis/acl.md, and avoid proxies that only speak RESP2.",
             ),
             Self::MemoryFull => {
                 (Warning, "Raise `maxmemory`, or remove data: a full server refuses new locks.")

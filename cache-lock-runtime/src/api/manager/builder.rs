@@ -260,7 +260,7 @@ impl LockManagerBuilder {
     /// round trip, plus the replication delay. If too few replicas acknowledge in time, the call
     /// releases the lock and retries until its timeout, and held locks are lost when their leases
     /// expire. Choose fewer than all replicas, so that one can be down. See
-    /// `docs/redis.md#failover` for the limits. Default: 0.
+    /// `docs/redis/sentinel.md` for the limits. Default: 0.
     #[cfg(feature = "redis")]
     pub fn replicas(mut self, replicas: u32) -> Self {
         self.redis.replicas = replicas;

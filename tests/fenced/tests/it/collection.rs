@@ -321,8 +321,8 @@ impl From<FenceError> for SaleError {
 async fn sell(items: &Collection<Item>, id: i32) -> Result<bool, SaleError> {
     let items = lock.fenced(items);
 
-    // The first write of a hold raises the fence and returns what is decided by. From here on every
-    // older holder is refused.
+    // The first write raises the fence and returns the current document. From here on, all older
+    // holders are rejected.
     let item = items.find_one_and_update(doc! { "_id": id }, doc! {}).await?;
     let Some(item) = item.filter(|item| item.stock > 0) else { return Ok(false) };
 

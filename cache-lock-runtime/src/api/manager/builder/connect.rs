@@ -60,7 +60,7 @@ impl LockManagerBuilder {
     /// Each URL may have its own credentials. If all have the same, you can also pass
     /// `redis-quorum://a?node=b&node=c` to [`connect`](Self::connect). A quorum has only exclusive
     /// locks, and its leases are limited by [`restart_wait`](Self::restart_wait). See
-    /// `docs/redis.md#a-quorum`.
+    /// `docs/redis/quorum.md`.
     ///
     /// ```no_run
     /// # async fn main_() -> Result<(), cache_lock::LockError> {
