@@ -16,16 +16,16 @@ mod values;
 pub(crate) struct Args {
     pub(crate) prefix: Option<Prefix>,
     pub(crate) key: Option<Template>,
-    /// The values of several keys.
+    /// An expression that yields one value for each lock of a set.
     pub(crate) keys: Option<Expr>,
     pub(crate) read: Option<Span>,
     pub(crate) permits: Option<Expr>,
     pub(crate) reentrant: Option<Span>,
     pub(crate) fair: Option<Span>,
     pub(crate) fleet: Option<LitStr>,
-    /// The place of `on_drop = "cancel"`.
+    /// The span of `on_drop = "cancel"`.
     pub(crate) cancel_on_drop: Option<Span>,
-    /// The parameter whose items a group joins.
+    /// The parameter whose items are concatenated across the calls of a group.
     pub(crate) combine: Option<Ident>,
     pub(crate) combine_at_most: Option<Expr>,
     pub(crate) timeout: Option<Time>,
@@ -36,13 +36,13 @@ pub(crate) struct Args {
     pub(crate) or_else: Option<OrElse>,
     pub(crate) skip_if_locked: Option<Span>,
     pub(crate) on_lost: Option<OnLostArg>,
-    /// The place of `on_drop = "finish"`.
+    /// The span of `on_drop = "finish"`.
     pub(crate) finish_on_drop: Option<Span>,
     /// Whether the call returns without waiting for the reply to the release.
     pub(crate) background_release: Option<bool>,
     pub(crate) retain: Option<Time>,
     pub(crate) hold_at_least: Option<Time>,
-    /// Options that the other arguments refine.
+    /// The base options, which the other arguments override.
     pub(crate) options: Option<Expr>,
     pub(crate) when: Option<Expr>,
     pub(crate) with: Option<Expr>,
@@ -56,12 +56,11 @@ pub(crate) enum Prefix {
     Const(ExprPath),
 }
 
-/// `key = ".."`, and the segments of its template.
+/// The span of `key = ".."`, and the segments of its template.
 pub(crate) struct Template {
     pub(crate) span: Span,
     pub(crate) segments: Vec<Segment>,
-    /// Whether the template has no errors.
-    pub(crate) is_whole: bool,
+    pub(crate) is_valid: bool,
 }
 
 pub(crate) enum Time {

@@ -12,8 +12,8 @@ use syn::{
 pub(crate) struct Boxed {
     /// The type of the block's value.
     pub(crate) output: Type,
-    /// The statement that async_trait inserts first; it fixes the type of `return` and `?`.
-    pub(crate) pin: Option<Stmt>,
+    /// The statement that async_trait inserts first. It determines the type of `return` and `?`.
+    pub(crate) type_hint: Option<Stmt>,
     /// The statements that move arguments into the block: `let x = x;` and
     /// `let (a, b) = { let __arg0 = __arg0; __arg0 };`.
     pub(crate) arguments: Vec<MovedArgument>,
@@ -21,7 +21,7 @@ pub(crate) struct Boxed {
 }
 
 impl Boxed {
-    /// The user's pattern for a parameter that async_trait has renamed.
+    /// Returns the user's pattern for a parameter that async_trait has renamed.
     pub(crate) fn pattern_of(&self, parameter: &Pat) -> Option<&Pat> {
         let Pat::Ident(PatIdent { ident, .. }) = parameter else { return None };
         let argument = self.arguments.iter().find(|argument| argument.parameter == *ident)?;
@@ -29,13 +29,13 @@ impl Boxed {
     }
 }
 
-/// `let pattern = parameter;`
+/// A statement of the form `let pattern = parameter;`.
 pub(crate) struct MovedArgument {
     pub(crate) parameter: Ident,
     pub(crate) local: Local,
 }
 
-/// Takes the statements out of the boxed block. `None` for an `async fn`, which has no such block.
+/// Takes the statements out of the boxed block. Returns `None` if the function has no such block.
 pub(crate) fn take(function: &mut ItemFn) -> Option<Boxed> {
     if function.sig.asyncness.is_some() {
         return None;
@@ -44,17 +44,17 @@ pub(crate) fn take(function: &mut ItemFn) -> Option<Boxed> {
     let block = async_block(&mut function.block)?;
     let output = output(&sig.output)?;
     let mut statements = std::mem::take(&mut block.block.stmts).into_iter().peekable();
-    let pin = statements.next_if(is_pin);
+    let type_hint = statements.next_if(is_type_hint);
     let mut arguments = Vec::new();
     while let Some(parameter) = statements.peek().and_then(|stmt| moved_parameter(stmt, &sig)) {
         if let Some(Stmt::Local(local)) = statements.next() {
             arguments.push(MovedArgument { parameter, local });
         }
     }
-    Some(Boxed { output, pin, arguments, body: statements.collect() })
+    Some(Boxed { output, type_hint, arguments, body: statements.collect() })
 }
 
-/// The `Output` of the boxed future.
+/// Returns the `Output` type of the boxed future.
 fn output(returns: &ReturnType) -> Option<Type> {
     let ReturnType::Type(_, ty) = returns else { return None };
     struct FindOutput<'a>(Option<&'a Type>);
@@ -71,7 +71,7 @@ fn output(returns: &ReturnType) -> Option<Type> {
     output.0.cloned()
 }
 
-/// Puts statements into the boxed block, or into the body of an `async fn`.
+/// Puts statements into the boxed block, or into the function's body if there is no such block.
 pub(crate) fn put(function: &mut ItemFn, statements: Vec<Stmt>) {
     match async_block(&mut function.block) {
         Some(boxed) => boxed.block.stmts = statements,
@@ -92,12 +92,12 @@ fn is_box_pin(path: &Path) -> bool {
     names.next().is_some_and(|name| name == "pin") && names.next().is_some_and(|name| name == "Box")
 }
 
-/// `if let Some(__ret) = None::<Ret> { return __ret; }`
-fn is_pin(stmt: &Stmt) -> bool {
+/// Recognises async_trait's `if let Some(__ret) = None::<Ret> { return __ret; }`.
+fn is_type_hint(stmt: &Stmt) -> bool {
     matches!(stmt, Stmt::Expr(Expr::If(expr), _) if matches!(&*expr.cond, Expr::Let(_)) && expr.else_branch.is_none())
 }
 
-/// The parameter that a statement only moves into a pattern.
+/// Returns the parameter if the statement does nothing but move it into a pattern.
 fn moved_parameter(stmt: &Stmt, sig: &Signature) -> Option<Ident> {
     let Stmt::Local(Local { init: Some(init), .. }) = stmt else { return None };
     let value = match &*init.expr {

@@ -69,7 +69,8 @@ pub(crate) fn check(args: &Args, function: &Function, key: &[Part], errors: &mut
     }
 }
 
-/// The name at the root of each value of the key, whether the value is all of that name, and its span.
+/// Yields, for each value in the key, the name that it starts with, whether it is just that name
+/// and not a field, and its span.
 fn key_values(key: &[Part]) -> impl Iterator<Item = (String, bool, Span)> {
     key.iter().filter_map(|part| {
         let Part::Value(value, span) = part else { return None };
@@ -79,7 +80,7 @@ fn key_values(key: &[Part]) -> impl Iterator<Item = (String, bool, Span)> {
     })
 }
 
-/// async_trait renames the receiver.
+/// Returns the name as the user wrote it, since async_trait renames `self` to `__self`.
 fn name_of(ident: &Ident) -> String {
     if ident == "__self" { "self".to_owned() } else { ident.unraw().to_string() }
 }

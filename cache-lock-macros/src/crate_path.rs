@@ -11,7 +11,7 @@ pub(crate) struct CratePath {
 }
 
 impl CratePath {
-    /// The path of the `crate` argument. Default: `path`.
+    /// Uses the path of the `crate` argument, or `path` if there is none.
     pub(crate) fn new(args: &Args, path: TokenStream) -> Self {
         match &args.krate {
             Some(written) => Self { path: written.to_token_stream(), is_written: true },
@@ -19,8 +19,8 @@ impl CratePath {
         }
     }
 
-    /// The crate's path at `span`, so that errors point to `span`. A path from the `crate` argument
-    /// keeps its own span.
+    /// Returns the crate's path with the location of `span`, so that errors point there. A path
+    /// from the `crate` argument keeps its own span.
     pub(crate) fn at(&self, span: Span) -> TokenStream {
         if self.is_written {
             return self.path.clone();
@@ -35,7 +35,7 @@ impl CratePath {
             .collect()
     }
 
-    /// The path of the runtime's module for expansions.
+    /// Returns the path of the runtime's `private` module.
     pub(crate) fn private(&self, span: Span) -> TokenStream {
         let path = self.at(span);
         quote_spanned!(span=> #path::private)

@@ -6,7 +6,7 @@ const EXPIRE_MIN: u64 = 100;
 const EXPIRE_MAX: u64 = 24 * 3_600_000;
 const RETAIN_MAX: u64 = 1_000;
 
-/// Reads `text` as milliseconds. The error names the argument `name`.
+/// Parses `text` into milliseconds. `name` is the argument that an error mentions.
 ///
 /// The grammar is that of the runtime's `parse_duration`, which a macro crate cannot call.
 pub(crate) fn parse(name: &str, text: &str) -> Result<u64, String> {
@@ -20,7 +20,7 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<u64, String> {
     if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
         return Err(format!("`M` in {text:?} may mean minutes or months; write `m` for minutes"));
     }
-    // humantime overflows before the largest value.
+    // humantime overflows before `u64::MAX` milliseconds, so whole milliseconds are parsed here.
     if let Some(Ok(millis)) = trimmed.strip_suffix("ms").map(str::parse) {
         return Ok(millis);
     }
@@ -48,14 +48,14 @@ pub(crate) fn negative(name: &str) -> String {
     format!("`{name}` must not be negative")
 }
 
-/// The message for a bare integer that is probably not meant as milliseconds.
+/// Builds the message for a bare integer that is probably not meant as milliseconds.
 pub(crate) fn bare(name: &str, millis: u64) -> String {
     let problem =
         format!("a bare integer counts milliseconds, and {millis}ms is probably a mistake");
     without_unit(name, &millis.to_string(), &problem)
 }
 
-/// The error for a number without a unit. It offers only what the argument accepts.
+/// Builds the error for a number without a unit. It suggests only values that the argument accepts.
 fn without_unit(name: &str, number: &str, problem: &str) -> String {
     let seconds = accepted(name, &format!("{number}s"));
     let millis = accepted(name, &format!("{number}ms"));
@@ -69,7 +69,7 @@ fn without_unit(name: &str, number: &str, problem: &str) -> String {
     }
 }
 
-/// The argument with this duration, for an error that offers it; or why it is refused.
+/// Returns `name = "text"` for use as a suggestion, or the reason why that value is invalid.
 pub(crate) fn accepted(name: &str, text: &str) -> Result<String, String> {
     parse(name, text).and_then(|millis| check(name, millis))?;
     Ok(format!("`{name} = {text:?}`"))
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn spellings_of_files_are_read() {
+    fn spellings_of_configuration_files_are_accepted() {
         for (text, millis) in [
             ("1.5s", 1_500),
             ("10 s", 10_000),
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_unit_is_answered_with_accepted_spellings() {
+    fn error_for_a_missing_unit_suggests_only_valid_values() {
         for (name, text, offered) in [
             ("timeout", "2", &["2s", "2ms"][..]),
             ("expire", "2", &["2s"]),

@@ -8,7 +8,7 @@ use quote::{ToTokens, quote_spanned};
 #[derive(Default)]
 pub(crate) struct Errors {
     errors: Vec<syn::Error>,
-    /// Likely mistakes that an earlier release compiled, so they must not become errors.
+    /// Likely mistakes. An earlier release compiled such code, so they must not become errors.
     warnings: Vec<(Span, String)>,
 }
 
@@ -30,7 +30,8 @@ impl Errors {
         self.warnings.push((span, message.to_string()));
     }
 
-    /// Items that make rustc show the warnings. On stable Rust a macro can warn only through the use of a deprecated item.
+    /// Returns items that make rustc show the warnings. On stable Rust, a macro can only warn by
+    /// using a deprecated item.
     pub(crate) fn into_warnings(self) -> TokenStream {
         let warning = |(span, message)| {
             quote_spanned! {span=>
@@ -44,7 +45,7 @@ impl Errors {
         self.warnings.into_iter().flat_map(warning).collect()
     }
 
-    /// Gives the value of a result, and collects its error.
+    /// Returns the value of a result, or collects its error.
     pub(crate) fn ok<T>(&mut self, result: syn::Result<T>) -> Option<T> {
         result.map_err(|error| self.push(error)).ok()
     }
@@ -53,16 +54,16 @@ impl Errors {
         self.errors.is_empty()
     }
 
-    /// Calls of `compile_error!` without the path `::core::` that syn gives them: the user may have a package of
-    /// that name, and would read that it has no such macro.
+    /// Returns calls of `compile_error!` without the `::core::` that syn puts before them. If the
+    /// user has a dependency named `core`, rustc would only report that it has no such macro.
     pub(crate) fn into_compile_errors(self) -> TokenStream {
-        let is_of_path = |token: &TokenTree| match token {
+        let is_part_of_path = |token: &TokenTree| match token {
             TokenTree::Punct(punct) => punct.as_char() == ':',
             TokenTree::Ident(name) => name == "core",
             _ => false,
         };
         let errors = self.errors.into_iter().flat_map(syn::Error::into_compile_error);
-        errors.filter(|token| !is_of_path(token)).collect()
+        errors.filter(|token| !is_part_of_path(token)).collect()
     }
 
     #[cfg(test)]
@@ -77,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_need_no_crate() {
+    fn errors_do_not_name_the_core_crate() {
         let mut errors = Errors::default();
         errors.at(Span::call_site(), "the core: wrong");
         errors.at(Span::call_site(), "more");

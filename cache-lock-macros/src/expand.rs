@@ -1,10 +1,11 @@
-//! The tokens of the expansion, from checked input.
+//! Generates the expansion from checked input.
 //!
-//! Names of the expansion have the hygiene of `Span::mixed_site()`, so they do not collide with the
-//! user's names. All paths start at the runtime's module for expansions, also paths of the standard
-//! library, since `::core` may be a dependency of the user's crate. The expansion calls methods by
-//! path, since a trait of the user may have a method of the same name. So shadowed names and a missing
-//! prelude change nothing.
+//! The expansion must work whatever names the user has in scope, and without the prelude:
+//!
+//! - Its own names have the hygiene of `Span::mixed_site()`, so they cannot collide with the user's.
+//! - All paths start at the runtime's `private` module, even those of the standard library, since
+//!   `::core` may be a dependency of the user's crate.
+//! - It calls methods by path, since a trait of the user may have a method of the same name.
 
 mod combine;
 mod finish;
@@ -22,7 +23,8 @@ use crate::{
     scope::{self, Part},
 };
 
-/// The function with its body under the lock. The warnings stand inside of it, so that its `#[allow(deprecated)]` applies.
+/// Returns the function with its body under the lock. The warnings go inside the function, so that
+/// an `#[allow(deprecated)]` on it silences them.
 pub(crate) fn expand(
     args: &Args,
     function: Function,
@@ -39,8 +41,9 @@ pub(crate) fn expand(
     function.with_body(warnings)
 }
 
-/// A statement that declares the guard's name, for the function that is emitted beside errors. Without
-/// it, rustc reports each use of the guard in the body. `is_plain`: the function is no `async fn`.
+/// Returns a statement that declares the guard's name, for the function that is emitted along with
+/// errors. Without it, rustc also reports each use of the guard in the body. `is_plain` is true if
+/// the function is not async.
 pub(crate) fn bind_only(
     args: &Args,
     is_plain: bool,
@@ -80,7 +83,7 @@ impl Expansion<'_> {
     fn statements(&self) -> TokenStream {
         let private = self.private();
         let guard = self.guard();
-        let pin = &self.function.pin;
+        let type_hint = &self.function.type_hint;
         let arguments = &self.function.arguments;
         let acquire = self.acquire();
         let lock = self.lock_reference();
@@ -101,7 +104,7 @@ impl Expansion<'_> {
         // The guard is declared before the block of the arguments, so Rust drops the arguments first:
         // at the end of the body, on unwinding, and when the future is dropped.
         quote_spanned! {Span::mixed_site()=>
-            #pin
+            #type_hint
             let #guard;
             let outcome = {
                 #(#arguments)*
@@ -115,8 +118,9 @@ impl Expansion<'_> {
         }
     }
 
-    /// A call of a function that takes time. Those for a plain `fn` have the same names, and block.
-    fn wait_for(&self, function: &str, arguments: TokenStream) -> TokenStream {
+    /// Calls a function of the runtime that may wait. A plain `fn` calls the blocking function of
+    /// the same name.
+    fn call_and_wait(&self, function: &str, arguments: TokenStream) -> TokenStream {
         let site = Span::mixed_site();
         let private = self.private();
         let function = Ident::new(function, site);
@@ -127,13 +131,14 @@ impl Expansion<'_> {
         }
     }
 
-    /// The variable that holds the guard. With `bind`, it has the span and hygiene of the user's name,
-    /// since rustc names a variable in errors only then. If a body keeps the reference for too long, the
-    /// error points to that name, and the variable's name says the reason.
+    /// Returns the name of the variable that holds the guard. If the body lets the reference
+    /// escape, rustc's error quotes this name, so the name explains the mistake. Rustc quotes only
+    /// variables with the user's hygiene, so it takes the span of the name in `bind`.
     fn guard(&self) -> Ident {
         match &self.args.bind {
             Some(bind) => {
-                // Without the underscore: this variable is used, even if the user's name is not.
+                // Leading underscores are removed, since this variable is used even if the user's
+                // name is not.
                 let name = bind.unraw().to_string();
                 let name = name.trim_start_matches(|c: char| c == '_' || c.is_numeric());
                 let name = if name.is_empty() { "guard" } else { name };
@@ -152,12 +157,12 @@ impl Expansion<'_> {
         let options = options::options(self.args, options, self.crate_path);
         let failed = self.failed();
         let skip = self.args.skip_if_locked.map(|_| {
-            let skipped = self.through("SkipIfLocked", "skipped");
+            let skipped = self.trait_method("SkipIfLocked", "skipped");
             quote_spanned! {Span::mixed_site()=>
                 #private::Err(error) if #private::is_contended(&error) => return #skipped(),
             }
         });
-        // A body that cannot see its guard reads no number.
+        // Without `bind`, the body cannot read a fencing token, so none is reserved.
         let name = match &self.args.keys {
             Some(_) => "acquire_all",
             None if self.args.read.is_some() => "acquire_read",
@@ -167,7 +172,7 @@ impl Expansion<'_> {
         };
         let permits = self.args.permits.iter().map(|permits| self.permits(permits));
         let arguments = quote_spanned!(Span::mixed_site()=> #manager, key, #(#permits,)* options);
-        let acquired = self.wait_for(name, arguments);
+        let acquired = self.call_and_wait(name, arguments);
         let acquire = |some: TokenStream| {
             quote_spanned! {Span::mixed_site()=>
                 match #acquired {
@@ -203,8 +208,8 @@ impl Expansion<'_> {
         }
     }
 
-    /// The number of permits as a `usize`. A name or a field may have any unsigned type. Other expressions, such as `limit.into()`,
-    /// may need the expected type for inference.
+    /// Converts the number of permits to `usize`. A name or a field may have any unsigned type.
+    /// Other expressions, such as `limit.into()`, may need the expected type for inference.
     fn permits(&self, permits: &Expr) -> TokenStream {
         let span = permits.span().resolved_at(Span::mixed_site());
         let (private, value) = (self.crate_path.private(span), self.expression(permits));
@@ -262,12 +267,13 @@ impl Expansion<'_> {
         }
     }
 
-    /// The reference to the guard that the body gets.
+    /// Declares the reference to the guard that the body receives.
     fn lock_reference(&self) -> Option<TokenStream> {
         self.args.bind.as_ref()?;
         let guard = self.guard();
         let site = guard.span().resolved_at(Span::mixed_site());
-        // The borrow and the release share a span; with two spans, rustc reports two errors.
+        // The borrow and the release share a span, since rustc would otherwise report two errors
+        // for one mistake.
         let reference = quote_spanned!(guard.span()=> &#guard);
         Some(if self.args.when.is_some() {
             let private = self.crate_path.private(site);
@@ -289,12 +295,12 @@ impl Expansion<'_> {
         }
     }
 
-    /// The user's body, after statements that move the arguments into it.
+    /// Returns the user's body, preceded by statements that move the arguments into it.
     fn body_statements(&self) -> TokenStream {
         let site = Span::mixed_site();
-        let pin = (!self.function.body.is_empty()).then(|| self.pin_inference());
+        let type_hint = (!self.function.body.is_empty()).then(|| self.type_hint());
         let receiver = self.function.owned_receiver.map(|receiver| {
-            // Captures the whole receiver, even if the body uses only a field, or nothing.
+            // This captures the whole receiver, even if the body uses only a field or nothing.
             quote_spanned!(site=> let _ = &#receiver;)
         });
         let moves = self.function.bindings.iter().map(|binding| {
@@ -302,7 +308,7 @@ impl Expansion<'_> {
             let used = self
                 .is_used_outside(name)
                 .then(|| quote_spanned!(site=> #(#attrs)* let _ = &#name;));
-            // Clippy lints these statements as the user's.
+            // Clippy lints these statements as if the user had written them.
             let mut allow = quote_spanned!(site=> clippy::shadow_same);
             if name.to_string().starts_with('_') {
                 allow.extend(quote_spanned! {site=>
@@ -318,14 +324,14 @@ impl Expansion<'_> {
                 .then(|| quote_spanned!(site=> #[allow(clippy::no_effect_underscore_binding)]));
             quote_spanned!(site=> #allow let #bind = lock;)
         });
-        // Items stay first, for clippy's `items_after_statements`.
+        // Items stay first, or clippy would report `items_after_statements`.
         let statements = &self.function.body;
         let items =
             statements.iter().take_while(|statement| matches!(statement, Stmt::Item(_))).count();
         let (items, statements) = statements.split_at(items);
-        // The user's braces: rustc drops temporaries by the user's edition, and reports a missing value
-        // at these braces.
-        let block = quote_spanned!(site=> #(#items)* #pin #(#statements)*);
+        // The block gets the span of the user's braces, so that rustc drops temporaries by the
+        // rules of the user's edition, and reports a missing value at these braces.
+        let block = quote_spanned!(site=> #(#items)* #type_hint #(#statements)*);
         let block = braces(block, self.function.body_span());
         quote_spanned! {site=>
             #receiver
@@ -335,9 +341,10 @@ impl Expansion<'_> {
         }
     }
 
-    /// Fixes the type of `return` and `?` in the body. Never runs. As a statement of the body's block, it
-    /// keeps `unused_braces` silent about a one-line body.
-    fn pin_inference(&self) -> TokenStream {
+    /// Returns a statement that never runs, but determines the type of `return` and `?` in the
+    /// body. As a second statement in the body's block, it also keeps `unused_braces` from firing
+    /// on a one-line body.
+    fn type_hint(&self) -> TokenStream {
         let returns = &self.function.returns;
         quote_spanned! {Span::mixed_site()=>
             #[allow(unreachable_code, clippy::diverging_sub_expression, clippy::empty_loop)]
@@ -378,9 +385,9 @@ impl Expansion<'_> {
             ("hold", quote_spanned!(site=> #private::Ok(body.await)))
         };
         if self.args.when.is_none() {
-            return self.wait_for(hold, quote_spanned!(site=> &#guard, body));
+            return self.call_and_wait(hold, quote_spanned!(site=> &#guard, body));
         }
-        let held = self.wait_for(hold, quote_spanned!(site=> guard, body));
+        let held = self.call_and_wait(hold, quote_spanned!(site=> guard, body));
         quote_spanned! {site=>
             match &#guard {
                 #private::Some(guard) => #held,
@@ -396,7 +403,7 @@ impl Expansion<'_> {
 
     fn release(&self) -> TokenStream {
         let guard = self.guard();
-        let release = self.wait_for("release", guard.to_token_stream());
+        let release = self.call_and_wait("release", guard.to_token_stream());
         let release = quote_spanned!(Span::mixed_site()=> #release;);
         if self.args.when.is_none() {
             return release;
@@ -426,7 +433,7 @@ impl Expansion<'_> {
     fn lost(&self) -> TokenStream {
         match &self.args.or_else {
             None => self.report("ReportLockError"),
-            // `return`, as in `failed`, so that rustc reports a wrong type only once.
+            // This uses `return` as `failed` does, so that rustc reports a wrong type only once.
             Some(OrElse::Path(path)) => {
                 let call = call(path);
                 quote_spanned!(Span::mixed_site()=> return #call)
@@ -436,12 +443,13 @@ impl Expansion<'_> {
     }
 
     fn report(&self, report: &str) -> TokenStream {
-        let report = self.through(report, "report");
+        let report = self.trait_method(report, "report");
         quote_spanned!(Span::mixed_site()=> #report(error))
     }
 
-    /// `<Ret as Trait>::method`, at the span of the return type, which lacks the impl.
-    fn through(&self, name: &str, method: &str) -> TokenStream {
+    /// Returns `<Ret as Trait>::method` with the span of the return type, so that a missing impl is
+    /// reported there.
+    fn trait_method(&self, name: &str, method: &str) -> TokenStream {
         let returns = &self.function.returns;
         let span = returns.span().resolved_at(Span::mixed_site());
         let private = self.crate_path.private(span);
@@ -454,7 +462,7 @@ impl Expansion<'_> {
     }
 }
 
-/// `path(error)` at the span of the path, so that a type error points to the path.
+/// Returns `path(error)` with the span of the path, so that a type error points to the path.
 fn call(path: &ExprPath) -> TokenStream {
     let span = path.span().resolved_at(Span::mixed_site());
     let error = Ident::new("error", span);

@@ -20,8 +20,8 @@ pub(crate) struct Function {
     /// The function to emit, with an empty body.
     item: ItemFn,
     /// The first statement of a body that async_trait has boxed.
-    pub(crate) pin: Option<Stmt>,
-    /// Statements that move arguments out of parameters with partial patterns.
+    pub(crate) type_hint: Option<Stmt>,
+    /// Statements that destructure the arguments whose patterns do not bind every part.
     pub(crate) arguments: Vec<TokenStream>,
     /// The names that move into the body.
     pub(crate) bindings: Vec<Binding>,
@@ -34,7 +34,7 @@ pub(crate) struct Function {
     pub(crate) body: Vec<Stmt>,
     /// False for a plain `fn`, which blocks its thread.
     pub(crate) is_async: bool,
-    /// The return type. Default: `()`.
+    /// The return type, or `()` if the signature has none.
     pub(crate) returns: Type,
     /// The parameters with `#[lock_key]`, in order.
     pub(crate) lock_keys: Vec<LockKeyParam>,
@@ -50,7 +50,8 @@ pub(crate) struct LockKeyParam {
 }
 
 impl Function {
-    /// Checks the function and takes it apart. `None` if its body is not what is to run under the lock.
+    /// Checks the function and takes it apart. Returns `None` if locking its body would not protect
+    /// the work, as in a plain `fn` that returns a future.
     pub(crate) fn new(mut item: ItemFn, args: &Args, errors: &mut Errors) -> Option<Self> {
         let boxed = boxed::take(&mut item);
         let returns = signature::check(&item, boxed.as_ref(), args, errors)?;
@@ -58,7 +59,7 @@ impl Function {
         let lock_keys = lock_keys(&marked, boxed.as_ref(), args, errors);
         let inputs = inputs(&mut item, boxed.as_ref(), errors);
         let mut function = Self {
-            pin: None,
+            type_hint: None,
             arguments: Vec::new(),
             bindings: Vec::new(),
             borrowed: Vec::new(),
@@ -78,7 +79,8 @@ impl Function {
         Some(function)
     }
 
-    /// Moves a pattern from the parameter into a statement if the pattern leaves a part behind.
+    /// Takes the body and the arguments of a function that is not boxed. A pattern that does not
+    /// bind the whole argument moves from the parameter into a statement.
     fn take_written(&mut self) {
         self.body = std::mem::take(&mut self.item.block.stmts);
         for (index, input) in self.item.sig.inputs.iter_mut().enumerate() {
@@ -90,7 +92,8 @@ impl Function {
                 }
                 FnArg::Typed(typed) => {
                     self.bindings.extend(pattern::bindings(&typed.pat, &typed.attrs));
-                    // Only the statement that moves the name into the body fulfills `expect`.
+                    // An `#[expect]` would be unfulfilled on the parameter. It applies to the
+                    // statement that moves the name into the body.
                     typed.attrs.retain(|attr| !attr.path().is_ident("expect"));
                     let mut pat = (*typed.pat).clone();
                     pattern::strip_mut(&mut pat);
@@ -109,7 +112,7 @@ impl Function {
                         let attrs = &typed.attrs;
                         let mutability =
                             pattern::borrows_mutably(&pat).then_some(Token![mut](name.span()));
-                        // Two statements, so that parts skipped by `_` live as long as the rest.
+                        // With two statements, the parts that `_` skips live as long as the rest.
                         self.arguments.push(quote_spanned! {Span::mixed_site()=>
                             #(#attrs)* let #mutability #name = #name;
                             #(#attrs)* let #pat = #name;
@@ -122,7 +125,7 @@ impl Function {
 
     /// Takes the arguments from the statements that async_trait has inserted before the body.
     fn take_boxed(&mut self, boxed: Boxed) {
-        self.pin = boxed.pin;
+        self.type_hint = boxed.type_hint;
         self.body = boxed.body;
         for boxed::MovedArgument { parameter, mut local } in boxed.arguments {
             let bindings = pattern::bindings(&local.pat, &local.attrs);
@@ -146,7 +149,7 @@ impl Function {
         }
     }
 
-    /// The parameter with this name, without `r#`.
+    /// Finds a parameter by its name without `r#`.
     pub(crate) fn parameter(&self, name: &str) -> Option<&Ident> {
         self.parameters().find(|ident| ident.unraw() == name)
     }
@@ -157,7 +160,7 @@ impl Function {
         moved.filter(|name| self.receiver.as_ref() != Some(name)).chain(&self.borrowed)
     }
 
-    /// The const parameter with this name. The attribute does not see parameters of the `impl`.
+    /// Finds a const parameter of the function. The attribute cannot see those of the `impl`.
     pub(crate) fn const_parameter(&self, name: &str) -> Option<&Ident> {
         let mut params = self.item.sig.generics.const_params();
         params.find(|param| param.ident.unraw() == name).map(|param| &param.ident)
@@ -167,7 +170,7 @@ impl Function {
         self.item.sig.generics.type_params().any(|param| param.ident.unraw() == name)
     }
 
-    /// The type of the parameter with this name, if the pattern is only the name.
+    /// Returns the type of a parameter whose pattern is just this name.
     pub(crate) fn type_of(&self, name: &str) -> Option<&Type> {
         self.item.sig.inputs.iter().find_map(|input| match input {
             FnArg::Typed(typed) => match &*typed.pat {
@@ -185,7 +188,7 @@ impl Function {
             || signature::has_attribute(&self.item, "main")
     }
 
-    /// The function with `statements` as the body of its future.
+    /// Returns the function with `statements` as its body, or as its boxed block.
     pub(crate) fn with_body(mut self, statements: TokenStream) -> TokenStream {
         boxed::put(&mut self.item, vec![Stmt::Expr(syn::Expr::Verbatim(statements), None)]);
         self.item.into_token_stream()
@@ -260,7 +263,7 @@ fn lock_key(input: &FnArg, attr: &Attribute, boxed: Option<&Boxed>) -> syn::Resu
             ),
         ));
     };
-    // The span of the field, if any, since the field may not exist.
+    // Errors point to the field if there is one, since it may not exist.
     let span = match &attr.meta {
         Meta::List(list) => list.tokens.span().resolved_at(name.span()),
         _ => name.span(),

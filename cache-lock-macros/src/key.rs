@@ -15,7 +15,7 @@ pub(crate) enum Segment {
 /// The path from a parameter to a value: `user.address.0`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FieldPath {
-    /// Without `r#`.
+    /// The name of the parameter, without `r#`.
     pub(crate) root: String,
     pub(crate) fields: Vec<Field>,
 }
@@ -27,7 +27,7 @@ pub(crate) enum Field {
 }
 
 impl Field {
-    /// The field as tokens at `span`. A keyword becomes a raw identifier.
+    /// Returns the field as tokens with `span`. A keyword becomes a raw identifier.
     pub(crate) fn to_tokens(&self, span: Span) -> TokenStream {
         match self {
             Field::Named(name) if syn::parse_str::<Ident>(name).is_ok() => {
@@ -43,7 +43,7 @@ impl Field {
     }
 }
 
-/// Splits a template into the readable segments and an error for each mistake.
+/// Splits a template into its valid segments, and returns an error for each mistake.
 pub(crate) fn parse_template(template: &str) -> (Vec<Segment>, Vec<String>) {
     let mut segments = Vec::new();
     let mut errors = Vec::new();
@@ -106,8 +106,8 @@ fn parse_placeholder(inner: &str) -> Result<FieldPath, String> {
         );
     }
     // `a::b` is a path, not a format specifier.
-    let unpathed = inner.replace("::", "");
-    if let Some((name, _)) = inner.split_once(':').filter(|_| unpathed.contains(':')) {
+    let without_paths = inner.replace("::", "");
+    if let Some((name, _)) = inner.split_once(':').filter(|_| without_paths.contains(':')) {
         return Err(format!(
             "format specifiers are not allowed in a key template; write `{{{}}}`",
             name.trim()
@@ -137,7 +137,7 @@ pub(crate) fn check_braces(prefix: &str, template: &[Segment]) -> Result<(), Str
     for segment in template {
         match segment {
             Segment::Text(text) => key.push_str(text),
-            // Stands for a value, which is not empty.
+            // The underscore stands for a value, which is never empty.
             Segment::Value(_) => key.push('_'),
         }
     }
@@ -159,10 +159,10 @@ pub(crate) fn check_braces(prefix: &str, template: &[Segment]) -> Result<(), Str
     }
 }
 
-/// The endings of the records that the runtime keeps beside a lock.
+/// The suffixes of the auxiliary keys that the runtime stores beside a lock.
 const RECORD_SUFFIXES: [&str; 3] = [":fence", ":waiting", ":result"];
 
-/// Reads `name`, `name.field`, `name.0`.
+/// Parses `name`, `name.field` or `name.0`.
 pub(crate) fn parse_field_path(text: &str) -> Option<FieldPath> {
     let mut parts = text.split('.');
     let root = parse_name(parts.next()?)?;
@@ -173,7 +173,7 @@ pub(crate) fn parse_field_path(text: &str) -> Option<FieldPath> {
 pub(crate) const EXPECTED_FIELD: &str =
     "expected a field, such as `#[lock_key(id)]` or `#[lock_key(address.city)]`";
 
-/// The fields of `#[lock_key(address.0.street)]`, or the error to report there.
+/// Parses the fields of `#[lock_key(address.0.street)]`.
 pub(crate) fn parse_fields(tokens: TokenStream) -> syn::Result<Vec<Field>> {
     unspaced(tokens.clone())
         .split('.')
@@ -182,7 +182,8 @@ pub(crate) fn parse_fields(tokens: TokenStream) -> syn::Result<Vec<Field>> {
         .ok_or_else(|| syn::Error::new_spanned(tokens, EXPECTED_FIELD))
 }
 
-/// A field path as text without spaces. Tokens do not suffice, since `0.1` lexes as a float.
+/// Returns the tokens as text without spaces. A field path is parsed from text, since `0.1` lexes
+/// as a single float.
 pub(crate) fn unspaced(tokens: TokenStream) -> String {
     tokens.to_string().split_whitespace().collect()
 }
@@ -198,12 +199,12 @@ fn parse_field(text: &str) -> Option<Field> {
     parse_name(text).filter(|name| !is_path(name)).map(Field::Named)
 }
 
-/// Reads a name without its `r#`.
+/// Parses a name, and removes its `r#`.
 fn parse_name(text: &str) -> Option<String> {
     let name = text.strip_prefix("r#").unwrap_or(text);
     let mut chars = name.chars();
-    let starts_well = chars.next().is_some_and(|c| c == '_' || c.is_alphabetic());
-    if name == "_" || !starts_well || !chars.all(|c| c == '_' || c.is_alphanumeric()) {
+    let has_valid_start = chars.next().is_some_and(|c| c == '_' || c.is_alphabetic());
+    if name == "_" || !has_valid_start || !chars.all(|c| c == '_' || c.is_alphanumeric()) {
         return None;
     }
     // Keywords are allowed: `{type}` is the parameter `r#type`.

@@ -45,7 +45,8 @@ pub fn cache_lock_facade(
     cache_lock_at(args.into(), item.into(), quote!(::cache_lock)).into()
 }
 
-/// Expands the attribute. Paths start with the `crate` argument. Default: `default_path`.
+/// Expands the attribute. Paths in the expansion start with the `crate` argument, or with
+/// `default_path` if there is none.
 fn cache_lock_at(args: TokenStream, item: TokenStream, default_path: TokenStream) -> TokenStream {
     let mut errors = Errors::default();
     let args = Args::parse(args, &mut errors);
@@ -72,12 +73,13 @@ fn cache_lock_at(args: TokenStream, item: TokenStream, default_path: TokenStream
     quote!(#errors #item)
 }
 
-/// The function without the lock, so that callers and editors resolve it despite the errors.
+/// Returns the function without the lock, so that callers and editors resolve it despite the
+/// errors.
 fn without_lock(mut item: ItemFn, args: &Args, crate_path: &CratePath) -> ItemFn {
     signature::strip_lock_keys(&mut item);
     signature::strip_lock_shared(&mut item);
     item.attrs.retain(|attr| !signature::is_cache_lock(attr));
-    // A parameter may be used only by the attribute.
+    // A parameter that only the attribute uses would now be reported as unused.
     item.attrs.push(parse_quote!(#[allow(unused_variables)]));
     if let Some(bind) = expand::bind_only(args, signature::is_plain(&item), crate_path) {
         item.block.stmts.insert(0, Stmt::Expr(Expr::Verbatim(bind), None));

@@ -1,4 +1,4 @@
-//! Mistakes that rustc accepts, or reports without help.
+//! Finds mistakes that rustc accepts, or reports without a helpful message.
 
 use proc_macro2::Ident;
 use quote::ToTokens as _;
@@ -20,11 +20,11 @@ pub(crate) fn check(args: &Args, function: &Function, errors: &mut Errors) {
     }
     if let Some(template) = &args.key {
         check_floats(template, function, errors);
-        if template.is_whole {
-            check_text(template, function, errors);
+        if template.is_valid {
+            check_missing_braces(template, function, errors);
         }
-        // The runtime checks the braces of a prefix that is a constant.
-        if template.is_whole
+        // If the prefix is a constant, its text is unknown here, so the runtime checks the braces.
+        if template.is_valid
             && let Some(Prefix::Literal(prefix)) = &args.prefix
             && let Err(message) = key::check_braces(&prefix.value(), &template.segments)
         {
@@ -43,7 +43,7 @@ pub(crate) fn check(args: &Args, function: &Function, errors: &mut Errors) {
         }
     }
     if let Some(with) = &args.with
-        && makes_a_manager(with)
+        && creates_a_manager(with)
         && !function.runs_once()
     {
         errors.warn(
@@ -56,10 +56,10 @@ pub(crate) fn check(args: &Args, function: &Function, errors: &mut Errors) {
     }
 }
 
-/// Reports a function without a key that has a parameter which looks like one. Its calls would wait for each
-/// other, and nothing but their slowness would say so.
+/// Warns if a function has no key, but has a parameter that looks like an ID. All its calls would
+/// wait for each other, and the only symptom would be that they are slow.
 fn check_forgotten_key(args: &Args, function: &Function, errors: &mut Errors) {
-    // Any other error comes first, since it may be about the key.
+    // The warning is left out after any error, since that error may be about the key.
     if args.has_key()
         || args.keys.is_some()
         || args.permits.is_some()
@@ -124,7 +124,7 @@ fn check_template(value: &Expr, errors: &mut Errors) {
     }
 }
 
-/// How sure the spelling of a type says that its values identify something: the less, the surer.
+/// Ranks how likely a type is to be an ID, judging by its name. A lower rank is more likely.
 fn id_rank(ty: &Type) -> Option<usize> {
     match ty {
         Type::Reference(reference) => id_rank(&reference.elem),
@@ -143,11 +143,11 @@ const IDS: [&[&str]; 3] = [
     &["u8", "u16", "u32", "u64", "u128", "usize", "i8", "i16", "i32", "i64", "i128", "isize"],
 ];
 
-/// Reports a template that is a parameter's name without braces. All calls would share a lock, which
-/// is probably a mistake.
-fn check_text(template: &Template, function: &Function, errors: &mut Errors) {
+/// Warns about a template that is a parameter's name without braces. All calls would share one
+/// lock, which is probably a mistake.
+fn check_missing_braces(template: &Template, function: &Function, errors: &mut Errors) {
     let [Segment::Text(text)] = &template.segments[..] else { return };
-    // Other frameworks mark a parameter in a text with such a character.
+    // Other frameworks mark a parameter in a string with one of these characters.
     let name = text.trim_start_matches(['#', '$', ':', '@']);
     let Some(path) = key::parse_field_path(name) else { return };
     let is_parameter = match &path.root[..] {
@@ -201,18 +201,18 @@ fn check_duration(name: &str, path: &Path, function: &Function, errors: &mut Err
             format!("`{name}` is fixed at compile time, and `{ident}` is a parameter; {advice}"),
         );
     } else if !key::is_constant_name(&ident.unraw().to_string()) {
-        // Only a warning, since a constant may have such a name.
+        // This is only a warning, since a constant may have a lower-case name.
         errors.warn(path.span(), format!("`{name}` must be a constant; {advice}"));
     }
 }
 
-/// `LockManager::in_memory()`, `LockManager::connect(url).await?` and the like.
-fn makes_a_manager(expr: &Expr) -> bool {
+/// Recognises `LockManager::in_memory()`, `LockManager::connect(url).await?` and the like.
+fn creates_a_manager(expr: &Expr) -> bool {
     match expr {
-        Expr::Await(expr) => makes_a_manager(&expr.base),
-        Expr::MethodCall(expr) => makes_a_manager(&expr.receiver),
-        Expr::Reference(expr) => makes_a_manager(&expr.expr),
-        Expr::Try(expr) => makes_a_manager(&expr.expr),
+        Expr::Await(expr) => creates_a_manager(&expr.base),
+        Expr::MethodCall(expr) => creates_a_manager(&expr.receiver),
+        Expr::Reference(expr) => creates_a_manager(&expr.expr),
+        Expr::Try(expr) => creates_a_manager(&expr.expr),
         Expr::Call(call) => matches!(&*call.func, Expr::Path(path) if is_constructor(&path.path)),
         _ => false,
     }

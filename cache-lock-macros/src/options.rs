@@ -1,4 +1,4 @@
-//! The lock's options as tokens: constants, with limits checked as early as possible.
+//! Generates the lock's options as constants, whose limits are checked as early as possible.
 
 use proc_macro2::{Ident, Literal, Span, TokenStream};
 use quote::{ToTokens as _, quote_spanned};
@@ -9,8 +9,8 @@ use crate::{
     crate_path::CratePath,
 };
 
-/// The `LockOptions` of the written arguments. The manager completes the others. `options`: the tokens of the
-/// argument of that name.
+/// Returns the `LockOptions` that the arguments set. The manager supplies defaults for the rest.
+/// `options` holds the tokens of the argument of that name.
 pub(crate) fn options(
     args: &Args,
     options: Option<TokenStream>,
@@ -23,7 +23,7 @@ pub(crate) fn options(
     quote_spanned!(span=> &#private::refined(&#options, #written))
 }
 
-/// A reference to the `LockOptions` that the arguments make.
+/// Returns a reference to the `LockOptions` that all arguments other than `options` set.
 fn written(args: &Args, crate_path: &CratePath) -> TokenStream {
     let site = Span::mixed_site();
     let cache_lock = crate_path.at(site);
@@ -79,9 +79,9 @@ fn written(args: &Args, crate_path: &CratePath) -> TokenStream {
     let options = quote_spanned!(site=> #cache_lock::LockOptions::new() #setters);
     let times = [&args.timeout, &args.expire, &args.max_hold, &args.retain, &args.hold_at_least];
     let constants: Vec<_> = times.into_iter().flatten().filter_map(constant).collect();
-    // Both forms are constants, which take no space in the future. Rustc checks a `const` item with the
-    // function, and `const { .. }` only when it compiles the function. A constant that depends on generic
-    // parameters is allowed only there.
+    // Both forms are constants, which take no space in the future. An item is better, since rustc
+    // checks it even if the function is never compiled. But only a `const { .. }` block may depend
+    // on generic parameters.
     if !constants.is_empty() && !constants.into_iter().any(may_be_generic) {
         quote_spanned! {site=>
             {
@@ -94,8 +94,8 @@ fn written(args: &Args, crate_path: &CratePath) -> TokenStream {
     }
 }
 
-/// A duration as tokens, with a check against `other` if a constant is involved. Literals are already
-/// checked.
+/// Returns a duration as tokens. If `time` or `other` is a constant, they are wrapped in a call of
+/// the runtime's `check` function. Literals have already been checked.
 fn checked(check: &str, time: &Time, other: Option<&Time>, crate_path: &CratePath) -> TokenStream {
     let value = duration(time, crate_path);
     let Some(path) = other.into_iter().chain([time]).find_map(constant) else { return value };
@@ -106,7 +106,7 @@ fn checked(check: &str, time: &Time, other: Option<&Time>, crate_path: &CratePat
     quote_spanned!(span=> #private::#check(#value #(, #other)*))
 }
 
-/// A constant prefix as tokens, with a check that it is not empty.
+/// Returns a constant prefix as tokens, with a compile-time check that it is not empty.
 pub(crate) fn prefix(path: &ExprPath, crate_path: &CratePath) -> TokenStream {
     let site = Span::mixed_site();
     let span = path.span().resolved_at(site);

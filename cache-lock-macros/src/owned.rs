@@ -1,4 +1,5 @@
-//! Checks that the parameters of a function can move into a task. Rustc reports the references that a type hides.
+//! Checks that the parameters of a function can move into a task. References that are hidden inside
+//! a type are left to rustc.
 
 use syn::{FnArg, GenericArgument, Lifetime, PathArguments, ReceiverKind, Type};
 
@@ -21,7 +22,7 @@ pub(crate) fn check(
 ) -> bool {
     let reason = format!("with `{argument}`, the body runs in its own task, so it cannot borrow");
     match input {
-        FnArg::Receiver(receiver) if matches!(&receiver.kind, ReceiverKind::Reference(_, lifetime, _) if is_short(lifetime.as_ref())) =>
+        FnArg::Receiver(receiver) if matches!(&receiver.kind, ReceiverKind::Reference(_, lifetime, _) if is_non_static(lifetime.as_ref())) =>
         {
             errors.on(receiver.self_token, format!("{reason} `self`; write `{owned_receiver}`"));
         }
@@ -34,10 +35,11 @@ pub(crate) fn check(
     false
 }
 
-/// Also looks into type arguments and tuples, as in `Vec<(&str, u32)>`.
+/// Whether the type has a non-static reference, even in a type argument or tuple, as in
+/// `Vec<(&str, u32)>`.
 fn has_reference(ty: &Type) -> bool {
     match ty {
-        Type::Reference(reference) => is_short(reference.lifetime.as_ref()),
+        Type::Reference(reference) => is_non_static(reference.lifetime.as_ref()),
         Type::Tuple(tuple) => tuple.elems.iter().any(has_reference),
         Type::Path(path) => path.path.segments.last().is_some_and(|last| {
             let PathArguments::AngleBracketed(arguments) = &last.arguments else { return false };
@@ -49,6 +51,6 @@ fn has_reference(ty: &Type) -> bool {
     }
 }
 
-fn is_short(lifetime: Option<&Lifetime>) -> bool {
+fn is_non_static(lifetime: Option<&Lifetime>) -> bool {
     lifetime.is_none_or(|lifetime| lifetime.ident != "static")
 }

@@ -12,11 +12,12 @@ use syn::{
 pub(crate) struct Binding {
     pub(crate) name: Ident,
     pub(crate) mutability: Option<Token![mut]>,
-    /// The parameter's attributes: `#[cfg]` and lint levels, which apply to each statement of the name.
+    /// The parameter's `#[cfg]` and lint attributes, which each generated statement for this name
+    /// repeats.
     pub(crate) attrs: Vec<Attribute>,
 }
 
-/// Every name in a pattern, also one that may be a unit struct.
+/// Returns every name in a pattern, including any that may be a unit struct.
 pub(crate) fn names(pat: &Pat) -> Vec<&PatIdent> {
     struct Collect<'a>(Vec<&'a PatIdent>);
     impl<'a> Visit<'a> for Collect<'a> {
@@ -85,8 +86,8 @@ pub(crate) fn borrows_mutably(pat: &Pat) -> bool {
     names(pat).iter().any(|pat| pat.by_ref.is_some() && pat.mutability.is_some())
 }
 
-/// Whether the pattern is a unit struct, as in `Marker: Marker`. Syntax alone does not tell it from a
-/// binding, so the spelling decides.
+/// Whether the pattern is a unit struct, as in `Marker: Marker`. The syntax is the same as for a
+/// binding, so a capital first letter decides.
 fn is_unit_struct(pat: &PatIdent) -> bool {
     pat.by_ref.is_none()
         && pat.mutability.is_none()

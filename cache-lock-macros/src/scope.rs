@@ -19,7 +19,7 @@ pub(crate) enum Part {
     Value(TokenStream, Span),
 }
 
-/// The parts of the key after its prefix. A name that is not in scope is an error.
+/// Resolves the parts of the key after its prefix. A name that is not in scope is an error.
 pub(crate) fn key(args: &Args, function: &Function, errors: &mut Errors) -> Vec<Part> {
     let mut parts = match &args.key {
         Some(template) => from_template(template, function, errors),
@@ -41,12 +41,12 @@ fn from_template(template: &Template, function: &Function, errors: &mut Errors) 
             Segment::Text(text) => parts.push(Part::Text(text.clone())),
             Segment::Value(path) => match root(path, template.span, function) {
                 Ok(mut name) => {
-                    // The template's location with the name's hygiene, since the two may come from
-                    // different macro expansions.
+                    // This combines the template's location with the name's hygiene, since the two
+                    // may come from different macro expansions.
                     let span = template.span.resolved_at(name.span());
                     name.set_span(span);
-                    // With the user's hygiene, rustc suggests to replace the whole template by a
-                    // similar field.
+                    // The fields get the macro's hygiene. With the user's, rustc would suggest
+                    // replacing the whole template with a similar field.
                     let mixed = template.span.resolved_at(Span::mixed_site());
                     let fields = path.fields.iter().map(|field| field.to_tokens(mixed));
                     parts.push(Part::Value(quote_spanned!(span=> #name #(.#fields)*), span));
@@ -58,7 +58,7 @@ fn from_template(template: &Template, function: &Function, errors: &mut Errors) 
     parts
 }
 
-/// The values of the parameters with `#[lock_key]`, separated by colons.
+/// Returns the values of the parameters with `#[lock_key]`, separated by colons.
 fn from_parameters(function: &Function) -> Vec<Part> {
     let mut parts = Vec::new();
     for param in &function.lock_keys {
@@ -89,7 +89,8 @@ fn root(path: &FieldPath, template: Span, function: &Function) -> Result<Ident, 
             "`{root}` is a type, and a key is made of values; add a parameter whose value identifies the type"
         ));
     }
-    // Only rustc sees constants in scope and const parameters of the `impl`.
+    // A macro cannot see the constants in scope or the const parameters of the `impl`, so rustc has
+    // to resolve this name.
     if key::is_constant_name(root) {
         return Ok(Ident::new(root, template.resolved_at(Span::mixed_site())));
     }

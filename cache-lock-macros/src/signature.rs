@@ -17,7 +17,7 @@ use crate::{
     errors::Errors,
 };
 
-/// Reads the annotated function. For another item, the error says where the attribute belongs.
+/// Parses the annotated function. For any other item, the error says where the attribute belongs.
 pub(crate) fn parse(item: TokenStream) -> syn::Result<ItemFn> {
     if let Ok(function) = syn::parse2::<ItemFn>(item.clone()) {
         return Ok(function);
@@ -42,14 +42,15 @@ pub(crate) fn parse(item: TokenStream) -> syn::Result<ItemFn> {
         Ok(item) => return Err(misplaced(item_span(&item))),
     }
     // A function with a syntax error keeps syn's error.
-    let looks_like_one = item.clone().into_iter().any(|token| token.to_string() == "fn");
+    let looks_like_a_function = item.clone().into_iter().any(|token| token.to_string() == "fn");
     match syn::parse2::<ImplItemFn>(item.clone()) {
-        Err(error) if looks_like_one => Err(error),
+        Err(error) if looks_like_a_function => Err(error),
         _ => Err(misplaced(item.span())),
     }
 }
 
-/// The item without its attributes and visibility.
+/// Returns the span of the item's name if possible, so that an error does not underline the whole
+/// item.
 fn item_span(item: &Item) -> Span {
     match item {
         Item::Struct(item) => item.ident.span(),
@@ -84,7 +85,7 @@ pub(crate) fn check(
     Some(without_impl_trait(written))
 }
 
-/// Checks a plain `fn`. False if its body is not what is to run under the lock.
+/// Checks a plain `fn`. Returns false if locking its body would not protect the work.
 fn check_plain(item: &ItemFn, args: &Args, errors: &mut Errors) -> bool {
     // `#[tokio::main]` or `#[tokio::test]` has already removed the `async`.
     if is_test(item) || item.sig.ident == "main" {
@@ -122,7 +123,7 @@ pub(crate) fn is_plain(item: &ItemFn) -> bool {
     item.sig.asyncness.is_none() && !returns_future(item)
 }
 
-/// Whether the spelling of the return type names a future: `impl Future`, `BoxFuture`, `Pin<Box<dyn Future>>`.
+/// Whether the return type looks like a future: `impl Future`, `BoxFuture`, `Pin<Box<dyn Future>>`.
 fn returns_future(item: &ItemFn) -> bool {
     struct FindFuture(bool);
     impl<'a> Visit<'a> for FindFuture {
@@ -194,7 +195,7 @@ fn has_lock_key(item: &ItemFn) -> bool {
     })
 }
 
-/// Takes `#[lock_key]` off the parameters, since rustc does not know the attribute.
+/// Removes `#[lock_key]` from the parameters, since rustc does not know the attribute.
 pub(crate) fn strip_lock_keys(item: &mut ItemFn) -> Vec<(FnArg, Attribute)> {
     let mut taken = Vec::new();
     for input in &mut item.sig.inputs {
@@ -204,7 +205,7 @@ pub(crate) fn strip_lock_keys(item: &mut ItemFn) -> Vec<(FnArg, Attribute)> {
     taken
 }
 
-/// The same for `#[lock_shared]`. Returns the marks of each parameter.
+/// Removes `#[lock_shared]` from the parameters, and returns the removed attributes of each.
 pub(crate) fn strip_lock_shared(item: &mut ItemFn) -> Vec<Vec<Attribute>> {
     item.sig.inputs.iter_mut().map(|input| strip(input, "lock_shared")).collect()
 }
@@ -284,7 +285,7 @@ fn is_option(ty: &Type) -> bool {
     matches!(ty, Type::Path(path) if path.path.segments.last().is_some_and(|last| last.ident == "Option"))
 }
 
-/// The text of a type without the spaces between its tokens.
+/// Formats a type without the spaces between its tokens.
 fn show(ty: &Type) -> String {
     let text = ty.to_token_stream().to_string();
     [(" <", "<"), ("< ", "<"), (" >", ">"), (" ,", ","), (" ::", "::"), (":: ", "::"), ("& ", "&")]
@@ -304,11 +305,11 @@ fn impl_trait(ty: &Type) -> Option<&TypeImplTrait> {
     find.0
 }
 
-/// The return type of the signature. Default: `()`.
+/// Returns the return type of the signature, or `()` if it has none.
 fn written_return_type(item: &ItemFn) -> Type {
     match &item.sig.output {
         ReturnType::Type(_, ty) => (**ty).clone(),
-        // The span of the name, since the signature has no type.
+        // Errors point to the function's name, since there is no type to point to.
         ReturnType::Default => {
             let span = item.sig.ident.span();
             Type::Verbatim(quote_spanned!(span=> ()))
@@ -316,7 +317,8 @@ fn written_return_type(item: &ItemFn) -> Type {
     }
 }
 
-/// Replaces `impl Trait` by `_`, since the expansion repeats the return type inside the body.
+/// Replaces `impl Trait` with `_`, since the expansion repeats the return type inside the body,
+/// where `impl Trait` is not allowed.
 fn without_impl_trait(mut ty: Type) -> Type {
     struct Infer;
     impl VisitMut for Infer {

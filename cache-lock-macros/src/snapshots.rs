@@ -27,13 +27,13 @@ fn expand_all(written: &str) -> String {
                 for item in &mut block.items {
                     let function: ItemFn =
                         syn::parse2(item.to_token_stream()).expect("the snapshot has methods only");
-                    *item = syn::parse2(expand_one(function)).expect("a method stays one");
+                    *item = syn::parse2(expand_one(function)).expect("the expansion is a method");
                 }
             }
             _ => {}
         }
     }
-    // Once more through the parser, since prettyplease prints no verbatim items.
+    // The tokens are parsed again, since prettyplease cannot print verbatim items.
     let tokens = file.into_token_stream();
     let file = syn::parse2(tokens.clone())
         .unwrap_or_else(|error| panic!("the expansion does not parse: {error}\n{tokens}"));

@@ -2,7 +2,8 @@
 
 use strsim::osa_distance;
 
-/// The name in `known` with the smallest edit distance to `typed`. `None` if all exceed the limit.
+/// Returns the name in `known` with the smallest edit distance to `typed`, or `None` if all exceed
+/// the limit.
 pub(crate) fn nearest<'a>(
     typed: &str,
     known: impl IntoIterator<Item = &'a str>,
@@ -11,19 +12,19 @@ pub(crate) fn nearest<'a>(
     known
         .into_iter()
         .map(|name| (osa_distance(&typed, &fold(name)), name))
-        .filter(|&(distance, name)| distance <= slips_allowed(&typed, name))
+        .filter(|&(distance, name)| distance <= max_distance(&typed, name))
         .min_by_key(|&(distance, _)| distance)
         .map(|(_, name)| name)
 }
 
-/// `a`, `b`, `c`, each in back-ticks.
+/// Joins the names with commas, each in backticks.
 pub(crate) fn list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     names.into_iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
 }
 
-/// The limit of the edit distance: a third of the longer name. A higher limit would match unrelated
-/// words of similar length.
-fn slips_allowed(typed: &str, name: &str) -> usize {
+/// Returns the largest edit distance that counts as a typo: a third of the longer name. A higher
+/// limit would match unrelated words of similar length.
+fn max_distance(typed: &str, name: &str) -> usize {
     typed.chars().count().max(name.len()) / 3
 }
 
@@ -36,9 +37,9 @@ fn fold(name: &str) -> String {
 mod tests {
     use super::nearest;
 
-    /// The distance counts a swap of two neighbours once.
+    /// Swapping two adjacent letters counts as one edit.
     #[test]
-    fn longer_words_allow_more_slips() {
+    fn longer_words_allow_more_typos() {
         assert_eq!(nearest("", ["abc"]), None);
         assert_eq!(nearest("timeot", ["timeout"]), Some("timeout"));
         assert_eq!(nearest("exprie", ["expire"]), Some("expire"));
@@ -49,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn slips_are_recognised_and_other_words_are_not() {
+    fn typos_are_recognised_and_other_words_are_not() {
         let known = ["prefix", "key", "timeout", "expire", "or_else"];
         assert_eq!(nearest("timeot", known), Some("timeout"));
         assert_eq!(nearest("timeOut", known), Some("timeout"));

@@ -6,7 +6,7 @@ use crate::cache_lock_at;
 
 #[test]
 fn attribute_below_a_test_attribute_is_refused() {
-    // The output of `#[tokio::test]`.
+    // This is what `#[tokio::test]` expands to.
     let item = quote! {
         #[::core::prelude::v1::test]
         fn saves() {}
@@ -17,7 +17,7 @@ fn attribute_below_a_test_attribute_is_refused() {
 }
 
 #[test]
-fn guard_beside_an_error_has_the_type_that_it_would_have() {
+fn guard_keeps_its_type_when_the_attribute_has_an_error() {
     let guard_of = |item| {
         let expanded = cache_lock_at(quote!(bind = lock), item, quote!(::cache_lock)).to_string();
         let guards = ["BlockingGuard", "LockGuard"];

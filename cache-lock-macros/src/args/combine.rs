@@ -6,7 +6,7 @@ use syn::{Expr, ExprLit, Ident, Lit, LitStr, Token, parse::ParseStream, spanned:
 use super::{Args, OrElse, Time, values};
 use crate::errors::Errors;
 
-/// Reads `combine = ..`.
+/// Parses `combine = ..`.
 pub(super) fn parameter(input: ParseStream<'_>) -> syn::Result<Ident> {
     let expected = "`combine` must be the name of a `Vec` parameter, such as `combine = buyers`";
     let span = input.span();
@@ -14,7 +14,8 @@ pub(super) fn parameter(input: ParseStream<'_>) -> syn::Result<Ident> {
     name.ok_or_else(|| syn::Error::new(span, expected))
 }
 
-/// Reads `combine_at_most = ..`. The expansion checks a constant.
+/// Parses `combine_at_most = ..`. The value of a constant is unknown here, so the expansion checks
+/// it.
 pub(super) fn at_most(input: ParseStream<'_>) -> syn::Result<Expr> {
     let expected = "`combine_at_most` must be a positive number or a constant, such as `combine_at_most = 100`";
     let most = values::expression("combine_at_most", input, expected)?;
@@ -27,7 +28,8 @@ pub(super) fn at_most(input: ParseStream<'_>) -> syn::Result<Expr> {
     if is_valid { Ok(most) } else { Err(syn::Error::new_spanned(most, expected)) }
 }
 
-/// Reads `fleet = ".."`. The name becomes part of a Redis key.
+/// Parses `fleet = ".."`. The characters are restricted because the name becomes part of a Redis
+/// key.
 pub(super) fn fleet(input: ParseStream<'_>) -> syn::Result<LitStr> {
     let expected = "`fleet` must be a name of 1 to 64 letters, digits, `-`, `_` or `.`, such as `fleet = \"sell-v1\"`";
     let is_valid = |name: &str| {
@@ -40,7 +42,8 @@ pub(super) fn fleet(input: ParseStream<'_>) -> syn::Result<LitStr> {
 }
 
 impl Args {
-    /// Reports the first argument that does not work with or without `combine`. Returns whether there is none.
+    /// Reports the first argument that needs `combine` or conflicts with it. Returns true if there
+    /// is none.
     pub(super) fn check_combine(&self, errors: &mut Errors) -> bool {
         let conflict = self.combine_conflict();
         conflict.iter().for_each(|(span, message)| errors.at(*span, message));

@@ -6,7 +6,7 @@ use syn::{Expr, ExprLit, ExprUnary, Lit, UnOp, parse::ParseStream, spanned::Span
 use super::{Args, Time, values};
 use crate::errors::Errors;
 
-/// Reads `permits = ..`. The runtime checks a value that is no literal.
+/// Parses `permits = ..`. A value that is not a literal is checked at run time.
 pub(super) fn permits(input: ParseStream<'_>) -> syn::Result<Expr> {
     let expected = "`permits` must be a number from 1 to 1000, such as `permits = 8`";
     let permits = values::expression("permits", input, expected)?;
@@ -21,7 +21,8 @@ pub(super) fn permits(input: ParseStream<'_>) -> syn::Result<Expr> {
 }
 
 impl Args {
-    /// Reports the first argument that the kind of lock excludes. Returns whether there is none.
+    /// Reports the first argument that conflicts with the kind of lock. Returns true if there is
+    /// none.
     pub(super) fn check_kind(&self, errors: &mut Errors) -> bool {
         let conflict = self.conflict();
         conflict.iter().for_each(|(span, message)| errors.at(*span, message));

@@ -1,4 +1,4 @@
-//! Reads the arguments of the attribute by the rows of the table.
+//! Parses the arguments of the attribute, and checks that they are consistent.
 
 use proc_macro2::{Span, TokenStream, TokenTree};
 use syn::{
@@ -15,7 +15,7 @@ use super::{
 use crate::{duration, errors::Errors, suggest};
 
 impl Args {
-    /// Reads all arguments. An unreadable argument is reported and skipped.
+    /// Parses all arguments. An invalid argument is reported and skipped.
     pub(crate) fn parse(tokens: TokenStream, errors: &mut Errors) -> Self {
         let mut args = Self::default();
         let parser = |input: ParseStream<'_>| {
@@ -88,7 +88,7 @@ impl Args {
         self.value(known, input, errors)
     }
 
-    /// Reads the value of the argument `name`.
+    /// Parses the value of the argument `name`.
     fn value(
         &mut self,
         name: &'static str,
@@ -117,8 +117,8 @@ impl Args {
                 self.on_lost = Some(values::choice(name, input, choices)?);
             }
             "on_drop" => {
-                let place = Some(input.span());
-                let choices = [("cancel", (place, None)), ("finish", (None, place))];
+                let span = Some(input.span());
+                let choices = [("cancel", (span, None)), ("finish", (None, span))];
                 (self.cancel_on_drop, self.finish_on_drop) = values::choice(name, input, choices)?;
             }
             "release" => {
@@ -142,7 +142,7 @@ impl Args {
                 self.with = Some(values::expression(name, input, expected)?);
             }
             "crate" => self.krate = Some(values::crate_path(input)?),
-            _ => unreachable!("`{name}` is in the table and has no reader"),
+            _ => unreachable!("`{name}` is in the table and has no parser"),
         }
         Ok(())
     }
@@ -151,7 +151,7 @@ impl Args {
         let message = match value {
             Lit::Str(text) if !text.value().is_empty() => {
                 let text = text.value();
-                // A template with a placeholder may hold both arguments.
+                // A string with a placeholder may contain both the prefix and the key.
                 let (prefix, key) = match text.find('{') {
                     _ if self.has_seen("prefix") => ("", &*text),
                     Some(at) => (text[..at].trim_end_matches(':'), &text[at..]),
@@ -185,10 +185,10 @@ impl Args {
         let names = || ARGUMENTS.iter().map(|argument| argument.name);
         let known = ARGUMENTS
             .iter()
-            .find(|argument| argument.elsewhere.contains(&&*text))
+            .find(|argument| argument.aliases.contains(&&*text))
             .map(|argument| argument.name);
         let meant = known.or_else(|| suggest::nearest(&text, names()));
-        // The user may list values after the template, as in `format!`.
+        // The user may have listed values after the template, as one does in `format!`.
         let stands_alone = input.is_empty() || input.peek(Token![,]);
         if stands_alone && self.has_key() && meant.is_none_or(|meant| meant == "key") {
             return syn::Error::new(
@@ -209,8 +209,8 @@ impl Args {
         syn::Error::new(name.span(), format!("unknown argument `{text}`; {help}"))
     }
 
-    /// Checks that need all arguments: a missing prefix, a `max_hold` or `retain` that contradicts another
-    /// argument.
+    /// Runs the checks that need all arguments: that there is a prefix, and that no two arguments
+    /// conflict.
     fn check(&self, errors: &mut Errors) {
         if !self.has_seen("prefix") {
             errors.at(

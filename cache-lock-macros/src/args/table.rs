@@ -1,20 +1,20 @@
-//! The table of arguments, for the errors that name one.
+//! The table of known arguments, with the examples and suggestions that error messages use.
 
-/// A row of the table.
 pub(super) struct Argument {
     pub(super) name: &'static str,
-    /// An example for error texts.
+    /// An example for error messages.
     pub(super) example: &'static str,
-    /// Names from other lock libraries that the edit distance does not match.
-    pub(super) elsewhere: &'static [&'static str],
+    /// What other lock libraries call this argument. These names are rejected, but the error
+    /// suggests the right one, which the edit distance would not find.
+    pub(super) aliases: &'static [&'static str],
 }
 
 const fn row(
     name: &'static str,
     example: &'static str,
-    elsewhere: &'static [&'static str],
+    aliases: &'static [&'static str],
 ) -> Argument {
-    Argument { name, example, elsewhere }
+    Argument { name, example, aliases }
 }
 
 /// Every argument, in the order of the documentation.

@@ -67,7 +67,7 @@ fn misspelled_prefix_is_not_reported_as_missing() {
 }
 
 #[test]
-fn empty_attribute_lacks_the_prefix() {
+fn empty_attribute_reports_the_missing_prefix() {
     assert_eq!(
         read("").1,
         ["missing required argument `prefix`, as in `#[cache_lock(prefix = \"orders\", ..)]`"]
@@ -86,7 +86,7 @@ fn milliseconds_fit_in_64_bits() {
 }
 
 #[test]
-fn each_row_fills_its_own_field_and_is_documented() {
+fn each_argument_fills_its_own_field_and_is_documented() {
     let page = include_str!("../cache_lock.md");
     for Argument { name, example, .. } in ARGUMENTS {
         let (args, errors) = read(&format!("prefix = \"a\", {example}"));
@@ -134,11 +134,11 @@ fn each_row_fills_its_own_field_and_is_documented() {
 }
 
 #[test]
-fn retention_fits_the_other_arguments() {
+fn retain_is_checked_against_the_other_arguments() {
     let error = |text: &str| read(&format!("prefix = \"a\", {text}")).1;
     assert_eq!(error(r#"retain = "1s""#), [""; 0]);
     assert_eq!(error(r#"retain = "500ms", expire = "1s""#), [""; 0]);
-    for (text, said) in [
+    for (text, expected) in [
         (r#"retain = "2s""#, "`retain` is 2s; it must be at most 1s"),
         (r#"retain = "600ms", expire = "1s""#, "it must be at most half of `expire`, which is 1s"),
         (r#"retain = 50"#, "write `retain = \"50ms\"` for milliseconds"),
@@ -148,14 +148,14 @@ fn retention_fits_the_other_arguments() {
         (r#"hold_at_least = "25h""#, "`hold_at_least` is 25h; it must be at most 24h"),
     ] {
         let errors = error(text);
-        assert!(errors.len() == 1 && errors[0].contains(said), "{errors:?}");
+        assert!(errors.len() == 1 && errors[0].contains(expected), "{errors:?}");
     }
 }
 
 #[test]
 fn names_from_other_libraries_suggest_the_argument() {
-    for Argument { name, elsewhere, .. } in ARGUMENTS {
-        for alias in elsewhere {
+    for Argument { name, aliases, .. } in ARGUMENTS {
+        for alias in aliases {
             let (_, errors) = read(&format!("prefix = \"a\", {alias} = 1"));
             assert_eq!(errors, [format!("unknown argument `{alias}`; did you mean `{name}`?")]);
         }

@@ -1,4 +1,4 @@
-//! Readers for the values of arguments.
+//! Parsers for the values of arguments.
 
 use quote::ToTokens as _;
 use syn::{
@@ -16,8 +16,8 @@ use crate::{
     suggest,
 };
 
-/// A literal or a constant. A variable could differ between processes, so the fleet would not share
-/// a lock; the spelling tells a constant from a variable.
+/// Parses a literal or a constant. A variable could differ between processes, which would then not
+/// share a lock. A macro cannot resolve names, so an upper-case name is taken to be a constant.
 pub(super) fn prefix(input: ParseStream<'_>) -> syn::Result<Prefix> {
     if input.peek(LitStr) {
         let literal: LitStr = input.parse()?;
@@ -45,7 +45,8 @@ pub(super) fn prefix(input: ParseStream<'_>) -> syn::Result<Prefix> {
     }
 }
 
-/// The error for braces in a prefix; splits the text into a prefix and a key. `at` is the first brace.
+/// Builds the error for braces in a prefix, which suggests splitting the text into a prefix and a
+/// key. `at` is the position of the first brace.
 fn braces_in_prefix(prefix: &str, at: usize) -> String {
     let start = prefix[..at].trim_end_matches(':');
     let rest = prefix[at..].replace(['{', '}'], "");
@@ -77,7 +78,7 @@ pub(super) fn template_literal(input: ParseStream<'_>) -> syn::Result<LitStr> {
             format!("`key` names a single lock; write `keys = {values}` for several")
         }
         Some(path) => format!("expected string literal; write `key = \"{{{path}}}\"`"),
-        None => match formatted(&written) {
+        None => match format_string(&written) {
             Some(template) => format!(
                 "`key` is already a template; write `key = {template}`, with the name of a parameter in each pair of braces"
             ),
@@ -87,7 +88,8 @@ pub(super) fn template_literal(input: ParseStream<'_>) -> syn::Result<LitStr> {
     Err(syn::Error::new_spanned(written, message))
 }
 
-/// The field path of a key without quotes and braces, such as `key = user.id`.
+/// Returns the field path of a key that was written without quotes and braces, such as
+/// `key = user.id`.
 fn field_path(expr: &Expr) -> Option<FieldPath> {
     match expr {
         Expr::Reference(reference) => field_path(&reference.expr),
@@ -96,8 +98,8 @@ fn field_path(expr: &Expr) -> Option<FieldPath> {
     }
 }
 
-/// The literal of a `format!`.
-fn formatted(expr: &Expr) -> Option<proc_macro2::Literal> {
+/// Returns the format string if the expression is a call of `format!`.
+fn format_string(expr: &Expr) -> Option<proc_macro2::Literal> {
     let Expr::Macro(expr) = expr else { return None };
     if expr.mac.path.segments.last().is_none_or(|last| last.ident != "format") {
         return None;
@@ -112,11 +114,11 @@ fn formatted(expr: &Expr) -> Option<proc_macro2::Literal> {
 
 pub(super) fn template(literal: &LitStr, errors: &mut Errors) -> Template {
     let (segments, messages) = key::parse_template(&literal.value());
-    let is_whole = messages.is_empty();
+    let is_valid = messages.is_empty();
     for message in messages {
         errors.at(literal.span(), message);
     }
-    Template { span: literal.span(), segments, is_whole }
+    Template { span: literal.span(), segments, is_valid }
 }
 
 pub(super) fn time(
@@ -129,7 +131,7 @@ pub(super) fn time(
             "expected a duration: a string such as \"2s\", an integer for milliseconds, or the path of a `const` of type `Duration`; write `{name} = \"2s\"`, or pass a value that is known only at run time in `options = ..`"
         )
     };
-    // `-` comes before the literals, since syn reads `-1` as a literal.
+    // The minus sign is checked first, since syn parses `-1` as a literal.
     if let Some(minus) = input.parse::<Option<Token![-]>>()? {
         return Err(syn::Error::new(minus.span, duration::negative(name)));
     }
@@ -142,7 +144,7 @@ pub(super) fn time(
     }
 }
 
-/// A duration with limits of its own.
+/// Parses a duration, and checks it against the limits of its argument.
 pub(super) fn limited_time(
     name: &'static str,
     input: ParseStream<'_>,
@@ -160,8 +162,8 @@ pub(super) fn limited_time(
 /// A bare integer below this limit is reported, since the user probably means seconds. 0 is the same
 /// in any unit.
 const BARE_MIN: u64 = 100;
-/// In seconds. A larger `hold_at_least` can only mean milliseconds.
-const DAY: u64 = 86_400;
+/// One day in seconds. A bare `hold_at_least` above this can only mean milliseconds.
+const SECONDS_PER_DAY: u64 = 86_400;
 
 fn literal_time(
     name: &'static str,
@@ -172,8 +174,11 @@ fn literal_time(
     let millis = match literal {
         Lit::Str(text) => duration::parse(name, &text.value()),
         Lit::Int(int) if int.suffix().is_empty() => match int.base10_parse() {
-            // A job is held for minutes or hours, and other schedulers count seconds.
-            Ok(millis @ 1..) if millis < BARE_MIN || name == "hold_at_least" && millis <= DAY => {
+            // `hold_at_least` is usually minutes or hours, and other schedulers count it in
+            // seconds, so larger numbers are suspect too.
+            Ok(millis @ 1..)
+                if millis < BARE_MIN || name == "hold_at_least" && millis <= SECONDS_PER_DAY =>
+            {
                 let message = duration::bare(name, millis);
                 if duration::check(name, millis).is_err() {
                     return Err(syn::Error::new(literal.span(), message));
@@ -208,7 +213,7 @@ pub(super) fn binding(input: ParseStream<'_>) -> syn::Result<Ident> {
     })
 }
 
-/// A string literal with either of two words.
+/// Parses a string literal that must be one of two words.
 pub(super) fn choice<T>(
     name: &str,
     input: ParseStream<'_>,
@@ -251,17 +256,17 @@ pub(super) fn or_else(input: ParseStream<'_>) -> syn::Result<OrElse> {
     }
 }
 
-/// An expression without quotes.
+/// Parses an expression, and rejects one that was put in quotes.
 pub(super) fn expression(name: &str, input: ParseStream<'_>, expected: &str) -> syn::Result<Expr> {
     let span = input.span();
     let expr: Expr = input.parse().map_err(|error| {
-        // After the last token, only the attribute has a span.
+        // At the end of the input, syn's error would point to the whole attribute.
         let span = if input.is_empty() { span } else { error.span() };
         syn::Error::new(span, expected)
     })?;
     let Expr::Lit(ExprLit { lit: Lit::Str(text), .. }) = &expr else { return Ok(expr) };
     let value = text.value();
-    // As in a template.
+    // The user may also have added braces, as in a key template.
     let value = value.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).unwrap_or(&value);
     let message = match syn::parse_str::<Expr>(value) {
         Ok(_) => format!("`{name}` takes no quotes; write `{name} = {value}`"),

@@ -1,4 +1,5 @@
-//! The expansion of a function with `combine`. The body becomes a closure that owns all arguments but the items.
+//! The expansion of a function with `combine`. The body becomes a closure that owns all arguments
+//! except the items.
 
 use proc_macro2::{Ident, Span, TokenStream};
 use quote::quote_spanned;
@@ -11,9 +12,9 @@ impl Expansion<'_> {
     pub(super) fn combined(&self, items: &Ident) -> TokenStream {
         let site = Span::mixed_site();
         let (private, cache_lock) = (self.private(), self.crate_path.at(site));
-        let (pin, arguments, returns) =
-            (&self.function.pin, &self.function.arguments, &self.function.returns);
-        // With the hygiene of the parameter.
+        let (type_hint, arguments, returns) =
+            (&self.function.type_hint, &self.function.arguments, &self.function.returns);
+        // The parameter's own identifier is used, since the attribute's may have another hygiene.
         let items = self.function.parameter(&items.unraw().to_string()).unwrap_or(items);
         let options = self.args.options.as_ref().map(|options| self.expression(options));
         let options = options::options(self.args, options, self.crate_path);
@@ -25,7 +26,7 @@ impl Expansion<'_> {
         let kind =
             Ident::new(if self.args.bind.is_some() { "LockGuard" } else { "UnfencedGuard" }, site);
         quote_spanned! {site=>
-            #pin
+            #type_hint
             #(#arguments)*
             let key = #key;
             let options = #options;
@@ -42,7 +43,7 @@ impl Expansion<'_> {
         }
     }
 
-    /// The function to call, and the name of the fleet.
+    /// Returns the runtime function to call, and the name of the fleet.
     fn fleet(&self) -> (Ident, TokenStream) {
         let (site, private) = (Span::mixed_site(), self.private());
         let Some(name) = &self.args.fleet else {
@@ -66,7 +67,8 @@ impl Expansion<'_> {
                 if options::may_be_generic(path) {
                     return quote_spanned!(span=> const { #checked });
                 }
-                // Rustc checks an item even if it never compiles the function.
+                // Unlike a `const` block, a `const` item is checked even if the function is never
+                // compiled.
                 quote_spanned!(span=> { const __MOST_ITEMS: #private::usize = #checked; __MOST_ITEMS })
             }
             Some(literal) => quote_spanned!(Span::mixed_site()=> #literal),

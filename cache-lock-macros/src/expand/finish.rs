@@ -7,13 +7,13 @@ use super::Expansion;
 
 impl Expansion<'_> {
     pub(super) fn finishing(&self) -> TokenStream {
-        let (pin, arguments, returns) =
-            (&self.function.pin, &self.function.arguments, &self.function.returns);
+        let (type_hint, arguments, returns) =
+            (&self.function.type_hint, &self.function.arguments, &self.function.returns);
         let (private, guard, acquire, lost) =
             (self.private(), self.guard(), self.acquire(), self.lost());
         let (pattern, future) = self.body_of_task();
         quote_spanned! {Span::mixed_site()=>
-            #pin
+            #type_hint
             let #guard;
             let call = {
                 #(#arguments)*
@@ -31,7 +31,7 @@ impl Expansion<'_> {
         }
     }
 
-    /// The closure's parameter for the guard, and the future that the closure returns.
+    /// Returns the closure's parameter for the guard, and the future that the closure returns.
     pub(super) fn body_of_task(&self) -> (TokenStream, TokenStream) {
         let (site, guard, body) = (Span::mixed_site(), self.guard(), self.body_statements());
         match self.args.bind {

@@ -1,5 +1,5 @@
-//! Mistakes of a body that moves or releases the borrowed guard, or reads the fencing token of a shared lock. Rustc's own
-//! errors do not explain these, so the warnings here name a fix.
+//! Warns if a body moves or releases the borrowed guard, or reads the fencing token of a shared
+//! lock. Rustc's own errors do not explain these mistakes, so the warnings suggest a fix.
 //!
 //! They are not errors, since a macro cannot know what `spawn` or `release` resolves to. If the body
 //! rebinds the guard's name, the name may mean another value, so nothing is reported.
@@ -17,21 +17,21 @@ use crate::{args::Args, errors::Errors, key::unspaced, pattern};
 /// The methods that only the guard of an exclusive lock has.
 const FENCED_METHODS: [&str; 2] = ["token", "fenced"];
 
-/// Reports misuse of the guard `bind`, an `Option` if the attribute has `when`.
+/// Reports misuse of the guard named `bind`, which is an `Option` if the attribute has `when`.
 pub(super) fn check(bind: &Ident, args: &Args, body: &[Stmt], errors: &mut Errors) {
     let mut search = Search {
         bind,
         is_option: args.when.is_some(),
         is_shared: args.is_shared(),
-        starter: None,
-        is_later: false,
-        is_bound_anew: false,
+        spawner: None,
+        is_spawned: false,
+        is_rebound: false,
         found: Vec::new(),
     };
     for statement in body {
         search.visit_stmt(statement);
     }
-    if !search.is_bound_anew {
+    if !search.is_rebound {
         search.found.into_iter().for_each(|(span, message)| errors.warn(span, message));
     }
 }
@@ -39,26 +39,26 @@ pub(super) fn check(bind: &Ident, args: &Args, body: &[Stmt], errors: &mut Error
 struct Search<'a> {
     bind: &'a Ident,
     is_option: bool,
-    /// The lock is a read lock or a permit.
+    /// Whether the lock is a read lock or a permit.
     is_shared: bool,
-    /// The function that starts a task or a thread, while the search visits its arguments.
-    starter: Option<String>,
+    /// The function that spawns a task or a thread, while the search visits its arguments.
+    spawner: Option<String>,
     /// Whether the visited code runs in that task or thread.
-    is_later: bool,
-    is_bound_anew: bool,
+    is_spawned: bool,
+    is_rebound: bool,
     found: Vec<(Span, String)>,
 }
 
 impl Search<'_> {
-    fn run_later(&mut self, visit: impl FnOnce(&mut Self)) {
-        let before = self.is_later;
-        self.is_later |= self.starter.is_some();
+    fn visit_deferred(&mut self, visit: impl FnOnce(&mut Self)) {
+        let before = self.is_spawned;
+        self.is_spawned |= self.spawner.is_some();
         visit(self);
-        self.is_later = before;
+        self.is_spawned = before;
     }
 
-    fn leaves(&mut self, span: Span) {
-        let Some(starter) = self.starter.as_ref().filter(|_| self.is_later) else { return };
+    fn report_if_spawned(&mut self, span: Span) {
+        let Some(spawner) = self.spawner.as_ref().filter(|_| self.is_spawned) else { return };
         let bind = self.bind;
         let token = if self.is_option {
             format!("{bind}.map(|lock| lock.token())")
@@ -72,19 +72,20 @@ impl Search<'_> {
         self.found.push((
             span,
             format!(
-                "the guard `{bind}` cannot leave the body, and `{starter}` starts code that may outlive the body; {fix}"
+                "the guard `{bind}` cannot leave the body, and `{spawner}` starts code that may outlive the body; {fix}"
             ),
         ));
     }
 
-    /// Whether an expression is the guard, at a place where the body could try to release it.
+    /// Whether the expression is the guard itself, outside spawned code, so that the body could try
+    /// to release it.
     fn may_release(&self, expr: &Expr) -> bool {
         let is_guard = matches!(expr, Expr::Path(path) if path.path.is_ident(self.bind));
-        is_guard && !self.is_later && !self.is_option
+        is_guard && !self.is_spawned && !self.is_option
     }
 
     /// Whether a parameter of the closure has the guard's name.
-    fn hides(&self, closure: &ExprClosure) -> bool {
+    fn shadows(&self, closure: &ExprClosure) -> bool {
         closure.inputs.iter().flat_map(pattern::names).any(|name| name.ident == *self.bind)
     }
 
@@ -99,9 +100,9 @@ impl Search<'_> {
                 TokenTree::Group(group) => self.search_tokens(group.stream()),
                 TokenTree::Ident(ident) if *ident == *self.bind && !is_part_of_path => {
                     if tokens.peek().is_some_and(is_dot) {
-                        self.leaves(ident.span());
+                        self.report_if_spawned(ident.span());
                     } else {
-                        self.is_bound_anew = true;
+                        self.is_rebound = true;
                     }
                 }
                 _ => {}
@@ -119,28 +120,28 @@ impl<'ast> Visit<'ast> for Search<'_> {
         if is_drop && call.args.len() == 1 && self.may_release(&call.args[0]) {
             self.found.push((path.path.segments[0].ident.span(), only_borrows(self.bind)));
         }
-        if !asks_for_static(&path.path) {
+        if !is_spawn(&path.path) {
             return visit::visit_expr_call(self, call);
         }
-        let starter = unspaced(path.path.to_token_stream());
-        let before = self.starter.replace(starter);
+        let spawner = unspaced(path.path.to_token_stream());
+        let before = self.spawner.replace(spawner);
         call.args.iter().for_each(|arg| self.visit_expr(arg));
-        self.starter = before;
+        self.spawner = before;
     }
 
     fn visit_expr_async(&mut self, block: &'ast ExprAsync) {
-        self.run_later(|search| visit::visit_expr_async(search, block));
+        self.visit_deferred(|search| visit::visit_expr_async(search, block));
     }
 
     fn visit_expr_closure(&mut self, closure: &'ast ExprClosure) {
-        if !self.hides(closure) {
-            self.run_later(|search| visit::visit_expr_closure(search, closure));
+        if !self.shadows(closure) {
+            self.visit_deferred(|search| visit::visit_expr_closure(search, closure));
         }
     }
 
     fn visit_expr_path(&mut self, path: &'ast ExprPath) {
         if path.path.is_ident(self.bind) {
-            self.leaves(path.path.segments[0].ident.span());
+            self.report_if_spawned(path.path.segments[0].ident.span());
         }
     }
 
@@ -157,9 +158,9 @@ impl<'ast> Visit<'ast> for Search<'_> {
         }
         self.visit_expr(&call.receiver);
         // A closure that is passed to a method, such as `map`, usually runs before the task starts.
-        let starter = self.starter.take_if(|_| !self.is_later);
+        let spawner = self.spawner.take_if(|_| !self.is_spawned);
         call.args.iter().for_each(|arg| self.visit_expr(arg));
-        self.starter = starter.or(self.starter.take());
+        self.spawner = spawner.or(self.spawner.take());
     }
 
     fn visit_macro(&mut self, mac: &'ast Macro) {
@@ -167,20 +168,20 @@ impl<'ast> Visit<'ast> for Search<'_> {
     }
 
     fn visit_pat_ident(&mut self, pat: &'ast PatIdent) {
-        self.is_bound_anew |= pat.ident == *self.bind;
+        self.is_rebound |= pat.ident == *self.bind;
         visit::visit_pat_ident(self, pat);
     }
 
-    /// Items do not see local variables.
+    /// Skips nested items, since they cannot see local variables.
     fn visit_item(&mut self, _: &'ast Item) {}
 }
 
-/// `tokio::spawn`, `thread::spawn`, `task::spawn_blocking` and the like.
-fn asks_for_static(path: &Path) -> bool {
-    const STARTERS: [&str; 3] = ["spawn", "spawn_blocking", "spawn_local"];
+/// Recognises `tokio::spawn`, `thread::spawn`, `task::spawn_blocking` and the like.
+fn is_spawn(path: &Path) -> bool {
+    const SPAWNERS: [&str; 3] = ["spawn", "spawn_blocking", "spawn_local"];
     const MODULES: [&str; 6] = ["tokio", "task", "thread", "smol", "async_std", "rayon"];
     let mut names = path.segments.iter().rev().map(|segment| segment.ident.to_string());
-    names.next().is_some_and(|name| STARTERS.contains(&&*name))
+    names.next().is_some_and(|name| SPAWNERS.contains(&&*name))
         && names.next().is_some_and(|name| MODULES.contains(&&*name))
 }
 
