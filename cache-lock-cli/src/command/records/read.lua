@@ -2,11 +2,12 @@
 --
 -- KEYS  for each lock: the lock, the fence, the waiting list
 --
--- Returns for each lock its owner token or its shares, its remaining milliseconds (-1 without an expiry), the last fencing token, and
--- the waiting owner tokens, in order. A missing record is nil, and so is a fence or list that may not be read.
--- Returns an error if a lock may not be read, since it would look free.
+-- Returns for each lock its owner token or its shares, its remaining milliseconds (-1 without an
+-- expiry), the last fencing token, and the waiting owner tokens in order. A missing record is nil,
+-- and so is a fence or list that the user may not read. Returns an error if the user may not read a
+-- lock, since the lock would otherwise look free.
 
-local function answer(value)
+local function unless_error(value)
   return (type(value) ~= 'table' or not value.err) and value
 end
 
@@ -16,12 +17,12 @@ for first = 1, #KEYS, 3 do
   if type(record) == 'table' and not record.err:find('WRONGTYPE', 1, true) then
     return record
   end
-  local token = answer(record)
+  local token = unless_error(record)
   locks[#locks + 1] = {
     token and (token:sub(1, 4) == 'cl3:' and token or token:sub(1, 256)),
     redis.call('PTTL', KEYS[first]),
-    answer(redis.pcall('GET', KEYS[first + 1])),
-    answer(redis.pcall('ZRANGE', KEYS[first + 2], 0, -1)),
+    unless_error(redis.pcall('GET', KEYS[first + 1])),
+    unless_error(redis.pcall('ZRANGE', KEYS[first + 2], 0, -1)),
   }
 end
 return locks

@@ -9,8 +9,8 @@
 -- ARGV[2]  how long the lease lasts, in milliseconds
 -- ARGV[3]  how many fencing tokens to reserve, 0 if none are wanted; 1 if left out
 -- ARGV[4]  if the lock is taken: 0 not to wait; 1, or left out, to join the waiting list; 2 to poll
--- ARGV[5]  1 if the token may be on the waiting list or has been granted the lock; otherwise left out
+-- ARGV[5]  1 if the owner token may already be listed or have a grant; otherwise left out
 --
--- Returns what `request` does.
+-- Returns the result of `request` in request.lua.
 
 return request(KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2], ARGV[3] or '1', ARGV[4] or '1', ARGV[5])

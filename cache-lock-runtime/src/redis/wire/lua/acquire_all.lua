@@ -1,14 +1,15 @@
 
--- Acquires several locks in order, up to the first that is taken, and reserves fencing tokens. Like a plain SET, it ignores the
--- waiting lists. The waiters of a free lock retry by their timers, and mark the record then.
+-- Acquires several locks in order, up to the first that is taken, and reserves fencing tokens. Like
+-- a plain SET, it ignores the waiting lists. If it takes a free lock that has waiters, they mark
+-- the record when their timers make them retry.
 --
 -- KEYS     the locks, then their fences
 -- ARGV[1]  the owner token, the same for all
 -- ARGV[2]  how long the leases last, in milliseconds
 -- ARGV[3]  how many fencing tokens to reserve for each; 1 if left out
 --
--- Returns for each acquired lock what `take` in request.lua does, followed by nil for a lock that is taken, or by an error.
--- Returns a single fencing token if that is the reply for each lock.
+-- Returns the result of `take` in request.lua for each acquired lock, followed by nil for a lock
+-- that is taken, or by an error. If every lock got the same fencing token, returns only that token.
 
 local now = microseconds()
 if type(now) == 'table' then
@@ -17,16 +18,17 @@ end
 -- The loop reads locals faster than globals.
 local call, keys, token, expire = redis.pcall, KEYS, ARGV[1], ARGV[2]
 local locks, range_size = #keys / 2, ARGV[3] and tonumber(ARGV[3]) or 1
--- False as well if the user may not call EXISTS.
+-- This is also false if the user may not call EXISTS.
 local are_free = call('EXISTS', unpack(keys, 1, locks)) == 0
--- A previous fence that is known to be below the time. Locks that were acquired together before have the same fence.
+-- The last fence that was found to be below the current time. Locks that were last acquired
+-- together have the same fence, so one comparison serves them all.
 local below
 
 -- The usual reply is the time, so the loop stores only the other replies.
 local replies, attempted = {}, locks
 for position = 1, locks do
   local lock, fence = keys[position], keys[locks + position]
-  -- With GET, success is `false`: an OK would cost a table.
+  -- With the GET option, a successful SET returns `false`, which avoids allocating a table for OK.
   if not are_free or call('SET', lock, token, 'PX', expire, 'GET') then
     local set_reply = call('SET', lock, token, 'NX', 'PX', expire)
     if not set_reply or set_reply.err then
@@ -35,7 +37,7 @@ for position = 1, locks do
     end
   end
   local last = call('SET', fence, now, 'PX', lifetime, 'GET')
-  -- The usual case of `reserve`, without the cost of a call.
+  -- This inlines the usual case of `reserve`, to save a function call.
   if last and (last == below or range_size == 1 and #last == #now and last < now and last:find('^%d+$')) then
     below = last
   elseif last then

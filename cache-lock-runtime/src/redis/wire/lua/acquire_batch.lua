@@ -4,14 +4,16 @@
 -- KEYS  the locks, then their fences, then their waiting lists
 -- ARGV  the owner token for each lock, then ARGV[2] to ARGV[4] of acquire.lua
 --
--- Returns for each lock what acquire.lua does. Returns one fencing token alone if that is the reply for each.
+-- Returns the result of acquire.lua for each lock. If every lock got the same fencing token,
+-- returns only that token.
 
 -- The loop reads locals faster than globals.
 local call, keys, tokens, locks = redis.pcall, KEYS, ARGV, #KEYS / 3
 local expire, range_size, wait_mode = ARGV[locks + 1], ARGV[locks + 2], ARGV[locks + 3]
 local now = range_size == '1' and microseconds()
--- False as well if the user may not call TIME or EXISTS.
-local is_usual = type(now) == 'string' and call('EXISTS', unpack(keys, 2 * locks + 1)) == 0
+-- The fast path needs one fencing token per lock and no waiting list. It is also skipped if the
+-- user may not call TIME or EXISTS.
+local is_fast_path = type(now) == 'string' and call('EXISTS', unpack(keys, 2 * locks + 1)) == 0
 
 local replies, are_equal = {}, true
 for position = 1, locks do
@@ -19,12 +21,12 @@ for position = 1, locks do
   local reply = call('SET', lock, token, 'NX', 'PX', expire)
   if not reply then
     -- A refused command fails only this request.
-    local has_ended
-    has_ended, reply = pcall(request, lock, fence, keys[2 * locks + position], token, expire, range_size, wait_mode, false, true)
-    if not has_ended then
+    local succeeded
+    succeeded, reply = pcall(request, lock, fence, keys[2 * locks + position], token, expire, range_size, wait_mode, false, true)
+    if not succeeded then
       reply = {err = reply.err or reply}
     end
-  elseif reply.ok and is_usual then
+  elseif reply.ok and is_fast_path then
     local count
     reply, count = reserve(fence, 1, now)
     if not count then

@@ -1,6 +1,8 @@
 
--- Grants shares to the first tokens of the waiting list that fit, each for a claim of 500 ms. If a writer is next, bars the
--- record for as long, and has that writer retry, which prolongs the bar. Tokens whose managers do not listen leave the list.
+-- Grants shares to the first tokens of the waiting list, as many as fit. Each has 500 ms to claim
+-- its share. If a writer is next, bars the record for as long and notifies the writer, whose retry
+-- extends the bar. A token whose manager is not subscribed is removed from the list.
+--
 -- `requester` is the token of this request, which needs no push. See `notify` for `no_numsub`.
 local function admit(lock, list, shares, requester, no_numsub)
   while shares.barred_for() == 0 do
@@ -11,7 +13,7 @@ local function admit(lock, list, shares, requester, no_numsub)
     end
     local listeners = 1
     if is_writer then
-      -- A writer that has let its bar end is dead or stopped.
+      -- A writer that has let its bar expire is dead or stopped.
       listeners = token == shares.writer and 0 or notify('yielded', token, lock, no_numsub)
       if listeners ~= 0 then
         return bar(lock, shares, token, type(listeners) == 'number' and 500 or 2000)

@@ -1,11 +1,12 @@
 
--- Keeps new shares out for `time` milliseconds, so that a writer gets its turn. A waiting writer retries about once a second,
--- which renews the bar. The holders' managers are notified, since they admit their own callers without a request.
+-- Keeps new shares out for `time` milliseconds, so that a writer gets its turn. A waiting writer
+-- retries about once a second, which renews the bar. The holders' managers are notified, since they
+-- would otherwise go on admitting their own callers without a request.
 local function bar(lock, shares, writer, time)
   if shares.barred_for() == 0 then
     local is_notified = {}
     for token in shares.tokens() do
-      -- A demand for one permit counts for all that its manager holds.
+      -- One demand applies to all permits that a manager holds, so each manager is notified once.
       local holder = shares.kind == 'p' and token:match('^.+:') or token
       if not is_notified[holder] then
         notify('demand', token, lock, true)

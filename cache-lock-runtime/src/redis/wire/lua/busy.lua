@@ -1,10 +1,12 @@
 
--- The reply to a request for a lock that has one holder. A part of the scripts that acquire.
+-- Builds the reply to a request for a lock that has a single holder. The scripts that acquire
+-- include this file.
 --
--- `waits`: the token joins the waiting list. `listed`: it may be there already.
+-- `waits` is true if the token should join the waiting list, and `listed` if it may already be
+-- there.
 --
--- Returns {BUSY, remaining milliseconds, the holder's token unless another library wrote the record, the result of `wait`
--- or 0}. -1 milliseconds mean a record without an expiry.
+-- Returns {BUSY, remaining milliseconds, the holder's token unless another library wrote the
+-- record, the result of `wait` or 0}. The remaining time is -1 if the record has no expiry.
 local function busy(lock, list, token, holder, marked, waits, listed)
   local remaining = redis.call('PTTL', lock)
   local ours = holder:sub(1, 4) == 'cl2:'
@@ -12,8 +14,9 @@ local function busy(lock, list, token, holder, marked, waits, listed)
   local joins = waits and ours and (marked or mark(lock, holder))
   local retains = holder:sub(-1) == 'r'
   local waiting = joins and wait(list, token, listed) or 0
-  -- Until the holder gets this demand, it hands the lock over among its own callers. If the push is lost, the holder's next
-  -- request finds the waiting list. A retained lock has no section, so it is also demanded for a requester that does not wait.
+  -- Until the holder gets this demand, it hands the lock over among its own callers. If the push is
+  -- lost, the holder's next request finds the waiting list. A retained lock is idle, so it is
+  -- demanded even for a requester that does not wait.
   if joins or retains then
     notify('demand', holder, lock, true)
   end

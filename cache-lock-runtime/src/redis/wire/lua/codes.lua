@@ -4,9 +4,10 @@
 local BUSY, ACQUIRED, LEFT_FREE, PERMITTED = 0, 1, 2, 3
 -- The last element of a BUSY reply from a record of shares: why the requester has to wait.
 local READERS_HOLD, PERMITS_HOLD, WRITER_WAITS = 1, 2, 3
--- In place of the number of other waiters: the user may not use the waiting list.
+-- Replaces the number of other waiters if the user may not use the waiting list.
 local LIST_DENIED = -1
--- The reply to a release. GRANT_DENIED: the lock was released, but the user may not grant it to the next manager.
+-- The reply to a release. GRANT_DENIED means that the lock was released, but the user may not grant
+-- it to the next manager.
 local NOT_HELD, RELEASED, GRANT_DENIED = 0, 1, 2
 -- The reply to an extension, if it is not NOT_HELD.
 local EXTENDED, BARRED = 1, 2

@@ -1,6 +1,7 @@
--- Frees the lock. A part of the scripts that acquire or release.
+-- Frees the lock. The scripts that acquire or release include this file.
 --
--- A user who may not call DEL has acquired the lock with SET, so it can at least make the record expire in a millisecond.
+-- A user who may not call DEL can still call SET, since that acquired the lock. So the record is
+-- then set to expire in a millisecond.
 --
 -- Returns the error if the user may not delete.
 local function drop(lock)

@@ -5,10 +5,10 @@
 -- ARGV[2i - 1]   its owner token
 -- ARGV[2i]       how long the lease is to last, in milliseconds
 --
--- Returns for each lock EXTENDED, NOT_HELD, or BARRED if it has extended a share while a writer waits. An expired lock or share
--- is never recreated.
+-- Returns EXTENDED or NOT_HELD for each lock, or BARRED for a share that was extended while a
+-- writer waits. An expired lock or share is never recreated.
 
-local kept = {}
+local replies = {}
 
 -- Extends the consecutive shares of one lock, from position `first` on, with one read and one write. Returns an error if the
 -- server refuses.
@@ -20,8 +20,8 @@ local function extend_shares(lock, shares, first)
   local remaining, times, held, is_sorted = shares.remove_all(tokens), {}, {}, true
   local extended = shares.barred_for() > 0 and BARRED or EXTENDED
   for _, token in ipairs(tokens) do
-    local i = #kept + 1
-    kept[i] = remaining[token] and extended or NOT_HELD
+    local i = #replies + 1
+    replies[i] = remaining[token] and extended or NOT_HELD
     if remaining[token] then
       local time = math.max(times[token] or remaining[token], tonumber(ARGV[2 * i]))
       is_sorted = is_sorted and not times[token] and time >= (times[held[#held]] or 0)
@@ -38,16 +38,16 @@ local function extend_shares(lock, shares, first)
   return shares.save()
 end
 
-while #kept < #KEYS do
-  local i = #kept + 1
+while #replies < #KEYS do
+  local i = #replies + 1
   local lock, token = KEYS[i], ARGV[2 * i - 1]
   local holder = redis.pcall('GET', lock)
   if type(holder) == 'table' and not holder.err:find('WRONGTYPE', 1, true) then
     return holder
   end
   if holder == token or holder == token .. '+' then
-    kept[i] = EXTENDED
-    -- Always a write, since WAIT confirms only writes.
+    replies[i] = EXTENDED
+    -- This writes even if the expiry stays the same, since WAIT confirms only writes.
     redis.call('PEXPIRE', lock, math.max(redis.call('PTTL', lock), tonumber(ARGV[2 * i])))
   else
     local shares = read_shares(lock, holder)
@@ -55,7 +55,7 @@ while #kept < #KEYS do
     if refused then
       return refused
     end
-    kept[i] = kept[i] or NOT_HELD
+    replies[i] = replies[i] or NOT_HELD
   end
 end
-return kept
+return replies

@@ -1,6 +1,6 @@
 
--- Makes a request fair. The argument before the fence's lifetime is the age of the manager's oldest waiter, in microseconds. An age
--- needs no common clock.
+-- Makes a request fair. The argument before the fence's lifetime is the age of the manager's oldest
+-- waiter, in microseconds. Managers send an age instead of a time, so their clocks need not agree.
 
 local server_time = microseconds()
 if type(server_time) == 'table' then

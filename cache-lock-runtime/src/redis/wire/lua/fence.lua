@@ -1,8 +1,9 @@
 
--- How long a fence is kept, in milliseconds. It is the last argument of each script that includes this part.
+-- How long a fence is kept, in milliseconds. It is the last argument of each script that includes
+-- this file.
 local lifetime = table.remove(ARGV)
 
--- The server's time in microseconds, as text, or an error.
+-- Returns the server's time in microseconds as text, or an error.
 local function microseconds()
   local time = redis.pcall('TIME')
   if time.err then
@@ -16,17 +17,19 @@ local function microseconds()
   return time[1] .. (#time[2] == 6 and '' or ('000000'):sub(#time[2] + 1)) .. time[2]
 end
 
--- Reserves fencing tokens. A part of the scripts that acquire.
+-- Reserves a range of fencing tokens. The scripts that acquire include this file.
 --
 -- A fencing token is a time in microseconds on the server's clock. A range ends at the present and extends into the past, down to
 -- the fence, so no token is ever ahead of the clock. If the server loses its data, the clock is still above all earlier
 -- tokens. A promoted replica may have an old fence, which is why each acquisition reads the clock instead of incrementing
 -- the fence. Without a fence, any past time may have been used, so the range is a single token.
 --
--- The fence expires `lifetime` after its time, and then the clock alone keeps the tokens rising. A string that is not a
--- fencing token is put back, without the expiry that it may have had.
+-- The fence expires `lifetime` after the time that it holds, and from then on the clock alone keeps
+-- the tokens rising. If the key holds a string that is not a fencing token, that string is
+-- restored, without any expiry that it had.
 --
--- `high`: the time, if the caller has read it. `last`: the reply to the SET, if the caller has also set the fence.
+-- The caller passes `high` if it has already read the time, and `last`, the reply to the SET, if it
+-- has also set the fence.
 --
 -- Returns the highest fencing token as text and the size of the range, or an error.
 local function reserve(fence, range_size, high, last)
@@ -37,7 +40,7 @@ local function reserve(fence, range_size, high, last)
     end
   end
   last = last or redis.pcall('SET', fence, high, 'PX', lifetime, 'GET')
-  -- Compared as text: to parse both numbers costs as much as a command.
+  -- The numbers are compared as text, since parsing both costs as much as a command.
   if not last or range_size == 1 and #last == #high and last < high and last:match('^%d+$') then
     return high, 1
   end

@@ -2,7 +2,7 @@
 --
 -- KEYS[1]  the lock
 --
--- Returns nothing if the lock is free.
+-- Returns nil if the lock is free.
 
 local record = redis.call('GET', KEYS[1])
 return record and {record, redis.call('PTTL', KEYS[1])}

@@ -1,4 +1,4 @@
--- Grants the lock to the next manager. A part of the scripts that release.
+-- Grants the lock to the next manager. The scripts that release include this file.
 --
 -- Reserves the lock for `claim` milliseconds for the first token on the list whose manager is subscribed, or else frees it. A dead
 -- manager is not subscribed, so its token is removed. A user who may not publish cannot detect dead managers. The list
@@ -7,12 +7,13 @@
 -- A `claim` of 0 yields: the lock is left free for other libraries and for managers without pushes, which are not on the list.
 -- The first manager on the list is notified, keeps its position, and retries after a pause.
 --
--- See `notify` for `no_numsub`. `joins`: the caller is about to join the list.
+-- `joins` is true if the caller is about to join the list. See `notify` for `no_numsub`.
 --
--- Returns RELEASED, followed by the token if the lock was granted, or GRANT_DENIED if the user may not use the list or publish.
--- Returns an error if the user may not delete: the lock still becomes free.
+-- Returns RELEASED, followed by the token if the lock was granted, or GRANT_DENIED if the user may
+-- not use the list or publish. Returns an error if the user may not delete, although the lock still
+-- becomes free.
 --
--- The first command that writes is one that a server out of memory does not refuse.
+-- The first write must be a command that a server accepts even when it is out of memory.
 local function grant(lock, list, claim, no_numsub, joins)
   local yields = claim == '0'
   local first = redis.pcall('ZRANGE', list, '0', '1')

@@ -5,7 +5,7 @@
 -- KEYS[2]  the waiting list
 -- ARGV[1]  the owner token
 -- ARGV[2]  how long the lock is kept, in milliseconds
--- ARGV[3]  the record that keeps it
+-- ARGV[3]  the record that replaces the owner token
 --
 -- Returns RELEASED or NOT_HELD.
 
@@ -16,7 +16,8 @@ if holder ~= ARGV[1] and holder ~= ARGV[1] .. '+' then
 end
 local kept = redis.pcall('SET', KEYS[1], ARGV[3], 'PX', ARGV[2])
 if kept.err then
-  -- A server out of memory refuses the SET, but still extends the present record. The owner retries.
+  -- A server that is out of memory refuses the SET, but can still extend the current record. The
+  -- owner then retries.
   redis.pcall('PEXPIRE', KEYS[1], ARGV[2])
   return kept
 end

@@ -1,8 +1,9 @@
 
--- Ends the shares, waits or bar of some tokens in a record of shares. The last holder hands the lock on, as an exclusive one
--- does. A part of the scripts that end a lease.
+-- Ends the shares, waits or bar of the given tokens in a record of shares. When the last holder
+-- leaves, the lock is granted as after an exclusive lease. The scripts that end a lease include
+-- this file.
 --
--- Returns for each token what release.lua does.
+-- Returns the result of release.lua for each token.
 local function leave(lock, list, shares, tokens, claim, no_numsub)
   shares.allow_writes()
   redis.pcall('ZREM', list, unpack(tokens))
@@ -14,14 +15,15 @@ local function leave(lock, list, shares, tokens, claim, no_numsub)
   end
   local outcome
   if shares.count > 0 then
-    -- A yield grants nothing. It has the first manager on the list retry after a pause.
+    -- A yield grants nothing. It makes the first manager on the list retry after a pause.
     local first = claim == '0' and shares.barred_for() == 0 and redis.pcall('ZRANGE', list, '0', '0')[1]
     if not first or notify('yielded', first, lock, no_numsub) == 0 then
       admit(lock, list, shares, nil, no_numsub)
     end
     outcome = shares.save()
-  -- For a writer that polls, the empty record stays. Otherwise readers could take the lock before its next request.
-  -- A score is text on Redis and a number on Dragonfly.
+  -- If the waiting writer polls, the empty record stays, since readers could otherwise take the
+  -- lock before its next request. `tonumber` is needed because ZSCORE returns text on Redis and a
+  -- number on Dragonfly.
   elseif shares.barred_for() == 0 or tonumber(redis.pcall('ZSCORE', list, shares.writer)) then
     outcome = grant(lock, list, claim, no_numsub)
   else

@@ -1,13 +1,13 @@
 
--- A record that ends in `+` is marked: the waiting list has had a member since the record was set. Releasing an unmarked
--- record takes only a DEL. A part of the scripts that compare tokens.
+-- A record that ends in `+` is marked: the waiting list has had a member since the record was set.
+-- Releasing an unmarked record takes only a DEL. The scripts that compare tokens include this file.
 
--- Marks the record of a token, and keeps its expiry. Returns whether the server permits it.
+-- Marks the record without changing its expiry. Returns whether the server permitted the write.
 local function mark(lock, token)
   return not redis.pcall('SET', lock, token .. '+', 'KEEPTTL').err
 end
 
--- The token of a record, and whether the record is marked.
+-- Returns the owner token of a record, and whether the record is marked.
 local function read(record)
   if record:sub(-1) == '+' then
     return record:sub(1, -2), true

@@ -1,9 +1,10 @@
--- Publishes to the inbox of a token's manager. Returns the number of its subscribers, or an error if the user
--- may not publish. A token without `cl2:` belongs to another library, to another version of this one, or to a
--- manager without pushes.
+-- Publishes a push to the inbox of a token's manager. Returns the number of subscribers, or an
+-- error if the user may not publish. A token without `cl2:` has no inbox: it belongs to another
+-- library, to another version of this one, or to a manager without pushes.
 --
--- PUBLISH also counts each subscriber of a pattern, such as a monitoring tool, so a dead manager would look alive. The
--- subscribers of the inbox itself are counted instead, unless the user may not do so (`no_numsub`).
+-- PUBLISH also counts pattern subscribers, such as monitoring tools, so a dead manager would look
+-- alive. PUBSUB NUMSUB counts only the subscribers of the inbox itself. `no_numsub` skips it, if
+-- the user may not call it or the caller ignores the count.
 local function notify(event, token, lock, no_numsub)
   local inbox = token:match('^(cl2:.+):')
   if not inbox then
@@ -17,8 +18,8 @@ local function notify(event, token, lock, no_numsub)
   return listeners
 end
 
--- Whether an error about a waiting list only says that there is none. While a slot migrates, a node refuses a key that the
--- script itself has just removed.
+-- Returns whether an error only means that there is no waiting list. While a slot migrates, a node
+-- refuses a key that the script itself has just removed.
 local function is_no_list(reply)
   return reply.err:find('WRONGTYPE', 1, true) or reply.err:find('non local key', 1, true)
 end

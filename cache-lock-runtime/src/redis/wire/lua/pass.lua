@@ -6,10 +6,11 @@
 -- KEYS and ARGV[1] to ARGV[4] as in acquire.lua
 -- ARGV[5]  the old owner token
 -- ARGV[6]  how long the claim of a grant lasts, in milliseconds, or 0 to yield
--- ARGV[7]  anything, if the user may not count the subscribers of a channel; otherwise left out
+-- ARGV[7]  any value if the user may not call PUBSUB NUMSUB; otherwise left out
 --
--- Returns what `request` does. If the lock is left free, after a yield or because the user may not publish, it returns
--- {LEFT_FREE, 1 if the requester is on the waiting list, 1 if the user may not grant the lock}.
+-- Returns the result of `request`. If the lock is left free, after a yield or because the user may
+-- not publish, it returns {LEFT_FREE, 1 if the requester is on the waiting list, 1 if the user may
+-- not grant the lock}.
 
 local range_size, waits = ARGV[3], ARGV[4] == '1'
 local record = redis.pcall('GET', KEYS[1])
@@ -34,7 +35,7 @@ local granted, holder = grant(KEYS[1], KEYS[3], ARGV[6], ARGV[7], waits)
 if type(granted) == 'table' then
   return granted
 end
--- No manager on the list listens, and the list is empty now.
+-- No manager on the list was subscribed, so the list is now empty and the lock is free.
 if granted == RELEASED and not holder and ARGV[6] ~= '0' then
   return request(KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2], range_size, ARGV[4])
 end

@@ -1,5 +1,5 @@
--- Records the value of a single flight beside its lock, if the lock is the owner's: a holder whose
--- lease has ended must not overwrite the value of a later one.
+-- Stores the value of a single flight beside its lock, if the owner token still holds the lock. A
+-- holder whose lease has ended must not overwrite the value of a later holder.
 --
 -- KEYS[1]  the lock
 -- KEYS[2]  the value
@@ -7,7 +7,7 @@
 -- ARGV[2]  how long the value lasts, in milliseconds
 -- ARGV[3]  the value
 --
--- Returns 1 if it is recorded, 0 if the lock is gone or another owner's.
+-- Returns 1 if the value was stored, or 0 if the lock is free or has another owner.
 
 local holder = redis.call('GET', KEYS[1])
 if holder ~= ARGV[1] and holder ~= ARGV[1] .. '+' then

@@ -1,4 +1,4 @@
--- The value that a single flight has recorded, and how long it lasts, in milliseconds.
+-- Reads the stored value of a single flight and its remaining milliseconds.
 --
 -- KEYS[1]  the value
 -- ARGV[1]  the largest size that is returned, in bytes; any size if left out

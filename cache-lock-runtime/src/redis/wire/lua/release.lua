@@ -6,9 +6,11 @@
 -- KEYS[2]  the waiting list
 -- ARGV[1]  the owner token
 -- ARGV[2]  how long the claim of a grant lasts, in milliseconds, or 0 to yield; 500 if left out
--- ARGV[3]  anything, if the user may not count the subscribers of a channel; otherwise left out
+-- ARGV[3]  any value if the user may not call PUBSUB NUMSUB; otherwise left out
 --
--- Returns RELEASED, GRANT_DENIED or NOT_HELD. The first command is one that a server out of memory does not refuse.
+-- Returns RELEASED, GRANT_DENIED or NOT_HELD.
+--
+-- The first write must be a command that a server accepts even when it is out of memory.
 
 local record = redis.pcall('GET', KEYS[1])
 -- An unmarked record has no known waiters.
@@ -27,7 +29,7 @@ if shares then
   return leave(KEYS[1], KEYS[2], shares, {ARGV[1]}, claim, ARGV[3])[1]
 end
 redis.pcall('ZREM', KEYS[2], ARGV[1])
--- This token may have been notified of a yield, so the next manager must get that turn.
+-- This token may have been notified of a yield, so its turn must go to the next manager.
 if not record then
   grant(KEYS[1], KEYS[2], claim, ARGV[3])
 end

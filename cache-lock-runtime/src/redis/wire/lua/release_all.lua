@@ -3,10 +3,10 @@
 --
 -- KEYS     the locks, then their waiting lists
 -- ARGV[1]  how long the claim of a grant lasts, in milliseconds
--- ARGV[2]  1 if the user may not count the subscribers of a channel
--- ARGV     from the third on, the owner token for each lock; one alone if all have the same
+-- ARGV[2]  1 if the user may not call PUBSUB NUMSUB
+-- ARGV     from the third on, the owner token of each lock, or one token for all
 --
--- Returns for each lock what release.lua does.
+-- Returns the result of release.lua for each lock.
 
 local locks, replies, no_numsub = #KEYS / 2, {}, ARGV[2] == '1'
 while #replies < locks do
@@ -15,7 +15,7 @@ while #replies < locks do
   local record = redis.pcall('GET', lock)
   local shares = read_shares(lock, record)
   if shares then
-    -- Consecutive permits of a key need one read and one write.
+    -- Consecutive permits of a key share one read and one write.
     local tokens = {}
     while position + #tokens <= locks and KEYS[position + #tokens] == lock do
       tokens[#tokens + 1] = ARGV[position + #tokens + 2] or ARGV[3]

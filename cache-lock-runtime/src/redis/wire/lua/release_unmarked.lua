@@ -1,4 +1,5 @@
--- Deletes the records that are their owners' and unmarked. That is the usual end of a lease, and it needs no waiting list.
+-- Deletes the records that hold the given owner tokens and are unmarked. That is the usual end of a
+-- lease, and it does not involve the waiting list.
 --
 -- KEYS  the locks
 -- ARGV  the owner token of each lock, or one token for all
@@ -7,7 +8,7 @@
 
 local records, unmarked, left = redis.pcall('MGET', unpack(KEYS)), {}, {}
 for position, lock in ipairs(KEYS) do
-  -- A user who may not call MGET has no records yet.
+  -- If the user may not call MGET, each record is read with GET.
   if (records[position] or redis.pcall('GET', lock)) == (ARGV[position] or ARGV[1]) then
     unmarked[#unmarked + 1] = lock
   else

@@ -1,9 +1,12 @@
 
 -- The functions that the acquiring scripts share.
 --
--- `expire` and `range_size` stay text: on cold caches, formatting a number costs as much as a command.
+-- `expire` and `range_size` stay strings, since formatting a number costs as much as a command when
+-- the CPU caches are cold.
 
--- Completes an acquisition: reserves fencing tokens, and removes the owner token from the waiting list if it is `listed`.
+-- Completes an acquisition once the record holds the owner token: reserves fencing tokens, removes
+-- the token from the waiting list if it is `listed`, and marks the record if other managers wait
+-- and it is not `marked` yet.
 --
 -- Returns {ACQUIRED, highest fencing token or nil, count of fencing tokens, other waiters or LIST_DENIED}. Returns just
 -- the fencing token if one was requested and no other manager waits.
@@ -32,11 +35,21 @@ local function take(lock, fence, list, token, range_size, listed, marked)
   return {ACQUIRED, high, count, others}
 end
 
--- `wait_mode` is ARGV[4] of acquire.lua. `listed`: the token may be on the waiting list, or may have been granted the lock.
--- `taken`: the lock is known to have a record.
+-- Acquires the lock if it is free or already belongs to the owner token.
 --
--- Returns what `take` does if the requester gets the lock, and what `busy` does if the lock is taken. A failure, such as a key
--- of the wrong type, leaves nothing behind and is returned as an error.
+-- lock        the key of the lock
+-- fence       the key of its fence
+-- list        the key of its waiting list
+-- token       the owner token of the requester
+-- expire      how long the lease lasts, in milliseconds
+-- range_size  how many fencing tokens to reserve, '0' for none
+-- wait_mode   if the lock is taken: '0' not to wait, '1' to join the waiting list, '2' to poll
+-- listed      true if the token may already be on the waiting list or have a grant
+-- taken       true if the caller's own SET NX has just failed, so the record is read first
+--
+-- Returns the result of `take` if the requester gets the lock, and of `busy` if the lock is taken.
+-- If readers or permits hold it, the BUSY reply ends with the cause. A failure, such as a key of
+-- the wrong type, leaves nothing behind and is returned as an error.
 local function request(lock, fence, list, token, expire, range_size, wait_mode, listed, taken)
   local record = (listed or taken) and redis.pcall('GET', lock)
   if not record then
@@ -51,8 +64,9 @@ local function request(lock, fence, list, token, expire, range_size, wait_mode, 
   end
   local holder, marked = read(record)
   if holder == token then
-    -- The token claims its grant, or repeats a request. No section runs under it yet, so its lease may get shorter: the
-    -- waiter that requested a longer one may have cancelled.
+    -- The token is claiming its grant or repeating a request. No section runs under it yet, so the
+    -- lease may safely get shorter. That happens if the waiter that requested a longer one has
+    -- cancelled.
     redis.call('PEXPIRE', lock, expire)
     return take(lock, fence, list, token, range_size, listed, marked)
   end
@@ -70,6 +84,8 @@ local function request(lock, fence, list, token, expire, range_size, wait_mode, 
   end
   bar(lock, shares, token, 2000)
   local refused = shares.changed and shares.save()
-  -- A writer that polls is given no holder. It counts as listed all the same, so that it lifts its bar when it gives up.
+  -- If the writer has not joined the waiting list, the reply omits the holder, which makes its
+  -- manager poll. The reply still reports the writer as listed, so that the manager sends a release
+  -- if it gives up. That release lifts the bar.
   return refused or {BUSY, remaining, wait_mode == '1' and holder and wait(list, token, listed) == 1 and holder, 1, shares.cause()}
 end

@@ -1,14 +1,16 @@
 
--- One server's part in a forced release on a quorum.
+-- Executes one of the two steps of a forced release on one server of a quorum.
 --
 -- KEYS[1]  the lock
 -- KEYS[2]  the fence
--- ARGV[1]  the record of the holder; another holder is left alone
--- ARGV[2]  0 to reserve a fencing token, or else the highest one that the servers have reserved
+-- ARGV[1]  the record of the holder; any other holder is left alone
+-- ARGV[2]  0 in the first step; in the second, the highest fencing token that the servers reserved
 --
--- Returns the reserved fencing token. In the second step it raises the fence, deletes the record, and returns RELEASED or NOT_HELD.
+-- The first step reserves a fencing token and returns it. The second raises the fence, deletes the
+-- record, and returns RELEASED or NOT_HELD.
 
--- A server out of memory refuses the fence's SET only if it is the first write of the script.
+-- A server that is out of memory refuses the fence's SET only if it is the script's first write. So
+-- the script starts with a PEXPIRE that leaves the lock's expiry unchanged.
 local ttl = redis.call('PTTL', KEYS[1])
 if ttl > 0 then
   redis.call('PEXPIRE', KEYS[1], ttl)

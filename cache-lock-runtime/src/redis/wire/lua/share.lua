@@ -7,13 +7,15 @@
 -- ARGV[1]  the first owner token
 -- ARGV[2]  how long the lease lasts, in milliseconds
 -- ARGV[3]  1 to join the waiting list if no share is available
--- ARGV[4]  1 if the user may not count the subscribers of a channel
+-- ARGV[4]  1 if the user may not call PUBSUB NUMSUB
 -- ARGV     from the fifth on, further owner tokens for permits, which no request has named before, each followed by the length
 --          of its lease
 --
--- Returns what `busy` does if the first token gets no share. Otherwise returns for a reader {ACQUIRED, nil, 0, 1 if a writer
--- has barred the record, else 0}, and for permits {PERMITTED, their number, 1 if others wait, else 0}, followed by what `busy`
--- returns for the next token if there is one.
+-- Returns one of:
+-- - the reply of `busy` with the cause, if the first token gets no share;
+-- - {ACQUIRED, nil, 0, 1 if a writer has barred the record, else 0} for a reader;
+-- - {PERMITTED, the number of permits, 1 if others wait, else 0, the BUSY reply for the next token
+--   if there is one} for permits.
 
 local lock, list, token, waits, no_numsub = KEYS[1], KEYS[2], ARGV[1], ARGV[3] == '1', ARGV[4] == '1'
 local record = redis.pcall('GET', lock)
@@ -26,14 +28,15 @@ if not shares then
   if not holder:find('^cl2:.*:%x+s%d+$') then
     return busy(lock, list, token, holder, marked, waits, true)
   end
-  -- A release has granted the lock to the token of a share, which becomes the first entry.
+  -- A release has granted the lock to the token of a reader or permit, which becomes the first
+  -- entry.
   shares = read_shares(lock, 'cl3:r0,0,')
   shares.add(holder, math.max(redis.call('PTTL', lock), 1))
 end
 
 local is_permit = token:sub(-2) ~= 's0'
 
--- Has a token wait for a share, and returns the reply for it.
+-- Returns the BUSY reply for a token that gets no share, and lists the token if it waits.
 local function refuse(token)
   local holder, remaining = shares.first()
   local cause = shares.cause()
@@ -42,7 +45,8 @@ local function refuse(token)
   end
   local hands_over = holder:sub(1, 4) == 'cl2:'
   local listed = waits and hands_over and wait(list, token, true) or 0
-  -- One demand is enough to end the hand-overs of a permit. The other holders find the list at their next request.
+  -- One demand is enough to stop the hand-overs of one permit. The other holders find the waiting
+  -- list at their next request.
   if listed == 1 and is_permit and cause == PERMITS_HOLD and holder:match('^.+:') ~= token:match('^.+:') then
     notify('demand', holder, lock, true)
   end
@@ -50,7 +54,8 @@ local function refuse(token)
 end
 
 local is_granted = shares.remove(token)
--- Shares may have ended, and the waiting list comes first. But a yielded permit is left free for the managers that poll.
+-- Shares may have expired, and the waiting list has the first right to them. A permit request that
+-- does not join the list skips this, so that a yielded permit stays free for managers that poll.
 if not is_granted and shares.count > 0 and (waits or not is_permit) then
   admit(lock, list, shares, token, no_numsub)
   is_granted = shares.remove(token)
@@ -61,7 +66,7 @@ end
 
 local expire = tonumber(ARGV[2])
 shares.add(token, expire)
--- A full server refuses a new share here, before any other write.
+-- A server that is out of memory refuses a new share here, before any other write.
 local refused = shares.save()
 if refused then
   return refused
@@ -74,7 +79,7 @@ for i = 1, ARGV[5] and math.min((#ARGV - 4) / 2, shares.room(ARGV[5])) or 0 do
   further[i], times[ARGV[3 + 2 * i]] = ARGV[3 + 2 * i], tonumber(ARGV[4 + 2 * i])
 end
 if further[1] then
-  -- The entries are ordered by their ends.
+  -- The record's entries are sorted by expiry.
   table.sort(further, function(one, other) return times[one] < times[other] end)
   shares.add_all(further, function(token) return times[token] end)
 end

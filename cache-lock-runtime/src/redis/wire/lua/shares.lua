@@ -1,12 +1,14 @@
 
--- The record of readers or permits. A part of the scripts that may find one.
+-- Reads and edits the record of readers or permits. The scripts that may find one include this
+-- file.
 --
 --   cl3:<r or p><count>,<end of the bar>,<its writer> <token>=<end> <token>=<end> ...
 --
--- The entries are sorted by their ends. The record expires with the latest end, so that end less PTTL is its clock.
--- The entries stay text, since splitting 100 of them would triple the cost of a request.
+-- The entries are sorted by their end times. The record expires at the latest end, so the current
+-- time on the record's own clock is that end minus PTTL. The entries stay in one string, since
+-- splitting 100 of them would triple the cost of a request.
 --
--- Returns the record without the entries that have ended, or nil if it is of another form.
+-- Returns the record without its expired entries, or nil if it is not a record of shares.
 local function read_shares(lock, record)
   local kind, count, bar, writer, from = string.match(type(record) == 'string' and record or '', '^cl3:([rp])(%d+),(%d+),(%S*)()')
   if not kind then
@@ -29,7 +31,7 @@ local function read_shares(lock, record)
   end
   entries = entries:sub(from)
 
-  -- The milliseconds for which a writer keeps new shares out.
+  -- Returns for how many more milliseconds a writer keeps new shares out.
   function shares.barred_for()
     return math.max(shares.bar - now, 0)
   end
@@ -38,7 +40,7 @@ local function read_shares(lock, record)
     shares.writer, shares.bar, shares.changed = token, now + time, true
   end
 
-  -- The token whose share ends first, and its remaining milliseconds.
+  -- Returns the token whose share ends first, and its remaining milliseconds.
   function shares.first()
     local token, ends = entries:match('^ ([^=]+)=(%d+)')
     return token, token and ends - now
@@ -48,7 +50,8 @@ local function read_shares(lock, record)
     return entries:gmatch(' ([^=]+)')
   end
 
-  -- How many new shares of this token's kind fit. A token ends in `s0` for a reader, or in `s8` for one of eight permits.
+  -- Returns how many new shares of this token's kind fit. A token ends in `s0` for a reader, or in
+  -- `s8` for one of eight permits.
   function shares.room(token)
     local limit = tonumber(token:match('s(%d+)$'))
     if shares.bar > now or shares.count > 0 and (shares.kind == 'r') ~= (limit == 0) then
@@ -61,7 +64,7 @@ local function read_shares(lock, record)
     return shares.kind == 'r' and READERS_HOLD or PERMITS_HOLD
   end
 
-  -- Returns the remaining milliseconds of the share, if the token had one.
+  -- Removes the token's share, and returns its remaining milliseconds if there was one.
   function shares.remove(token)
     local start, equals = entries:find(' ' .. token .. '=', 1, true)
     if start then
@@ -112,12 +115,13 @@ local function read_shares(lock, record)
     shares.add_all({token}, function() return time end)
   end
 
-  -- A server out of memory refuses SET only as the first write of a script.
+  -- A server that is out of memory refuses SET only as a script's first write. This write changes
+  -- nothing, but makes the server accept a later `save`.
   function shares.allow_writes()
     redis.pcall('PEXPIRE', lock, math.max(ttl, 1))
   end
 
-  -- Returns the error if the server refuses.
+  -- Writes the record. Returns the error if the server refuses.
   function shares.save()
     local header = 'cl3:' .. shares.kind .. shares.count .. ',' .. shares.bar .. ',' .. shares.writer
     local saved = redis.pcall('SET', lock, header .. entries, 'PX', math.max(last_end(), shares.bar) - now)

@@ -1,15 +1,15 @@
 
--- Takes back a `keep` whose ticket no caller has received, whether that request was executed or not. If it arrives later, it
--- finds a mismatch.
+-- Takes back a `keep` whose ticket no caller has received, whether that request was executed or
+-- not. A `keep` that arrives later no longer finds its owner token, and does nothing.
 --
 -- KEYS[1]  the lock
 -- KEYS[2]  the waiting list
 -- ARGV[1]  the owner token
 -- ARGV[2]  how long the claim of a grant lasts, in milliseconds
 -- ARGV[3]  the record that keeps the lock
--- ARGV[4]  anything, if the user may not count the subscribers of a channel; otherwise left out
+-- ARGV[4]  any value if the user may not call PUBSUB NUMSUB; otherwise left out
 --
--- Returns what release.lua does.
+-- Returns the same replies as release.lua.
 
 local record = redis.pcall('GET', KEYS[1])
 if record ~= ARGV[1] and record ~= ARGV[1] .. '+' and record ~= ARGV[3] then

@@ -1,6 +1,7 @@
 
--- One server's vote for a quorum lock. It never touches an existing record, not even the requester's own: a late vote would
--- otherwise shorten a lease that has been extended since.
+-- Casts one server's vote for a quorum lock. It never touches an existing record, not even the
+-- requester's own, since a late vote could then shorten a lease that has been extended in the
+-- meantime.
 --
 -- KEYS[1]  the lock
 -- KEYS[2]  the fence

@@ -1,17 +1,21 @@
--- The waiting list: a sorted set of the owner tokens of waiting managers. It expires 5 s after the last request of any of them,
--- and they retry about once a second. A dead manager's token expires with the list, or is removed when its turn comes. A part
--- of the scripts that wait.
+-- The waiting list is a sorted set of the owner tokens of waiting managers. It expires 5 s after
+-- the last request of any of them, and they retry about once a second. A dead manager's token
+-- expires with the list, or is removed when its turn comes. The scripts that wait include this
+-- file.
 
--- For a fair request, when the manager's oldest waiter arrived, in microseconds on the server's clock.
+-- When the manager's oldest waiter arrived, in microseconds on the server's clock. Only fair.lua
+-- sets it.
 local arrived
 
--- A token joins at the end; a `listed` one may be there already, and keeps its place. A fair request instead sets the token's score
--- to the time of arrival. It does so each time, since the oldest waiter may have left.
+-- Adds a token to the end of the list. A `listed` token may be there already, and keeps its place.
+-- A fair request instead sets the token's score to the time of arrival. It does so on every
+-- request, since the oldest waiter may have left.
 --
 -- Negative scores are reset to 0. Release 07581bf encodes a lease in a negative score, and its holder gives that lease to
 -- the first token without a claim. The token behind would inherit such a score, and get a lease that it never requested.
 --
--- Returns 1, or 0 if the user or the server does not permit it: then its manager polls.
+-- Returns 1, or 0 if the user or the server does not permit waiting, in which case the manager
+-- polls.
 local function wait(list, token, listed)
   local position = listed and not arrived and redis.pcall('ZSCORE', list, token)
   if arrived then
