@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
-# Checks that no public item of a release has gone or changed, with all features and with none:
+# Checks that no public item of a release was removed or changed, with all features and with none:
 #   scripts/check-api.sh
-# Writes the listings of a new release, in its checkout:
+# Writes the listings of a new release, given its checkout:
 #   scripts/check-api.sh --write CHECKOUT DIRECTORY
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 export LC_ALL=C
 
-# The format of rustdoc's JSON changes with the toolchain, and the crate public-api reads one.
+# The format of rustdoc's JSON changes with the toolchain, and the crate public-api reads only one
+# version of it.
 toolchain='rustc 1.95.'
 if [[ $(rustc --version) != "$toolchain"* ]]; then
     echo "the check of the public API needs ${toolchain%.}" >&2
@@ -18,10 +19,11 @@ fi
 # Prints the public items of the runtime in the current directory. The facade re-exports all of them.
 listing() { # FEATURES
     local packages=(--package cache-lock-runtime --no-default-features)
-    # With these targets, the dependencies are those that clippy has checked.
+    # With these targets, cargo reuses the dependencies that clippy has already checked.
     [ "$1" = none ] || packages=(--workspace --all-features --lib --examples)
     local json=${CARGO_TARGET_DIR:-target}/doc/cache_lock_runtime.json
-    # Each set of features writes the same file.
+    # Each set of features writes the same file, so the previous one must not be mistaken for the
+    # result.
     rm -f "$json"
     RUSTDOC=$root/scripts/rustdoc-json.sh cargo doc --quiet --no-deps "${packages[@]}"
     json=$(realpath "$json")
@@ -38,7 +40,7 @@ fi
 cd "$root"
 status=0
 for features in all none; do
-    # Deprecated names are hidden from the docs.
+    # Deprecated names are hidden from the docs, but must still be listed.
     today=$(RUSTDOCFLAGS=--document-hidden-items listing $features)
     for released in tests/releases/*/api-"$features".txt; do
         accepted=$(dirname "$released")/api-changes.txt

@@ -1,9 +1,12 @@
 #!/usr/bin/env python3
-"""Fails on an import cycle between sibling modules, on an import from a higher layer of the runtime, and if protocol/ uses I/O,
-a clock or a mutex.
+"""Checks the direction of imports.
 
-An import counts for the two modules at which its source and its target part. A child may use its parent's items: that
-is how an `impl` is split over several files. Test code is left out.
+The check fails on an import cycle between sibling modules, on an import from a higher layer of the
+runtime, and if protocol/ uses I/O, a clock or a mutex.
+
+An import counts as a dependency between the two sibling modules at which the paths of the importer
+and the target diverge. A child may use its parent's items, since that is how an `impl` is split
+over several files. Test code is ignored.
 """
 
 import re

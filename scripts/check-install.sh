@@ -15,7 +15,7 @@ sed -n '/^\[dependencies\]$/,/^```$/{/ = /p;}' README.md >>"$outside/shop/Cargo.
 cp examples/flash_sale.rs "$outside/shop/src/main.rs"
 mkdir "$outside/shop/examples"
 cp examples/group_sale.rs "$outside/shop/examples"
-# With the same versions, most dependencies have been checked already.
+# The same lock file lets cargo reuse most dependencies that it has already checked.
 cp Cargo.lock "$outside/shop"
 
 echo "as a path dependency"
@@ -40,6 +40,7 @@ fi
 echo "the command"
 install=(cargo install --locked --path cache-lock-cli)
 grep -qF "${install[*]}" README.md
-# It shares the compiled dependencies, but must not replace the command that the tests may be running.
+# The install reuses the compiled dependencies, but must not replace the binary that the tests may
+# be running.
 CARGO_BUILD_BUILD_DIR=$CARGO_TARGET_DIR "${install[@]}" --quiet --debug --root "$outside" --target-dir "$outside/target"
 "$outside/bin/cache-lock" --version

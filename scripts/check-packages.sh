@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Checks that the crates compile from the files that would be published, and that their pages have no dead links.
 #
-# `cargo package` verifies a crate against its siblings as it has first unpacked them into CARGO_HOME. It
-# never unpacks the same version again, so each later run would check new code against old.
+# The verification of `cargo package` is no substitute. It unpacks a crate's siblings into
+# CARGO_HOME only once per version, so each later run would check new code against old.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -17,7 +17,7 @@ cargo package --quiet --allow-dirty --no-verify "${crates[@]/#/--package=}"
 rm -rf "$unpacked"
 for crate in "${crates[@]}"; do
     mkdir -p "$unpacked/$crate"
-    # Without -m each file has the same old date, and cargo takes it for unchanged.
+    # Without -m, every file gets the same old modification time, and cargo considers it unchanged.
     tar -xzmf "$target/package/$crate-$version.crate" -C "$unpacked/$crate" --strip-components 1
 done
 find "$unpacked" -name '*.md' | while read -r page; do

@@ -21,10 +21,10 @@ check() { # NAME ARGUMENT...
 
 fetch "$oldest" "rust=$oldest"
 check "$oldest" --all-features
-# The attribute's errors differ between toolchains.
+# The attribute's errors differ between toolchains, so they are tested on the oldest one too.
 PATH=$toolchains/$oldest/bin:$PATH CARGO_TARGET_DIR=$toolchains/$oldest/target cargo test --quiet --locked --package ui-tests
 
-# Not every version has the other standard libraries, so the solver chooses one.
+# Not every version of Rust is packaged for these targets, so the solver chooses the version.
 others=(aarch64-apple-darwin x86_64-pc-windows-msvc)
 fetch cross "rust>=$oldest" "${others[@]/#/rust-std-}"
 for target in "${others[@]}"; do

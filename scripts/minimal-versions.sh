@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Checks the published crates with the oldest dependencies that their manifests allow:
 #   scripts/minimal-versions.sh [+TOOLCHAIN]
-# Needs a nightly toolchain, whose resolver has the option. The packages stand in a workspace of their
-# own without dev-dependencies, so the examples and tests raise no version.
+# It needs a nightly toolchain for `-Z direct-minimal-versions`. The packages are copied into a
+# separate workspace without dev-dependencies, so that the examples and tests cannot raise a
+# version.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

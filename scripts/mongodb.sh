@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Runs a private MongoDB in the foreground, in the empty directory DIR, and prints its connection
-# string: mongod if there is one, else the stand-in. The server accepts connections soon after.
-# If the first option is --configdb, it runs the router mongos.
-# `mongodb.sh --has-mongod` only reports through its exit code whether there is a mongod.
+# string. The server accepts connections soon afterwards. It is mongod if that is installed, and
+# otherwise the stand-in. If the first option is --configdb, it is the router mongos.
+#
+# `mongodb.sh --has-mongod` only reports through its exit code whether mongod is installed.
 set -euo pipefail
 dir=${1:?usage: mongodb.sh DIR [MONGOD_OPTION...]}
 here=$(dirname "${BASH_SOURCE[0]}")
-# Where set-up.sh installs it.
+# set-up.sh installs MongoDB here.
 PATH=$PATH:$here/../target/mongodb/bin
 
 has_mongod() { command -v mongod >/dev/null; }

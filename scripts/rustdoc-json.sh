@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# A rustdoc for scripts/check-api.sh, which writes JSON for the runtime and skips the other crates. RUSTC_BOOTSTRAP is set here
-# alone: if cargo saw it, it would build the dependencies again.
+# Replaces rustdoc for scripts/check-api.sh. It writes JSON for the runtime and skips the other
+# crates. RUSTC_BOOTSTRAP is set only here, since cargo would rebuild the dependencies if it saw the
+# variable.
 if [[ $* = *'--crate-name '* && $* != *'--crate-name cache_lock_runtime '* ]]; then exit; fi
 RUSTC_BOOTSTRAP=1 exec rustdoc "$@" -Z unstable-options --output-format json --cap-lints allow

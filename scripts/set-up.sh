@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs what `scripts/test.sh` needs with the same arguments. That takes root and apt; without them, this script names what
-# is missing and fails.
+# Installs what `scripts/test.sh` needs when it is run with the same arguments. That requires root
+# and apt. Without them, this script lists what is missing and fails.
 set -euo pipefail
 
 has() { command -v "$1" >/dev/null; }
@@ -15,7 +15,8 @@ packages=()
 has cc || packages+=(build-essential)
 has redis-server || packages+=(redis-server)
 has openssl || packages+=(openssl)
-# redis-py, whose lock has to exclude ours; Debian's is seen by Debian's interpreter alone.
+# The tests check that redis-py's lock and ours exclude each other. Only Debian's own interpreter
+# sees Debian's package.
 python3 -c 'import redis' 2>/dev/null || /usr/bin/python3 -c 'import redis' 2>/dev/null ||
     packages+=(python3-redis)
 if [ "${1:-}" = --all ]; then
@@ -27,7 +28,7 @@ if [ "${1:-}" = --all ]; then
     if ! has actionlint && ! has "$target/actionlint/bin/actionlint" && has micromamba; then
         micromamba create --quiet --yes --prefix "$target/actionlint" --override-channels --channel conda-forge actionlint
     fi
-    # The booking service has a web page and metrics.
+    # The booking service's tests need a browser for its web page, and Prometheus for its metrics.
     has chromium || has google-chrome || packages+=(chromium fonts-dejavu-core)
     has chromedriver || packages+=(chromium-driver)
     has prometheus || packages+=(prometheus)
@@ -36,7 +37,7 @@ if [ "${1:-}" = --soak ]; then
     has haproxy || packages+=(haproxy)
     has nutcracker || packages+=(nutcracker)
 fi
-# Debian has no MongoDB, and conda-forge has.
+# Debian has no MongoDB package, so it comes from conda-forge.
 mongodb=$target/mongodb
 PATH=$PATH:$mongodb/bin
 if ! has mongod && has micromamba; then
@@ -47,7 +48,7 @@ if ! has mongod && has micromamba; then
         rm -rf "$mongodb"
     fi
 fi
-# What runs the MongoDB stand-in.
+# The MongoDB stand-in needs Java and Maven.
 if ! has mongod; then
     has javac || packages+=(default-jdk-headless)
     has mvn || packages+=(maven)

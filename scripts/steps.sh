@@ -47,7 +47,7 @@ leave_out() { # TITLE REASON
 
 # Runs steps at the lowest priority, so that they get only the processor time that the other steps leave.
 start_background() { # FUNCTION
-    # Job control gives them a process group, which the summary can end as a whole.
+    # Job control gives the steps their own process group, which `summary` can kill as a whole.
     set -m
     (
         trap 'echo "$title" >"$records/last-title"' EXIT
@@ -59,7 +59,7 @@ start_background() { # FUNCTION
     renice -n 19 -g $background >/dev/null
 }
 
-# Waits for those steps, prints their output, and fails if one of them has failed.
+# Waits for the background steps, prints their output, and fails if one of them has failed.
 join_background() {
     local status=0
     wait "$background" || status=$?

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Runs the tests of examples/apps/booking at the hours and on the days at which calendars are odd, each in
-# another time zone:
+# Runs the tests of examples/apps/booking at times that tend to expose date bugs, such as midnight,
+# a leap day and the new year, each in a different time zone:
 #   scripts/test-hours.sh [TEST...]
-# For a machine that is busy as well, run it beside `stress --cpu $(nproc)`.
+# To simulate a busy machine as well, run `stress --cpu $(nproc)` at the same time.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

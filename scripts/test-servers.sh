@@ -1,20 +1,20 @@
 #!/usr/bin/env bash
 # Runs the tests that talk to Redis on each of several servers, and prints a table:
 #   scripts/test-servers.sh [PATH-OF-A-SERVER...]
-# The servers: Redis 6.2 and 8.8 and Valkey 9.1, which micromamba fetches from conda-forge into
-# target/servers; the installed redis-server; and those whose paths are given. SERVERS=given leaves
-# out all but the latter, and SUITES="access faults" runs these suites alone. A server without TLS is
-# tested without it.
+# It tests the servers whose paths are given, the installed redis-server, and Redis 6.2, Redis 8.8
+# and Valkey 9.1, which micromamba fetches from conda-forge into target/servers. SERVERS=given tests
+# only the given servers, and SUITES="access faults" runs only those suites. The TLS tests are
+# skipped on a server that was built without TLS.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-# A shell that is no login shell may lack rustup's directory.
+# A shell that is not a login shell may lack rustup's directory.
 export PATH="$PATH:${CARGO_HOME:-${HOME:-/root}/.cargo}/bin"
 
 cache=$PWD/target/servers
 logs=$cache/logs
 packages=(redis-server=6.2 redis-server=8.8 valkey-server=9.1)
-# No suite takes nearly as long, in seconds.
-longest=900
+# The timeout of a suite, in seconds. It only turns a hang into a failure.
+suite_timeout=900
 
 fail() {
     echo "test-servers: $*" >&2
@@ -29,20 +29,20 @@ fetch() { # PACKAGE=VERSION
     servers+=("$server")
 }
 
-# "Redis 7.0.15"
+# Prints a server's name and version, such as "Redis 7.0.15".
 version() { # SERVER
     "$1" --version | sed -En 's/^(Redis|Valkey).* v=([0-9.]+).*/\1 \2/p'
 }
 
-# One that knows TLS asks for the certificate that is not given here.
+# A server that supports TLS complains about the missing certificate.
 has_tls() { # SERVER
-    local said
-    said=$(timeout 10 "$1" --port 0 --tls-port 7999 --dir "$cache" 2>&1 </dev/null) || true
-    [[ $said == *'tls-cert-file configured'* ]]
+    local output
+    output=$(timeout 10 "$1" --port 0 --tls-port 7999 --dir "$cache" 2>&1 </dev/null) || true
+    [[ $output == *'tls-cert-file configured'* ]]
 }
 
-# Builds the suites: a line for each, of its name, its program and the directory it runs in. Each module
-# of `it` is a suite.
+# Builds the suites, and prints a line for each with its name, its program and its working
+# directory. Each module of `it` counts as a suite.
 build() {
     local suite program directory
     programs | while IFS=$'\t' read -r suite program directory; do
@@ -69,14 +69,14 @@ for line in sys.stdin:
     home = os.path.dirname(message["manifest_path"])
     name = message["target"]["name"]
     package = os.path.basename(home)
-    # What has no server in it, or asks for no lock.
+    # These suites start no Redis server or acquire no lock.
     if name in ("cache-lock", "pages", "cache_lock", "test_support", "mongo"):
         continue
     print("runtime" if name == "cache_lock_runtime" else "test-support:" + name if package == "support" else name, program, home, sep="\t")
 '
 }
 
-# The tests of one module of `it`.
+# Prints the tests of one module of `it`.
 tests_of() { # MODULE PROGRAM
     "$2" --list 2>/dev/null | sed -n "s/^\($1::.*\): test\$/\1/p"
 }
@@ -103,7 +103,7 @@ if [ -n "${SUITES:-}" ]; then
     suites=$(grep -E "^(${SUITES// /|})	" <<<"$suites") || fail "there is no suite $SUITES; the suites are the modules of tests/it, the other files of tests/, \`exec\`, \`operator\`, \`runtime\` and \`test-support:*\`"
 fi
 
-# Runs a suite on a server. Sets `cell`: passed/failed/left out.
+# Runs a suite on a server, and sets `cell` to its counts: passed/failed/left out.
 run() { # SUITE PROGRAM DIRECTORY SERVER LOG
     local suite=$1 program=$2 directory=$3 log=$5 which=() others=0 status=0
     if [[ $program = */it-* ]]; then
@@ -121,9 +121,9 @@ run() { # SUITE PROGRAM DIRECTORY SERVER LOG
         esac
     fi
     (cd "$directory" && REDIS_SERVER=$4 CARGO_MANIFEST_DIR=$directory \
-        timeout --kill-after 10 "$longest" "$program" ${which[@]+"${which[@]}"}) \
+        timeout --kill-after 10 "$suite_timeout" "$program" ${which[@]+"${which[@]}"}) \
         >"$log" 2>&1 </dev/null || status=$?
-    # The last one: a test may show the result of its child.
+    # Only the last result counts, since a test may print the result of its child process.
     cell=$(sed -En 's/^test result: .* ([0-9]+) passed; ([0-9]+) failed; ([0-9]+) ignored; .* ([0-9]+) filtered.*/\1 \2 \3 \4/p' "$log" |
         tail -n 1 | awk -v others="$others" '{ print $1 "/" $2 "/" $3 + $4 - others }')
     if [ $status = 124 ]; then
@@ -141,7 +141,8 @@ run() { # SUITE PROGRAM DIRECTORY SERVER LOG
 failures=()
 table="suite $(cut -f 1 <<<"$suites" | tr '\n' ' ')"
 for server in "${servers[@]}"; do
-    # As it is called: Debian's is one of several programs, by its name.
+    # The path is made absolute without resolving symlinks. Debian's redis-server is a link to a
+    # binary that chooses its role by the name it is called by.
     server=$(cd "$(dirname "$server")" && pwd)/$(basename "$server")
     version=$(version "$server") || version=
     [ -n "$version" ] || fail "$server is not Redis or Valkey"

@@ -18,7 +18,8 @@ esac
 
 # A shell that is not a login shell may lack rustup's directory.
 export PATH="$PATH:${CARGO_HOME:-${HOME:-/root}/.cargo}/bin:$PWD/target/actionlint/bin:/usr/sbin"
-# Both take gigabytes. The variable also reaches the builds that have a manifest of their own.
+# Incremental state and debug information each take gigabytes. Unlike a profile, the variables also
+# apply to builds that have their own manifest.
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-false}
 target=${CARGO_TARGET_DIR:-target}
 last_release=7eca1ca
@@ -41,7 +42,8 @@ tests() { # ARGUMENT...
     cargo test "${packages[@]}" --all-features "$@"
 }
 
-# These run the programs that the tests have built.
+# `embedded` runs a program that the tests have built without servers, and `served` runs it with
+# Redis and MongoDB.
 embedded() { # PROGRAM ARGUMENT...
     env -u REDIS_URL -u MONGODB_URI "$target/debug/$1" "${@:2}"
 }
@@ -53,7 +55,7 @@ build() {
     step "Build" cargo build "${packages[@]}" --all-features --bins --tests --example quickstart
 }
 
-product() { # ARGUMENT-OF-THE-TESTS...
+product() { # TEST-ARGUMENT...
     step "Unit and integration tests" tests --tests --no-fail-fast -- "$@"
     step "Quickstart" embedded examples/quickstart
     step "Seckill inside one process" embedded seckill
@@ -74,13 +76,14 @@ quick_lints() {
     step "Deliberate errors apply" breaks_apply
 }
 
-# These only compile, so they can use the time in which the tests wait.
+# These checks only compile, so they can run while the tests wait.
 compiled_checks() {
-    # Cargo locks the target directory while it builds, and the tests need that lock for a moment to start.
+    # Cargo locks the target directory while it builds, so the pause lets the tests start first.
     sleep 10
     step "Clippy" clippy
     step "Benchmark, not run" benchmark
-    # With the examples, the dependencies have the features that clippy has checked them with.
+    # Including the examples gives the dependencies the same features as under clippy, so they are
+    # not checked again.
     step "Documentation" env RUSTDOCFLAGS="-D warnings" \
         cargo doc --workspace --all-features --no-deps --lib --examples --bin lock-bench
     public_api
@@ -97,7 +100,7 @@ breaks_apply() {
 clippy() {
     cargo clippy --workspace --all-targets --all-features -- -D warnings
     cargo clippy --workspace --all-targets -- -D warnings
-    # The other members need Redis.
+    # Only these two packages build without the feature `redis`.
     cargo clippy -p cache-lock -p cache-lock-runtime --no-default-features -- -D warnings
 }
 
@@ -125,7 +128,8 @@ faults() { # MINUTES
     step "Fault lab on each store" "${lab[@]}"
     # The link lends its socket to a caller's runtime only while it has little to do.
     step "Fault lab with few callers" "${lab[@]}" --stores redis --callers 4 --sections guard,unfenced,body
-    # Unoptimised, these callers saturate two cores. More would hardly enlarge the batches, and each hand-off would queue behind them.
+    # In a debug build, this many callers saturate two cores. More would hardly enlarge the batches,
+    # and each hand-off would queue behind them.
     step "Fault lab with batches" "${lab[@]}" --stores redis --processes 2 --callers 125 --keys 3000 --sections guard,body
     if git cat-file -e "$last_release^{commit}" 2>/dev/null; then
         step "Fault lab beside $last_release" "${lab[@]}" --stores redis,quorum-3 --beside $last_release
@@ -145,7 +149,7 @@ public_api() {
 soak() {
     step "Build" cargo build --package fault-lab
     faults 2
-    # Unoptimised, the manager's thread needs more CPU for this load than it gets on two cores.
+    # In a debug build, the manager's thread needs more CPU for this load than it gets on two cores.
     step "Renewals beside 200,000 callers" cargo test --config profile.dev.package.cache-lock-runtime.opt-level=2 \
         --test it -- --ignored bursts::
     step "HAProxy and twemproxy" cargo test --test it -- --ignored deployed:: --skip kvrocks

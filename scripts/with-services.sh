@@ -1,11 +1,14 @@
 #!/usr/bin/env bash
-# Runs a command with a private Redis and MongoDB beside it:
+# Runs a command with a private Redis and MongoDB:
 #   scripts/with-services.sh cargo run -p seckill
-# With --cluster, Redis is a cluster of three primaries with a replica each. With --quorum, it is three independent
-# servers; they are never restarted, so the URL has `restart_wait=0`.
-# MongoDB is a replica set of one, so it has transactions. Its stand-in has none.
-# The command finds them in REDIS_URL and MONGODB_URI. One that the environment already names is
-# used as it is, except with those options. Ends with the command's exit code and stops exactly what it started.
+#
+# With --cluster, Redis is a cluster of three primaries with a replica each. With --quorum, it is
+# three independent servers. They are never restarted, so the URL has `restart_wait=0`. MongoDB is a
+# replica set of one member, so it supports transactions, unless it is the stand-in.
+#
+# The command finds the servers in REDIS_URL and MONGODB_URI. If one of these is already set, that
+# server is used instead, except that --cluster and --quorum always start Redis. The script exits
+# with the command's exit code, and stops only the servers that it started.
 # shellcheck disable=SC2317,SC2329 # Traps and `ready` call the functions that look unreachable.
 set -euo pipefail
 scripts=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -25,8 +28,8 @@ services=()
 
 clean_up() {
     trap '' INT TERM HUP
-    # Nothing of theirs outlives this script, so there is nothing to shut down in order; a stopped
-    # process too dies of KILL.
+    # The servers' data is discarded, so they need no orderly shutdown. KILL also ends a process
+    # that is stopped.
     for pid in ${services[@]+"${services[@]}"}; do
         kill -KILL "$pid" 2>/dev/null || true
         wait "$pid" 2>/dev/null || true
@@ -38,8 +41,8 @@ trap 'exit 130' INT
 trap 'exit 143' TERM
 trap 'exit 129' HUP
 
-# Starts a service in a process group of its own: a Ctrl-C of the terminal is for the command, which
-# may still need its servers while it ends.
+# Starts a service in its own process group, so that Ctrl-C reaches only the command, which may
+# still need its servers while it shuts down.
 start() { # NAME COMMAND...
     local name=$1
     shift
@@ -53,7 +56,7 @@ start() { # NAME COMMAND...
 
 alive() { kill -0 "$1" 2>/dev/null; }
 
-# Waits until a check succeeds; fails when the service has ended, or after `seconds`.
+# Waits until a check succeeds. Fails if the service exits or the time runs out first.
 ready() { # PID SECONDS CHECK...
     local pid=$1 deadline=$((SECONDS + $2))
     shift 2
@@ -71,7 +74,7 @@ fail() { # NAME
 
 # Whether the server on this port is the process that we started, and not one that took the port
 # just before it.
-redis_answers() { # PORT PID
+redis_responds() { # PORT PID
     local line
     { exec 3<>"/dev/tcp/127.0.0.1/$1"; } 2>/dev/null || return 1
     printf 'INFO server\r\nQUIT\r\n' >&3
@@ -95,7 +98,7 @@ start_redis() { # NAME [OPTION...]
         port=$("$scripts/free-port.sh")
         start "$1" redis-server --bind 127.0.0.1 --port "$port" \
             --save '' --appendonly no --dir "$dir/$1" "${@:2}"
-        if ready "$started" 30 redis_answers "$port" "$started"; then
+        if ready "$started" 30 redis_responds "$port" "$started"; then
             export REDIS_URL=redis://127.0.0.1:$port/
             return
         fi
@@ -132,7 +135,7 @@ start_quorum() {
     REDIS_URL="redis-quorum://${nodes[0]}?node=${nodes[1]}&node=${nodes[2]}&restart_wait=0"
 }
 
-# The first line that the service has printed, once it is complete.
+# Prints the first line of the service's output, and fails until that line is complete.
 mongodb_uri() {
     local uri
     read -r uri <"$dir/mongodb.out" && echo "$uri"
@@ -146,7 +149,7 @@ mongodb_listens() {
 start_mongodb() {
     for _ in 1 2 3; do
         start mongodb "$scripts/mongodb.sh" "$dir/mongodb" --replSet services
-        # The first run of the stand-in downloads it.
+        # The timeout is long because the stand-in is downloaded on its first run.
         if ready "$started" 300 mongodb_listens; then
             MONGODB_URI=$(mongodb_uri)
             export MONGODB_URI
@@ -166,7 +169,8 @@ quorum) start_quorum ;;
 esac
 [ -n "${MONGODB_URI:-}" ] || start_mongodb
 
-# From here on a signal is the command's, and this script ends when the command has.
+# From here on, signals are forwarded to the command, and this script exits only after the command
+# has.
 command=
 interrupted=
 forward() { # SIGNAL EXIT_CODE
@@ -177,9 +181,10 @@ trap 'forward INT 130' INT
 trap 'forward TERM 143' TERM
 trap 'forward HUP 129' HUP
 
-# In the background, so that this script handles a signal at once. Away from a terminal the command
-# gets a process group, so that a signal reaches its children too; on one it stays in ours, where it
-# may read and where Ctrl-C finds it, and must not ignore that as background processes do.
+# The command runs in the background, so that this script can handle a signal at once. Without a
+# terminal it gets its own process group, so that a signal also reaches its children. On a terminal
+# it stays in our group, where it can read input and receive Ctrl-C. The `trap` undoes the shell's
+# default, by which background processes ignore INT and QUIT.
 [ -t 0 ] || set -m
 (
     trap - INT QUIT
@@ -190,7 +195,8 @@ set +m
 if [ -t 0 ]; then command=$pid; else command=-$pid; fi
 if [ -n "$interrupted" ]; then kill -TERM -- "$command"; fi
 
-# A signal ends `wait` before the command has ended. To wait in the signal's trap instead can hang.
+# A signal interrupts `wait` before the command has exited, so it is repeated. Waiting inside the
+# signal's trap instead can hang.
 while
     status=0
     wait "$pid" || status=$?

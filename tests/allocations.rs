@@ -1,5 +1,5 @@
-//! A binary of its own, since its global allocator counts: how often a lock asks the allocator.
-//! Allocations of other threads are not counted.
+//! Counts the allocations of a lock. This is a separate binary because it replaces the global
+//! allocator. Allocations on other threads are not counted.
 
 use std::{
     pin::pin,
@@ -9,15 +9,15 @@ use std::{
 use allocation_counter::{AllocationInfo, measure};
 use cache_lock::{LockError, LockKey, LockKeyPart, LockManager, PartWriter, cache_lock};
 
-/// The value of a future that is ready at once.
+/// Returns the output of a future that is ready on its first poll.
 fn ready<T>(future: impl Future<Output = T>) -> T {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(value) => value,
-        Poll::Pending => panic!("it waits for something"),
+        Poll::Pending => panic!("the future is pending"),
     }
 }
 
-/// A call that finds no manager allocates its key, and drops it.
+/// Counts the allocations of a call without a manager, which builds its key and then fails.
 fn allocations_of_the_key(call: impl Future<Output = Result<(), LockError>>) -> u64 {
     let AllocationInfo { count_total, count_current, .. } = measure(|| {
         assert!(matches!(ready(call), Err(LockError::NoManager)));
@@ -68,7 +68,7 @@ async fn of_a_text(text: &str) -> Result<(), LockError> {
 }
 
 #[test]
-fn key_is_one_allocation() {
+fn key_takes_one_allocation() {
     let room = Room { house: "north: {1}".to_owned(), number: u32::MAX };
     assert_eq!(allocations_of_the_key(of_a_prefix()), 1);
     assert_eq!(allocations_of_the_key(of_a_number(u64::MAX)), 1);
@@ -76,23 +76,24 @@ fn key_is_one_allocation() {
     assert_eq!(allocations_of_the_key(of_marked_parameters(&room, 7)), 1);
     assert_eq!(allocations_of_the_key(of_a_text("")), 1);
     assert_eq!(allocations_of_the_key(of_a_text(&"x".repeat(250))), 1);
-    // Three times as long when it is escaped.
+    // Escaping makes this text three times as long.
     assert_eq!(allocations_of_the_key(of_a_text(&"%".repeat(84))), 1);
 }
 
 #[test]
-fn copies_of_key_are_none() {
+fn cloning_a_key_does_not_allocate() {
     let key = LockKey::new("room").part(7);
     let copies = measure(|| drop([key.clone(), key.clone()]));
     assert_eq!(copies, AllocationInfo::default());
 }
 
 #[test]
-fn lock_in_memory_is_three_allocations() {
+fn lock_in_memory_takes_at_most_three_allocations() {
     const CYCLES: u64 = 1000;
     let locks = LockManager::in_memory();
     let cycle = || ready(locks.scope(of_a_number(7))).expect("free");
-    // What is there to stay: the manager's thread, the room in its maps.
+    // The first cycles make the allocations that last: the manager's thread and the capacity of its
+    // maps.
     (0..CYCLES).for_each(|_| cycle());
     let cycles = measure(|| (0..CYCLES).for_each(|_| cycle()));
     assert_eq!(cycles.count_current, 0, "{cycles:?}");

@@ -1,4 +1,5 @@
-//! A binary of its own: a process installs one manager, and other tests need a process without one.
+//! Tests the installed manager. This is a separate binary because a process can install only one,
+//! and other tests need a process without one.
 
 use std::{thread, time::Duration};
 
@@ -18,18 +19,22 @@ fn multi_thread() -> Runtime {
 
 /// A program may have several runtimes, such as one for each `#[tokio::test]`.
 #[test]
-fn installed_manager_serves_all() {
+fn installed_manager_serves_every_runtime() {
     let server = RedisServer::start();
     let locks = current_thread().block_on(LockManager::connect(&server.url()));
-    locks.expect("the server is there").install().expect("it is the first");
+    locks.expect("the server is there").install().expect("no manager is installed yet");
 
-    let second = LockManager::in_memory().install().expect_err("there is one");
+    let second = LockManager::in_memory().install().expect_err("a manager is already installed");
     assert!(matches!(second, LockError::AlreadyInstalled) && !second.is_retryable(), "{second}");
 
     let section = async |number: u32| {
         let key = LockKey::new("room").part(number);
         let guard = private::acquire(private::manager(), key, &PATIENT).await.expect("free");
-        assert_eq!(server.cli(&["EXISTS", guard.key().as_str()]), "1", "it is that manager's lock");
+        assert_eq!(
+            server.cli(&["EXISTS", guard.key().as_str()]),
+            "1",
+            "the lock is on the installed manager's server"
+        );
         private::release(guard).await;
     };
     for make in [current_thread, multi_thread] {
@@ -40,6 +45,6 @@ fn installed_manager_serves_all() {
             scope.spawn(move || current_thread().block_on(section(number)));
         }
     });
-    let installed = private::manager().expect("it stays");
+    let installed = private::manager().expect("the manager stays installed");
     assert_eq!(installed.in_hand().connections, 1, "all runtimes share one connection");
 }

@@ -1,7 +1,7 @@
-//! A binary of its own, since its global subscriber panics at every event.
+//! A panic in a log subscriber or a waker does not affect renewals, release retries, other waiters
+//! or the result of a call.
 //!
-//! A panic of a subscriber or a waker costs no lease its renewal, no release its further tries, no
-//! waiter its news, and no caller the outcome of its call.
+//! This is a separate binary because its global subscriber panics at every event.
 
 use std::{
     fmt::Debug,
@@ -25,7 +25,7 @@ use tracing::{
 };
 use tracing_subscriber::{Layer, layer, layer::SubscriberExt as _, registry};
 
-/// Panics at each event and at all that happens to a span.
+/// A layer that panics at every event and in every span callback.
 struct Panics;
 
 static PANICS: AtomicU64 = AtomicU64::new(0);
@@ -36,11 +36,11 @@ fn panics() -> u64 {
 
 fn panic_now() -> ! {
     PANICS.fetch_add(1, Ordering::Relaxed);
-    // Without the hook that prints it: there are thousands.
+    // `resume_unwind` skips the panic hook, which would print thousands of messages.
     std::panic::resume_unwind(Box::new("a log that panics"))
 }
 
-/// The warnings of all tests, by the keys that they are about.
+/// The key of each warning that any test has logged.
 static WARNINGS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 struct Key<'a>(&'a mut String);
@@ -53,10 +53,10 @@ impl Visit for Key<'_> {
     }
 }
 
-/// So many warnings were logged about keys that begin so.
-fn warnings(key: &str) -> usize {
-    let warnings = WARNINGS.lock().expect("it does not panic in here");
-    warnings.iter().filter(|about| about.starts_with(key)).count()
+/// Counts the warnings about keys that start with `prefix`.
+fn warnings(prefix: &str) -> usize {
+    let warnings = WARNINGS.lock().expect("no thread panics under the mutex");
+    warnings.iter().filter(|key| key.starts_with(prefix)).count()
 }
 
 impl<S: Subscriber> Layer<S> for Panics {
@@ -64,13 +64,13 @@ impl<S: Subscriber> Layer<S> for Panics {
         if *event.metadata().level() == Level::WARN {
             let mut key = String::new();
             event.record(&mut Key(&mut key));
-            WARNINGS.lock().expect("it does not panic in here").push(key);
+            WARNINGS.lock().expect("no thread panics under the mutex").push(key);
         }
         panic_now();
     }
 
     fn on_new_span(&self, _: &span::Attributes<'_>, _: &span::Id, _: layer::Context<'_, S>) {
-        // Every second one goes on, to be entered.
+        // Only every second call panics, so that some spans are created and then entered.
         if PANICS.fetch_add(1, Ordering::Relaxed).is_multiple_of(2) {
             panic_now();
         }
@@ -93,40 +93,40 @@ impl<S: Subscriber> Layer<S> for Panics {
     }
 }
 
-fn log_that_panics() {
+fn install_panicking_subscriber() {
     static SUBSCRIBED: Once = Once::new();
     SUBSCRIBED.call_once(|| {
         let subscriber = registry().with(Panics);
-        tracing::subscriber::set_global_default(subscriber).expect("it is the only one");
+        tracing::subscriber::set_global_default(subscriber).expect("no other subscriber is set");
     });
 }
 
-/// Each wake-up panics.
-struct PanicsToo;
+/// A waker that panics when it is woken.
+struct PanickingWaker;
 
-impl Wake for PanicsToo {
+impl Wake for PanickingWaker {
     fn wake(self: Arc<Self>) {
         std::panic::resume_unwind(Box::new("a waker that panics"));
     }
 }
 
-/// A hang is a failure.
-async fn in_time(test: impl Future<Output = ()>) {
+/// Fails the test if it hangs.
+async fn with_timeout(test: impl Future<Output = ()>) {
     tokio::time::timeout(Duration::from_secs(60), test).await.expect("the test ends");
 }
 
 #[tokio::test]
 async fn losses_and_renewals_in_memory() {
-    log_that_panics();
-    in_time(losses_and_renewals(LockManager::in_memory())).await;
+    install_panicking_subscriber();
+    with_timeout(losses_and_renewals(LockManager::in_memory())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn losses_and_renewals_on_redis() {
-    log_that_panics();
+    install_panicking_subscriber();
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("the server runs");
-    in_time(losses_and_renewals(locks)).await;
+    with_timeout(losses_and_renewals(locks)).await;
 }
 
 async fn losses_and_renewals(locks: LockManager) {
@@ -134,34 +134,35 @@ async fn losses_and_renewals(locks: LockManager) {
     let expire = Duration::from_millis(600);
     let short = LockOptions::new().expire(expire).renew(false);
     for _ in 0..2 {
-        let ends = locks.acquire("ends", &short).await.expect("it is free");
+        let ends = locks.acquire("ends", &short).await.expect("the lock is free");
         assert_eq!(ends.lost().await, LostReason::Expired);
     }
-    // So long that a core which is blocked for a second costs no renewal.
+    // The lease is long enough to be renewed even if a busy machine stalls for a second.
     let expire = Duration::from_secs(2);
     let renewed = locks.acquire("renewed", &LockOptions::new().expire(expire)).await;
-    let renewed = renewed.expect("it is free");
+    let renewed = renewed.expect("the lock is free");
     tokio::time::sleep(3 * expire / 2).await;
     assert!(!renewed.is_lost());
-    assert_eq!(renewed.release().await.expect("it responds"), ReleaseOutcome::Released);
+    assert_eq!(renewed.release().await.expect("the server replies"), ReleaseOutcome::Released);
     let outcome = locks.run("renewed", &short, async |_| "the body's outcome").await;
-    assert_eq!(outcome.expect("it is free"), "the body's outcome");
-    wait_until("nothing is in hand", || locks.in_hand().leases == 0);
-    assert!(panics() > before, "it has read nothing");
+    assert_eq!(outcome.expect("the lock is free"), "the body's outcome");
+    wait_until("no lease remains", || locks.in_hand().leases == 0);
+    assert!(panics() > before, "the subscriber was never called");
 }
 
-/// Each loss is logged between the answers for two leases of the same request.
+/// Every second lease of one renewal request is lost, so the subscriber panics between the replies
+/// for the other leases.
 #[tokio::test(flavor = "multi_thread")]
-async fn loss_costs_no_other_lease_of_its_batch() {
-    log_that_panics();
-    in_time(async {
+async fn lost_lease_does_not_affect_others_in_its_batch() {
+    install_panicking_subscriber();
+    with_timeout(async {
         let server = RedisServer::start();
         let locks = LockManager::connect(&server.url()).await.expect("the server runs");
         let options = LockOptions::new().expire(Duration::from_secs(3));
         let mut guards = Vec::new();
         for number in 0..100 {
             let key = LockKey::new("batch").part(number);
-            guards.push(locks.acquire(key, &options).await.expect("it is free"));
+            guards.push(locks.acquire(key, &options).await.expect("the lock is free"));
         }
         for number in (0..100).step_by(2) {
             server.cli(&["DEL", &format!("batch:{number}")]);
@@ -178,11 +179,11 @@ async fn loss_costs_no_other_lease_of_its_batch() {
     .await;
 }
 
-/// The server is gone for a part of the leases, and each failure is logged.
+/// The server is unreachable for less than a lease, and each failed renewal is logged.
 #[tokio::test(flavor = "multi_thread")]
-async fn outage_costs_no_lease_that_outlasts_it() {
-    log_that_panics();
-    in_time(async {
+async fn leases_survive_a_short_outage() {
+    install_panicking_subscriber();
+    with_timeout(async {
         let server = RedisServer::start();
         let proxy = Proxy::start(server.port());
         let url = server.url_through(proxy.port());
@@ -191,11 +192,11 @@ async fn outage_costs_no_lease_that_outlasts_it() {
         let mut guards = Vec::new();
         for number in 0..50 {
             let key = LockKey::new("outage").part(number);
-            guards.push(locks.acquire(key, &options).await.expect("it is free"));
+            guards.push(locks.acquire(key, &options).await.expect("the lock is free"));
         }
         proxy.refuse();
         proxy.cut();
-        // Each lease logs that it is not renewed yet.
+        // Each lease logs a warning when its renewal fails.
         wait_until("all of them have failed", || warnings("outage:") >= 50);
         proxy.pass();
         tokio::time::sleep(Duration::from_secs(7)).await;
@@ -205,42 +206,42 @@ async fn outage_costs_no_lease_that_outlasts_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_that_fails_is_tried_again() {
-    log_that_panics();
-    in_time(async {
+async fn failed_release_is_retried() {
+    install_panicking_subscriber();
+    with_timeout(async {
         let server = RedisServer::start();
         let proxy = Proxy::start(server.port());
         let url = server.url_through(proxy.port());
         let locks = LockManager::connect(&url).await.expect("the server runs");
         let options = LockOptions::new().timeout(Duration::ZERO).expire(Duration::from_secs(600));
-        let dropped = locks.acquire("dropped", &options).await.expect("it is free");
-        let released = locks.acquire("released", &options).await.expect("it is free");
+        let dropped = locks.acquire("dropped", &options).await.expect("the lock is free");
+        let released = locks.acquire("released", &options).await.expect("the lock is free");
         proxy.refuse();
         proxy.cut();
         drop(dropped);
         released.release().await.expect_err("the server is gone");
         locks.acquire("not acquired", &options).await.expect_err("the server is gone");
-        // Each says once that it is tried again.
+        // Each release logs one warning that it will be retried.
         wait_until("both have failed", || warnings("dropped") + warnings("released") >= 2);
         proxy.pass();
         wait_until("both are free", || server.cli(&["EXISTS", "dropped", "released"]) == "0");
-        wait_until("nothing is in hand", || locks.in_hand().keys == 0);
+        wait_until("no key remains", || locks.in_hand().keys == 0);
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn waker_that_panics_keeps_no_other_waiter_asleep() {
-    in_time(async {
+async fn panicking_waker_does_not_block_other_waiters() {
+    with_timeout(async {
         let locks = LockManager::in_memory();
         let long_wait = LockOptions::new().timeout(Duration::from_secs(600));
-        let waker = Waker::from(Arc::new(PanicsToo));
+        let waker = Waker::from(Arc::new(PanickingWaker));
         let mut context = Context::from_waker(&waker);
         let mut guards = Vec::new();
         let mut first = Vec::new();
         let mut others = Vec::new();
         for key in ["a", "b", "c"] {
-            guards.push(locks.acquire(key, &long_wait).await.expect("it is free"));
+            guards.push(locks.acquire(key, &long_wait).await.expect("the lock is free"));
             let (waiting, long_wait) = (locks.clone(), long_wait);
             let mut panics = Box::pin(async move { waiting.acquire(key, &long_wait).await });
             assert!(panics.as_mut().poll(&mut context).is_pending());
@@ -261,7 +262,7 @@ async fn waker_that_panics_keeps_no_other_waiter_asleep() {
         assert_eq!(lost, LostReason::ShutDown);
         assert!(first_loss.as_mut().poll(&mut context).is_ready());
         for other in others {
-            let refused = other.await.expect("it does not panic");
+            let refused = other.await.expect("the task does not panic");
             assert!(matches!(refused, Err(LockError::ShutDown)), "{refused:?}");
         }
     })
@@ -269,15 +270,15 @@ async fn waker_that_panics_keeps_no_other_waiter_asleep() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wakers_that_panic_keep_no_caller_of_single_flight_asleep() {
-    in_time(async {
+async fn panicking_wakers_do_not_block_other_single_flight_callers() {
+    with_timeout(async {
         let locks = LockManager::in_memory();
         let long_wait = LockOptions::new().timeout(Duration::from_secs(600));
         let options = SingleFlight::new().lock(long_wait).local();
-        let waker = Waker::from(Arc::new(PanicsToo));
+        let waker = Waker::from(Arc::new(PanickingWaker));
         let mut context = Context::from_waker(&waker);
-        for lands in [true, false] {
-            let key = LockKey::new("flight").part(lands);
+        for completes in [true, false] {
+            let key = LockKey::new("flight").part(completes);
             let (sender, computed) = tokio::sync::oneshot::channel();
             let compute = async move || computed.await;
             let mut leading = Box::pin(locks.single_flight(key.clone(), &options, compute));
@@ -296,16 +297,16 @@ async fn wakers_that_panic_keep_no_caller_of_single_flight_asleep() {
             let other = tokio::spawn(async move {
                 others.single_flight(joining, &options, async || Ok::<_, RecvError>(2)).await
             });
-            wait_until("it waits", || locks.in_hand().timers > before);
-            let value = if lands {
+            wait_until("the other caller waits", || locks.in_hand().timers > before);
+            let value = if completes {
                 sender.send(1).expect("the leader waits");
-                assert_eq!(leading.await.expect("a panic of others is none of it"), 1);
+                assert_eq!(leading.await.expect("the leader is not affected"), 1);
                 1
             } else {
                 drop(leading);
                 2
             };
-            assert_eq!(other.await.expect("it does not panic").expect("no failure"), value);
+            assert_eq!(other.await.expect("the task does not panic").expect("no failure"), value);
         }
     })
     .await;

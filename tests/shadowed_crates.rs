@@ -1,5 +1,6 @@
-//! A binary of its own, since its crate root hides other crates: the attribute in a crate whose
-//! dependencies have the names of the standard library and of tokio, as local packages may.
+//! The attribute works in a crate whose dependencies are named like the standard library or tokio,
+//! as local packages may be. This is a separate binary because only a crate root can shadow other
+//! crates.
 
 #![allow(unused_extern_crates, reason = "each hides the crate of its name")]
 

@@ -1,12 +1,12 @@
-//! A binary of its own, since a process has one rustls provider. `scripts/test.sh` also builds it with no other feature
-//! than `tls-no-provider`.
+//! Tests the choice of the rustls provider. This is a separate binary because a process can install
+//! only one. `scripts/test.sh` also builds it with only the feature `tls-no-provider`.
 
 use cache_lock::{BackendErrorKind, LockError, LockManager, TlsConfig};
 use rustls::crypto::{CryptoProvider, ring};
 use test_support::RedisServer;
 
 async fn lock_on(server: &RedisServer) -> Result<(), LockError> {
-    let authority = std::fs::read(server.ca_certificate()).expect("it was generated");
+    let authority = std::fs::read(server.ca_certificate()).expect("the certificate exists");
     let builder = LockManager::builder().tls(TlsConfig::new().root_certificate(authority));
     builder.connect(&server.tls_url()).await?.lock("room").await?.release().await.map(drop)
 }

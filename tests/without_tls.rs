@@ -1,4 +1,5 @@
-//! A binary of its own, which `scripts/test.sh --all` builds without the features for TLS.
+//! A build without TLS refuses a TLS address. This is a separate binary so that
+//! `scripts/test.sh --all` can build it without the TLS features.
 #![cfg(all(feature = "redis", not(feature = "tls-no-provider")))]
 
 use cache_lock::LockManager;

@@ -5,7 +5,7 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    # Once a week, for the long jobs and for new advisories.
+    # The weekly run includes the long jobs, and finds new advisories.
     - cron: "23 4 * * 1"
   workflow_dispatch:
 
@@ -20,7 +20,7 @@ env:
   CARGO_INCREMENTAL: "0"
   CARGO_PROFILE_DEV_DEBUG: "0"
   CARGO_TERM_COLOR: always
-  # The expected compile errors and the listings of the public API are those of this toolchain.
+  # The expected compile errors and the listings of the public API depend on this toolchain.
   RUSTUP_TOOLCHAIN: "1.95.0"
 
 jobs:
@@ -89,7 +89,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/set-up
-      # The tests start servers of their own, so they need the image's program.
+      # The tests start their own servers, so they need the binary and not a running container.
       - name: Take the server out of its image
         env:
           IMAGE: ${{ matrix.image }}

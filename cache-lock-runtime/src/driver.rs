@@ -287,20 +287,20 @@ mod tests {
         }
     }
 
-    struct Tells(mpsc::Sender<()>);
+    struct Notifies(mpsc::Sender<()>);
 
-    impl Wake for Tells {
+    impl Wake for Notifies {
         fn wake(self: Arc<Self>) {
             self.0.send(()).expect("the test waits");
         }
     }
 
     #[test]
-    fn a_waker_that_panics_costs_nobody_the_time() {
+    fn panicking_waker_does_not_stop_other_timers() {
         let driver = Driver::new();
         driver.start(std::future::pending).expect("a thread");
         let (sender, woken) = mpsc::channel();
-        let wakers = [Waker::from(Arc::new(Panics)), Waker::from(Arc::new(Tells(sender)))];
+        let wakers = [Waker::from(Arc::new(Panics)), Waker::from(Arc::new(Notifies(sender)))];
         let mut due = Instant::now();
         let sleeps = wakers.map(|waker| {
             due = due + Duration::from_millis(20);
@@ -309,14 +309,14 @@ mod tests {
             assert!(polled.is_pending());
             sleep
         });
-        woken.recv_timeout(Duration::from_secs(30)).expect("the thread goes on");
+        woken.recv_timeout(Duration::from_secs(30)).expect("the driver keeps running");
         drop(sleeps);
         driver.stop();
     }
     /// A task that only a waker keeps alive.
-    struct LastOfItsTask(#[expect(dead_code, reason = "dropped")] Sleep<'static>);
+    struct OwnsSleep(#[expect(dead_code, reason = "dropped")] Sleep<'static>);
 
-    impl Wake for LastOfItsTask {
+    impl Wake for OwnsSleep {
         fn wake(self: Arc<Self>) {}
     }
 
@@ -331,7 +331,7 @@ mod tests {
             let due = Instant::now() + Duration::from_secs(600);
             let (mut first, mut second) = (driver.sleep_until(due), driver.sleep_until(due));
             poll(&mut second, Waker::noop());
-            let last = Waker::from(Arc::new(LastOfItsTask(second)));
+            let last = Waker::from(Arc::new(OwnsSleep(second)));
             poll(&mut first, &last);
             drop(last);
             poll(&mut first, Waker::noop());

@@ -3,9 +3,12 @@ import de.bwaldvogel.mongo.MongoVersion;
 import de.bwaldvogel.mongo.backend.memory.MemoryBackend;
 import java.util.List;
 
-/** An in-memory MongoDB for tests. Argument: the port, 0 for a free one. Prints the connection string. */
+/**
+ * An in-memory MongoDB for tests. It listens on the port in its argument, or on a free one if that
+ * is 0, and prints its connection string.
+ */
 class MongoStandIn {
-    /** The library's own MONGO_5_0 reports wire version 8; current drivers ask for 9 or more. */
+    /** The library's own MONGO_5_0 reports wire version 8, but current drivers need 9 or more. */
     static final MongoVersion VERSION = new MongoVersion() {
         public List<Integer> getVersionArray() {
             return List.of(5, 0, 0);

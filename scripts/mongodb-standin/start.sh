@@ -10,7 +10,8 @@ need() {
     exit 1
 }
 
-# The copy of pom.xml is written last: it tells a complete lib/ of these versions from any other.
+# The copy of pom.xml is written last, so it matches only if lib/ is complete and has the right
+# versions.
 fetched() { cmp -s pom.xml lib/pom.xml; }
 
 fetch() {
@@ -23,7 +24,8 @@ fetch() {
 
 need javac "a JDK, 11 or newer (Debian: default-jdk-headless)"
 if ! fetched; then
-    # Test runs that start at once fetch once. Without flock (macOS) they may fetch twice.
+    # The file lock makes concurrent test runs fetch only once. Without flock (macOS) they may fetch
+    # twice.
     exec 9<pom.xml
     if command -v flock >/dev/null; then flock 9; fi
     fetched || fetch

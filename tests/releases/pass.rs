@@ -1,4 +1,4 @@
-//! The attribute's passing cases of all releases. Each stands under the first release that had it.
+//! The attribute's pass cases of all releases. Each is listed under the first release that had it.
 
 macro_rules! cases {
     ($($case:ident: $path:literal,)*) => {$(

@@ -1,8 +1,9 @@
-//! The programs that the attribute refuses, and its messages.
+//! Checks the programs that the attribute rejects, and its error messages.
 //!
-//! The wording of rustc changes between releases, so the `.stderr` files are compared exactly on one toolchain, where
-//! `TRYBUILD=overwrite` renews them. On any other, each case must still fail to compile and show our own messages. The packages
-//! `pass-2021` and `pass-2024` run the cases that must be accepted.
+//! The wording of rustc changes between releases, so the `.stderr` files are compared exactly on
+//! only one toolchain, where `TRYBUILD=overwrite` regenerates them. On any other, each case must
+//! still fail to compile and show our own messages. The packages `pass-2021` and `pass-2024` run
+//! the cases that must compile.
 
 use std::{
     env, fs,
@@ -14,7 +15,8 @@ const TOOLCHAIN: &str = "rustc 1.95.0";
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const COPIES: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/ui");
 
-/// Parts of the headlines that rustc words itself, where no error code shows that.
+/// Fragments that identify rustc's own messages, where the error code does not distinguish them
+/// from ours.
 const WORDED_BY_RUSTC: [&str; 7] = [
     "doesn't implement",
     "functions cannot be both",
@@ -30,14 +32,16 @@ fn misuse_does_not_compile() {
     let rustc = env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
     let version = Command::new(rustc).arg("--version").output().expect("rustc runs").stdout;
     if version.starts_with(TOOLCHAIN.as_bytes()) {
-        // With a pass case among them, trybuild would start cargo once for each case.
+        // The pass cases run elsewhere, since trybuild would otherwise start cargo once for each
+        // case.
         trybuild::TestCases::new().compile_fail("fail/*/*.rs");
     } else {
         check_own_messages();
     }
 }
 
-/// Has trybuild write this toolchain's messages for a copy of each case, and looks for ours among them.
+/// Makes trybuild write this toolchain's output for a copy of each case, and checks that it
+/// contains our messages.
 fn check_own_messages() {
     let (cases, copies) = (cases_in("fail"), Path::new(COPIES));
     let _ = fs::remove_dir_all(copies);
@@ -70,7 +74,7 @@ fn compile_copies() {
     trybuild::TestCases::new().compile_fail(format!("{COPIES}/fail/*/*.rs"));
 }
 
-/// The text that this project has written, if the line is the headline of such a message.
+/// Returns the message if the line is the headline of an error or warning that this project wrote.
 fn own_message(line: &str) -> Option<&str> {
     let (level, text) = line.split_once(": ")?;
     match level {
@@ -83,7 +87,7 @@ fn own_message(line: &str) -> Option<&str> {
     }
 }
 
-/// The paths of a folder's cases, relative to this package.
+/// Returns the paths of a folder's cases, relative to this package.
 fn cases_in(folder: &str) -> Vec<PathBuf> {
     let entries = |folder: PathBuf| {
         let entries = Path::new(ROOT).join(&folder).read_dir().expect("the folder exists");

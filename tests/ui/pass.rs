@@ -1,4 +1,4 @@
-//! Every pass case as a module of a test, so that clippy sees them and both editions run them.
+//! Includes every pass case as a module, so that clippy checks them and both editions run them.
 
 #[path = "pass/signature/aliased_result.rs"]
 mod aliased_result;

@@ -6,7 +6,7 @@ runs:
   steps:
     - run: rustup toolchain install --profile minimal --component clippy,rustfmt "$RUSTUP_TOOLCHAIN"
       shell: bash
-    # scripts/set-up.sh installs MongoDB with it.
+    # scripts/set-up.sh uses micromamba to install MongoDB.
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none

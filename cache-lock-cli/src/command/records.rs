@@ -95,8 +95,8 @@ impl Lease {
         self.remaining_ms.map(Duration::from_millis)
     }
 
-    /// A warning about a string that this library has not written.
-    pub(super) fn doubt(&self) -> Option<&'static str> {
+    /// Returns a warning if the key holds a string that this library did not write.
+    pub(super) fn foreign_value_warning(&self) -> Option<&'static str> {
         self.holder.is_none().then_some("This key may not be a lock: cache-lock has not written it, and releasing it deletes its value.\n")
     }
 

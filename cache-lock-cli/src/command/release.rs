@@ -110,8 +110,8 @@ fn confirmed(key: &str, lease: &Lease) -> Result<bool, Error> {
     if !io::stdin().is_terminal() {
         return Err(Error::NoTerminal);
     }
-    let doubt = lease.doubt().unwrap_or_default();
-    eprint!("{doubt}{} is held by {}. Take it away? [y/N] ", Shown(key), lease.held_by());
+    let warning = lease.foreign_value_warning().unwrap_or_default();
+    eprint!("{warning}{} is held by {}. Take it away? [y/N] ", Shown(key), lease.held_by());
     let mut answer = String::new();
     let read = io::stdin().read_line(&mut answer);
     Ok(read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes"))

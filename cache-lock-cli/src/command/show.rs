@@ -81,8 +81,11 @@ fn described(lock: &LockRecords, server: &Server) -> String {
     let state =
         if lock.lease.is_some() { "held".to_owned() } else { format!("free{}", server.place()) };
     let endless = lock.lease.as_ref().is_some_and(|lease| lease.remaining_ms.is_none());
-    let advice =
-        lock.lease.as_ref().and_then(Lease::doubt).unwrap_or(if endless { ENDLESS } else { "" });
+    let advice = lock.lease.as_ref().and_then(Lease::foreign_value_warning).unwrap_or(if endless {
+        ENDLESS
+    } else {
+        ""
+    });
     format!("{key} is {state}\n{}{advice}", aligned(&lines))
 }
 

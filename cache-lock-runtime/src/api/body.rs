@@ -27,7 +27,7 @@ pub(crate) type PendingRelease = Pin<Box<dyn Future<Output = ()> + Send + Sync>>
 ///
 /// No method is async, since rustc cannot always prove that a caller's future is `Send` through an async trait method.
 pub trait Guards {
-    /// The lock at this position, if there are so many.
+    /// Returns the lock at this position, or `None` after the last one.
     fn lock_at(&self, position: usize) -> Option<&UnfencedGuard>;
 
     /// Releases the locks after their body has ended. Returns what remains to be awaited.

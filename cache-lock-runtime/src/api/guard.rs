@@ -338,7 +338,7 @@ impl UnfencedGuard {
         let (sent_at, kept) =
             extended.map_err(|source| LockError::backend(&lease.key, started.elapsed(), source))?;
         match kept[..] {
-            [Extended::Kept | Extended::Barred] => {
+            [Extended::Held | Extended::Barred] => {
                 lease.on_extended(Instant::now(), sent_at, duration)
             }
             [Extended::Unconfirmed] => {
@@ -349,7 +349,7 @@ impl UnfencedGuard {
                     BackendError::unconfirmed(),
                 ));
             }
-            _ => self.manager.queues.gone(lease),
+            _ => self.manager.queues.lose_tenure(lease),
         }
         check()
     }

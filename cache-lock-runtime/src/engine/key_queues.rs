@@ -143,7 +143,7 @@ impl KeyQueues {
         let waiter = Arc::new(waiter);
         let needs_demands = !waiter.settings.retain.is_zero() || waiter.delay.is_some();
         let (entry, contended, waits) =
-            self.at_key(key, waiter.settings.lane, now, |entry, machine| {
+            self.apply_to_key(key, waiter.settings.lane, now, |entry, machine| {
                 // Checked under the key's mutex, so that a later shutdown finds the waiter.
                 if self.refuses(&waiter.settings) {
                     machine.effects.wake.extend(waiter.resolve(Err(Refusal::ShutDown)));
@@ -210,7 +210,7 @@ impl KeyQueues {
         fencing_tokens: TokenRange,
         sent_at: Instant,
     ) -> Acquired {
-        self.at_key(&adoption.key, Lane::Exclusive, Instant::now(), |entry, machine| {
+        self.apply_to_key(&adoption.key, Lane::Exclusive, Instant::now(), |entry, machine| {
             let lease = machine.adopt(&Arc::new(adopter), adoption.token, fencing_tokens, sent_at);
             Acquired { lease, entry: Arc::clone(entry) }
         })
@@ -228,9 +228,9 @@ impl KeyQueues {
     }
 
     /// Reports that a section's lease may have been lost, so that the waiters need not wait for the section to end.
-    pub(crate) fn lost(self: &Arc<Self>, lease: &Arc<Lease>) {
+    pub(crate) fn on_lease_lost(self: &Arc<Self>, lease: &Arc<Lease>) {
         if let Some(entry) = self.keys.get(&lease.key, lease.settings.lane) {
-            self.at(&entry, |machine| machine.on_lease_lost(lease));
+            self.apply(&entry, |machine| machine.on_lease_lost(lease));
         }
     }
 
@@ -251,7 +251,7 @@ impl KeyQueues {
     }
 
     /// Marks a lease as lost because its record is gone, along with any other leases that its tenure has by now.
-    pub(crate) fn gone(self: &Arc<Self>, lease: &Lease) {
+    pub(crate) fn lose_tenure(self: &Arc<Self>, lease: &Lease) {
         lease.lose(LostReason::Gone);
         self.record_is_gone(&lease.key, &lease.owner);
     }
@@ -260,10 +260,10 @@ impl KeyQueues {
     pub(crate) fn record_is_gone(self: &Arc<Self>, key: &LockKey, token: &OwnerToken) {
         let Some(entry) = self.keys.get(key, token.lane()) else { return };
         // Outside the key's mutex, since a loss runs wakers and log subscribers.
-        for lease in self.at(&entry, |machine| machine.on_record_gone(token)) {
+        for lease in self.apply(&entry, |machine| machine.on_record_gone(token)) {
             lease.lose(LostReason::Gone);
         }
-        self.at(&entry, |machine| machine.replace_lost_tenure());
+        self.apply(&entry, |machine| machine.replace_lost_tenure());
     }
 
     /// The lease with the entry of its key. `None` if the key has no entry.
@@ -276,7 +276,7 @@ impl KeyQueues {
     pub(crate) fn drain(self: &Arc<Self>) {
         self.draining.store(true, Ordering::SeqCst);
         for entry in self.keys.all() {
-            self.at(&entry, |machine| machine.drain());
+            self.apply(&entry, |machine| machine.drain());
         }
     }
 
@@ -292,22 +292,22 @@ impl KeyQueues {
     pub(crate) fn close(self: &Arc<Self>) {
         self.closed.store(true, Ordering::SeqCst);
         for entry in self.keys.all() {
-            self.at(&entry, |machine| machine.close());
+            self.apply(&entry, |machine| machine.close());
         }
     }
 
     /// Fires the keys' timers in an endless loop. Runs on the driver.
-    pub(crate) async fn keep_timers(self: Arc<Self>) {
+    pub(crate) async fn run_timers(self: Arc<Self>) {
         loop {
             for entry in self.timers.due().await {
                 // A waker that panics must not affect the timers of other waiters.
-                catch_panic(|| self.at(&entry, |machine| machine.on_timer()));
+                catch_panic(|| self.apply(&entry, |machine| machine.on_timer()));
             }
         }
     }
 
     /// Applies an event to a key, and creates its entry if necessary.
-    fn at_key<R>(
+    fn apply_to_key<R>(
         self: &Arc<Self>,
         key: &LockKey,
         lane: Lane,
@@ -336,7 +336,7 @@ impl KeyQueues {
     }
 
     /// Applies an event to an entry. An entry that was removed is idle and stays idle.
-    fn at<R>(
+    fn apply<R>(
         self: &Arc<Self>,
         entry: &Arc<KeyEntry>,
         event: impl FnOnce(&mut Machine<'_>) -> R,

@@ -66,7 +66,7 @@ impl Core {
             #[cfg(feature = "serde")]
             let fleets = Arc::clone(&self.fleets);
             async move {
-                tokio::spawn(Arc::clone(&queues).keep_timers());
+                tokio::spawn(Arc::clone(&queues).run_timers());
                 tokio::spawn(Arc::clone(&renewer).run());
                 loop {
                     match store.next_event().await {

@@ -139,7 +139,7 @@ impl Renewer {
         if !state.is_active() {
             if state.lost_reason().is_some() {
                 // The local waiters need not wait for the body to end.
-                catch_panic(|| self.queues.lost(lease));
+                catch_panic(|| self.queues.on_lease_lost(lease));
             }
             return false;
         }
@@ -248,7 +248,7 @@ impl Renewer {
         kept: Extended,
     ) {
         match kept {
-            Extended::Kept | Extended::Barred => {
+            Extended::Held | Extended::Barred => {
                 lease.on_extended(Instant::now(), sent_at, extension.expire);
                 if lease.settings.renew {
                     self.counts.renewed(&lease.key, true);
@@ -264,7 +264,7 @@ impl Renewer {
             Extended::Unconfirmed => {
                 self.retry_later(slice::from_ref(lease), &BackendError::unconfirmed());
             }
-            Extended::Gone => self.queues.gone(lease),
+            Extended::Gone => self.queues.lose_tenure(lease),
         }
     }
 

@@ -168,8 +168,9 @@ pub(crate) struct Extension {
 /// The result of an [`Extension`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Extended {
-    Kept,
-    /// A share is kept, but a writer waits, so no further reader may join it.
+    /// The record still belongs to the holder, and was extended.
+    Held,
+    /// A share was extended, but a writer waits, so no further reader may join it.
     Barred,
     /// The record is missing, or belongs to another holder.
     Gone,
@@ -180,8 +181,8 @@ pub(crate) enum Extended {
 
 #[cfg(feature = "redis")]
 impl Extended {
-    pub(crate) fn is_kept(self) -> bool {
-        matches!(self, Self::Kept | Self::Barred)
+    pub(crate) fn is_held(self) -> bool {
+        matches!(self, Self::Held | Self::Barred)
     }
 }
 

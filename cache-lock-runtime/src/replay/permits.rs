@@ -242,7 +242,7 @@ fn reply_of(request: &StoreRequest, value: &Value) -> Reply {
             })
         }
         StoreRequest::Extensions(all) => read_extended(value, all.len())
-            .map(|all| Reply::Found(all.iter().map(|one| one.is_kept()).collect())),
+            .map(|all| Reply::Found(all.iter().map(|one| one.is_held()).collect())),
         _ => {
             let each = value.as_sequence().unwrap_or(std::slice::from_ref(value));
             each.iter().map(read_released).collect::<Option<_>>().map(Reply::Found)
@@ -337,7 +337,7 @@ impl Manager {
             // The renewer would skip a lease that was handed over meanwhile. The model shows that even this is safe.
             (StoreRequest::Extensions(all), sent_at, value) => {
                 let extended = read_extended(&value, all.len()).expect("it was compared");
-                for (one, _) in all.iter().zip(extended).filter(|(_, extended)| extended.is_kept())
+                for (one, _) in all.iter().zip(extended).filter(|(_, extended)| extended.is_held())
                 {
                     let leases = self.sections.iter().filter(|lease| lease.owner == one.token);
                     leases.for_each(|lease| lease.on_extended(self.now, sent_at, EXPIRE));

@@ -360,7 +360,7 @@ impl ReplayServer {
             (Response::Taken, StoreResponse::Acquired(AcquireResponse::Taken))
             | (Response::Free, StoreResponse::Acquired(AcquireResponse::Free { .. }))
             // The response to an extension does not say whether others wait.
-            | (Response::Kept { .. }, StoreResponse::Extended(Extended::Kept))
+            | (Response::Kept { .. }, StoreResponse::Extended(Extended::Held))
             | (Response::Lost, StoreResponse::Extended(Extended::Gone))
             | (Response::Released, StoreResponse::Released(true))
             | (Response::NotHeld, StoreResponse::Released(false)) => true,

@@ -170,7 +170,7 @@ impl MemoryStore {
         let kept = leases.iter().map(|lease| match records.by_key.get_mut(&lease.key) {
             Some(record) if record.token.as_ref() == Some(&lease.token) && now < record.ends => {
                 record.ends = record.ends.max(now + lease.expire);
-                Extended::Kept
+                Extended::Held
             }
             _ => records
                 .with_shares(&lease.key, now, |shares| {

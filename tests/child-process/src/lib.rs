@@ -1,7 +1,8 @@
-//! This program, started again as a child that has a job.
+//! Starts the current program again as a child process, and gives it a job.
 //!
-//! The parent writes the job and later orders to the child's standard input, and the child writes messages to its
-//! standard output. Arguments would not do: any user of the machine can list them, and a job may hold passwords.
+//! The parent writes the job and any later orders to the child's standard input, and the child
+//! writes messages to its standard output. The job is not passed as an argument because it may
+//! contain passwords, and any user of the machine can list arguments.
 
 use std::{
     env,
@@ -14,19 +15,21 @@ use std::{
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::mpsc::{self, Receiver, UnboundedReceiver};
 
-/// What precedes each text of JSON (RFC 7464). A test binary prints more than messages, also on the same line.
-const RECORD: u8 = 0x1e;
+/// The byte that precedes each JSON text (RFC 7464). It is needed because a test binary also prints
+/// other output, even on the same line.
+const RECORD_SEPARATOR: u8 = 0x1e;
 
-/// A child that writes more bytes without a message has gone wild.
-const LONGEST: u64 = 1 << 26;
+/// The most bytes that a child may write for one message before it counts as broken.
+const MAX_MESSAGE_BYTES: u64 = 1 << 26;
 
-/// How much is kept of what a child writes to standard error: the end of it.
-const KEPT: usize = 1 << 14;
+/// How many bytes at the end of a child's standard error are kept.
+const STDERR_TAIL_BYTES: usize = 1 << 14;
 
-/// A child, as its parent sees it. It is killed when this is dropped, and ends when the parent does.
+/// The parent's handle to a child. The child is killed when the handle is dropped, and exits when
+/// the parent does.
 #[derive(Debug)]
 pub struct Child<Message> {
-    /// For its number, and to kill it in the middle of its work.
+    /// The process, so that the parent can read its ID or kill it in the middle of its work.
     pub process: process::Child,
     orders: ChildStdin,
     messages: Receiver<io::Result<Message>>,
@@ -34,7 +37,7 @@ pub struct Child<Message> {
 }
 
 impl<Message: DeserializeOwned + Send + 'static> Child<Message> {
-    /// Starts this program again with these arguments, which have it [`accept`] the job.
+    /// Starts the current program with these arguments, which must make it call [`accept`].
     ///
     /// # Errors
     /// When the program cannot be started, or ends before it has read the job.
@@ -42,7 +45,8 @@ impl<Message: DeserializeOwned + Send + 'static> Child<Message> {
         let mut command = Command::new(env::current_exe()?);
         command.args(arguments);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        // A child that is stopped does not see its parent end. The kernel ends it, if its group is its own.
+        // A stopped child cannot notice that its parent has exited. With its own process group, the
+        // child is then in an orphaned group, and the kernel sends it SIGHUP.
         #[cfg(unix)]
         std::os::unix::process::CommandExt::process_group(&mut command, 0);
         let mut process = command.spawn()?;
@@ -56,7 +60,7 @@ impl<Message: DeserializeOwned + Send + 'static> Child<Message> {
             let mut messages = iter::from_fn(|| read(&mut stdout).transpose());
             messages.try_for_each(|message| sender.blocking_send(message))
         });
-        let stderr = Some(thread::spawn(|| end_of(stderr)));
+        let stderr = Some(thread::spawn(|| tail_of(stderr)));
         let mut child = Self { process, orders, messages, stderr };
         match child.send(job) {
             Ok(()) => Ok(child),
@@ -64,7 +68,7 @@ impl<Message: DeserializeOwned + Send + 'static> Child<Message> {
         }
     }
 
-    /// Sends an order.
+    /// Sends an order to the child.
     ///
     /// # Errors
     /// When the child has ended.
@@ -72,17 +76,18 @@ impl<Message: DeserializeOwned + Send + 'static> Child<Message> {
         write(&self.orders, order)
     }
 
-    /// The next message; `None` when the child has ended well or by a signal. No message is lost if the future
-    /// is dropped.
+    /// Returns the next message, or `None` once the child has exited successfully or was killed by
+    /// a signal. This method is cancel safe.
     ///
     /// # Errors
-    /// When the child has failed or writes what is no message, with the end of its standard error.
+    /// When the child has failed or has written an invalid message. The error includes the end of
+    /// its standard error.
     pub async fn next(&mut self) -> io::Result<Option<Message>> {
         let message = self.messages.recv().await;
         self.received(message)
     }
 
-    /// [`next`](Self::next), for threads outside of a runtime.
+    /// A blocking version of [`next`](Self::next), for threads outside a runtime.
     ///
     /// # Errors
     /// As for `next`.
@@ -98,7 +103,7 @@ impl<Message: DeserializeOwned + Send + 'static> Child<Message> {
             None => {}
         }
         let status = self.process.wait()?;
-        // A signal leaves no code.
+        // A process that was killed by a signal has no exit code.
         if status.code().is_none_or(|code| code == 0) {
             Ok(None)
         } else {
@@ -117,14 +122,15 @@ impl<Message> Drop for Child<Message> {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
-        // What no error has told is passed on.
+        // Standard error is forwarded, unless an error has already reported it.
         if let Some(Ok(stderr)) = self.stderr.take().map(JoinHandle::join) {
             eprint!("{stderr}");
         }
     }
 }
 
-/// For the child: its job, and the orders that follow. From here on the process ends when its parent does.
+/// Returns the child's job and a receiver for the orders that follow. After this call, the child
+/// exits when its parent does.
 ///
 /// # Errors
 /// When no parent has written a job.
@@ -136,7 +142,8 @@ where
     let mut stdin = BufReader::new(io::stdin());
     let job = read(&mut stdin)?.ok_or(io::ErrorKind::UnexpectedEof)?;
     let (sender, orders) = mpsc::unbounded_channel();
-    // A thread of its own: a runtime that waits for its input does not end, and one that is blocked does not see it.
+    // This needs its own thread. A runtime cannot shut down while it reads standard input, and a
+    // blocked runtime would not notice that the input has closed.
     thread::spawn(move || {
         while let Ok(Some(order)) = read(&mut stdin) {
             let _ = sender.send(order);
@@ -146,7 +153,7 @@ where
     Ok((job, orders))
 }
 
-/// For the child: sends a message to the parent.
+/// Sends a message from the child to its parent.
 ///
 /// # Errors
 /// When the parent has ended.
@@ -155,17 +162,18 @@ pub fn report(message: &impl Serialize) -> io::Result<()> {
 }
 
 fn write(mut to: impl Write, value: &impl Serialize) -> io::Result<()> {
-    let mut text = vec![RECORD];
+    let mut text = vec![RECORD_SEPARATOR];
     serde_json::to_writer(&mut text, value)?;
     text.push(b'\n');
     to.write_all(&text)
 }
 
-/// The next value that was written; `None` at the end, also behind half a value.
+/// Reads the next value. Returns `None` at the end of the input, even in the middle of a value.
 fn read<T: DeserializeOwned>(from: &mut impl BufRead) -> io::Result<Option<T>> {
-    let (mut from, mut line) = (from.take(LONGEST), Vec::new());
+    let (mut from, mut line) = (from.take(MAX_MESSAGE_BYTES), Vec::new());
     while from.read_until(b'\n', &mut line)? > 0 {
-        let text = line.iter().rposition(|byte| *byte == RECORD).map(|mark| &line[mark + 1..]);
+        let text =
+            line.iter().rposition(|byte| *byte == RECORD_SEPARATOR).map(|mark| &line[mark + 1..]);
         if let Some(text) = text.filter(|text| text.ends_with(b"\n")) {
             return Ok(Some(serde_json::from_slice(text)?));
         }
@@ -174,11 +182,11 @@ fn read<T: DeserializeOwned>(from: &mut impl BufRead) -> io::Result<Option<T>> {
     if from.limit() > 0 { Ok(None) } else { Err(io::Error::other("a flood without a message")) }
 }
 
-fn end_of(mut output: impl Read) -> String {
-    let (mut end, mut chunk) = (Vec::new(), [0; KEPT]);
+fn tail_of(mut output: impl Read) -> String {
+    let (mut end, mut chunk) = (Vec::new(), [0; STDERR_TAIL_BYTES]);
     while let Ok(length @ 1..) = output.read(&mut chunk) {
         end.extend(&chunk[..length]);
-        end.drain(..end.len().saturating_sub(KEPT));
+        end.drain(..end.len().saturating_sub(STDERR_TAIL_BYTES));
     }
     String::from_utf8_lossy(&end).into_owned()
 }

@@ -1,4 +1,4 @@
-//! Children of this test binary: ignored tests of it.
+//! Tests `Child`. The child processes are ignored tests of this same binary.
 
 use std::{fs, thread};
 
@@ -6,14 +6,15 @@ use child_process::{Child, accept, report};
 use test_support::{signal, wait_until};
 
 fn start(child: &str, job: &str) -> Child<usize> {
-    Child::start(&["--ignored", "--exact", child, "--nocapture"], &job).expect("it ran once")
+    Child::start(&["--ignored", "--exact", child, "--nocapture"], &job).expect("the child starts")
 }
 
 fn next(child: &mut Child<usize>) -> usize {
-    child.blocking_next().expect("it has not failed").expect("it has not ended")
+    child.blocking_next().expect("the child has not failed").expect("the child has not exited")
 }
 
-/// Whether a process runs; one that has ended may be there until its new parent has looked.
+/// Whether a process is running. One that has exited remains a zombie until its new parent reaps
+/// it.
 fn runs(process: usize) -> bool {
     let stat = fs::read_to_string(format!("/proc/{process}/stat"));
     stat.is_ok_and(|stat| !stat.contains(") Z "))
@@ -21,7 +22,7 @@ fn runs(process: usize) -> bool {
 
 /// Whether all threads of a process have stopped.
 fn is_stopped(process: u32) -> bool {
-    let threads = fs::read_dir(format!("/proc/{process}/task")).expect("it runs");
+    let threads = fs::read_dir(format!("/proc/{process}/task")).expect("the process is running");
     let mut stats = threads.flatten().map(|thread| fs::read_to_string(thread.path().join("stat")));
     stats.all(|stat| stat.is_ok_and(|stat| stat.contains(") T ")))
 }
@@ -58,24 +59,25 @@ fn has_stopped_child() {
     let mut child = start("counts_letters", "");
     next(&mut child);
     signal(child.process.id(), "STOP");
-    // The signal takes its time on a busy machine, and the kernel ends only what has stopped.
-    wait_until("it has stopped", || is_stopped(child.process.id()));
+    // The signal may be slow on a busy machine, and the kernel sends SIGHUP only if the child has
+    // already stopped.
+    wait_until("the child has stopped", || is_stopped(child.process.id()));
     report(&child.process.id()).expect("the parent reads");
     thread::park();
 }
 
 #[test]
-fn parent_and_child_understand_each_other() {
+fn parent_and_child_exchange_messages() {
     let mut child = start("counts_letters", "one");
     assert_eq!(next(&mut child), 3);
-    child.send(&Some("three")).expect("it reads");
+    child.send(&Some("three")).expect("the child reads");
     assert_eq!(next(&mut child), 8);
-    child.send(&None::<String>).expect("it reads");
-    assert_eq!(child.blocking_next().expect("it has ended well"), None);
+    child.send(&None::<String>).expect("the child reads");
+    assert_eq!(child.blocking_next().expect("the child exits successfully"), None);
 }
 
 #[test]
-fn failing_child_is_an_error_with_its_last_words() {
+fn error_of_a_failed_child_includes_its_stderr() {
     for (how, reason) in [("panic", "101"), ("garbage", "expected value"), ("flood", "a flood")] {
         let error = start("fails", how).blocking_next().expect_err(how).to_string();
         assert!(error.contains(reason) && error.contains("last words"), "{how}: {error}");
@@ -83,7 +85,7 @@ fn failing_child_is_an_error_with_its_last_words() {
 }
 
 #[test]
-fn dropped_child_is_gone() {
+fn dropped_child_is_killed() {
     let mut child = start("counts_letters", "");
     next(&mut child);
     let process = child.process.id() as usize;
@@ -97,6 +99,6 @@ fn child_ends_with_killed_parent_even_if_it_is_stopped() {
     let mut parent = start("has_stopped_child", "");
     let child = next(&mut parent);
     assert!(runs(child));
-    parent.process.kill().expect("it runs");
+    parent.process.kill().expect("the process is running");
     wait_until("the child has ended", || !runs(child));
 }

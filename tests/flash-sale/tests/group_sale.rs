@@ -1,4 +1,4 @@
-//! The group sale sells its stock exactly once, one piece to a buyer, in few transactions.
+//! The group sale sells its stock exactly once, one item per buyer, in few transactions.
 
 mod common;
 
@@ -21,7 +21,7 @@ fn servers() -> Option<(RedisServer, MongoServer)> {
     Some((RedisServer::start(), mongo))
 }
 
-/// The clicks that were sold, repeated and refused, and the transactions.
+/// Returns how many clicks were sold, repeated and refused, and the number of transactions.
 fn counts(copy: Running) -> [u32; 4] {
     let output = copy.finish();
     assert_eq!(output.code, Some(0), "{}", output.stderr);
@@ -30,22 +30,22 @@ fn counts(copy: Running) -> [u32; 4] {
 }
 
 async fn database(mongo: &MongoServer) -> Database {
-    Client::with_uri_str(mongo.uri()).await.expect("it is a URI").database("group_sale")
+    Client::with_uri_str(mongo.uri()).await.expect("the URI is valid").database("group_sale")
 }
 
 async fn stock_and_orders(db: &Database) -> (i32, u64) {
     let item = db.collection::<Document>("items").find_one(doc! {}).await;
-    let stock = item.expect("the server replies").expect("it exists").get_i32("stock");
+    let stock = item.expect("the server replies").expect("the item exists").get_i32("stock");
     let orders = db.collection::<Document>("orders").count_documents(doc! {}).await;
-    (stock.expect("it is a number"), orders.expect("the server replies"))
+    (stock.expect("a number"), orders.expect("the server replies"))
 }
 
 #[tokio::test]
 async fn two_copies_with_the_same_buyers_sell_the_stock_once() {
     let Some((redis, mongo)) = servers() else { return };
     // Hold the lock until both copies wait for it, so that their sales overlap.
-    let locks = LockManager::connect(&redis.url()).await.expect("it is reachable");
-    let gate = locks.lock("stock:7").await.expect("it is free");
+    let locks = LockManager::connect(&redis.url()).await.expect("the server is reachable");
+    let gate = locks.lock("stock:7").await.expect("the lock is free");
     let copies = [(); 2].map(|()| start(PROGRAM, &redis, &mongo));
     wait_until("both copies wait", || redis.cli(&["ZCARD", "stock:{stock:7}:waiting"]) == "2");
     gate.release().await.expect("no failure");
@@ -63,11 +63,12 @@ async fn stale_holder_sells_nothing() {
     let Some((redis, mongo)) = servers() else { return };
     let db = database(&mongo).await;
     let written_by_newer_holder = doc! { "_id": 7, "stock": 300, "fence": i64::MAX };
-    db.collection("items").insert_one(written_by_newer_holder).await.expect("it is new");
+    db.collection("items").insert_one(written_by_newer_holder).await.expect("the item is new");
 
     let output = start(PROGRAM, &redis, &mongo).finish();
     assert_eq!(output.code, Some(1), "{output:?}");
-    // The program prints the first error, which is the body's own or another caller's copy of its text.
+    // The program prints the first error. That is either the body's own error, or the copy of its
+    // text that another caller of the group received.
     let texts = ["Stale", "a newer holder has written"];
     assert!(texts.iter().any(|text| output.stderr.contains(text)), "{output:?}");
     assert_eq!(stock_and_orders(&db).await, (300, 0));

@@ -1,4 +1,4 @@
-//! The flash sale sells its stock exactly once, and the attribute is the reason.
+//! The flash sale sells its stock exactly once with the attribute, and oversells without it.
 
 mod common;
 
@@ -9,7 +9,7 @@ use self::common::start;
 
 const STOCK: i32 = 300;
 
-/// The items that a copy sold, and the stock that it saw last.
+/// Returns how many items a copy of the program sold, and the last stock that it saw.
 fn sold_and_left(copy: Running) -> (i32, i32) {
     let output = copy.finish();
     assert_eq!(output.code, Some(0), "{}", output.stderr);

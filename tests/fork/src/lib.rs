@@ -1,1 +1,1 @@
-//! Nothing but tests: see `tests/fork.rs`.
+//! This crate contains only tests. See `tests/fork.rs`.

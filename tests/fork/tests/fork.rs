@@ -1,4 +1,4 @@
-//! G1 in processes that fork: children of one process are holders of their own.
+//! G1 in processes that fork: each child is a separate holder.
 
 use std::{future::Future, time::Duration};
 
@@ -18,12 +18,13 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
     runtime.expect("a runtime").block_on(future)
 }
 
-/// Acquires, and ends with the lock in hand.
+/// Acquires the lock and never releases it.
 fn acquire(locks: &LockManager) -> i32 {
     code(block_on(locks.acquire("room", &OPTIONS)))
 }
 
-/// What a call has come to. What it returns is not dropped.
+/// Converts the result of a call to an exit code. The value is leaked, so that a guard keeps its
+/// lock.
 fn code<T>(called: Result<T, LockError>) -> i32 {
     match called {
         Ok(value) => {
@@ -41,20 +42,20 @@ fn code<T>(called: Result<T, LockError>) -> i32 {
     }
 }
 
-/// Runs `body` in a child, and returns the child's code.
+/// Runs `body` in a forked child, and returns the child's exit code.
 fn in_child(body: impl FnOnce() -> i32) -> i32 {
-    // SAFETY: the process has no thread that holds a lock of the allocator or of the standard library:
-    // it has none but this one, or that of a manager, which sleeps.
+    // SAFETY: No other thread holds a lock of the allocator or of the standard library, since the
+    // only other threads are those of managers, which are idle.
     let child = unsafe { libc::fork() };
-    assert!(child >= 0, "it forks");
+    assert!(child >= 0, "fork has failed");
     if child == 0 {
         let code = body();
-        // SAFETY: ends the child at once, without the drops of what is the parent's.
+        // SAFETY: This ends the child at once, without dropping values that belong to the parent.
         unsafe { libc::_exit(code) }
     }
     let mut status = 0;
     wait_until("the child has ended", || {
-        // SAFETY: `status` lives, and the child is ours.
+        // SAFETY: `status` outlives the call, and `child` is a child of this process.
         unsafe { libc::waitpid(child, &raw mut status, libc::WNOHANG) == child }
     });
     assert!(libc::WIFEXITED(status), "{status}");
@@ -66,7 +67,7 @@ fn children_of_a_lazy_manager_exclude_each_other() {
     let locks = LockManager::builder().connect_lazy(&server.url()).expect("a URL");
     assert_eq!(in_child(|| acquire(&locks)), ACQUIRED);
     assert_eq!(in_child(|| acquire(&locks)), CONTENDED);
-    assert_eq!(acquire(&locks), CONTENDED, "the parent is another one as well");
+    assert_eq!(acquire(&locks), CONTENDED, "the parent is a separate holder too");
 }
 
 fn child_of_a_started_manager_is_refused() {
@@ -76,7 +77,7 @@ fn child_of_a_started_manager_is_refused() {
         LockManager::builder().connect_lazy(&server.url()).expect("a URL"),
     ] {
         block_on(async {
-            let guard = locks.acquire("other", &OPTIONS).await.expect("it is free");
+            let guard = locks.acquire("other", &OPTIONS).await.expect("the lock is free");
             guard.release().await.expect("the server responds");
         });
         assert_eq!(in_child(|| acquire(&locks)), FORKED);
@@ -84,8 +85,8 @@ fn child_of_a_started_manager_is_refused() {
             block_on(locks.shutdown());
             ACQUIRED
         });
-        assert_eq!(shut_down, ACQUIRED, "it does not wait for a thread that is not there");
-        assert_eq!(acquire(&locks), ACQUIRED, "the parent's manager goes on");
+        assert_eq!(shut_down, ACQUIRED, "shutdown does not wait for the parent's thread");
+        assert_eq!(acquire(&locks), ACQUIRED, "the parent's manager still works");
     }
 }
 
@@ -95,9 +96,9 @@ fn child_of_a_holder_leaves_its_lease_alone() {
         LockManager::in_memory(),
         LockManager::builder().connect_lazy(&server.url()).expect("a URL"),
     ] {
-        // A copy of it is the child's.
+        // Each child takes its own copy of the guard, so the parent's stays in place.
         let mut guard = block_on(locks.acquire("room", &OPTIONS)).ok();
-        let mut take = || guard.take().expect("it is free");
+        let mut take = || guard.take().expect("the lock is free");
         assert_eq!(in_child(|| code(block_on(take().extend(Duration::from_secs(900))))), FORKED);
         assert_eq!(in_child(|| code(block_on(take().release()))), FORKED);
         let dropped = in_child(|| {

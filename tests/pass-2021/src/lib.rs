@@ -1,6 +1,6 @@
 //! The pass cases of the attribute, in edition 2021.
 
 #[cfg(test)]
-#[rustfmt::skip] // It is formatted as a module of the other edition's crate.
+#[rustfmt::skip] // The crate `pass-2024` formats this module, in its own edition.
 #[path = "../../ui/pass.rs"]
 mod cases;

@@ -8,7 +8,7 @@ mod tests_of_users;
 #[cfg(test)]
 mod without_facade;
 
-/// The attribute's page, whose examples need the facade.
+/// The attribute's page is tested here, since its examples need the facade crate.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/attribute.md")]
 mod attribute {}

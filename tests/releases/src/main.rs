@@ -1,10 +1,11 @@
-//! Prints the public items in rustdoc's JSON, one on each line. For `scripts/check-api.sh`.
+//! Prints the public items in rustdoc's JSON, one per line, for `scripts/check-api.sh`.
 
 use std::{collections::BTreeSet, env, error::Error};
 
 use public_api::{PublicItem, tokens::Token};
 
-/// Negative implementations, what the compiler implements for its own use, and methods that a line with `impl` implies.
+/// The listings leave out negative impls, the compiler's internal traits, and methods that an
+/// `impl` line already implies.
 const LEFT_OUT: [&str; 15] = [
     "impl !",
     "> !",
@@ -33,13 +34,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// An item without the modules of its paths, which may be private. The programs beside the listings import the public ones.
+/// Formats an item without the modules in its paths, since they may be private. The public paths
+/// are checked by each release's program, which imports them.
 fn line(item: &PublicItem) -> String {
     let tokens: Vec<_> = item.tokens().map(Token::text).collect();
     let is_module =
         |at: usize| tokens.get(at + 1) == Some(&"::") && tokens[at].starts_with(char::is_lowercase);
     let is_shown = |at: &usize| !is_module(*at) && !at.checked_sub(1).is_some_and(is_module);
-    // A signature shows either name of a type that has two.
+    // `Released` is the deprecated name of `ReleaseOutcome`, and a signature may show either.
     let text = |at: usize| match tokens[at] {
         "Released" if at.checked_sub(2).is_some_and(is_module) => "ReleaseOutcome",
         text => text,

@@ -1,1 +1,1 @@
-//! Nothing but tests: see `tests/quorum.rs`.
+//! This crate contains only tests. See `tests/quorum.rs`.

@@ -17,7 +17,7 @@ async fn start() -> ([RedisServer; 3], LockManager, rslock::LockManager) {
         .restart_wait(Duration::ZERO)
         .connect_quorum(&urls)
         .await
-        .expect("they run");
+        .expect("the servers are running");
     (servers, ours, rslock::LockManager::new(urls.to_vec()))
 }
 
@@ -29,7 +29,7 @@ async fn each_is_refused_while_the_other_holds_the_lock() {
     assert!(theirs.lock(b"room", LONG_LEASE).await.is_err());
     guard.release().await.expect("no failure");
 
-    let lock = theirs.lock(b"room", LONG_LEASE).await.expect("it was released");
+    let lock = theirs.lock(b"room", LONG_LEASE).await.expect("the lock was released");
     assert!(ours.try_lock("room").await.expect("no failure").is_none());
     theirs.unlock(&lock).await;
     assert!(ours.try_lock("room").await.expect("no failure").is_some());
@@ -48,13 +48,15 @@ async fn sections_of_both_never_overlap() {
     let pause = || tokio::time::sleep(Duration::from_millis(1));
     let here = async {
         for _ in 0..200 {
-            ours.run("room", &PATIENT, async |_| section().await).await.expect("it takes turns");
+            ours.run("room", &PATIENT, async |_| section().await)
+                .await
+                .expect("the libraries take turns");
             pause().await;
         }
     };
     let there = async {
         for _ in 0..200 {
-            let lock = theirs.lock(b"room", LONG_LEASE).await.expect("it takes turns");
+            let lock = theirs.lock(b"room", LONG_LEASE).await.expect("the libraries take turns");
             section().await;
             theirs.unlock(&lock).await;
             pause().await;

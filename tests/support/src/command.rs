@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::{Process, TempDir, wait_until};
 
-/// Far longer than any run of a command. It only turns a hang into a failure.
+/// This is far longer than any command runs. It only turns a hang into a failure.
 const HANG: Duration = Duration::from_secs(240);
 
 /// A command that is run as a user would run it. It is killed when the test ends, even by a panic.
@@ -66,13 +66,13 @@ impl Running {
             if let Some(status) = self.process.status() {
                 break status.code();
             }
-            assert!(started.elapsed() < HANG, "it hangs: {}", self.read("out.log"));
+            assert!(started.elapsed() < HANG, "the command hangs: {}", self.read("out.log"));
             sleep(Duration::from_millis(10));
         };
         Output { code, stdout: self.read("out.log"), stderr: self.read("err.log") }
     }
 
     fn read(&self, file: &str) -> String {
-        fs::read_to_string(self.dir.join(file)).expect("it is UTF-8")
+        fs::read_to_string(self.dir.join(file)).expect("the output is UTF-8")
     }
 }

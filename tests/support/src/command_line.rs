@@ -19,7 +19,7 @@ pub fn unbounded_numbers(command: &Command) -> Vec<String> {
     own.chain(command.get_subcommands().flat_map(unbounded_numbers)).collect()
 }
 
-/// The maximum of the parser's type, or `None` if that type is not numeric.
+/// Returns the maximum of the parser's type, or `None` if that type is not numeric.
 fn greatest(parser: &ValueParser) -> Option<String> {
     let is = |id| parser.type_id() == id;
     Some(if is(TypeId::of::<u8>()) {

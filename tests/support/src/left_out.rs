@@ -7,7 +7,8 @@ use std::thread;
 
 const ALLOWED_IN_CI: &str = include_str!("../../../.ci/allowed-skips.txt");
 
-/// Reports that the running test is left out, on standard error and in the summary of `scripts/test.sh`.
+/// Reports that the current test is skipped, on standard error and in the summary of
+/// `scripts/test.sh`.
 ///
 /// # Panics
 /// When the variable `CI` is set and `.ci/allowed-skips.txt` lacks the reason, and when the report cannot be written.
@@ -18,10 +19,10 @@ pub fn leave_out(reason: &str) {
         "CI must not skip this test ({reason}); install what it needs, or add the reason to .ci/allowed-skips.txt"
     );
     let line = format!("{} ({reason})\n", thread::current().name().unwrap_or("a test"));
-    // libtest hides `eprintln!` as long as the test passes.
+    // This bypasses `eprintln!`, whose output libtest hides if the test passes.
     write!(stderr(), "left out: {line}").expect("standard error is writable");
     if let Some(list) = env::var_os("LEFT_OUT_TESTS") {
         let mut list = File::options().append(true).open(list).expect("the script has created it");
-        list.write_all(line.as_bytes()).expect("it is writable");
+        list.write_all(line.as_bytes()).expect("the list is writable");
     }
 }

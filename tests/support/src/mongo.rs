@@ -17,7 +17,8 @@ const INITIATE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/mongo
 #[derive(Debug)]
 pub struct MongoServer {
     uri: String,
-    /// A static is never dropped, so the watcher kills the server when this process exits.
+    /// The shared server lives in a static, which is never dropped, so the watcher kills it when
+    /// this process exits.
     _private: Option<(Process, TempDir)>,
 }
 
@@ -52,7 +53,8 @@ impl MongoServer {
         Self::with(&[])
     }
 
-    /// A replica set of one member, which accepts writes. `None` without `mongod`, since the stand-in has no transactions.
+    /// Starts a replica set of one member, and waits until it accepts writes. Returns `None`
+    /// without `mongod`, since the stand-in has no transactions.
     ///
     /// # Panics
     /// When the machine cannot run a server.

@@ -4,12 +4,14 @@ use std::process::Command;
 
 use crate::leave_out;
 
-/// The command line of unshare(1) that runs a program as root in these namespaces, such as `--mount`.
+/// Returns the command line of unshare(1) that runs a program as root in these namespaces, such as
+/// `--mount`.
 ///
-/// If the system permits none, it [reports](leave_out) that the test is left out, and returns `None`.
+/// If the system does not permit that, [reports](leave_out) that the test is skipped and returns
+/// `None`.
 #[must_use]
 pub fn unshare<'a>(namespaces: &[&'a str]) -> Option<Vec<&'a str>> {
-    // Root needs no user namespace, which some systems forbid.
+    // The second form is for root, which needs no user namespace. Some systems forbid those.
     let mut command_lines = [&["unshare", "--map-root-user"][..], &["unshare"]]
         .into_iter()
         .map(|start| [start, namespaces].concat());

@@ -1,10 +1,10 @@
 use std::hash::{BuildHasher, RandomState};
 use std::net::TcpListener;
 
-/// A port of 127.0.0.1 without a listener.
+/// Returns a port of 127.0.0.1 that has no listener.
 ///
-/// It lies below the ephemeral range, so that no outgoing connection takes it while a server that
-/// owns it is down, and so that a client cannot connect to itself there.
+/// The port is below the ephemeral range. Otherwise an outgoing connection could take it while its
+/// server is down, or a client could connect to itself.
 ///
 /// # Panics
 /// When no port is free.

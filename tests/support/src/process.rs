@@ -17,8 +17,8 @@ pub struct Process {
 const WATCH: &str = r#"trap '' INT TERM HUP; read -r _; kill -KILL "$1"; rm -rf "$2""#;
 
 impl Process {
-    /// Starts `command`; its output goes to `out.log` and `err.log` in `dir`, which is removed with
-    /// the process if this process is killed.
+    /// Starts `command`, with its output in `out.log` and `err.log` in `dir`. If this process is
+    /// killed, the watcher also removes `dir`.
     ///
     /// # Panics
     /// When the command cannot be run.
@@ -64,7 +64,7 @@ impl Process {
     ///
     /// When the operating system does not report the status.
     pub fn status(&mut self) -> Option<ExitStatus> {
-        self.server.try_wait().expect("it is our child")
+        self.server.try_wait().expect("the process is our child")
     }
 
     /// Sends a signal by its name, such as `STOP`.

@@ -20,7 +20,7 @@ pub struct Prometheus {
 }
 
 impl Prometheus {
-    /// A server with these rules. It listens when this returns.
+    /// Starts a server with these rules, and waits until it listens.
     ///
     /// # Panics
     /// When prometheus is missing or does not start.

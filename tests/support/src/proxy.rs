@@ -57,7 +57,7 @@ pub struct Proxy {
     acceptor: Option<JoinHandle<()>>,
 }
 
-/// What a proxy does to the traffic for its whole life, unlike a [`Fault`].
+/// A transformation of the traffic that lasts for the proxy's whole life, unlike a [`Fault`].
 #[derive(Debug)]
 enum Layer {
     Rule(Rule),
@@ -139,7 +139,7 @@ impl Proxy {
 
     fn listen(port: u16, target: u16, layer: Option<Layer>) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
-        let port = listener.local_addr().expect("it is bound").port();
+        let port = listener.local_addr().expect("the listener is bound").port();
         let shared = Arc::new(Shared { target: target.into(), layer, ..Shared::default() });
         let acceptor = std::thread::spawn({
             let shared = Arc::clone(&shared);
@@ -177,12 +177,12 @@ impl Proxy {
         self.set_both(Fault::Pass);
     }
 
-    /// A silent network: [`Fault::Swallow`] in both directions.
+    /// Simulates a silent network, with [`Fault::Swallow`] in both directions.
     pub fn swallow(&self) {
         self.set_both(Fault::Swallow);
     }
 
-    /// Swallows all replies from the first request on that contains `text`.
+    /// Starts to swallow all replies as soon as a request contains `text`.
     pub fn swallow_replies_from(&self, text: &'static str) {
         self.shared.faults().trigger = Some(text);
     }
@@ -204,14 +204,14 @@ impl Proxy {
         self.pass();
     }
 
-    /// As [`cut`](Self::cut), and closes every new connection at once, until
-    /// [`pass`](Self::pass).
+    /// Closes every open connection, and closes each new one at once until [`pass`](Self::pass) is
+    /// called.
     pub fn refuse(&self) {
         self.shared.refusing.store(true, Ordering::SeqCst);
         self.cut();
     }
 
-    /// How many connections were accepted so far, refused ones included.
+    /// How many connections have been accepted, including those that were closed at once.
     #[must_use]
     pub fn accepted(&self) -> u64 {
         self.shared.accepted.load(Ordering::SeqCst)
@@ -223,8 +223,8 @@ impl Proxy {
         self.shared.connections().len()
     }
 
-    /// How many Redis commands were forwarded, those that clients send on their own (`HELLO`,
-    /// `CLIENT SETINFO`) included.
+    /// How many Redis commands were forwarded, including those that a client sends by itself, such
+    /// as `HELLO` and `CLIENT SETINFO`.
     #[must_use]
     pub fn commands(&self) -> u64 {
         self.shared.commands.load(Ordering::SeqCst)
@@ -241,7 +241,7 @@ impl Drop for Proxy {
     fn drop(&mut self) {
         self.shared.closing.store(true, Ordering::SeqCst);
         self.refuse();
-        // Wakes the acceptor.
+        // This connection wakes the thread that is blocked in `accept`.
         let _ = TcpStream::connect(("127.0.0.1", self.port));
         if let Some(acceptor) = self.acceptor.take() {
             let _ = acceptor.join();
@@ -292,7 +292,8 @@ impl Shared {
             };
             let connection = Arc::new(Connection::new(client, server));
             {
-                // Checked under the lock, so that no connection slips in after a `refuse`.
+                // The flag is checked under the lock, so that no connection slips in after a
+                // `refuse`.
                 let mut connections = self.connections();
                 if self.refusing.load(Ordering::SeqCst) {
                     connection.close();

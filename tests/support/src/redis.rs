@@ -33,7 +33,7 @@ pub enum Data {
 }
 
 /// A private redis-server on a free port of 127.0.0.1, without persistence unless configured. The
-/// variable `REDIS_SERVER` names another program, such as valkey-server.
+/// variable `REDIS_SERVER` can select another program, such as valkey-server.
 ///
 /// All methods take `&self`, so that a test may kill a server that others are talking to.
 #[derive(Debug)]
@@ -99,7 +99,7 @@ impl RedisServer {
         format!("redis://{password}127.0.0.1:{port}/")
     }
 
-    /// `redis://`, as a user given to [`RedisBuilder::user`].
+    /// The `redis://` URL for a user that was added with [`RedisBuilder::user`].
     ///
     /// # Panics
     /// When there is no such user.
@@ -117,14 +117,14 @@ impl RedisServer {
         }
     }
 
-    /// `redis+unix://`: every server listens on a unix socket too.
+    /// The `redis+unix://` URL. Every server also listens on a Unix socket.
     #[must_use]
     pub fn unix_url(&self) -> String {
         let password = self.password.as_ref().map_or(String::new(), |text| format!("?pass={text}"));
         format!("redis+unix://{}{password}", self.dir.join("socket").display())
     }
 
-    /// `rediss://`, with the certificate of [`ca_certificate`](Self::ca_certificate).
+    /// The `rediss://` URL. A client must trust [`ca_certificate`](Self::ca_certificate).
     ///
     /// # Panics
     /// When the server was built without [`tls`](RedisBuilder::tls).
@@ -134,13 +134,13 @@ impl RedisServer {
         self.url_through(port).replace("redis://", "rediss://")
     }
 
-    /// The PEM file of the authority that signed the server's certificate, a fresh one per server.
+    /// The PEM file of the CA that signed the server's certificate. Each server has its own CA.
     #[must_use]
     pub fn ca_certificate(&self) -> PathBuf {
         self.dir.join(tls::CA_CERTIFICATE)
     }
 
-    /// Kills the server with SIGKILL. Nothing happens when it is down already.
+    /// Kills the server with SIGKILL. Does nothing if it is already down.
     pub fn kill(&self) {
         *self.process() = None;
     }
@@ -201,8 +201,9 @@ impl RedisServer {
     ///
     /// As [`restart`](Self::restart).
     pub fn restart_loading(&self) {
-        // A loading server serves its clients once per this many bytes, so here after each key. In Redis 6.2 the interval is fixed
-        // at 2 MiB, and loading ends after 10 s.
+        // A loading server serves its clients each time it has read this many bytes, which here is
+        // after each key. In Redis 6.2 the interval is fixed at 2 MiB, so the values are larger and
+        // loading ends after 10 s.
         let interval = "loading-process-events-interval-bytes";
         let is_configurable = self.cli(&["CONFIG", "GET", interval]).starts_with(interval);
         let (keys, length) = if is_configurable { ("1000", 1100) } else { ("100", 2_100_000) };
@@ -234,7 +235,7 @@ impl RedisServer {
         self.wait_until_ready().unwrap_or_else(|log| panic!("redis-server did not load:\n{log}"));
     }
 
-    /// Runs a command as the default user, and gives its reply as text.
+    /// Runs a command as the default user, and returns its reply as text.
     ///
     /// ```no_run
     /// let redis = test_support::RedisServer::start();
@@ -277,7 +278,7 @@ impl RedisServer {
         Connection::open(self.port, self.password.as_deref())?.command(command)
     }
 
-    /// A connection of the default user that stays open.
+    /// Returns a persistent connection as the default user.
     #[must_use]
     pub fn session(&self) -> Session {
         Session::new(self.port, self.password.clone())

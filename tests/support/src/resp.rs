@@ -85,7 +85,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// The reply, or the server's error text.
+    /// Runs a command, and returns the reply or the server's error text.
     pub(crate) fn command(&mut self, parts: &[&str]) -> io::Result<Result<Reply, String>> {
         let mut request = format!("*{}\r\n", parts.len());
         for part in parts {
@@ -116,7 +116,7 @@ impl Connection {
             "*" => {
                 let mut replies = Vec::new();
                 for _ in 0..number()? {
-                    // An error inside an array (of EXEC) is text like any other.
+                    // An error inside an array, as in the reply to EXEC, is treated as text.
                     replies.push(self.read_reply()?.unwrap_or_else(Reply::Text));
                 }
                 Reply::Array(replies)

@@ -3,7 +3,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-/// A directory of one process, readable by its owner alone and removed on drop.
+/// A temporary directory that only its owner can read. It is removed on drop.
 #[derive(Debug)]
 pub struct TempDir(PathBuf);
 

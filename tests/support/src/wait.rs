@@ -1,19 +1,20 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// Far more than anything here takes on a busy machine; it only turns a hang into a failure.
+/// This is far longer than any wait takes on a busy machine. It only turns a hang into a failure.
 pub(crate) const HANG_GUARD: Duration = Duration::from_secs(60);
 
-/// A lease that outlasts every wait of a test. With a shorter one, a lock that is never released would become free in time.
+/// A lease that outlasts every wait of a test. With a shorter one, a lock that is never released
+/// would expire during the wait, and the test would pass.
 pub const LONG_LEASE: Duration = HANG_GUARD.saturating_mul(10);
 
 /// Polls `condition` until it holds.
 ///
-/// It blocks the thread: in an async test call it through `spawn_blocking`, or on a runtime with
+/// This blocks the thread. In an async test, call it through `spawn_blocking` or on a runtime with
 /// more than one worker.
 ///
 /// # Panics
-/// With `what` when the condition does not hold within a minute.
+/// When the condition does not hold within a minute. The message includes `what`.
 pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let start = Instant::now();
     while !condition() {

@@ -16,18 +16,18 @@ fn is_master() -> Vec<u8> {
 }
 
 #[test]
-fn it_replies_with_a_wire_version_of_current_drivers() {
+fn server_reports_a_wire_version_that_current_drivers_accept() {
     let server = MongoServer::start();
     assert_eq!(MongoServer::start().uri(), server.uri(), "one for the process");
     let address = server.uri().strip_prefix("mongodb://").expect("a connection string");
     let address = address.split('/').next().expect("a host");
-    let mut stream = TcpStream::connect(address).expect("it listens");
+    let mut stream = TcpStream::connect(address).expect("the port is open");
     stream.set_read_timeout(Some(Duration::from_secs(30))).expect("a socket");
-    stream.write_all(&is_master()).expect("it reads");
+    stream.write_all(&is_master()).expect("the server reads");
     let mut length = [0; 4];
-    stream.read_exact(&mut length).expect("it responds");
+    stream.read_exact(&mut length).expect("the server replies");
     let mut reply = vec![0; u32::from_le_bytes(length) as usize - 4];
-    stream.read_exact(&mut reply).expect("it responds in full");
+    stream.read_exact(&mut reply).expect("the reply is complete");
 
     let name = b"maxWireVersion\0";
     let at =

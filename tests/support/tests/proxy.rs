@@ -60,7 +60,7 @@ fn traffic_passes_and_is_counted() {
 }
 
 #[test]
-fn a_lost_reply_is_that_of_an_executed_command() {
+fn command_is_executed_although_its_reply_is_lost() {
     let (redis, proxy) = setup();
     let client = connect(&proxy);
     proxy.set(Direction::Replies, Fault::Swallow);
@@ -108,7 +108,7 @@ fn held_requests_arrive_after_the_connection_has_ended() {
     let client = connect(&proxy);
     proxy.set(Direction::Requests, Fault::Hold);
     send(&client, &["SET", "k", "v"]);
-    // The system accepts a connection before the proxy does.
+    // The kernel completes a connection before the proxy accepts it.
     wait_until("the proxy has the connection", || proxy.open() == 1);
     assert_eq!(redis.cli(&["GET", "k"]), "(nil)");
     proxy.hang_up();
@@ -117,7 +117,7 @@ fn held_requests_arrive_after_the_connection_has_ended() {
 }
 
 #[test]
-fn cut_ends_what_is_open_and_refuse_what_comes_too() {
+fn cut_closes_open_connections_and_refuse_also_closes_new_ones() {
     let (_redis, proxy) = setup();
     let client = connect(&proxy);
     send(&client, &["PING"]);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use test_support::{Data, RedisServer, Reply, wait_until};
 
-/// Sends `PING` as text; `None` when nothing comes back.
+/// Sends an inline `PING`. Returns `None` if there is no reply.
 fn ping(mut stream: TcpStream) -> Option<String> {
     stream.set_read_timeout(Some(Duration::from_secs(2))).expect("a socket");
     stream.write_all(b"PING\r\n").expect("the kernel takes it");
@@ -41,9 +41,11 @@ fn passwords_users_and_settings_apply() {
         .user("app", "word", "~room:* +get")
         .config("maxmemory", "12mb")
         .start();
-    assert!(ping(connect(&redis).expect("it listens")).expect("a reply").starts_with("-NOAUTH"));
+    assert!(
+        ping(connect(&redis).expect("the port is open")).expect("a reply").starts_with("-NOAUTH")
+    );
     assert_eq!(redis.cli(&["CONFIG", "GET", "maxmemory"]), "maxmemory\n12582912");
-    let mut stream = connect(&redis).expect("it listens");
+    let mut stream = connect(&redis).expect("the port is open");
     stream.write_all(b"AUTH app word\r\nGET room:1\r\nGET other\r\n").expect("the kernel takes it");
     let replies: Vec<_> = BufReader::new(stream).lines().take(3).map_while(Result::ok).collect();
     assert_eq!(replies[..2], ["+OK", "$-1"]);
@@ -53,7 +55,7 @@ fn passwords_users_and_settings_apply() {
 }
 
 #[test]
-fn a_stopped_server_is_silent_and_goes_on() {
+fn a_stopped_server_is_silent_until_it_is_resumed() {
     let redis = RedisServer::start();
     redis.stop();
     assert_eq!(ping(connect(&redis).expect("the kernel accepts")), None);
@@ -107,7 +109,7 @@ fn tls_is_served_with_a_certificate_of_the_authority() {
 }
 
 #[test]
-fn a_unix_socket_is_there_and_goes_with_the_server() {
+fn the_unix_socket_is_removed_with_the_server() {
     let redis = RedisServer::start();
     let url = redis.unix_url();
     let path = url.strip_prefix("redis+unix://").expect("a unix URL");
@@ -130,7 +132,7 @@ fn a_panicking_test_leaves_no_server() {
     assert!(TcpStream::connect(("127.0.0.1", port)).is_err());
 }
 
-/// Not a test: the child process that the next test starts and kills.
+/// This is not a test, but the child process that the next test starts and kills.
 #[test]
 #[ignore = "run by a_killed_test_process_leaves_no_server"]
 fn child_with_a_frozen_server() {
@@ -151,17 +153,17 @@ fn a_killed_test_process_leaves_no_server() {
         .env("CHILD_REPORT", &report)
         .stdout(std::process::Stdio::null())
         .spawn()
-        .expect("it ran once");
+        .expect("the child starts");
     let mut url = String::new();
     wait_until("the child's server runs", || {
         url = std::fs::read_to_string(&report).unwrap_or_default();
         url.ends_with("socket")
     });
-    child.kill().expect("it is ours");
-    child.wait().expect("it is ours");
+    child.kill().expect("the process is our child");
+    child.wait().expect("the process is our child");
     let socket = Path::new(url.strip_prefix("redis+unix://").expect("a unix URL")).to_owned();
     wait_until("server and directory are gone", || {
         UnixStream::connect(&socket).is_err() && !socket.parent().expect("a directory").exists()
     });
-    std::fs::remove_file(report).expect("it is ours");
+    std::fs::remove_file(report).expect("the report exists");
 }

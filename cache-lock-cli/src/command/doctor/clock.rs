@@ -51,8 +51,9 @@ pub(super) async fn check(server: &ServerHandle, report: &mut Report) -> Option<
         );
         report.find(Problem::Clock, fact);
     }
-    let (ahead, doubt) = (server.as_secs_f64() - here.as_secs_f64(), trip.as_secs_f64() / 2.0);
-    Some((ahead - doubt, ahead + doubt))
+    let (ahead, uncertainty) =
+        (server.as_secs_f64() - here.as_secs_f64(), trip.as_secs_f64() / 2.0);
+    Some((ahead - uncertainty, ahead + uncertainty))
 }
 
 /// The least difference between the clocks that [`check`] has read, in seconds.

@@ -19,14 +19,16 @@ impl KeyQueues {
             Push::Done { .. } => return,
             Push::Missed => {
                 for entry in self.keys.all() {
-                    self.at(&entry, |machine| machine.on_missed_pushes());
+                    self.apply(&entry, |machine| machine.on_missed_pushes());
                 }
                 return;
             }
         };
         // A cloned machine may share the channel, so the token may be another manager's.
         if let Some(token) = self.tokens.read(&token) {
-            self.at_key(&key, token.lane(), Instant::now(), |_, machine| event(machine, token));
+            self.apply_to_key(&key, token.lane(), Instant::now(), |_, machine| {
+                event(machine, token)
+            });
         }
     }
 }

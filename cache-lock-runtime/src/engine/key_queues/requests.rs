@@ -34,7 +34,7 @@ impl Acquisition for KeyAcquisition {
         if result.is_err() {
             self.queues.counts.failed_request(&self.entry.key);
         }
-        self.queues.at(&self.entry, |machine| machine.on_response(&self.request.token, result));
+        self.queues.apply(&self.entry, |machine| machine.on_response(&self.request.token, result));
     }
 }
 
@@ -67,7 +67,7 @@ impl Release for KeyRelease {
 
     fn complete(&self, outcome: Option<ReleaseOutcome>) {
         let was_passed_on =
-            !self.queues.at(&self.entry, |machine| machine.on_released(&self.request.token));
+            !self.queues.apply(&self.entry, |machine| machine.on_released(&self.request.token));
         let released = match outcome {
             // The pass for a caller that arrived meanwhile released the token first.
             Some(ReleaseOutcome::AlreadyExpired) if was_passed_on && self.request.in_time => {
@@ -102,7 +102,7 @@ impl KeyQueues {
             if matches!(result, Ok((_, Extended::Gone))) {
                 queues.record_is_gone(&check.key, &check.token);
             }
-            queues.at(&entry, |machine| machine.on_check_result(&check, now, result));
+            queues.apply(&entry, |machine| machine.on_check_result(&check, now, result));
         });
     }
 

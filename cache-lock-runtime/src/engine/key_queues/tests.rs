@@ -77,7 +77,8 @@ fn caller_whose_entry_goes_gets_another() {
 fn late_event_does_not_turn_time_of_key_back() {
     let queues = queues();
     let _held = queues.acquire(&key(), waiter(), Instant::now()).at_once().expect("it is free");
-    let time = |now| queues.at_key(&key(), Lane::Exclusive, now, |_, machine| machine.env.now);
+    let time =
+        |now| queues.apply_to_key(&key(), Lane::Exclusive, now, |_, machine| machine.env.now);
     let now = Instant::now();
     assert_eq!([time(now), time(now - Duration::from_secs(1))], [now, now]);
 }

@@ -50,7 +50,7 @@ impl Release for TakeBack {
     /// The manager's own waiters are on no waiting list, so no grant reaches them.
     fn complete(&self, _: Option<ReleaseOutcome>) {
         if let Some(entry) = self.queues.keys.get(&self.key, Lane::Exclusive) {
-            self.queues.at(&entry, |machine| {
+            self.queues.apply(&entry, |machine| {
                 machine.on_released(&self.request.token);
                 machine.end_pause();
             });

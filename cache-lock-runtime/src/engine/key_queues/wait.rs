@@ -88,10 +88,10 @@ fn poll_deadlines<'a>(
         let times = [waiter.last_try(), waiter.wait_deadline];
         let due = times.into_iter().find(|time| now < *time).unwrap_or(waiter.response_deadline);
         if (waiter.last_try()..waiter.response_deadline).contains(&now) {
-            queues.at(entry, |machine| machine.retry_before_timeout(waiter));
+            queues.apply(entry, |machine| machine.retry_before_timeout(waiter));
         }
         if now >= waiter.wait_deadline
-            && let Some(refusal) = queues.at(entry, |machine| machine.give_up(waiter))
+            && let Some(refusal) = queues.apply(entry, |machine| machine.give_up(waiter))
         {
             return Poll::Ready(refusal);
         }
@@ -110,7 +110,7 @@ impl Drop for Wait<'_> {
         if let Some(waiter) = self.waiter.take() {
             // Dropping a waker runs the caller's code, so it happens before the key's mutex is taken.
             catch_panic(|| drop(waiter.take_waker()));
-            self.queues.at(&self.entry, |machine| machine.leave(&waiter));
+            self.queues.apply(&self.entry, |machine| machine.leave(&waiter));
         }
     }
 }

@@ -45,7 +45,8 @@ impl Machine<'_> {
     /// Another manager waits for the lock that this token holds.
     pub(crate) fn on_demand(&mut self, token: OwnerToken) {
         match &mut self.queue.phase {
-            // It counts for all permits of the manager, including those of the pending request.
+            // A demand applies to all permits of the manager, including those of the pending
+            // request.
             phase if self.env.lane == Lane::Permit => {
                 self.queue.permits.others = true;
                 phase.pending_mut().into_iter().for_each(|pending| pending.others = true);

@@ -97,7 +97,7 @@ impl Machine<'_> {
             return;
         }
         let error = match result {
-            Ok((sent_at, Extended::Kept)) => {
+            Ok((sent_at, Extended::Held)) => {
                 tenure.valid_until = tenure.valid_until.max(valid_until(sent_at, check.expire));
                 (tenure.cohort.requested_at, tenure.cohort.others) = (sent_at, false);
                 tenure.check = Check::Due(now);

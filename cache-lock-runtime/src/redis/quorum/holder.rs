@@ -22,7 +22,7 @@ use crate::{
 
 /// The time for a repair that is already on its way, beyond two round trips.
 const REPAIR: Duration = Duration::from_millis(50);
-/// A holder that keeps winning the race with so many rounds is reported.
+/// A forced release fails if the holder still restores its record after this many rounds.
 const ROUNDS: usize = 5;
 
 impl Quorum {

@@ -90,7 +90,7 @@ impl Quorum {
 
     fn outcome(&self, count: &Count) -> Extended {
         if count.kept >= self.members.majority() {
-            Extended::Kept
+            Extended::Held
         } else if self.members.is_blocking(count.missing) {
             Extended::Gone
         } else {
@@ -121,7 +121,7 @@ impl Quorum {
 
 impl Count {
     fn add(&mut self, server: usize, extended: Extended) {
-        if extended.is_kept() {
+        if extended.is_held() {
             self.kept += 1;
         } else {
             self.missing += 1;

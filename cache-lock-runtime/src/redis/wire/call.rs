@@ -367,11 +367,11 @@ impl Call {
         name: &ValueName,
         token: &OwnerToken,
         text: &str,
-        expires_by: Duration,
+        lifetime: Duration,
     ) -> Self {
         let mut call = Self::new(&script::RECORD, 2);
         call.arg(name.key.as_str()).arg(name.in_redis());
-        call.arg(token.as_str()).arg(milliseconds(expires_by)).arg(text);
+        call.arg(token.as_str()).arg(milliseconds(lifetime)).arg(text);
         call.of_value(text.len())
     }
 

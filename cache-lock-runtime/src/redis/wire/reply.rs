@@ -114,7 +114,7 @@ fn read_token_range(high: &[u8], count: i64) -> Option<TokenRange> {
 /// The reply to `extend` for this number of leases.
 pub(crate) fn read_extended(value: &Value, leases: usize) -> Option<Vec<Extended>> {
     let extended = |value: &Value| match value {
-        Value::Int(EXTENDED) => Some(Extended::Kept),
+        Value::Int(EXTENDED) => Some(Extended::Held),
         Value::Int(BARRED) => Some(Extended::Barred),
         Value::Int(NOT_HELD) => Some(Extended::Gone),
         _ => None,

@@ -275,7 +275,7 @@ impl ReplayedManager {
             (StoreRequest::Acquire { request, .. }, StoreResponse::Acquired(reply)) => {
                 self.replied(&request.token, reply)
             }
-            (StoreRequest::Extension(extension), StoreResponse::Extended(Extended::Kept)) => {
+            (StoreRequest::Extension(extension), StoreResponse::Extended(Extended::Held)) => {
                 self.extended(&extension.token, sent_at, extension.expire);
                 Ok(())
             }

@@ -113,7 +113,7 @@ impl Shares {
             return Extended::Gone;
         };
         *ends = until.max(*ends);
-        if self.bar.is_some() { Extended::Barred } else { Extended::Kept }
+        if self.bar.is_some() { Extended::Barred } else { Extended::Held }
     }
 
     /// Ends the token's share or bar. Returns whether it had a share.

@@ -35,7 +35,7 @@ impl MemoryStore {
         name: &ValueName,
         token: &OwnerToken,
         text: &str,
-        expires_by: Duration,
+        lifetime: Duration,
     ) -> bool {
         let now = Instant::now();
         let mut records = self.records.lock();
@@ -43,7 +43,7 @@ impl MemoryStore {
         let held =
             held.is_some_and(|record| record.token.as_ref() == Some(token) && now < record.ends);
         if held {
-            records.values.insert(name, now + expires_by, text.into());
+            records.values.insert(name, now + lifetime, text.into());
         }
         held
     }

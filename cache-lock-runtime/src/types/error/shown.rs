@@ -271,7 +271,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn no_text_of_a_chain_is_said_twice() {
+    fn error_chain_repeats_no_message() {
         for error in errors() {
             let texts = says_nothing_twice(&error);
             let is_of_server = texts[0].contains("the server is gone");
@@ -284,7 +284,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_mistake_says_in_a_panic_how_it_is_mended() {
+    fn debug_output_of_a_usage_error_includes_the_fix() {
         for error in errors() {
             let debug = format!("{error:?}");
             let fields = ["Contended {", "Backend {", "Lost {", "Connect {", "Ping {"];
@@ -296,7 +296,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_ping_over_a_connection_that_stands_speaks_of_no_connecting() {
+    fn ping_error_on_an_open_connection_does_not_mention_connecting() {
         let loading = BackendError::new(BackendErrorKind::Loading, "the server loads");
         let error = LockError::ping("redis://127.0.0.1:6379", loading);
         assert!(!error.to_string().contains("connect"), "{error}");

@@ -49,7 +49,7 @@ fn copies_of_an_idle_manager_make_different_tokens() {
 }
 
 #[test]
-fn a_token_that_is_over_is_read() {
+fn dropped_token_can_still_be_parsed() {
     let tokens = Arc::new(TokenSource::new());
     let (token, copy) = (tokens.next(), tokens.next());
     let text = token.to_string();
@@ -62,7 +62,7 @@ fn a_token_that_is_over_is_read() {
 
 #[cfg(feature = "redis")]
 #[test]
-fn the_name_is_drawn_anew_while_no_token_is_in_use() {
+fn manager_picks_a_new_name_only_while_no_token_is_in_use() {
     let tokens = Arc::new(TokenSource::new());
     let name = tokens.channel();
     let token = tokens.next();

@@ -1,4 +1,4 @@
-//! G2 in MongoDB: a stale holder writes nothing, and is told so.
+//! G2 in MongoDB: a stale holder writes nothing, and gets an error.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -29,12 +29,13 @@ struct Item {
 
 const ITEM: Item = Item { id: 7, stock: 3 };
 
-/// A database of the test's own. It is dropped after a test that succeeds.
+/// Runs a test in its own database, which is dropped if the test passes.
 async fn in_database(test: impl AsyncFn(&Database)) {
-    let client = Client::with_uri_str(MongoServer::start().uri()).await.expect("it is reachable");
+    let client =
+        Client::with_uri_str(MongoServer::start().uri()).await.expect("the server is reachable");
     let database = client.database(&format!("fenced_test_{}", ObjectId::new().to_hex()));
     test(&database).await;
-    database.drop().await.expect("it responds");
+    database.drop().await.expect("the server replies");
 }
 
 fn set(stock: i32) -> Document {
@@ -43,21 +44,21 @@ fn set(stock: i32) -> Document {
 
 async fn raw(items: &Collection<Item>) -> Document {
     let found = items.clone_with_type::<Document>().find_one(doc! { "_id": ITEM.id }).await;
-    found.expect("it responds").expect("it is there")
+    found.expect("the server replies").expect("the document exists")
 }
 
 #[tokio::test]
 async fn stale_holder_writes_nothing() {
     in_database(async |database| {
         let items = database.collection::<Item>("items");
-        items.insert_one(ITEM).await.expect("it responds");
+        items.insert_one(ITEM).await.expect("the server replies");
         let [older, newer] = holders().await;
         let (late, items_of_newer) = (older.fenced(&items), newer.fenced(&items));
         let which = || doc! { "_id": ITEM.id };
 
-        assert!(late.update_one(which(), set(2)).await.expect("it is the first"));
-        let decided_by = items_of_newer.find_one_and_update(which(), doc! {}).await;
-        assert_eq!(decided_by.expect("it is newer"), Some(Item { stock: 2, ..ITEM }));
+        assert!(late.update_one(which(), set(2)).await.expect("the holder is the first"));
+        let seen = items_of_newer.find_one_and_update(which(), doc! {}).await;
+        assert_eq!(seen.expect("the holder is newer"), Some(Item { stock: 2, ..ITEM }));
 
         assert_stale(late.find_one_and_update(which(), set(9)).await, &older);
         assert_stale(late.update_one(which(), set(9)).await, &older);
@@ -68,24 +69,27 @@ async fn stale_holder_writes_nothing() {
             doc! { "_id": ITEM.id, "stock": 2, "fence": newer.token().as_i64() }
         );
 
-        assert!(items_of_newer.update_one(which(), set(1)).await.expect("it is the newest"));
-        assert!(items_of_newer.delete_one(which()).await.expect("it is the newest"));
+        assert!(
+            items_of_newer.update_one(which(), set(1)).await.expect("the holder is the newest")
+        );
+        assert!(items_of_newer.delete_one(which()).await.expect("the holder is the newest"));
     })
     .await;
 }
 
 #[tokio::test]
-async fn missing_document_is_no_error() {
+async fn missing_document_is_not_an_error() {
     in_database(async |database| {
         let items = database.collection::<Item>("items");
         let [lock, _] = holders().await;
         let fenced = lock.fenced(&items);
         let which = || doc! { "_id": ITEM.id };
-        let found = fenced.find_one_and_update(which(), set(1)).await.expect("it is not stale");
+        let found =
+            fenced.find_one_and_update(which(), set(1)).await.expect("the holder is not stale");
         assert_eq!(found, None);
-        assert!(!fenced.update_one(which(), set(1)).await.expect("it is not stale"));
-        assert!(!fenced.delete_one(which()).await.expect("it is not stale"));
-        assert_eq!(items.count_documents(doc! {}).await.expect("it responds"), 0);
+        assert!(!fenced.update_one(which(), set(1)).await.expect("the holder is not stale"));
+        assert!(!fenced.delete_one(which()).await.expect("the holder is not stale"));
+        assert_eq!(items.count_documents(doc! {}).await.expect("the server replies"), 0);
     })
     .await;
 }
@@ -95,25 +99,26 @@ async fn insert_distinguishes_taken_from_stale() {
     in_database(async |database| {
         let items = database.collection::<Item>("items");
         let [older, newer] = holders().await;
-        assert!(older.fenced(&items).insert_one(&ITEM).await.expect("it is the first"));
+        assert!(older.fenced(&items).insert_one(&ITEM).await.expect("the holder is the first"));
         assert_eq!(raw(&items).await.get_i64("fence").ok(), Some(older.token().as_i64()));
         for lock in [&older, &newer] {
-            assert!(!lock.fenced(&items).insert_one(&ITEM).await.expect("it is not stale"));
+            assert!(!lock.fenced(&items).insert_one(&ITEM).await.expect("the holder is not stale"));
         }
         let raised = newer.fenced(&items).update_one(doc! { "_id": ITEM.id }, doc! {}).await;
-        assert!(raised.expect("it is newer"));
+        assert!(raised.expect("the holder is newer"));
         assert_stale(older.fenced(&items).insert_one(&ITEM).await, &older);
 
-        // A deleted document has no fence. The documentation says so.
-        assert!(newer.fenced(&items).delete_one(doc! {}).await.expect("it is newer"));
-        assert!(older.fenced(&items).insert_one(&ITEM).await.expect("it is not stale"));
+        // Deleting a document deletes its fence too, which is a documented limit.
+        assert!(newer.fenced(&items).delete_one(doc! {}).await.expect("the holder is newer"));
+        assert!(older.fenced(&items).insert_one(&ITEM).await.expect("the holder is not stale"));
     })
     .await;
 }
 
 #[tokio::test]
-async fn inserted_document_is_that_of_the_driver() {
-    /// An address is text in JSON, and bytes in BSON.
+async fn fenced_insert_serialises_like_the_driver() {
+    /// An `IpAddr` serialises as text in JSON and as bytes in BSON, so it reveals which serialiser
+    /// was used.
     #[derive(Serialize, Deserialize)]
     struct Visit {
         _id: ObjectId,
@@ -125,13 +130,13 @@ async fn inserted_document_is_that_of_the_driver() {
         let visit = |fence| Visit { _id: ObjectId::new(), from: Ipv4Addr::LOCALHOST.into(), fence };
         let [lock, _] = holders().await;
         let token = lock.token().as_i64();
-        visits.insert_one(visit(token)).await.expect("it responds");
-        assert!(lock.fenced(&visits).insert_one(&visit(0)).await.expect("it is new"));
+        visits.insert_one(visit(token)).await.expect("the server replies");
+        assert!(lock.fenced(&visits).insert_one(&visit(0)).await.expect("the document is new"));
         let mut found =
-            visits.clone_with_type::<Document>().find(doc! {}).await.expect("it responds");
+            visits.clone_with_type::<Document>().find(doc! {}).await.expect("the server replies");
         let mut documents = Vec::new();
-        while found.advance().await.expect("it responds") {
-            let mut document = found.deserialize_current().expect("it is a document");
+        while found.advance().await.expect("the server replies") {
+            let mut document = found.deserialize_current().expect("a document");
             assert!(matches!(document.remove("_id"), Some(Bson::ObjectId(_))));
             documents.push(document);
         }
@@ -142,17 +147,17 @@ async fn inserted_document_is_that_of_the_driver() {
 }
 
 #[tokio::test]
-async fn document_without_fence_is_not_written_yet() {
+async fn document_without_a_fence_accepts_any_holder() {
     in_database(async |database| {
         let items = database.collection::<Document>("items");
         let [older, newer] = holders().await;
         let documents =
             [doc! { "_id": 1 }, doc! { "_id": 2, "fence": null }, doc! { "_id": 3, "fence": 0 }];
-        items.insert_many(documents).await.expect("it responds");
+        items.insert_many(documents).await.expect("the server replies");
         for id in 1..=3 {
             let raised =
                 newer.fenced(&items).find_one_and_update(doc! { "_id": id }, doc! {}).await;
-            let raised = raised.expect("it is not stale").expect("it is there");
+            let raised = raised.expect("the holder is not stale").expect("the document exists");
             assert_eq!(raised.get_i64("fence").ok(), Some(newer.token().as_i64()));
             assert_stale(older.fenced(&items).update_one(doc! { "_id": id }, set(9)).await, &older);
         }
@@ -161,15 +166,18 @@ async fn document_without_fence_is_not_written_yet() {
 }
 
 #[tokio::test]
-async fn field_that_is_no_fence_is_left_alone() {
+async fn fence_field_of_another_type_is_left_alone() {
     in_database(async |database| {
         let gardens = database.collection::<Document>("gardens");
-        gardens.insert_one(doc! { "_id": 7, "fence": "of wood" }).await.expect("it responds");
+        gardens
+            .insert_one(doc! { "_id": 7, "fence": "of wood" })
+            .await
+            .expect("the server replies");
         let [lock, _] = holders().await;
         let which = || doc! { "_id": 7 };
         assert_stale(lock.fenced(&gardens).update_one(which(), set(1)).await, &lock);
         let fenced = lock.fenced(&gardens).field("token");
-        let found = fenced.find_one_and_update(which(), set(1)).await.expect("it responds");
+        let found = fenced.find_one_and_update(which(), set(1)).await.expect("the server replies");
         let token = lock.token().as_i64();
         assert_eq!(found, Some(doc! { "_id": 7, "fence": "of wood", "stock": 1, "token": token }));
     })
@@ -177,41 +185,53 @@ async fn field_that_is_no_fence_is_left_alone() {
 }
 
 #[tokio::test]
-async fn filter_may_have_conditions_that_newer_holder_ends() {
+async fn holder_is_stale_even_if_its_filter_no_longer_matches() {
     in_database(async |database| {
         let items = database.collection::<Item>("items");
-        items.insert_one(ITEM).await.expect("it responds");
+        items.insert_one(ITEM).await.expect("the server replies");
         let [older, newer] = holders().await;
         let available = || doc! { "_id": ITEM.id, "$or": [{ "stock": 3 }, { "stock": 4 }] };
-        assert!(newer.fenced(&items).update_one(available(), set(0)).await.expect("it is newer"));
+        assert!(
+            newer
+                .fenced(&items)
+                .update_one(available(), set(0))
+                .await
+                .expect("the holder is newer")
+        );
         assert_stale(older.fenced(&items).update_one(available(), set(2)).await, &older);
         let again = newer.fenced(&items).update_one(available(), set(2)).await;
-        assert!(!again.expect("it is the newest"), "the filter finds none");
+        assert!(!again.expect("the holder is the newest"), "the filter finds none");
     })
     .await;
 }
 
 #[tokio::test]
-async fn filter_may_have_fence_or_another_unique_field() {
+async fn filter_may_use_the_fence_or_another_unique_field() {
     in_database(async |database| {
         let rooms = database.collection::<Document>("rooms");
         let unique = IndexOptions::builder().unique(true).build();
         let by_number = IndexModel::builder().keys(doc! { "number": 1 }).options(unique).build();
-        rooms.create_index(by_number).await.expect("it responds");
-        rooms.insert_one(doc! { "_id": 1, "number": 42 }).await.expect("it responds");
+        rooms.create_index(by_number).await.expect("the server replies");
+        rooms.insert_one(doc! { "_id": 1, "number": 42 }).await.expect("the server replies");
         let [older, newer] = holders().await;
         let exactly = |lock: &LockGuard| doc! { "number": 42, "fence": lock.token().as_i64() };
 
         let too_early = older.fenced(&rooms).update_one(exactly(&older), set(1)).await;
-        assert!(!too_early.expect("it is not stale"), "the fence is not there yet");
+        assert!(!too_early.expect("the holder is not stale"), "the fence is not there yet");
         let claimed = older.fenced(&rooms).update_one(doc! { "number": 42 }, doc! {}).await;
-        assert!(claimed.expect("it is the first"));
-        assert!(older.fenced(&rooms).update_one(exactly(&older), set(1)).await.expect("it has it"));
+        assert!(claimed.expect("the holder is the first"));
+        assert!(
+            older
+                .fenced(&rooms)
+                .update_one(exactly(&older), set(1))
+                .await
+                .expect("the fence matches")
+        );
         let claimed = newer.fenced(&rooms).update_one(doc! { "number": 42 }, doc! {}).await;
-        assert!(claimed.expect("it is newer"));
+        assert!(claimed.expect("the holder is newer"));
         assert_stale(older.fenced(&rooms).update_one(exactly(&older), set(1)).await, &older);
 
-        // The number is taken, under another `_id`.
+        // The number is already taken by a document with another `_id`.
         let taken = older.fenced(&rooms).insert_one(&doc! { "_id": 2, "number": 42 }).await;
         assert!(!taken.expect("no holder has written this `_id`"));
     })
@@ -222,7 +242,7 @@ async fn filter_may_have_fence_or_another_unique_field() {
 async fn write_that_no_fence_can_guard_is_refused() {
     in_database(async |database| {
         let items = database.collection::<Document>("items");
-        items.insert_one(doc! { "_id": 7, "stock": 3 }).await.expect("it responds");
+        items.insert_one(doc! { "_id": 7, "stock": 3 }).await.expect("the server replies");
         let [lock, _] = holders().await;
         let fenced = lock.fenced(&items);
         for (update, advice) in [
@@ -240,9 +260,9 @@ async fn write_that_no_fence_can_guard_is_refused() {
         assert_unfenceable(fenced.insert_one(&doc! { "stock": 2 }).await.err(), "`_id`");
         let inside = fenced.field("about.fence").insert_one(&doc! { "_id": 8 }).await;
         assert_unfenceable(inside.err(), "use a top-level field");
-        let found = items.find_one(doc! {}).await.expect("it responds");
+        let found = items.find_one(doc! {}).await.expect("the server replies");
         assert_eq!(found, Some(doc! { "_id": 7, "stock": 3 }), "nothing was written");
-        assert_eq!(items.count_documents(doc! {}).await.expect("it responds"), 1);
+        assert_eq!(items.count_documents(doc! {}).await.expect("the server replies"), 1);
     })
     .await;
 }
@@ -256,7 +276,7 @@ fn assert_unfenceable(refused: Option<FenceError>, advice: &str) {
 #[tokio::test]
 async fn mongodb_is_queried_twice_only_if_no_document_is_found() {
     let uri = MongoServer::start().uri();
-    let mut options = ClientOptions::parse(uri).await.expect("it is a URL");
+    let mut options = ClientOptions::parse(uri).await.expect("the URI is valid");
     let commands = Arc::new(AtomicUsize::new(0));
     let count = commands.clone();
     options.command_event_handler = Some(EventHandler::callback(move |event| {
@@ -264,20 +284,20 @@ async fn mongodb_is_queried_twice_only_if_no_document_is_found() {
             count.fetch_add(1, Ordering::Relaxed);
         }
     }));
-    let client = Client::with_options(options).expect("it has a server");
+    let client = Client::with_options(options).expect("the options are valid");
     let database = client.database(&format!("fenced_test_{}", ObjectId::new().to_hex()));
     let items = database.collection::<Item>("items");
     let [lock, _] = holders().await;
     let fenced = lock.fenced(&items);
     let sent = || commands.swap(0, Ordering::Relaxed);
 
-    assert!(fenced.insert_one(&ITEM).await.expect("it is new"));
-    assert!(fenced.update_one(doc! { "_id": ITEM.id }, set(1)).await.expect("it is there"));
-    assert!(fenced.delete_one(doc! { "_id": ITEM.id }).await.expect("it is there"));
+    assert!(fenced.insert_one(&ITEM).await.expect("the document is new"));
+    assert!(fenced.update_one(doc! { "_id": ITEM.id }, set(1)).await.expect("the document exists"));
+    assert!(fenced.delete_one(doc! { "_id": ITEM.id }).await.expect("the document exists"));
     assert_eq!(sent(), 3);
-    assert!(!fenced.delete_one(doc! { "_id": ITEM.id }).await.expect("it is not stale"));
+    assert!(!fenced.delete_one(doc! { "_id": ITEM.id }).await.expect("the holder is not stale"));
     assert_eq!(sent(), 2);
-    database.drop().await.expect("it responds");
+    database.drop().await.expect("the server replies");
 }
 
 #[tokio::test]
@@ -285,20 +305,22 @@ async fn fence_alone_decides_when_lock_is_lost() {
     in_database(async |database| {
         let items = database.collection::<Item>("items");
         let locks = LockManager::in_memory();
-        let lock = locks.acquire("item", &LockOptions::new()).await.expect("it is free");
+        let lock = locks.acquire("item", &LockOptions::new()).await.expect("the lock is free");
         locks.shutdown().await;
         assert!(lock.is_lost());
         assert!(lock.fenced(&items).insert_one(&ITEM).await.expect("no newer holder has written"));
         let [newer, _] = holders().await;
         let which = || doc! { "_id": ITEM.id };
-        assert!(newer.fenced(&items).update_one(which(), doc! {}).await.expect("it is newer"));
+        assert!(
+            newer.fenced(&items).update_one(which(), doc! {}).await.expect("the holder is newer")
+        );
         assert_stale(lock.fenced(&items).update_one(which(), set(1)).await, &lock);
     })
     .await;
 }
 
 #[derive(Debug)]
-#[expect(dead_code, reason = "they are shown if a test fails")]
+#[expect(dead_code, reason = "the fields are printed if a test fails")]
 enum SaleError {
     Lock(cache_lock::LockError),
     Fence(FenceError),
@@ -335,14 +357,15 @@ async fn sell(items: &Collection<Item>, id: i32) -> Result<bool, SaleError> {
 async fn body_under_attribute_writes_through_fence() {
     in_database(async |database| {
         let items = database.collection::<Item>("items");
-        items.insert_one(ITEM).await.expect("it responds");
+        items.insert_one(ITEM).await.expect("the server replies");
         let locks = LockManager::in_memory();
         let mut buyers = tokio::task::JoinSet::new();
         for _ in 0..5 {
             let (items, locks) = (items.clone(), locks.clone());
             buyers.spawn(async move { locks.scope(sell(&items, ITEM.id)).await });
         }
-        let sold = buyers.join_all().await.into_iter().map(|sold| sold.expect("it responds"));
+        let sold =
+            buyers.join_all().await.into_iter().map(|sold| sold.expect("the server replies"));
         assert_eq!(sold.filter(|sold| *sold).count(), 3);
         assert_eq!(raw(&items).await.get_i32("stock").ok(), Some(0));
     })
@@ -358,16 +381,20 @@ async fn upsert_inserts_updates_and_rejects_a_stale_holder() {
             (older.fenced(&items).upsert(true), newer.fenced(&items).upsert(true));
         // The second filter has no unique index, so a plain upsert would insert a second document.
         for which in [doc! { "_id": 7 }, doc! { "name": "pen" }] {
-            assert!(late.update_one(which.clone(), set(1)).await.expect("it inserts"));
-            let updated =
-                current.find_one_and_update(which.clone(), set(2)).await.expect("it is newer");
-            assert_eq!(updated.expect("it exists").get_i32("stock"), Ok(2));
+            assert!(late.update_one(which.clone(), set(1)).await.expect("the upsert inserts"));
+            let updated = current
+                .find_one_and_update(which.clone(), set(2))
+                .await
+                .expect("the holder is newer");
+            assert_eq!(updated.expect("the document exists").get_i32("stock"), Ok(2));
             assert_stale(late.update_one(which.clone(), set(3)).await, &older);
             assert_stale(late.find_one_and_update(which.clone(), set(3)).await, &older);
-            assert_eq!(items.count_documents(which).await.expect("it responds"), 1);
+            assert_eq!(items.count_documents(which).await.expect("the server replies"), 1);
         }
-        let inserted =
-            current.find_one_and_update(doc! { "_id": 8 }, set(5)).await.expect("it inserts");
+        let inserted = current
+            .find_one_and_update(doc! { "_id": 8 }, set(5))
+            .await
+            .expect("the upsert inserts");
         assert_eq!(inserted, Some(doc! { "_id": 8, "fence": newer.token().as_i64(), "stock": 5 }));
         let error = current
             .update_one(doc! { "_id": 8, "stock": 0 }, doc! {})
@@ -385,12 +412,12 @@ async fn filter_for_other_drivers_matches_a_document_without_a_fence() {
     assert!(page.contains("{ _id: id, $or: [{ fence: { $lte: token } }, { fence: null }] }"));
     in_database(async |database| {
         let items = database.collection::<Item>("items");
-        items.insert_one(ITEM).await.expect("it responds");
+        items.insert_one(ITEM).await.expect("the server replies");
         for (token, matches) in [(5, 1), (5, 1), (4, 0), (6, 1)] {
             let filter =
                 doc! { "_id": ITEM.id, "$or": [{ "fence": { "$lte": token } }, { "fence": null }] };
             let updated = items.update_one(filter, doc! { "$set": { "fence": token } }).await;
-            assert_eq!(updated.expect("it responds").matched_count, matches);
+            assert_eq!(updated.expect("the server replies").matched_count, matches);
         }
     })
     .await;

@@ -2,10 +2,11 @@
 
 use cache_lock::{FenceError, LockGuard, LockManager, LockOptions};
 
-/// An older and a newer holder of one lock, as after the server has lost its data: neither store knows of the other.
+/// Returns an older and a newer holder of one lock, as after the server has lost its data. They use
+/// separate stores, so both hold the lock.
 pub(crate) async fn holders() -> [LockGuard; 2] {
     let hold = async || LockManager::in_memory().acquire("item", &LockOptions::new()).await;
-    let [older, newer] = [hold().await, hold().await].map(|held| held.expect("it is free"));
+    let [older, newer] = [hold().await, hold().await].map(|held| held.expect("the lock is free"));
     assert!(older.token() < newer.token());
     [older, newer]
 }

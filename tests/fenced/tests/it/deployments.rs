@@ -1,4 +1,5 @@
-//! Replica sets and sharded clusters, on which an abandoned transaction outlasts the test.
+//! Replica sets and sharded clusters. Their transactions last an hour, so the server never cleans
+//! up one that a test has abandoned.
 
 use std::time::Duration;
 
@@ -56,7 +57,8 @@ impl Deployment {
         Some(Self { uri: format!("mongodb://{}", hosts.join(",")), members, _others: Vec::new() })
     }
 
-    /// The items of the database `shop` are not on its primary shard, which has the orders.
+    /// Starts two shards, with the items of the database `shop` on one and the orders on the other,
+    /// so that a sale involves both.
     pub(crate) async fn two_shards() -> Option<Self> {
         let config = mongod(&["--configsvr", "--replSet", "config"])?.initiated();
         let router = MongoServer::with(&["--configdb", &format!("config/{}", host(&config))]);
@@ -88,7 +90,7 @@ impl Deployment {
         open
     }
 
-    /// A commit on two shards ends after its reply.
+    /// Waiting is needed because a commit on two shards finishes after its reply.
     pub(crate) async fn wait_until_none_is_open(&self) {
         while self.open_transactions().await > 0 {
             tokio::time::sleep(Duration::from_millis(50)).await;

@@ -1,4 +1,4 @@
-//! A transaction ends on the server wherever its call is dropped.
+//! A transaction ends on the server, at whatever point its future is dropped.
 
 use std::{
     future::pending,
@@ -62,7 +62,7 @@ impl Shop {
         Self { locks, db, countdown, sent }
     }
 
-    /// Sells a piece, and awaits `between` between its two writes.
+    /// Sells an item, and awaits `between` between the two writes.
     async fn sell_with<F>(&self, lock: &LockGuard, between: impl Fn() -> F + Sync)
     where
         F: Future<Output = ()> + Send,
@@ -83,7 +83,8 @@ impl Shop {
             .await;
     }
 
-    /// Drops sales during each of their three commands. A complete sale follows each.
+    /// Drops sales during each of their three commands in turn. Each dropped sale is followed by a
+    /// complete one.
     async fn drop_sales(&self) {
         for round in 0..30_u8 {
             self.countdown.store(i32::from(round % 3) + 1, SeqCst);
@@ -154,14 +155,14 @@ async fn sales_are_retried_and_dropped_through_step_downs() {
     assert!((31..61).contains(&shop.audit(&deployment).await));
 }
 
-/// The driver sends no abort for a transaction whose first request has had no reply.
+/// The MongoDB driver does not abort a transaction whose first request has had no reply.
 #[tokio::test(flavor = "multi_thread")]
 async fn shutdown_waits_until_the_transaction_of_a_cancelled_body_has_ended() {
     let Some(deployment) = Deployment::one_member() else { return };
     let proxy = Proxy::start(deployment.members[0].port());
     let shop =
         Shop::open(&format!("mongodb://127.0.0.1:{}/?directConnection=true", proxy.port())).await;
-    // Several connections, so that the sale needs no handshake.
+    // This opens several connections, so that the sale needs no handshake while replies are held.
     tokio::join!(shop.sell(), shop.db.list_collection_names().into_future())
         .1
         .expect("the server replies");
@@ -174,7 +175,7 @@ async fn shutdown_waits_until_the_transaction_of_a_cancelled_body_has_ended() {
                 .await
                 .is_err_and(|error| error.is_lost())
         );
-        // A shutdown that did not wait would return meanwhile.
+        // A shutdown that did not wait would return during this pause.
         sleep(Duration::from_millis(500)).await;
         proxy.pass();
     };

@@ -47,15 +47,16 @@ async fn replace(
     }
 }
 
-/// An older and a newer holder of one lock, as after the server has lost its data.
+/// Returns an older and a newer holder of one lock, as after the server has lost its data.
 async fn holders() -> [LockGuard; 2] {
     let hold = async || LockManager::in_memory().acquire("report", &LockOptions::new()).await;
-    [hold().await, hold().await].map(|held| held.expect("it is free"))
+    [hold().await, hold().await].map(|held| held.expect("the lock is free"))
 }
 
 async fn rows(store: &impl ObjectStore, path: &Path) -> u64 {
-    let found = store.get(path).await.expect("it is there").bytes().await.expect("it is there");
-    serde_json::from_slice::<Report>(&found).expect("it is a report").rows
+    let found =
+        store.get(path).await.expect("the object exists").bytes().await.expect("the object exists");
+    serde_json::from_slice::<Report>(&found).expect("a report").rows
 }
 
 fn is_stale(written: Result<(), Box<dyn Error>>) -> bool {
@@ -67,15 +68,15 @@ fn is_stale(written: Result<(), Box<dyn Error>>) -> bool {
 async fn stale_holder_replaces_nothing() {
     let (store, path) = (InMemory::new(), Path::from("report"));
     let [older, newer] = holders().await;
-    replace(&store, &path, &older, 1).await.expect("it is the first");
-    replace(&store, &path, &newer, 2).await.expect("it is newer");
+    replace(&store, &path, &older, 1).await.expect("the holder is the first");
+    replace(&store, &path, &newer, 2).await.expect("the holder is newer");
     assert!(is_stale(replace(&store, &path, &older, 1).await));
     assert_eq!(rows(&store, &path).await, 2);
-    replace(&store, &path, &newer, 3).await.expect("it is the newest");
+    replace(&store, &path, &newer, 3).await.expect("the holder is the newest");
     assert_eq!(rows(&store, &path).await, 3);
 }
 
-/// The condition of the write refuses it, as the fence that was read did not.
+/// The older holder passes the check of the fence, so the conditional write has to refuse it.
 #[tokio::test]
 async fn holder_that_reads_before_newer_one_writes_replaces_nothing() {
     let store: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
@@ -83,10 +84,10 @@ async fn holder_that_reads_before_newer_one_writes_replaces_nothing() {
     let pauses = ThrottleConfig { wait_put_per_call: pause, ..ThrottleConfig::default() };
     let slow = ThrottledStore::new(Arc::clone(&store), pauses);
     let (path, [older, newer]) = (Path::from("report"), holders().await);
-    // The first poll of the first one reads, and that of the second one writes.
+    // The older holder reads and is then throttled, and meanwhile the newer holder writes.
     let (late, written) =
         tokio::join!(replace(&slow, &path, &older, 1), replace(&store, &path, &newer, 2));
-    written.expect("it is the newest");
+    written.expect("the holder is the newest");
     assert!(is_stale(late));
     assert_eq!(rows(&store, &path).await, 2);
 }

@@ -64,31 +64,32 @@ impl Shop {
     async fn open() -> Option<Self> {
         let server = ReplicaSet::start().await?;
         let db = server.client.database("shop");
-        db.create_collection("orders").await.expect("it is new");
+        db.create_collection("orders").await.expect("the collection is new");
         let item = doc! { "_id": ITEM, "stock": STOCK };
-        db.collection("items").insert_one(item).await.expect("it is new");
+        db.collection("items").insert_one(item).await.expect("the document is new");
         Some(Self { db, server })
     }
 
     async fn stock_and_orders(&self) -> (i32, u64) {
         let item = self.db.collection::<Document>("items").find_one(doc! {}).await;
-        let stock = item.expect("the server replies").expect("it exists").get_i32("stock");
+        let stock =
+            item.expect("the server replies").expect("the document exists").get_i32("stock");
         let orders = self.db.collection::<Document>("orders").count_documents(doc! {}).await;
-        (stock.expect("it is a number"), orders.expect("the server replies"))
+        (stock.expect("a number"), orders.expect("the server replies"))
     }
 
-    /// An open transaction in which this holder has taken a piece.
+    /// Returns an open transaction in which this holder has decremented the stock.
     async fn half_a_sale(&self, lock: &LockGuard) -> ClientSession {
         let mut session = self.db.client().start_session().await.expect("the server replies");
-        session.start_transaction().await.expect("it is a replica set");
+        session.start_transaction().await.expect("the server is a replica set");
         let items = self.db.collection::<Document>("items");
         let (items, take) = (lock.fenced(&items), doc! { "$inc": { "stock": -1 } });
         let taken = items.session(&mut session).update_one(doc! { "_id": ITEM }, take).await;
-        assert!(taken.expect("it is the first"));
+        assert!(taken.expect("the holder is the first"));
         session
     }
 
-    /// The commands of this name since the last call.
+    /// Returns the commands of this name that were sent since the last call.
     fn sent(&self, name: &str) -> Vec<Document> {
         self.server.sent().into_iter().filter(|command| command.contains_key(name)).collect()
     }
@@ -120,7 +121,7 @@ async fn recipe_runs_under_combine() {
 async fn stale_holder_is_aborted_once_and_gets_the_fence_error() {
     let Some(shop) = Shop::open().await else { return };
     let [older, newer] = holders().await;
-    assert!(sell(&newer, &shop.db, ITEM).await.expect("it is the newest"));
+    assert!(sell(&newer, &shop.db, ITEM).await.expect("the holder is the newest"));
     shop.server.sent();
     assert_stale(sell(&older, &shop.db, ITEM).await, &older);
     let updates = shop.sent("update");
@@ -149,9 +150,9 @@ async fn killed_holder_blocks_its_successor_until_the_server_aborts_the_transact
     let Some(shop) = Shop::open().await else { return };
     shop.server.admin(doc! { "setParameter": 1, "transactionLifetimeLimitSeconds": 2 }).await;
     let [older, newer] = holders().await;
-    // As after `kill -9`, no one aborts the transaction.
+    // Nothing aborts the transaction, as after `kill -9`.
     mem::forget(shop.half_a_sale(&older).await);
-    assert!(sell(&newer, &shop.db, ITEM).await.expect("it retries the conflict"));
+    assert!(sell(&newer, &shop.db, ITEM).await.expect("the conflict is retried"));
     assert_eq!(shop.stock_and_orders().await, (STOCK - 1, 1));
 
     let status = shop.server.admin(doc! { "serverStatus": 1 }).await;
@@ -165,12 +166,12 @@ async fn killed_holder_blocks_its_successor_until_the_server_aborts_the_transact
 async fn transaction_uses_its_own_write_concern_and_not_the_collections() {
     let Some(shop) = Shop::open().await else { return };
     let [lock, _] = holders().await;
-    // A set of one member cannot satisfy it.
+    // A replica set of one member cannot satisfy this write concern.
     let two_members = DatabaseOptions::builder().write_concern(WriteConcern::nodes(2)).build();
     let db = shop.db.client().database_with_options("shop", two_members);
     db.collection("log").insert_one(doc! {}).await.expect_err("there is no second member");
 
-    assert!(sell(&lock, &db, ITEM).await.expect("it ignores the collection's"));
+    assert!(sell(&lock, &db, ITEM).await.expect("the collection's write concern is ignored"));
     let [commit] = &shop.sent("commitTransaction")[..] else { panic!("one commit") };
     assert_eq!(commit.get_document("writeConcern"), Ok(&doc! { "w": "majority" }));
 }

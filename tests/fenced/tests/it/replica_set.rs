@@ -20,13 +20,13 @@ pub(crate) struct ReplicaSet {
 }
 
 impl ReplicaSet {
-    /// `None` if there is only the stand-in, which has no transactions.
+    /// Returns `None` if only the stand-in is available, since it has no transactions.
     pub(crate) async fn start() -> Option<Self> {
         let Some(server) = MongoServer::replica_set() else {
             leave_out("transactions need mongod");
             return None;
         };
-        let mut options = ClientOptions::parse(server.uri()).await.expect("it is a URI");
+        let mut options = ClientOptions::parse(server.uri()).await.expect("the URI is valid");
         let commands = Arc::new(Mutex::new(Vec::new()));
         let sent = Arc::clone(&commands);
         options.command_event_handler = Some(EventHandler::callback(move |event| {
@@ -34,7 +34,7 @@ impl ReplicaSet {
                 sent.lock().expect("no panic").push(event.command);
             }
         }));
-        let client = Client::with_options(options).expect("it has a server");
+        let client = Client::with_options(options).expect("the options are valid");
         Some(Self { client, commands, _server: server })
     }
 
@@ -42,7 +42,7 @@ impl ReplicaSet {
         self.client.database("admin").run_command(command).await.expect("the server replies")
     }
 
-    /// The commands since the last call.
+    /// Returns the commands that were sent since the last call.
     pub(crate) fn sent(&self) -> Vec<Document> {
         mem::take(&mut self.commands.lock().expect("no panic"))
     }

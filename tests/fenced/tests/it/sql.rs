@@ -3,7 +3,7 @@
 use cache_lock::{FencingToken, LockManager, LockOptions};
 use rusqlite::{Connection, OptionalExtension};
 
-/// The statements of a page, in their order.
+/// Returns the SQL statements of a page, in order.
 fn statements(page: &str) -> Vec<&str> {
     let listings = page.split("```sql\n").skip(1);
     let listings = listings.map(|rest| rest.split_once("```").expect("the listing ends").0);
@@ -11,10 +11,12 @@ fn statements(page: &str) -> Vec<&str> {
     statements.filter(|statement| !statement.trim().is_empty()).collect()
 }
 
-/// Tokens of an older and a newer holder of one lock, as after the server has lost its data.
+/// Returns the fencing tokens of an older and a newer holder of one lock, as after the server has
+/// lost its data.
 async fn tokens() -> [i64; 2] {
     let hold = async || LockManager::in_memory().acquire("item", &LockOptions::new()).await;
-    let [older, newer] = [hold().await, hold().await].map(|held| held.expect("it is free").token());
+    let [older, newer] =
+        [hold().await, hold().await].map(|held| held.expect("the lock is free").token());
     [older, newer].map(FencingToken::as_i64)
 }
 
@@ -22,18 +24,19 @@ async fn tokens() -> [i64; 2] {
 async fn stale_holder_writes_no_row() {
     let statements = statements(include_str!("../../../../docs/fencing.md"));
     let [claim, write, is_stale] = statements[..] else { panic!("{statements:#?}") };
-    let database = Connection::open_in_memory().expect("it opens");
+    let database = Connection::open_in_memory().expect("the database opens");
     let table = "CREATE TABLE items (id INTEGER PRIMARY KEY, stock INTEGER, fence INTEGER NOT NULL DEFAULT 0);
                  INSERT INTO items (id, stock) VALUES (7, 3);";
-    database.execute_batch(table).expect("it is SQL");
+    database.execute_batch(table).expect("the SQL is valid");
     let claim = |id: i64, token: i64| -> Option<i64> {
         let row = database.query_row(claim, (token, id), |row| row.get("stock"));
-        row.optional().expect("it is SQL")
+        row.optional().expect("the SQL is valid")
     };
-    let write =
-        |stock: i64, token: i64| database.execute(write, (token, stock, 7)).expect("it is SQL");
+    let write = |stock: i64, token: i64| {
+        database.execute(write, (token, stock, 7)).expect("the SQL is valid")
+    };
     let is_stale = |id: i64, token: i64| -> bool {
-        database.query_row(is_stale, (token, id), |row| row.get(0)).expect("it is SQL")
+        database.query_row(is_stale, (token, id), |row| row.get(0)).expect("the SQL is valid")
     };
 
     let [older, newer] = tokens().await;
@@ -49,20 +52,20 @@ async fn stale_holder_writes_no_row() {
     assert!(!is_stale(8, newer), "there is no such row");
 }
 
-/// The rest of the page needs `FOR UPDATE`, which SQLite has not.
+/// The rest of the page needs `FOR UPDATE`, which SQLite lacks.
 #[test]
 fn conditions_refuse_second_writer_without_lock() {
     let statements = statements(include_str!("../../../../docs/when-not.md"));
     let [sell, index, book, repeat, decide, ..] = statements[..] else { panic!("{statements:#?}") };
-    let database = Connection::open_in_memory().expect("it opens");
+    let database = Connection::open_in_memory().expect("the database opens");
     let tables = "CREATE TABLE items (id INTEGER PRIMARY KEY, stock INTEGER);
                   INSERT INTO items (id, stock) VALUES (7, 1);
                   CREATE TABLE bookings (seat INTEGER, day TEXT, student TEXT);
                   CREATE TABLE requests (idempotency_key TEXT PRIMARY KEY);
                   CREATE TABLE orders (id INTEGER PRIMARY KEY, state TEXT, version INTEGER);
                   INSERT INTO orders (id, state, version) VALUES (7, 'new', 1);";
-    database.execute_batch(tables).expect("it is SQL");
-    database.execute_batch(index).expect("it is SQL");
+    database.execute_batch(tables).expect("the SQL is valid");
+    database.execute_batch(index).expect("the SQL is valid");
     let sold = || database.execute(sell, [7]);
     let booked = |student: &str| database.execute(book, (42, "2026-12-01", student));
     let begun = || database.execute(repeat, ["a7f3"]);

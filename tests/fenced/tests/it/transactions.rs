@@ -12,14 +12,14 @@ use crate::{
     replica_set::ReplicaSet,
 };
 
-/// A replica set of one member, with a collection that rejects any field but its own.
+/// A replica set of one member, with a collection whose schema rejects unknown fields.
 struct Hotel {
     rooms: Collection<Document>,
     server: ReplicaSet,
 }
 
 impl Hotel {
-    /// `None` if there is only the stand-in, which has no transactions.
+    /// Returns `None` if only the stand-in is available, since it has no transactions.
     async fn open() -> Option<Self> {
         let server = ReplicaSet::start().await?;
         // With the default of 5 ms, a transaction may fail on a busy machine.
@@ -35,15 +35,15 @@ impl Hotel {
         let schema =
             doc! { "$jsonSchema": { "properties": fields, "additionalProperties": false } };
         let database = server.client.database("hotel");
-        database.create_collection("rooms").validator(schema).await.expect("it is new");
+        database.create_collection("rooms").validator(schema).await.expect("the collection is new");
         Some(Self { rooms: database.collection("rooms"), server })
     }
 
-    /// Leaves only this room, or none.
+    /// Empties the collection, and inserts this room if there is one.
     async fn reset(&self, room: Option<Document>) {
         self.rooms.delete_many(doc! {}).await.expect("the server replies");
         if let Some(room) = room {
-            self.rooms.insert_one(room).await.expect("it is valid");
+            self.rooms.insert_one(room).await.expect("the document is valid");
         }
     }
 
@@ -55,10 +55,10 @@ impl Hotel {
         self.rooms.client().start_session().await.expect("the server replies")
     }
 
-    /// A transaction that has read, and so has its snapshot.
+    /// Starts a transaction and reads once, which fixes its snapshot.
     async fn transaction(&self) -> ClientSession {
         let mut session = self.session().await;
-        session.start_transaction().await.expect("it is a replica set");
+        session.start_transaction().await.expect("the server is a replica set");
         self.rooms.find_one(doc! {}).session(&mut session).await.expect("the server replies");
         session
     }
@@ -107,15 +107,16 @@ fn beds(beds: i32) -> Document {
     doc! { "$set": { "beds": beds } }
 }
 
-/// The room with two beds, last written by this holder.
+/// Returns a room with two beds that this holder wrote last.
 fn room(writer: Option<&LockGuard>) -> Document {
     let mut room = doc! { "_id": 7, "number": 42, "beds": 2 };
     room.extend(writer.map(|lock| ("fence".to_owned(), lock.token().as_i64().into())));
     room
 }
 
-/// The writes that name the [`room`] and change none of its data, each with its result.
-fn idle_writes() -> Vec<(Write, bool)> {
+/// Returns the writes that target the [`room`] but change none of its data, each with its expected
+/// result.
+fn no_op_writes() -> Vec<(Write, bool)> {
     let mut writes = Vec::new();
     for filter in [by_id(), doc! { "number": 42 }] {
         for update in [doc! {}, beds(2), doc! { "$setOnInsert": { "beds": 1 } }] {
@@ -132,17 +133,17 @@ fn idle_writes() -> Vec<(Write, bool)> {
     writes
 }
 
-/// The writes that change the [`room`].
+/// Returns the writes that change the [`room`].
 fn changes() -> Vec<Write> {
     let updates = [Write::Find, Write::FindOrInsert, Write::Update, Write::Upsert];
     updates.map(|kind| kind(by_id(), beds(1))).into_iter().chain([Write::Delete(by_id())]).collect()
 }
 
 fn all_writes() -> impl Iterator<Item = Write> {
-    idle_writes().into_iter().map(|(write, _)| write).chain(changes())
+    no_op_writes().into_iter().map(|(write, _)| write).chain(changes())
 }
 
-/// Whether a write has failed for a conflict that the driver's `and_run` would retry.
+/// Whether a write has failed with a conflict that the driver's `and_run` would retry.
 fn is_conflict(written: &Result<bool, FenceError>) -> bool {
     let Err(FenceError::MongoDb(error)) = written else { return false };
     error.contains_label(TRANSIENT_TRANSACTION_ERROR) && error.to_string().contains("WriteConflict")
@@ -158,23 +159,23 @@ async fn write_conflicts_with_newer_holder_that_has_committed() {
             hotel.reset(Some(room(writer))).await;
             let mut late = hotel.transaction().await;
             let raised = newer.fenced(&hotel.rooms).update_one(by_id(), doc! {}).await;
-            assert!(raised.expect("it is newer"));
+            assert!(raised.expect("the holder is newer"));
             let written = hotel.write(&older, &mut late, write.clone()).await;
-            late.abort_transaction().await.expect("it has started");
+            late.abort_transaction().await.expect("the transaction has started");
             if !is_conflict(&written) {
                 passed.push(format!("{write:?}, fenced before: {}: {written:?}", writer.is_some()));
                 continue;
             }
             let mut retry = hotel.transaction().await;
             assert_stale(hotel.write(&older, &mut retry, write.clone()).await, &older);
-            retry.commit_transaction().await.expect("it is still open");
+            retry.commit_transaction().await.expect("the transaction is still open");
             assert_eq!(hotel.room().await, Some(room(Some(&newer))), "{write:?}");
         }
     }
     assert!(passed.is_empty(), "{passed:#?}");
 }
 
-/// Otherwise both would commit what they have decided from the same room.
+/// Otherwise both holders could commit decisions that are based on the same state of the room.
 #[tokio::test]
 async fn write_keeps_newer_holder_out_until_its_transaction_ends() {
     let Some(hotel) = Hotel::open().await else { return };
@@ -184,34 +185,36 @@ async fn write_keeps_newer_holder_out_until_its_transaction_ends() {
         for writer in [None, Some(&older)] {
             hotel.reset(Some(room(writer))).await;
             let (mut first, mut second) = (hotel.transaction().await, hotel.transaction().await);
-            hotel.write(&older, &mut first, write.clone()).await.expect("it is the first");
+            hotel.write(&older, &mut first, write.clone()).await.expect("the holder is the first");
             let written = hotel.write(&newer, &mut second, Write::Find(by_id(), doc! {})).await;
             if !is_conflict(&written) {
                 passed.push(format!("{write:?}, fenced before: {}: {written:?}", writer.is_some()));
             }
             for mut session in [first, second] {
-                session.abort_transaction().await.expect("it has started");
+                session.abort_transaction().await.expect("the transaction has started");
             }
         }
     }
     assert!(passed.is_empty(), "{passed:#?}");
 }
 
-/// The snapshot has no document to conflict on.
+/// The snapshot contains no document, so MongoDB has nothing to detect a conflict on.
 #[tokio::test]
-async fn miss_is_stale_if_newer_holder_has_inserted_since_the_snapshot() {
+async fn write_is_refused_if_newer_holder_has_inserted_since_the_snapshot() {
     let Some(hotel) = Hotel::open().await else { return };
     let [older, newer] = holders().await;
     let mut passed = Vec::new();
     for write in all_writes() {
         hotel.reset(None).await;
         let mut late = hotel.transaction().await;
-        assert!(newer.fenced(&hotel.rooms).insert_one(&room(None)).await.expect("it is new"));
+        assert!(
+            newer.fenced(&hotel.rooms).insert_one(&room(None)).await.expect("the document is new")
+        );
         let written = hotel.write(&older, &mut late, write.clone()).await;
         if !is_conflict(&written) && !written.as_ref().is_err_and(FenceError::is_stale) {
             passed.push(format!("{write:?}: {written:?}"));
         }
-        late.abort_transaction().await.expect("it has started");
+        late.abort_transaction().await.expect("the transaction has started");
     }
     assert!(passed.is_empty(), "{passed:#?}");
 }
@@ -220,19 +223,19 @@ async fn miss_is_stale_if_newer_holder_has_inserted_since_the_snapshot() {
 async fn write_that_changes_no_data_commits_only_the_fence() {
     let Some(hotel) = Hotel::open().await else { return };
     let [older, newer] = holders().await;
-    for (write, result) in idle_writes() {
+    for (write, result) in no_op_writes() {
         for writer in [None, Some(&older), Some(&newer)] {
             hotel.reset(Some(room(writer))).await;
             let mut session = hotel.transaction().await;
             let written = hotel.write(&newer, &mut session, write.clone()).await;
-            assert_eq!(written.expect("it is the newest"), result, "{write:?}");
+            assert_eq!(written.expect("the holder is the newest"), result, "{write:?}");
             session.commit_transaction().await.expect("nothing conflicts");
             assert_eq!(hotel.room().await, Some(room(Some(&newer))), "{write:?}");
         }
     }
 }
 
-/// The filter names the fence and an element of an array, and no longer matches after the update.
+/// The filter uses the fence and an array element, and no longer matches after the update.
 #[tokio::test]
 async fn update_under_own_fence_is_applied_once() {
     let Some(hotel) = Hotel::open().await else { return };
@@ -246,31 +249,33 @@ async fn update_under_own_fence_is_applied_once() {
 
     let filter = doc! { "guests": "Bob", "about.fence": token };
     let update = doc! { "$set": { "guests.$": "Eve" }, "$inc": { "beds": 1 } };
-    let updated = rooms.find_one_and_update(filter, update).await.expect("it is the newest");
+    let updated =
+        rooms.find_one_and_update(filter, update).await.expect("the holder is the newest");
     assert_eq!(updated, Some(room(3, "Eve")));
-    assert!(rooms.update_one(by_id(), doc! {}).await.expect("it is the newest"));
+    assert!(rooms.update_one(by_id(), doc! {}).await.expect("the holder is the newest"));
     session.commit_transaction().await.expect("nothing conflicts");
     assert_eq!(hotel.room().await, Some(room(3, "Eve")));
 }
 
-/// Each write is one atomic update that sets the token, so a process may die after any request.
+/// Each write is one atomic update that also sets the token, so a process may safely die after any
+/// request.
 #[tokio::test]
-async fn session_without_transaction_writes_as_no_session_does() {
+async fn session_without_transaction_writes_like_a_plain_collection() {
     let Some(hotel) = Hotel::open().await else { return };
     let [lock, _] = holders().await;
     let mut session = hotel.transaction().await;
     session.commit_transaction().await.expect("nothing conflicts");
-    // The oplog has each state of the room, also one that lasted only until the next request.
+    // The oplog records every state of the room, even one that lasted only until the next request.
     let oplog = hotel.rooms.client().database("local").collection::<Document>("oplog.rs");
     let writes = async || {
         oplog.count_documents(doc! { "ns": "hotel.rooms" }).await.expect("the server replies")
     };
     hotel.reset(Some(room(Some(&lock)))).await;
     let before = writes().await;
-    for (write, result) in idle_writes() {
+    for (write, result) in no_op_writes() {
         hotel.server.sent();
         let written = hotel.write(&lock, &mut session, write.clone()).await;
-        assert_eq!(written.expect("it is the newest"), result, "{write:?}");
+        assert_eq!(written.expect("the holder is the newest"), result, "{write:?}");
         let sent = hotel.server.sent();
         assert_eq!(sent.len(), if result { 1 } else { 2 }, "{write:?}: {sent:?}");
         assert!(sent.iter().all(|command| !command.contains_key("autocommit")), "{sent:?}");
@@ -278,18 +283,18 @@ async fn session_without_transaction_writes_as_no_session_does() {
     assert_eq!(writes().await, before);
 
     let written = hotel.write(&lock, &mut session, Write::Update(by_id(), beds(1))).await;
-    assert!(written.expect("it is the newest"));
+    assert!(written.expect("the holder is the newest"));
     assert_eq!(writes().await, before + 1);
     session.start_transaction().await.expect("the session has no transaction");
 }
 
-/// The table in the documentation of `FencedSession`.
+/// Checks the table of request counts in the documentation of `FencedSession`.
 #[tokio::test]
 async fn usual_writes_take_one_request() {
     let Some(hotel) = Hotel::open().await else { return };
     let [older, newer] = holders().await;
     let (absent, unmet) = (doc! { "_id": 8 }, doc! { "_id": 7, "beds": 9 });
-    // The requests of the holder's first write of the room, and of a later one.
+    // The two counts are for the holder's first write to the room, and for a later write.
     for (write, requests) in [
         (Write::Update(by_id(), beds(1)), [1, 1]),
         (Write::Delete(by_id()), [1, 1]),
@@ -309,9 +314,12 @@ async fn usual_writes_take_one_request() {
             hotel.reset(Some(room(Some(writer)))).await;
             let mut session = hotel.transaction().await;
             hotel.server.sent();
-            hotel.write(&newer, &mut session, write.clone()).await.expect("it is the newest");
+            hotel
+                .write(&newer, &mut session, write.clone())
+                .await
+                .expect("the holder is the newest");
             assert_eq!(hotel.server.sent().len(), requests, "{write:?}");
-            session.abort_transaction().await.expect("it has started");
+            session.abort_transaction().await.expect("the transaction has started");
         }
     }
 }
@@ -323,30 +331,36 @@ async fn writes_belong_to_their_transaction() {
     hotel.reset(Some(room(None))).await;
     let (mut session, rooms) = (hotel.session().await, lock.fenced(&hotel.rooms).upsert(true));
     for commits in [false, true] {
-        session.start_transaction().await.expect("it is a replica set");
-        // A write outside the transaction would wait for this one.
-        hotel.rooms.update_one(by_id(), beds(30)).session(&mut session).await.expect("it replies");
+        session.start_transaction().await.expect("the server is a replica set");
+        // A fenced write that ran outside the transaction would block on this one.
+        hotel
+            .rooms
+            .update_one(by_id(), beds(30))
+            .session(&mut session)
+            .await
+            .expect("the server replies");
         let mut writer = rooms.session(&mut session);
-        let seen = writer.find_one_and_update(by_id(), doc! {}).await.expect("it is the newest");
-        assert_eq!(seen.expect("it exists").get_i32("beds"), Ok(30));
-        assert!(writer.update_one(by_id(), beds(29)).await.expect("it is the newest"));
+        let seen =
+            writer.find_one_and_update(by_id(), doc! {}).await.expect("the holder is the newest");
+        assert_eq!(seen.expect("the document exists").get_i32("beds"), Ok(30));
+        assert!(writer.update_one(by_id(), beds(29)).await.expect("the holder is the newest"));
         assert!(!writer.insert_one(&by_id()).await.expect("a duplicate aborts nothing"));
-        assert!(writer.insert_one(&doc! { "_id": 8 }).await.expect("it is new"));
-        assert!(writer.update_one(doc! { "_id": 9 }, beds(1)).await.expect("it inserts"));
-        assert!(writer.delete_one(doc! { "_id": 8 }).await.expect("it is there"));
+        assert!(writer.insert_one(&doc! { "_id": 8 }).await.expect("the document is new"));
+        assert!(writer.update_one(doc! { "_id": 9 }, beds(1)).await.expect("the upsert inserts"));
+        assert!(writer.delete_one(doc! { "_id": 8 }).await.expect("the document exists"));
         let ended = if commits {
             session.commit_transaction().await
         } else {
             session.abort_transaction().await
         };
         ended.expect("the server replies");
-        let beds = hotel.room().await.expect("it exists").get_i32("beds");
+        let beds = hotel.room().await.expect("the document exists").get_i32("beds");
         let count = hotel.rooms.count_documents(doc! {}).await.expect("the server replies");
         assert_eq!((beds, count), if commits { (Ok(29), 2) } else { (Ok(2), 1) });
     }
 }
 
-/// No read outside the transaction sees that write.
+/// The newer holder's write is not committed, so only a read inside the transaction can see it.
 #[tokio::test]
 async fn write_is_stale_after_newer_holder_in_the_same_transaction() {
     let Some(hotel) = Hotel::open().await else { return };
@@ -354,10 +368,10 @@ async fn write_is_stale_after_newer_holder_in_the_same_transaction() {
     hotel.reset(Some(room(Some(&older)))).await;
     let mut session = hotel.transaction().await;
     let raised = hotel.write(&newer, &mut session, Write::Find(by_id(), doc! {})).await;
-    assert!(raised.expect("it is newer"));
+    assert!(raised.expect("the holder is newer"));
     for write in all_writes() {
         assert_stale(hotel.write(&older, &mut session, write).await, &older);
     }
-    session.commit_transaction().await.expect("it is still open");
+    session.commit_transaction().await.expect("the transaction is still open");
     assert_eq!(hotel.room().await, Some(room(Some(&newer))));
 }

@@ -63,7 +63,7 @@ async fn each_gets_lease_that_it_requests(fleet: Fleet) {
 
 async fn each_waits_for_its_own_timeout(fleet: Fleet) {
     let (locks, holder) = (fleet.manager().await, fleet.manager().await);
-    // Another manager holds it, then the same manager.
+    // In the first round another manager holds the lock, and in the second the waiters' own does.
     for holder in [&holder, &locks] {
         let guard = holder.acquire("room", &LONG).await.expect("it is free");
         let timeouts = [0, 30, 60, 10, 0, 50, 20];

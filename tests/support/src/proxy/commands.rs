@@ -1,21 +1,21 @@
 /// Counts the commands in a stream of RESP requests that arrives in arbitrary chunks.
 ///
-/// A request is an array of bulk strings, `*2\r\n$3\r\nGET\r\n$1\r\nx\r\n`.
+/// A request is an array of bulk strings, such as `*2\r\n$3\r\nGET\r\n$1\r\nx\r\n`.
 #[derive(Debug, Default)]
 pub(super) struct CommandCounter {
-    /// The header line so far, `*2` or `$3`.
+    /// The part of the header line that has arrived, such as `*2` or `$3`.
     header: Vec<u8>,
-    /// The bytes of a bulk string that are still to come, its `\r\n` included.
+    /// How many bytes of the current bulk string are still to come, including its `\r\n`.
     skip: usize,
-    /// The bulk strings of the current command that are still to come.
+    /// How many bulk strings of the current command are still to come.
     missing: usize,
 }
 
 impl CommandCounter {
     /// Returns the number of commands that end in this chunk.
-    pub(super) fn count(&mut self, piece: &[u8]) -> u64 {
+    pub(super) fn count(&mut self, chunk: &[u8]) -> u64 {
         let mut commands = 0;
-        let mut rest = piece;
+        let mut rest = chunk;
         while let Some((&byte, tail)) = rest.split_first() {
             if self.skip > 0 {
                 let skipped = self.skip.min(rest.len());
@@ -54,12 +54,12 @@ mod tests {
     use super::CommandCounter;
 
     #[test]
-    fn pieces_of_any_size_count_the_same() {
+    fn chunks_of_any_size_count_the_same() {
         let stream = b"*1\r\n$4\r\nPING\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$6\r\n*1\r\n\r\n\r\n*2\r\n$3\r\nGET\r\n";
         for size in 1..=stream.len() {
             let mut counter = CommandCounter::default();
-            let count: u64 = stream.chunks(size).map(|piece| counter.count(piece)).sum();
-            assert_eq!(count, 2, "in pieces of {size}");
+            let count: u64 = stream.chunks(size).map(|chunk| counter.count(chunk)).sum();
+            assert_eq!(count, 2, "in chunks of {size}");
             assert_eq!(counter.count(b"$1\r\nk\r\n"), 1, "the third one ends here");
         }
     }

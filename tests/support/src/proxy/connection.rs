@@ -20,7 +20,7 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) fn new(client: TcpStream, server: TcpStream) -> Self {
         for stream in [&client, &server] {
-            // Best effort: this affects only speed.
+            // An error is ignored, since this option affects only speed.
             let _ = stream.set_nodelay(true);
         }
         Self { client, server, closed: AtomicBool::new(false) }

@@ -27,8 +27,8 @@ const SERVERLESS: &str = "
     return real.pcall(name, ...)";
 
 impl Proxy {
-    /// Dragonfly. `HELLO` without arguments switches to RESP2. Scripts get numbers from `ZSCORE` and `TIME`, and may access
-    /// only the keys that they declare.
+    /// Imitates Dragonfly. `HELLO` without arguments switches to RESP2. Scripts get numbers from
+    /// `ZSCORE` and `TIME`, and may access only the keys that they declare.
     #[must_use]
     pub fn dragonfly(server: &RedisServer) -> Self {
         Self::with_rule(server.port(), |command, _| match command {
@@ -37,8 +37,8 @@ impl Proxy {
         })
     }
 
-    /// ElastiCache Serverless, if `node` is a cluster of one shard. A script must declare a key, and cannot call `TIME` or
-    /// `PUBLISH`.
+    /// Imitates ElastiCache Serverless, if `node` is a cluster of one shard. A script must declare
+    /// a key, and cannot call `TIME` or `PUBLISH`.
     #[must_use]
     pub fn elasticache_serverless(node: &RedisServer) -> Self {
         Self::with_rule(node.port(), |command, _| match script_keys(command) {
@@ -49,7 +49,8 @@ impl Proxy {
         })
     }
 
-    /// A proxy that does not report cluster mode, and replies `ERR CROSSSLOT` to a script whose keys have different hash tags.
+    /// Imitates a proxy that does not report cluster mode, and replies `ERR CROSSSLOT` to a script
+    /// whose keys have different hash tags.
     #[must_use]
     pub fn checking_slots(server: &RedisServer) -> Self {
         Self::with_rule(server.port(), |command, _| match script_keys(command) {
@@ -75,7 +76,7 @@ fn tag(key: &str) -> &str {
 /// Passes each command of a script through `body`, a Lua function of `(name, ...)` in which `real` is the server's `redis`.
 fn intercept_calls(command: &[String], body: &str) -> Verdict {
     match command.first().map(String::as_str) {
-        // The client then sends the script's text.
+        // This makes the client send the script's text, which the next arm can wrap.
         Some("EVALSHA") => Verdict::Refuse("NOSCRIPT No matching script."),
         Some("EVAL") => {
             let mut command = command.to_vec();

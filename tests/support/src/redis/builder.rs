@@ -40,35 +40,35 @@ impl RedisBuilder {
         self
     }
 
-    /// The password of the default user.
+    /// Sets the password of the default user.
     pub fn password(self, password: &str) -> Self {
         let mut this = self.config("requirepass", password);
         this.password = Some(password.to_owned());
         this
     }
 
-    /// An ACL user with a password and rules, such as `"~room:* +set +eval"`. The default user
-    /// stays, and may do everything.
+    /// Adds an ACL user with a password and rules, such as `"~room:* +set +eval"`. The default user
+    /// keeps all its permissions.
     pub fn user(self, name: &str, password: &str, rules: &str) -> Self {
         let mut this = self.config("user", &format!("{name} reset on >{password} {rules}"));
         this.users.push((name.to_owned(), password.to_owned()));
         this
     }
 
-    /// A TLS port beside the plain one, with a certificate for `localhost` and 127.0.0.1 that
-    /// openssl generates.
+    /// Adds a TLS port, with a certificate for `localhost` and 127.0.0.1 that openssl generates.
     pub fn tls(mut self) -> Self {
         self.tls = true;
         self
     }
 
-    /// A variable of the server's environment.
+    /// Sets a variable in the server's environment.
     pub fn variable(mut self, name: &str, value: &str) -> Self {
         self.variables.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// A replica of another server, which has to outlive it or be killed on purpose.
+    /// Makes the server a replica of `primary`, which must outlive it unless the test kills it on
+    /// purpose.
     pub fn replica_of(mut self, primary: &RedisServer) -> Self {
         if let Some(password) = &primary.password {
             self = self.config("masterauth", password);
@@ -99,19 +99,19 @@ impl RedisBuilder {
         }
     }
 
-    /// Takes the port of a server that is gone, as a new pod takes an old one's address.
+    /// Takes the port of a server that is gone, as a new pod may take the address of an old one.
     pub fn port(mut self, port: u16) -> Self {
         self.port = Some(port);
         self
     }
 
-    /// A node of a cluster that starts with this `nodes.conf`.
+    /// Starts the server as a cluster node with this `nodes.conf`.
     pub(super) fn nodes(mut self, nodes: String) -> Self {
         self.nodes = Some(nodes);
         self
     }
 
-    /// A server that gets sentinels of its own.
+    /// Notes that the caller starts the sentinels, so that `REDIS_BEHIND_SENTINEL` adds none.
     pub(super) fn with_sentinels(mut self) -> Self {
         self.has_sentinels = true;
         self

@@ -12,7 +12,7 @@ const SLOTS: usize = 16384;
 const CLUSTERS_IN_STOCK: usize = 8;
 
 impl RedisServer {
-    /// The only node of a Redis Cluster. It serves requests when this returns.
+    /// Starts a Redis Cluster of one node, and waits until it serves requests.
     ///
     /// # Panics
     /// As [`RedisServer::start`].
@@ -35,7 +35,7 @@ pub struct Cluster {
     ids: Vec<String>,
 }
 
-/// A classic migration of a slot that is under way.
+/// A classic (key by key) migration of a slot that is in progress.
 #[derive(Debug)]
 #[must_use = "the slot stays open until `Cluster::finish`"]
 pub struct Migration {
@@ -48,7 +48,7 @@ pub struct Migration {
 type SlotMap = Vec<(usize, usize, usize)>;
 
 impl Cluster {
-    /// Three primaries, which share the slots evenly. Each serves requests when this returns.
+    /// Starts three primaries that share the slots evenly, and waits until each serves requests.
     #[must_use]
     pub fn start() -> Self {
         Self::with(3, 0, RedisServer::builder)
@@ -87,18 +87,18 @@ impl Cluster {
     fn launch(primaries: usize, replicas: usize, node: impl Fn() -> RedisBuilder) -> Self {
         let nodes: Vec<_> = (0..primaries * (1 + replicas)).map(|_| start_node(node())).collect();
         let ids: Vec<_> = nodes.iter().map(|node| node.cli(&["CLUSTER", "MYID"])).collect();
-        // One by one: Redis 6.2 has no command for ranges.
+        // The slots are listed one by one, since Redis 6.2 has no command for ranges.
         let slots: Vec<_> = (0..SLOTS).map(|slot| slot.to_string()).collect();
         for (node, slots) in nodes.iter().zip(slots.chunks(SLOTS.div_ceil(primaries))) {
             let slots = slots.iter().map(String::as_str);
             node.cli(&["CLUSTER", "ADDSLOTS"].into_iter().chain(slots).collect::<Vec<_>>());
         }
-        for (place, node) in nodes.iter().enumerate() {
-            node.cli(&["CLUSTER", "SET-CONFIG-EPOCH", &(place + 1).to_string()]);
+        for (index, node) in nodes.iter().enumerate() {
+            node.cli(&["CLUSTER", "SET-CONFIG-EPOCH", &(index + 1).to_string()]);
         }
-        // Gossip would take seconds to introduce them.
-        for (place, node) in nodes.iter().enumerate() {
-            nodes[..place].iter().for_each(|other| node.meet(other));
+        // Every pair of nodes meets directly, since gossip would take seconds.
+        for (index, node) in nodes.iter().enumerate() {
+            nodes[..index].iter().for_each(|other| node.meet(other));
         }
         let cluster = Self { nodes, ids };
         for replica in primaries..cluster.nodes.len() {
@@ -113,13 +113,13 @@ impl Cluster {
         &self.nodes
     }
 
-    /// `redis://`, of the first node.
+    /// The `redis://` URL of the first node.
     #[must_use]
     pub fn url(&self) -> String {
         self.nodes[0].url_through(self.nodes[0].port)
     }
 
-    /// `redis-cluster://`, with every node as a seed.
+    /// The `redis-cluster://` URL, with every node as a seed.
     #[must_use]
     pub fn url_with_seeds(&self) -> String {
         let seeds: Vec<_> =
@@ -131,21 +131,21 @@ impl Cluster {
     #[must_use]
     pub fn slot(&self, key: &str) -> usize {
         let node = self.running().next().expect("a node runs");
-        node.cli(&["CLUSTER", "KEYSLOT", key]).parse().expect("it is a number")
+        node.cli(&["CLUSTER", "KEYSLOT", key]).parse().expect("a number")
     }
 
-    /// The node that has a slot, according to the first node that runs.
+    /// The node that owns a slot, according to the first running node.
     #[must_use]
     pub fn primary(&self, slot: usize) -> &RedisServer {
         &self.nodes[self.owner(slot)]
     }
 
-    /// The nodes that have slots, in the order of [`nodes`](Self::nodes).
+    /// The nodes that own slots, in the order of [`nodes`](Self::nodes).
     #[must_use]
     pub fn primaries(&self) -> Vec<&RedisServer> {
         let map = self.map();
-        let has_slots = |place: &usize| map.iter().any(|range| range.2 == *place);
-        (0..self.nodes.len()).filter(has_slots).map(|place| &self.nodes[place]).collect()
+        let has_slots = |index: &usize| map.iter().any(|range| range.2 == *index);
+        (0..self.nodes.len()).filter(has_slots).map(|index| &self.nodes[index]).collect()
     }
 
     /// The running replicas of a primary.
@@ -163,7 +163,7 @@ impl Cluster {
         let key_on = |primary: &RedisServer| {
             let mut keys = (0..SLOTS).map(|number| format!("{prefix}:{number}"));
             keys.find(|key| self.primary(self.slot(key)).port == primary.port)
-                .expect("it has slots")
+                .expect("the primary owns slots")
         };
         self.primaries().into_iter().map(key_on).collect()
     }
@@ -211,7 +211,7 @@ impl Cluster {
         self.nodes[migration.from].cli(&keys).lines().map(str::to_owned).collect()
     }
 
-    /// Moves the other keys, and then the slot.
+    /// Moves the remaining keys, and then assigns the slot to its new owner.
     pub fn finish(&self, migration: Migration) {
         self.close(migration);
         self.wait_until_settled();
@@ -237,8 +237,8 @@ impl Cluster {
         }
     }
 
-    /// Moves a slot to the next primary by atomic migration. Returns false if the server has none, as before Redis 8.4 and
-    /// Valkey 9.
+    /// Moves a slot to the next primary by atomic migration. Returns false if the server does not
+    /// support that, as before Redis 8.4 and Valkey 9.
     #[must_use]
     pub fn migrate_atomically(&self, slot: usize) -> bool {
         let (from, number) = (self.owner(slot), &*slot.to_string());
@@ -275,8 +275,8 @@ impl Cluster {
     }
 
     fn next_primary(&self, from: usize) -> usize {
-        let others = self.map().into_iter().map(|range| range.2).filter(|place| *place != from);
-        others.min_by_key(|place| (*place < from, *place)).expect("there are several primaries")
+        let others = self.map().into_iter().map(|range| range.2).filter(|index| *index != from);
+        others.min_by_key(|index| (*index < from, *index)).expect("there are several primaries")
     }
 
     fn map(&self) -> SlotMap {
@@ -288,7 +288,7 @@ impl Cluster {
             return Vec::new();
         };
         let read = |range: &Reply| {
-            // The slots, and then the primary's host, port and ID.
+            // An entry lists the first and last slot, and then the primary's host, port and ID.
             let lines = range.to_string();
             let [first, last, _, _, id, ..] = lines.lines().collect::<Vec<_>>()[..] else {
                 return None;
@@ -307,13 +307,14 @@ impl Cluster {
 
 fn start_node(node: RedisBuilder) -> RedisServer {
     let node = node.config("cluster-enabled", "yes").config("repl-diskless-sync-delay", "0");
-    // A replica stays with its primary, and may replace it however long it has waited.
+    // A replica never migrates to another primary, and may fail over however stale its data is.
     node.config("cluster-allow-replica-migration", "no")
         .config("cluster-replica-validity-factor", "0")
         .start()
 }
 
-/// The reply of a node that may close connections, as it does when it becomes a replica.
+/// Returns a node's reply, or an empty string if there is none. A node closes its connections when
+/// it becomes a replica.
 fn query(node: &RedisServer, command: &[&str]) -> String {
     node.try_command(command)
         .ok()

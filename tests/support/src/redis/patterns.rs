@@ -17,11 +17,12 @@ impl PatternSubscriber {
     /// When the server rejects the subscription.
     #[must_use]
     pub fn of(server: &RedisServer) -> Self {
-        let mut stream = TcpStream::connect(("127.0.0.1", server.port())).expect("it runs");
-        stream.write_all(b"PSUBSCRIBE *\r\n").expect("it reads");
+        let mut stream =
+            TcpStream::connect(("127.0.0.1", server.port())).expect("the server is running");
+        stream.write_all(b"PSUBSCRIBE *\r\n").expect("the server reads");
         let mut reader = BufReader::new(stream.try_clone().expect("a socket"));
         let mut line = String::new();
-        reader.read_line(&mut line).expect("it responds");
+        reader.read_line(&mut line).expect("the server replies");
         assert_eq!(line, "*3\r\n");
         std::thread::spawn(move || std::io::copy(&mut reader, &mut std::io::sink()));
         Self { stream }
@@ -30,7 +31,7 @@ impl PatternSubscriber {
 
 impl Drop for PatternSubscriber {
     fn drop(&mut self) {
-        // Ends the thread.
+        // Closing the socket ends the thread that reads it.
         let _ = self.stream.shutdown(Shutdown::Both);
     }
 }

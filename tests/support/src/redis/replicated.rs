@@ -23,7 +23,7 @@ impl ReplicatedRedis {
         Self::with(RedisServer::builder)
     }
 
-    /// Servers that are built by `builder`.
+    /// Starts servers with the settings from `builder`.
     ///
     /// # Panics
     /// As [`RedisServer::start`].
@@ -51,7 +51,7 @@ impl ReplicatedRedis {
         first.sentinel_url(&server.url_through(server.port())) + &nodes
     }
 
-    /// The primary that most sentinels name now.
+    /// The primary according to most sentinels.
     #[must_use]
     pub fn primary(&self) -> &RedisServer {
         let named: Vec<_> = self.sentinels.iter().map(|sentinel| self.named_by(sentinel)).collect();
@@ -86,20 +86,20 @@ impl ReplicatedRedis {
         self.wait_until_moved(before);
     }
 
-    /// Waits until all sentinels name another primary than the server at this port.
+    /// Waits until no sentinel reports the server at this port as the primary.
     ///
     /// # Panics
-    /// When they do not.
+    /// When that does not happen within a minute.
     pub fn wait_until_moved(&self, port: u16) {
         wait_until("the sentinels name another primary", || {
             self.sentinels.iter().all(|sentinel| self.named_by(sentinel) != port)
         });
     }
 
-    /// Waits until all sentinels know each other, and a primary with its replicas.
+    /// Waits until all sentinels know each other, the primary and its replicas.
     ///
     /// # Panics
-    /// When they do not.
+    /// When that does not happen within a minute.
     pub fn wait_until_whole(&self) {
         wait_until("the sentinels know each other and the replicas", || {
             self.sentinels.iter().all(|sentinel| {

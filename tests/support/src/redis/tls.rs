@@ -1,7 +1,7 @@
 use std::path::Path;
 use std::process::Command;
 
-/// The authority's certificate in the server's directory.
+/// The CA's certificate in the server's directory.
 pub(super) const CA_CERTIFICATE: &str = "ca.crt";
 
 /// Generates a CA and a server certificate signed by it. Clients reject a self-signed certificate that is its own CA.

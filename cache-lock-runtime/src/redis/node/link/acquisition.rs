@@ -173,10 +173,10 @@ impl Link {
     ) -> Result<(), BackendError> {
         let give_up = sent_at + attempt(self.server.settings.attempt, leases[0].expire);
         let error = match self
-            .confirm(leases, vec![Extended::Kept; leases.len()], None, sent_at, give_up)
+            .confirm(leases, vec![Extended::Held; leases.len()], None, sent_at, give_up)
             .await
         {
-            Ok(confirmed) if confirmed.iter().all(|lease| lease.is_kept()) => {
+            Ok(confirmed) if confirmed.iter().all(|lease| lease.is_held()) => {
                 return Ok(());
             }
             Ok(_) => {

@@ -47,8 +47,8 @@ impl Link {
             Value::Int(0) => None,
             Value::Int(number) => {
                 let lease = Extension { key: key.clone(), token: token.clone(), expire: *expire };
-                if self.confirm(&[lease], vec![Extended::Kept], None, sent_at, give_up).await?
-                    != [Extended::Kept]
+                if self.confirm(&[lease], vec![Extended::Held], None, sent_at, give_up).await?
+                    != [Extended::Held]
                 {
                     let message = "too few replicas have the lock";
                     return Err(BackendError::new(BackendErrorKind::Unavailable, message));

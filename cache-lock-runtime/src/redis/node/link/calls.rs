@@ -209,24 +209,24 @@ impl Link {
         sent_at: Instant,
         give_up: Instant,
     ) -> Result<Vec<Extended>, BackendError> {
-        let is_kept = |extended: &Extended| extended.is_kept();
-        if self.replicas.is_none() || !extended.iter().any(is_kept) {
+        let is_held = |extended: &Extended| extended.is_held();
+        if self.replicas.is_none() || !extended.iter().any(is_held) {
             return Ok(extended);
         }
         let is_asking = ask_target.is_some();
         let link = ask_target.map_or_else(|| self.route(leases[0].key.as_str()), Cow::Owned);
         let Some(replicas) = &link.replicas else { return Ok(extended) };
-        let kept = leases.iter().zip(&extended).filter(|(_, extended)| is_kept(extended));
-        let kept = kept.map(|(lease, _)| lease.clone()).collect();
+        let held = leases.iter().zip(&extended).filter(|(_, extended)| is_held(extended));
+        let held = held.map(|(lease, _)| lease.clone()).collect();
         let confirmed =
-            replicas.confirm(&link.server, &self.driver, kept, is_asking, sent_at, give_up).await;
+            replicas.confirm(&link.server, &self.driver, held, is_asking, sent_at, give_up).await;
         let mut confirmed = match confirmed {
             Ok(confirmed) => confirmed.into_iter(),
-            Err(error) if extended.iter().all(is_kept) => return Err(error),
+            Err(error) if extended.iter().all(is_held) => return Err(error),
             // The holders of the leases that are gone must still be notified.
             Err(_) => Vec::new().into_iter(),
         };
-        for extended in extended.iter_mut().filter(|extended| is_kept(extended)) {
+        for extended in extended.iter_mut().filter(|extended| is_held(extended)) {
             *extended = confirmed.next().unwrap_or(Extended::Unconfirmed);
         }
         Ok(extended)

@@ -110,7 +110,8 @@ impl Router for Nodes {
     ) -> Response<'a, ()> {
         Box::pin(async move {
             if self.seeds.is_empty() && std::ptr::eq(link, &*self.first) {
-                // Whatever the only address of the URL leads to is ours.
+                // A URL with a single address defines the deployment, so the server at that address
+                // is always admitted. If it is in another cluster, the URL check follows it there.
                 if self.is_cluster() || link.server.capabilities.sharding.is_cluster() {
                     self.check_url();
                 }

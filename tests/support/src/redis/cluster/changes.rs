@@ -4,19 +4,19 @@ use super::{Cluster, query};
 use crate::{Proxy, RedisBuilder, RedisServer, wait::wait_until};
 
 impl Cluster {
-    /// Has a replica replace its primary, which stays as a replica if it runs.
+    /// Makes a replica replace its primary, which becomes a replica if it is running.
     pub fn take_over(&self, replica: &RedisServer) {
         replica.cli(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
-        wait_until("it is a primary", || {
+        wait_until("the replica is a primary", || {
             self.primaries().iter().any(|node| node.port == replica.port)
         });
         self.wait_until_settled();
     }
 
-    /// Has the running nodes forget a node.
+    /// Makes the running nodes forget a node.
     pub fn forget(&self, node: &RedisServer) {
         let place = self.nodes.iter().position(|other| other.port == node.port);
-        let id = &self.ids[place.expect("it is a node of this cluster")];
+        let id = &self.ids[place.expect("the node is in this cluster")];
         for other in self.running().filter(|other| other.port != node.port) {
             // From Redis 7.2 on, a node may already have forgotten it through gossip.
             let _ = other.command(&["CLUSTER", "FORGET", id]);
@@ -43,8 +43,8 @@ impl Cluster {
 
     /// Cuts a node off from the cluster bus, while clients still reach it. Its connections close, and its keys are lost.
     ///
-    /// A copy with the same ID and slot map takes its place behind a proxy. The copy and the other nodes have wrong bus ports
-    /// for each other. To this `Cluster`, the node is down.
+    /// A copy with the same ID and slot map takes its place behind a proxy. The copy and the other
+    /// nodes have wrong bus ports for each other. This `Cluster` treats the node as down.
     pub fn cut_off(&self, node: &RedisServer, settings: RedisBuilder) -> (RedisServer, Proxy) {
         node.cli(&["CLUSTER", "SAVECONFIG"]);
         let file = node.dir.join(super::super::builder::DATA).join("nodes.conf");

@@ -45,7 +45,8 @@ impl Cluster {
         port
     }
 
-    /// Has a replica take over a slot's shard by manual failover. The other nodes of the shard follow it when this returns.
+    /// Promotes a replica of a slot's shard by manual failover, and waits until the shard's other
+    /// nodes follow it.
     pub fn fail_over(&self, slot: usize) {
         let old = self.primary(slot);
         let mut others = self.replicas(old);
@@ -74,7 +75,7 @@ impl Cluster {
 
     fn join(&mut self, node: RedisBuilder) {
         let node = start_node(node);
-        // In both directions, since gossip would take seconds.
+        // The nodes meet in both directions, since gossip would take seconds.
         for other in &self.nodes {
             node.meet(other);
             other.meet(&node);
@@ -105,7 +106,7 @@ impl Cluster {
         }
     }
 
-    /// Kills nodes without slots, and has the others forget them.
+    /// Kills nodes without slots, and makes the others forget them.
     fn remove(&mut self, ports: &[u16]) {
         let leaves = |node: &RedisServer| ports.contains(&node.port);
         // Otherwise a node would see a slot without a running owner.
