@@ -2,6 +2,7 @@
 
 mod availability;
 mod coverage;
+mod fleet;
 mod liveness;
 mod rule;
 mod safety;
@@ -9,12 +10,14 @@ mod topology;
 
 use self::{
     availability::{check_leases, check_refusals},
+    fleet::check_fleet_items,
     liveness::{check_callers, check_hand_overs, check_slow_runtimes, check_waits},
     safety::{check_combined_calls, check_escapes, check_flights, check_sections, check_updates},
     topology::{check_first_tries, check_strangers},
 };
 pub(crate) use self::{
     coverage::{Coverage, Run, Status, coverage},
+    fleet::{remote_results, spanning_groups},
     liveness::{check_recovery, check_shares, hand_overs, shares},
     rule::{Rule, Violation, describe},
 };
@@ -38,6 +41,7 @@ pub(crate) fn check(history: &History) -> Vec<Violation> {
     check_slow_runtimes(history, &mut found);
     check_flights(history, &mut found);
     check_combined_calls(history, &mut found);
+    check_fleet_items(history, &mut found);
     check_first_tries(history, &mut found);
     check_strangers(history, &mut found);
     check_end(history, &mut found);

@@ -11,7 +11,7 @@ use crate::{
     clock::millis,
     key::Key,
     schedule::Fault,
-    wire::{Abandoned, Begun, CombinedCall, Escape, FirstTry, Stats, Value},
+    wire::{Abandoned, Begun, CombinedCall, Escape, FirstTry, FleetCall, FleetGroup, Stats, Value},
 };
 
 /// The effects of a fault, such as the lease of a killed process, end within this time.
@@ -36,6 +36,10 @@ pub(crate) struct History {
     pub(crate) abandoned: Vec<Abandoned>,
     #[serde(skip)]
     pub(crate) combined: Vec<CombinedCall>,
+    #[serde(skip)]
+    pub(crate) fleet_groups: Vec<FleetGroup>,
+    #[serde(skip)]
+    pub(crate) fleet_calls: Vec<FleetCall>,
     pub(crate) first_tries: Vec<FirstTry>,
     pub(crate) strangers: Vec<Stranger>,
     pub(crate) faults: Vec<Span>,

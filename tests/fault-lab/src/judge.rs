@@ -284,6 +284,14 @@ impl Reader {
                 history.combined.push(call);
                 None
             }
+            Report::FleetGroup(group) => {
+                history.fleet_groups.push(group);
+                None
+            }
+            Report::FleetCall(call) => {
+                history.fleet_calls.push(call);
+                None
+            }
             Report::Done { step, tries } => {
                 history.first_tries.extend(tries);
                 links.get_mut(&self.process)?.step = Some(step);

@@ -1,6 +1,9 @@
 //! The messages between the judge and the workers, as length-prefixed JSON.
 
-use std::io::{self, Read, Write};
+use std::{
+    fmt,
+    io::{self, Read, Write},
+};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -23,6 +26,8 @@ pub(crate) struct Stats {
     pub(crate) batches: u64,
     #[serde(default)]
     pub(crate) batched: u64,
+    #[serde(default)]
+    pub(crate) went_local: u64,
 }
 
 impl Stats {
@@ -36,6 +41,7 @@ impl Stats {
         self.demanded += other.demanded;
         self.batches += other.batches;
         self.batched += other.batched;
+        self.went_local += other.went_local;
     }
 }
 
@@ -83,7 +89,7 @@ impl Work {
     /// The same work for a worker of another commit, which would reject a kind that it does not know.
     pub(crate) fn for_other_commit(&self) -> Self {
         let mut work = self.clone();
-        work.sections.retain(|kind| !matches!(kind, Kind::Escaped | Kind::Combined));
+        work.sections.retain(|kind| !matches!(kind, Kind::Escaped | Kind::Combined | Kind::Fleet));
         work
     }
 }
@@ -155,6 +161,8 @@ pub(crate) enum Report {
     Escaped(Escape),
     Abandoned(Abandoned),
     Combined(CombinedCall),
+    FleetGroup(FleetGroup),
+    FleetCall(FleetCall),
     /// The reply to the [`Order::Idle`] or [`Order::Try`] of this step.
     Done {
         step: u32,
@@ -200,6 +208,8 @@ pub(crate) enum Kind {
     Escaped,
     /// A group of calls with `combine`.
     Combined,
+    /// A group of calls with `fleet`, which may come from several processes.
+    Fleet,
     /// By another program.
     #[value(skip)]
     Foreign,
@@ -208,6 +218,10 @@ pub(crate) enum Kind {
 impl Kind {
     pub(crate) fn is_shared(self) -> bool {
         matches!(self, Self::Read | Self::Permit)
+    }
+
+    pub(crate) fn is_group(self) -> bool {
+        matches!(self, Self::Combined | Self::Fleet)
     }
 
     pub(crate) fn works_on_quorum(self) -> bool {
@@ -268,6 +282,59 @@ pub(crate) enum Mishandling {
     WrongResults,
     /// The call was refused the lock, and a body got one of its items.
     RefusedButProcessed,
+}
+
+/// Identifies an item or a fleet group within a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Id {
+    pub(crate) process: u16,
+    pub(crate) incarnation: u32,
+    pub(crate) number: u64,
+}
+
+impl fmt::Display for Id {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}.{}", self.process, self.incarnation, self.number)
+    }
+}
+
+/// A body with `fleet` that has started.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct FleetGroup {
+    pub(crate) id: Id,
+    pub(crate) key: Key,
+    pub(crate) at: u64,
+    pub(crate) items: Vec<Id>,
+}
+
+/// A call with `fleet` that has returned.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct FleetCall {
+    pub(crate) key: Key,
+    pub(crate) items: Vec<Id>,
+    pub(crate) called: u64,
+    pub(crate) returned: u64,
+    pub(crate) ending: Ending,
+}
+
+/// What a call with `fleet` has returned.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Ending {
+    Results(Vec<Receipt>),
+    /// An error for which `may_have_taken_effect` is false. A call without a timeout is never posted to a group.
+    Refused {
+        bound: u64,
+        had_timeout: bool,
+    },
+    /// Any other error, so the items may have run.
+    Failed(String),
+}
+
+/// The result of an item, which names the group that has run it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Receipt {
+    pub(crate) item: Id,
+    pub(crate) group: Id,
 }
 
 /// What a manager does while the topology changes.

@@ -3,6 +3,7 @@
 mod caller;
 mod combined;
 mod escape;
+mod fleet;
 mod idle;
 mod parked;
 mod plan;
@@ -166,6 +167,7 @@ fn stats(managers: &Managers) -> Stats {
             demanded: stats.demanded,
             batches: stats.batches,
             batched: stats.batched,
+            went_local: stats.went_local,
         });
     }
     sum

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::{
     availability::{calm_refusals, calm_sections},
+    fleet::{remote_results, spanning_groups},
     liveness::{HAND_OVERS, LATENESS, hand_overs, shares, undisturbed_slow_runtimes},
     rule::Rule,
     safety::is_excused,
@@ -17,7 +18,7 @@ use crate::{
     history::{History, Section},
     key::Group,
     schedule::{FURTHEST_JUMP, Fault, LONG_LEASE, Schedule},
-    wire::Abandoned,
+    wire::{Abandoned, Ending},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -56,7 +57,10 @@ pub(crate) fn coverage(history: &History, run: Run<'_>) -> Vec<Coverage> {
         let needed = if rule == Rule::SlowHandOvers { HAND_OVERS } else { 1 };
         let is_void = history.is_quorum
             && matches!(rule, Rule::SlowHandOvers | Rule::TicketLeft | Rule::WrongValue);
-        let status = if is_void {
+        // In memory and on a quorum, the calls of a fleet form groups only within their process.
+        let is_local = (history.is_quorum || run.in_process)
+            && matches!(rule, Rule::ItemRanTwice | Rule::RefusedItemRan | Rule::WrongFleetResults);
+        let status = if is_void || is_local {
             Status::NotApplicable
         } else if samples >= needed {
             Status::Checked
@@ -131,6 +135,14 @@ fn samples(rule: Rule, history: &History, successions: &[[&Section; 2]], run: Ru
         Rule::SlowRuntimeStalled => undisturbed_slow_runtimes(history).count(),
         Rule::WrongValue => history.landed.len(),
         Rule::ItemMishandled => history.combined.len(),
+        Rule::ItemRanTwice => spanning_groups(history),
+        Rule::RefusedItemRan => {
+            let endings = history.fleet_calls.iter().map(|call| &call.ending);
+            endings
+                .filter(|ending| matches!(ending, Ending::Refused { had_timeout: true, .. }))
+                .count()
+        }
+        Rule::WrongFleetResults => remote_results(history),
         Rule::RecordOnStranger => {
             history.strangers.iter().filter(|stranger| stranger.connections > 0).count()
         }

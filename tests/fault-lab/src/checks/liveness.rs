@@ -8,6 +8,7 @@ use crate::{
     history::{AFTERMATH, History, Section, Span},
     key::{Group, Key},
     schedule::{Fault, LEAD_IN, LONG_LEASE, SLOW_ALONE, Schedule},
+    wire::{Ending, Kind},
 };
 
 /// How late a call may return on a busy machine, in addition to the time for which its process was not scheduled.
@@ -26,19 +27,30 @@ const SHARE: usize = 20;
 
 pub(super) fn check_callers(history: &History, found: &mut Vec<Violation>) {
     let granted = history.sections.iter().map(|section| {
-        (section.process, section.key, section.called, section.begin, section.bound)
+        let is_fleet = section.kind == Kind::Fleet;
+        (section.process, section.key, section.called, section.begin, section.bound, is_fleet)
     });
     let refused = history.refused.iter().map(|refused| {
-        (refused.process, refused.key, refused.called, refused.returned, refused.bound)
+        (refused.process, refused.key, refused.called, refused.returned, refused.bound, false)
     });
-    for (process, key, called, returned, bound) in granted.chain(refused) {
-        if bound == 0 || returned <= bound + LATENESS {
+    let refused_in_fleet = history.fleet_calls.iter().filter_map(|call| {
+        let Ending::Refused { bound, .. } = call.ending else { return None };
+        Some((call.items.first()?.process, call.key, call.called, call.returned, bound, true))
+    });
+    for (process, key, called, returned, bound, is_fleet) in
+        granted.chain(refused).chain(refused_in_fleet)
+    {
+        // A call that was posted to a group waits for its leader, which any fault may delay.
+        if bound == 0
+            || returned <= bound + LATENESS
+            || is_fleet && !history.is_quiet(called, returned)
+        {
             continue;
         }
         let slow = slow_runtimes(history).filter(|(slow, _)| *slow == process);
         let slow: Vec<_> = slow.map(|(_, span)| (span.from, span.until)).collect();
-        let lag =
-            lag(history.lags.get(&process).into_iter().flatten().chain(&slow), called, returned);
+        let lags = history.lags.iter().filter(|(other, _)| is_fleet || **other == process);
+        let lag = lag(lags.flat_map(|(_, lags)| lags).chain(&slow), called, returned);
         if returned > bound + LATENESS + lag {
             let text = format!(
                 "process {process}: a call for {key} should have returned within {} ms, but took {} ms",

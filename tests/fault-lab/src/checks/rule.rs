@@ -32,6 +32,9 @@ pub(crate) enum Rule {
     SlowRuntimeStalled,
     WrongValue,
     ItemMishandled,
+    ItemRanTwice,
+    RefusedItemRan,
+    WrongFleetResults,
     RecordOnStranger,
     FirstTryFailed,
     Left,
@@ -42,7 +45,7 @@ pub(crate) enum Rule {
 }
 
 impl Rule {
-    pub(crate) const ALL: [Self; 22] = [
+    pub(crate) const ALL: [Self; 25] = [
         Self::Overlap,
         Self::EscapedBodyRan,
         Self::KeptLockTaken,
@@ -58,6 +61,9 @@ impl Rule {
         Self::SlowRuntimeStalled,
         Self::WrongValue,
         Self::ItemMishandled,
+        Self::ItemRanTwice,
+        Self::RefusedItemRan,
+        Self::WrongFleetResults,
         Self::RecordOnStranger,
         Self::FirstTryFailed,
         Self::Left,
@@ -84,6 +90,9 @@ impl Rule {
             Self::SlowRuntimeStalled => "a slow runtime makes progress",
             Self::WrongValue => "flights return kept values",
             Self::ItemMishandled => "combined calls get their own results",
+            Self::ItemRanTwice => "no fleet item runs twice",
+            Self::RefusedItemRan => "no refused fleet item runs",
+            Self::WrongFleetResults => "fleet calls get their own results",
             Self::RecordOnStranger => "no record on a stranger",
             Self::FirstTryFailed => "first try after a change succeeds",
             Self::Left => "nothing is left",

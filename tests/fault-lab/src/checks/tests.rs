@@ -1,3 +1,4 @@
+mod fleet;
 mod topology;
 
 use super::{

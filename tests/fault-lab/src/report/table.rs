@@ -3,11 +3,15 @@
 use std::{collections::BTreeMap, fmt::Write};
 
 use crate::{
-    checks::{Coverage, Rule, Status, Violation, describe, hand_overs, shares},
+    checks::{
+        Coverage, Rule, Status, Violation, describe, hand_overs, remote_results, shares,
+        spanning_groups,
+    },
     clock::millis,
     key::Group,
     lab::Outcome,
     schedule::Schedule,
+    wire::Ending,
 };
 
 /// The number of violations that are shown with their history.
@@ -60,6 +64,13 @@ pub(crate) fn table(schedule: &Schedule, outcome: &Outcome) -> String {
     let own = history.sections.iter().filter(|section| section.key.group == Group::Own);
     row("sections on the keys of slow runtimes", own.count().to_string());
     row("calls with combine", history.combined.len().to_string());
+    let failed = history.fleet_calls.iter().filter(|call| matches!(call.ending, Ending::Failed(_)));
+    row("calls with fleet", history.fleet_calls.len().to_string());
+    row("  with results from another process", remote_results(history).to_string());
+    row("  that failed, and may have run", failed.count().to_string());
+    row("  that went local in surviving processes", stats.went_local.to_string());
+    row("fleet groups", history.fleet_groups.len().to_string());
+    row("  that spanned processes", spanning_groups(history).to_string());
     row("abandoned tickets", history.abandoned.len().to_string());
     row("strangers at old addresses", history.strangers.len().to_string());
     row("values of flights", history.landed.len().to_string());

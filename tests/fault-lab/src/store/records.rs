@@ -17,6 +17,9 @@ use crate::{
 /// How long an idle manager may take to remove its records from the store.
 const CLEAN: Duration = Duration::from_secs(3);
 
+/// The milliseconds for which the record of a fleet group outlasts its verdict.
+const GROUP_LIFETIME: i64 = 5_000;
+
 /// Runs a command on the server. Returns `None` if there is no reply.
 pub(super) type Control<'a> = dyn FnMut(&[&str]) -> Option<Reply> + 'a;
 
@@ -37,9 +40,9 @@ fn left_now(control: &mut Control<'_>, promoted: u64, dead: &HashSet<u32>) -> Ve
         return vec!["the server does not respond".to_owned()];
     };
     let keys = keys.iter().map(Reply::to_string);
+    let mut left: Vec<_> = keys.clone().filter_map(|key| left_of_fleet(control, &key)).collect();
     // Fences stay for a day, and single-flight results until they expire.
     let keys = keys.filter(|key| !key.ends_with(":fence") && !key.ends_with(":result"));
-    let mut left = Vec::new();
     for key in keys.collect::<Vec<_>>() {
         let tokens = if key.ends_with(":waiting") {
             control(&["ZRANGE", &key, "0", "-1"])
@@ -72,6 +75,27 @@ fn left_now(control: &mut Control<'_>, promoted: u64, dead: &HashSet<u32>) -> Ve
     left
 }
 
+/// Describes a pointer or the record of a fleet group, unless that record has its verdict and is about to expire.
+///
+/// A dead leader is no excuse. Its pointer lasts for at most 3 s and its group for 5 s, and a run ends with 5 s without faults.
+fn left_of_fleet(control: &mut Control<'_>, key: &str) -> Option<String> {
+    let (what, may_stay) = match key.rsplit_once('.')?.1 {
+        "open:result" => ("points to a group", false),
+        "group:result" => match control(&["HEXISTS", key, "done"]) {
+            Some(Reply::Integer(1)) => ("has a verdict", true),
+            _ => ("has no verdict", false),
+        },
+        _ => return None,
+    };
+    match control(&["PTTL", key]) {
+        Some(Reply::Integer(-1)) => Some(format!("{key} {what}, and never expires")),
+        Some(Reply::Integer(0..=GROUP_LIFETIME)) if may_stay => None,
+        Some(Reply::Integer(ttl @ 0..)) => Some(format!("{key} {what}, and expires in {ttl} ms")),
+        // The key has expired meanwhile.
+        _ => None,
+    }
+}
+
 /// The ID of the process that created an owner token: `cl2:<host>.<process>.<manager>:<random>`, or `foreign:<process>:<random>`.
 fn process_of(token: &str) -> Option<u32> {
     let (holder, _) = token.rsplit_once(':')?;
@@ -84,7 +108,23 @@ fn process_of(token: &str) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use super::process_of;
+    use super::{Reply, left_of_fleet, process_of};
+
+    #[test]
+    fn only_a_finished_group_that_expires_in_time_may_stay() {
+        let is_left = |record: &str, done, ttl| {
+            let mut control =
+                |parts: &[&str]| Some(Reply::Integer(if parts[0] == "PTTL" { ttl } else { done }));
+            left_of_fleet(&mut control, &format!("hot:{{hot:0}}:{record}:result")).is_some()
+        };
+        let group = "cl2:some.host.123.00ab:77.group";
+        assert!(!is_left(group, 1, 5_000));
+        assert!(!is_left(group, 0, -2), "it has expired");
+        assert!(is_left(group, 1, 5_001));
+        assert!(is_left(group, 1, -1));
+        assert!(is_left(group, 0, 100));
+        assert!(is_left("lab.open", 0, 100));
+    }
 
     #[test]
     fn tokens_name_their_processes() {

@@ -139,6 +139,7 @@ impl Caller {
         let held = match plan.kind {
             Kind::Flight => return self.fly(key, options, plan).await,
             Kind::Combined => return self.combine(options, plan, random).await,
+            Kind::Fleet => return self.call_fleet(options, plan, random).await,
             Kind::Set => {
                 let other = (plan.key.number + random.random_range(1..PAIRED)) % PAIRED;
                 return self.lock_both(other, options, plan, random.random()).await;

@@ -86,10 +86,9 @@ impl Plan {
             if is_quorum && (plan.key.group == Group::Long || !plan.kind.works_on_quorum()) {
                 continue;
             }
-            // The few hot keys would bound the number of sections.
-            if kind.is_none_or(|kind| {
-                plan.kind == *kind && (plan.key.group != Group::Hot || random.random_bool(0.1))
-            }) {
+            // The few hot keys would bound the number of sections, but fleet groups span processes only on a contended key.
+            let is_rare = plan.key.group == Group::Hot && plan.kind != Kind::Fleet;
+            if kind.is_none_or(|kind| plan.kind == *kind && (!is_rare || random.random_bool(0.1))) {
                 return plan;
             }
         }
@@ -155,7 +154,9 @@ impl Plan {
             _ => Kind::Guard,
         };
         let kind = match (kind, random.random_range(0..10)) {
-            (Kind::Flight | Kind::Set | Kind::Kept, _) | (_, 4..) => kind,
+            (Kind::Flight | Kind::Set | Kind::Kept, _) => kind,
+            (_, 4) if assignment.same_commit && group != Group::Long => Kind::Fleet,
+            (_, 4..) => kind,
             (_, 0) if assignment.same_commit && random.random() => Kind::Escaped,
             (_, 0) => Kind::Reentrant,
             (_, 1) => Kind::Permit,
@@ -165,7 +166,7 @@ impl Plan {
             _ => Kind::Read,
         };
         // A group has the lease of one of its calls, and reports that of another.
-        let expire = if kind == Kind::Combined && !slow { ms(1_000) } else { expire };
+        let expire = if kind.is_group() && !slow { ms(1_000) } else { expire };
         let retain = if kind.is_shared() { Duration::ZERO } else { retain };
         Self { kind, key, expire, timeout, renew, retain, hold_at_least, hold, cancel }
     }

@@ -59,7 +59,7 @@ impl Caller {
             },
             expire: nanos(plan.expire),
             // A group may have the options of another call, and an escaped call ends with its caller.
-            is_renewed: plan.renew && !matches!(plan.kind, Kind::Combined | Kind::Escaped),
+            is_renewed: plan.renew && !plan.kind.is_group() && plan.kind != Kind::Escaped,
         });
         let Some(read) = Running::read(response.await) else { return };
         let until = clock::now() + nanos(plan.hold);
