@@ -40,9 +40,9 @@ async fn order(
     if id.is_empty() || buyer.is_empty() {
         return respond(StatusCode::UNPROCESSABLE_ENTITY, "`id` and `buyer` must not be empty");
     }
-    let Ok(_place) = PLACES.try_acquire() else { return unavailable() };
+    let Ok(place) = PLACES.try_acquire() else { return unavailable() };
     let order = Order { id: format!("{item}/{id}"), item, buyer, quantity: quantity.get().into() };
-    match sell(db, item, vec![order]).await.map(|outcomes| outcomes[0]) {
+    match sell(db, place, item, vec![order]).await.map(|outcomes| outcomes[0]) {
         Ok(Outcome::Placed) => respond(StatusCode::CREATED, "placed"),
         Ok(Outcome::AlreadyPlaced) => respond(StatusCode::OK, "already placed"),
         Ok(Outcome::IdInUse) => respond(StatusCode::CONFLICT, "a different order has this ID"),

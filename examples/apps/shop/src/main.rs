@@ -12,8 +12,8 @@ use tokio::{net::TcpListener, sync::oneshot, time::timeout};
 
 /// Longer than a sale's `max_hold`, and shorter than the 30 s that Kubernetes allows.
 const GRACE: Duration = Duration::from_secs(20);
-/// The time for each of the last steps, which a slow client or server must not hold up.
-const LAST_STEP: Duration = Duration::from_secs(2);
+/// The time for each other step of the shutdown, which a slow client or server must not hold up.
+const STEP: Duration = Duration::from_secs(2);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -40,17 +40,21 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let (stop, stopped) = oneshot::channel::<()>();
     let server = axum::serve(listener, http::router(db));
     let server = server.with_graceful_shutdown(async { stopped.await.unwrap_or_default() });
-    let server = tokio::spawn(server.into_future());
+    let mut server = tokio::spawn(server.into_future());
     tokio::select! {
         _ = terminate.recv() => {}
         _ = tokio::signal::ctrl_c() => {}
     }
 
     drop(stop);
-    // Waiting orders get 503 at once. Running sales end, even those whose clients have gone.
+    // `drain` refuses new calls, so let the requests that were already accepted make theirs first.
+    let has_stopped = timeout(STEP, &mut server).await.is_ok();
+    // Other processes rely on the groups that this one leads, even if it has no clients left.
     let interrupted = locks.drain(GRACE).await;
-    let _ = timeout(LAST_STEP, server).await;
-    let _ = timeout(LAST_STEP, client.shutdown()).await;
+    if !has_stopped {
+        let _ = timeout(STEP, server).await;
+    }
+    let _ = timeout(STEP, client.shutdown()).await;
     println!("stopped; {interrupted} sales were interrupted");
     Ok(())
 }

@@ -1,10 +1,11 @@
-//! Sells an item to all waiting buyers in one fenced transaction.
+//! Sells an item to the waiting buyers of all processes in one fenced transaction.
 
 use std::collections::HashMap;
 
 use cache_lock::{FenceError, LockError, cache_lock};
 use mongodb::{Database, IndexModel, bson::doc};
 use serde::{Deserialize, Serialize};
+use tokio::sync::SemaphorePermit;
 
 const LIMIT_PER_BUYER: i64 = 5;
 
@@ -24,7 +25,7 @@ pub(crate) struct Order {
 }
 
 /// The result for one order. A refusal is not an [`Error`], which would fail the other buyers too.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum Outcome {
     Placed,
     AlreadyPlaced,
@@ -44,13 +45,17 @@ pub(crate) enum Error {
     Database(#[from] mongodb::error::Error),
 }
 
-/// Runs once for the orders of all waiting calls. `max_hold` ends it if MongoDB hangs.
+/// Runs once for the orders of all waiting calls, in one of their processes. `max_hold` ends it if
+/// MongoDB hangs. Change the name of `fleet` whenever [`Order`] or [`Outcome`] changes.
+///
+/// The call owns its `_place`, because its order keeps waiting after the client has disconnected.
 #[cache_lock(
     prefix = "shop:item", key = "{item}", timeout = "10s", expire = "5s", max_hold = "15s",
-    bind = lock, combine = orders, on_drop = "finish"
+    bind = lock, combine = orders, fleet = "sell-v1"
 )]
 pub(crate) async fn sell(
     #[lock_shared] db: Database,
+    #[lock_shared] _place: SemaphorePermit<'static>,
     item: u32,
     orders: Vec<Order>,
 ) -> Result<Vec<Outcome>, Error> {

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use cache_lock::LockManager;
+use cache_lock::{LockGuard, LockManager};
 use mongodb::{
     Client, Database,
     bson::{Document, doc},
@@ -61,6 +61,24 @@ impl Servers {
         self.db.collection("items").insert_one(item).await.expect("the item is new");
     }
 
+    /// Holds the lock of item 1, so that its orders wait.
+    async fn hold_item(&self) -> LockGuard {
+        let locks = LockManager::connect(&self.redis.url()).await.expect("the server runs");
+        locks.lock("shop:item:1").await.expect("the lock is free")
+    }
+
+    /// Waits until the groups in Redis have this many orders. An empty group has room for 1,000.
+    fn wait_for_posted_orders(&self, expected: usize) {
+        let orders = |group: &str| {
+            let room = self.redis.cli(&["HGET", group, "room"]);
+            room.trim().parse().map_or(0, |room: usize| 1000 - room)
+        };
+        wait_until("the orders are posted", || {
+            let groups = self.redis.cli(&["KEYS", "*.group:result"]);
+            groups.lines().map(orders).sum::<usize>() == expected
+        });
+    }
+
     async fn all(&self, collection: &str) -> Vec<Document> {
         let mut cursor =
             self.db.collection(collection).find(doc! {}).await.expect("the server replies");
@@ -74,6 +92,10 @@ impl Servers {
 
 fn stop(shop: Running) {
     shop.process.signal("TERM");
+    assert_stops_cleanly(shop);
+}
+
+fn assert_stops_cleanly(shop: Running) {
     let output = shop.finish();
     assert!(output.code == Some(0) && !output.stderr.contains("panicked"), "{output:?}");
     assert!(output.stdout.contains("; 0 sales were interrupted"), "{output:?}");
@@ -81,6 +103,10 @@ fn stop(shop: Running) {
 
 fn order(id: &str, buyer: &str, quantity: i64) -> String {
     json!({ "id": id, "buyer": buyer, "quantity": quantity }).to_string()
+}
+
+fn first_order_of(buyer: usize) -> String {
+    order(&buyer.to_string(), &buyer.to_string(), 1)
 }
 
 async fn send(address: &str, item: u32, body: &str) -> Option<TcpStream> {
@@ -131,30 +157,51 @@ async fn each_request_gets_its_status() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn orders_beyond_the_bound_and_those_that_wait_at_sigterm_get_503() {
+async fn orders_of_disconnected_clients_count_towards_the_bound() {
     let Some(servers) = Servers::start().await else { return };
     let (shop, address) = servers.shop();
-    let locks = LockManager::connect(&servers.redis.url()).await.expect("the server runs");
-    let _held = locks.lock("shop:item:1").await.expect("the lock is free");
-    let mut requests = JoinSet::new();
-    for number in 0..501 {
-        requests.spawn(status(send(&address, 1, &order(&number.to_string(), "ann", 1)).await));
+    let held = servers.hold_item().await;
+    let mut streams = Vec::new();
+    for number in 0..500 {
+        streams.push(send(&address, 1, &first_order_of(number)).await);
     }
-    assert_eq!(requests.join_next().await.and_then(Result::ok), Some(Some(503)));
-    shop.process.signal("TERM");
-    assert_eq!(requests.join_all().await, [Some(503); 500]);
-    assert_eq!(
-        shop.finish().stderr.matches("an order failed").count(),
-        500,
-        "only these have waited for the lock"
-    );
-    assert_eq!(servers.all("orders").await, []);
+    servers.wait_for_posted_orders(500);
+    for mut stream in streams.into_iter().flatten() {
+        // The server drops the handler and closes the connection when it sees the disconnect.
+        stream.shutdown().await.expect("the connection is open");
+        assert_eq!(status(Some(stream)).await, None);
+    }
+    assert_eq!(status(send(&address, 1, &first_order_of(500)).await).await, Some(503));
+    drop(held);
+    stop(shop);
+    assert_eq!(servers.all("orders").await.len(), 500);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stopping_leader_serves_its_own_orders_and_those_of_another_process() {
+    let Some(servers) = Servers::start().await else { return };
+    let [(leader, first), (member, second)] = [servers.shop(), servers.shop()];
+    let held = servers.hold_item().await;
+    let mut requests = JoinSet::new();
+    for (number, address) in [&first, &second, &first, &second].into_iter().enumerate() {
+        requests.spawn(status(send(address, 1, &first_order_of(number)).await));
+        servers.wait_for_posted_orders(number + 1);
+    }
+    leader.process.signal("TERM");
+    wait_until("the leader stops listening", || std::net::TcpStream::connect(&first).is_err());
+    drop(held);
+    assert_eq!(requests.join_all().await, [Some(201); 4]);
+    assert_stops_cleanly(leader);
+    stop(member);
+    assert_eq!(servers.all("orders").await.len(), 4);
 }
 
 #[derive(Default)]
 struct Clients {
     addresses: Mutex<[String; 2]>,
     disconnects: AtomicU32,
+    /// The responses with status 500 or 503.
+    failures: AtomicU32,
     has_ended: AtomicBool,
 }
 
@@ -181,7 +228,10 @@ impl Clients {
                 match status(self.send(&body).await).await {
                     Some(200 | 201) => break confirmed.push((format!("1/{id}"), quantity)),
                     Some(409) => break,
-                    Some(500 | 503) | None => sleep(Duration::from_millis(10)).await,
+                    status @ (Some(500 | 503) | None) => {
+                        self.failures.fetch_add(status.is_some().into(), SeqCst);
+                        sleep(Duration::from_millis(10)).await;
+                    }
                     other => panic!("{other:?}"),
                 }
             }
@@ -215,6 +265,7 @@ async fn sale_survives_disconnects_a_rolling_restart_and_a_restart_of_redis() {
         start(place).1
     });
     clients.wait_for_disconnects(250);
+    assert_eq!(clients.failures.load(SeqCst), 0, "the rolling restart fails no order");
     servers.redis.restart(Data::Lose);
     clients.wait_for_disconnects(250);
     clients.has_ended.store(true, SeqCst);
