@@ -16,14 +16,14 @@ use tokio::{
     sync::Mutex,
 };
 
-/// What each handler has: the manager, and the data.
+/// The state that all handlers share.
 #[derive(Clone)]
 struct App {
     locks: LockManager,
     rooms: Arc<Mutex<HashMap<u64, String>>>,
 }
 
-/// At most one of these for each room, in the whole fleet.
+/// Only one reservation of a room runs at a time, across all processes.
 #[cache_lock(
     prefix = "room", key = "{room}", timeout = "500ms", expire = "10s",
     on_drop = "finish", with = app.locks
@@ -32,7 +32,7 @@ async fn reserve(
     State(app): State<App>,
     Path((room, student)): Path<(u64, String)>,
 ) -> Result<String, Refusal> {
-    // Two steps, as with a database: a read that decides, and a write.
+    // As with a database, the check and the write are separate steps.
     if app.rooms.lock().await.contains_key(&room) {
         return Err(Refusal::Taken);
     }
@@ -63,13 +63,13 @@ impl IntoResponse for Refusal {
                 (StatusCode::CONFLICT, again, "another customer is reserving this room\n")
                     .into_response()
             }
-            // The handler had begun, and may have written.
+            // The body has started, and may have written.
             Self::Lock(error) if error.may_have_taken_effect() => {
                 eprintln!("{error}");
                 let text = "check whether you have the room before you retry\n";
                 (StatusCode::INTERNAL_SERVER_ERROR, text).into_response()
             }
-            // It had not begun. The error names servers, so it goes to the log and not to the client.
+            // The body has not started. The error names servers, so the client must not see it.
             Self::Lock(error) => {
                 eprintln!("{error}");
                 let text = "reservations are unavailable\n";
@@ -92,7 +92,7 @@ fn router(locks: LockManager) -> Router {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let locks = match env::var("REDIS_URL") {
-        // Starts without its server, too: the first request connects.
+        // The service starts even if Redis is down, and connects at the first request.
         Ok(url) => LockManager::builder().connect_lazy(&url)?,
         Err(_) => LockManager::in_memory(),
     };

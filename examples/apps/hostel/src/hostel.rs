@@ -4,10 +4,15 @@
 //! source of truth: **the student's document records the student's bed and the payment for that bed**. The room and the payment are
 //! brought into line with it, and until then the payment is *open*. The next holder of the student's lock settles open payments
 //! ([`settle`](Hostel::settle)), and a successful call ends in the same way.
+//!
+//! The annotated functions are in `hostel/calls.rs` and `hostel/beds.rs`. This file has the steps that they share.
+
+mod beds;
+mod calls;
 
 use std::time::Duration;
 
-use cache_lock::{LockGuard, LockManager, LockOptions, cache_lock};
+use cache_lock::{LockGuard, LockManager, LockOptions};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
@@ -104,93 +109,6 @@ pub(crate) struct Hold<'a> {
 }
 
 impl<S: Store, P: Provider> Hostel<S, P> {
-    /// Pays for a bed in `room` and reserves it. `payment` is an idempotency key that the caller chooses for each intended payment:
-    /// a call that got no response can be retried with the same key, without a second charge.
-    ///
-    /// # Errors
-    /// See [`HostelError`]. Any payment is then refunded.
-    ///
-    /// # Cancel safety
-    /// A dropped call may have taken effect, in part or in full. The next holder of the student's lock, or
-    /// [`recover`](Self::recover), completes or undoes it.
-    #[cache_lock(
-        prefix = "hostel:student",
-        key = "{self.name}:{student}",
-        options = LOCK_OPTIONS,
-        bind = lock,
-        with = self.locks
-    )]
-    pub async fn reserve(&self, student: &str, room: u32, payment: &str) -> Result<Receipt> {
-        let hold = Hold { student, lock };
-        let found = self.begin(&hold).await?;
-        if let Some(receipt) = self.replay(&hold, found.as_ref(), room, payment).await? {
-            return Ok(receipt);
-        }
-        match found.as_ref().map(Student::bed) {
-            Some(Some(bed)) => Err(HostelError::HasBed { room: bed.room }),
-            // A missing student is detected only after the payment, which is then refunded.
-            Some(None) | None => self.take(&hold, room, payment, None).await,
-        }
-    }
-
-    /// Pays for a bed in `room` and takes it, and only then frees and refunds the current bed. `payment` is as for
-    /// [`reserve`](Self::reserve).
-    ///
-    /// # Errors
-    /// See [`HostelError`]. The student then keeps the current bed.
-    ///
-    /// # Cancel safety
-    /// As for [`reserve`](Self::reserve).
-    #[cache_lock(
-        prefix = "hostel:student",
-        key = "{self.name}:{student}",
-        options = LOCK_OPTIONS,
-        bind = lock,
-        with = self.locks
-    )]
-    pub async fn move_room(&self, student: &str, room: u32, payment: &str) -> Result<Receipt> {
-        let hold = Hold { student, lock };
-        let found = self.begin(&hold).await?;
-        if let Some(receipt) = self.replay(&hold, found.as_ref(), room, payment).await? {
-            return Ok(receipt);
-        }
-        let found = found.ok_or_else(|| HostelError::NoSuchStudent(student.to_owned()))?;
-        let bed = found.bed().ok_or(HostelError::NoBed)?;
-        if bed.room == room {
-            return Err(HostelError::HasBed { room });
-        }
-        self.take(&hold, room, payment, Some(bed)).await
-    }
-
-    /// Frees the student's bed and refunds its payment. Returns the room's number.
-    ///
-    /// # Errors
-    /// See [`HostelError`].
-    ///
-    /// # Cancel safety
-    /// As for [`reserve`](Self::reserve).
-    #[cache_lock(
-        prefix = "hostel:student",
-        key = "{self.name}:{student}",
-        options = LOCK_OPTIONS,
-        bind = lock,
-        with = self.locks
-    )]
-    pub async fn cancel(&self, student: &str) -> Result<u32> {
-        let hold = Hold { student, lock };
-        let found = self.begin(&hold).await?;
-        let found = found.ok_or_else(|| HostelError::NoSuchStudent(student.to_owned()))?;
-        let bed = found.bed().ok_or(HostelError::NoBed)?;
-        self.reopen(&hold, bed.payment).await?;
-        if !self.store.assign(lock, student, None).await? {
-            return Err(HostelError::NoSuchStudent(student.to_owned()));
-        }
-        self.reached(&hold, Step::Unassigned).await;
-        // The cancellation is committed. If a step fails now, the payment stays open for the next holder to settle.
-        let _ = self.settle_open(&hold).await;
-        Ok(bed.room)
-    }
-
     /// Raises the student's fence, which shuts out older holders, and settles the payments that they left open. This must be a
     /// holder's first write. Returns `None` if there is no such student.
     pub(crate) async fn begin(&self, hold: &Hold<'_>) -> Result<Option<Student>> {
@@ -280,57 +198,6 @@ impl<S: Store, P: Provider> Hostel<S, P> {
             self.store.set_payment(hold.lock, key, payment.state, true).await?;
         }
         self.reached(hold, Step::Reopened).await;
-        Ok(())
-    }
-
-    /// Adds the student to the room's occupants.
-    ///
-    /// This write happens under two locks, whose fencing tokens are not comparable. So the order of the steps matters: raise the
-    /// room's fence (the inner lock), *then* confirm the student's token (the outer lock), *then* write. The successor of a stale
-    /// holder of the student's lock raises the student's fence, and then always the room's ([`free_bed`](Self::free_bed)). If the
-    /// stale holder raises the room's fence after that, its confirmation fails. If it does so before, its token for the room
-    /// becomes stale: its write is either rejected, or early enough to be undone.
-    #[cache_lock(
-        prefix = "hostel:room",
-        key = "{self.name}:{room}",
-        options = LOCK_OPTIONS,
-        bind = lock,
-        with = self.locks
-    )]
-    async fn take_bed(&self, hold: &Hold<'_>, room: u32) -> Result<()> {
-        let found = self.store.claim_room(lock, room).await?;
-        let found = found.ok_or(HostelError::NoSuchRoom(room))?;
-        self.reached(hold, Step::RoomClaimed).await;
-        if self.store.confirm_student(hold.lock, hold.student).await?.is_none() {
-            return Err(HostelError::NoSuchStudent(hold.student.to_owned()));
-        }
-        self.reached(hold, Step::Confirmed).await;
-        if found.is_full() {
-            return Err(HostelError::RoomFull(room));
-        }
-        self.store.add_occupant(lock, room, hold.student).await?;
-        Ok(())
-    }
-
-    /// Removes the student from the room's occupants, unless the student's document still points at this room. The room's fence is
-    /// raised even if there is nothing to remove: see [`take_bed`](Self::take_bed).
-    #[cache_lock(
-        prefix = "hostel:room",
-        key = "{self.name}:{room}",
-        options = LOCK_OPTIONS,
-        bind = lock,
-        with = self.locks
-    )]
-    pub(crate) async fn free_bed(&self, hold: &Hold<'_>, room: u32) -> Result<()> {
-        let Some(found) = self.store.claim_room(lock, room).await? else { return Ok(()) };
-        self.reached(hold, Step::RoomClaimed).await;
-        let student = self.store.confirm_student(hold.lock, hold.student).await?;
-        self.reached(hold, Step::Confirmed).await;
-        let has_bed_here = student.is_some_and(|student| student.room == Some(room));
-        if has_bed_here || !found.occupants.iter().any(|occupant| occupant == hold.student) {
-            return Ok(());
-        }
-        self.store.remove_occupant(lock, room, hold.student).await?;
         Ok(())
     }
 

@@ -85,11 +85,8 @@ impl<S: Store, P: Provider> Hostel<S, P> {
     /// # Errors
     /// See [`HostelError`](crate::error::HostelError). What is not settled stays open.
     #[cache_lock(
-        prefix = "hostel:student",
-        key = "{self.name}:{student}",
-        options = LOCK_OPTIONS,
-        bind = lock,
-        with = self.locks
+        prefix = "hostel:student", key = "{self.name}:{student}",
+        options = LOCK_OPTIONS, bind = lock, with = self.locks
     )]
     pub async fn settle(&self, student: &str) -> Result<Settled> {
         let hold = Hold { student, lock };

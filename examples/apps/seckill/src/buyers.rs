@@ -1,9 +1,9 @@
-//! The buyers of one process, which all start at the same time.
+//! The buyers of one process.
 
 use std::future::Future;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Barrier, mpsc, watch};
@@ -26,6 +26,8 @@ pub struct Crowd {
     pub items: Vec<String>,
     /// The buyers' numbers.
     pub buyers: Range<u32>,
+    /// The time over which they arrive.
+    pub spread: Duration,
     /// Whether [`STALLED_BUYER`] freezes, if it is one of them.
     pub stall: bool,
 }
@@ -35,6 +37,11 @@ impl Crowd {
     #[must_use]
     pub fn item_for(&self, buyer: u32) -> &str {
         &self.items[buyer as usize % self.items.len()]
+    }
+
+    /// The time from the start of the sale to the arrival of `buyer`.
+    fn arrival(&self, buyer: u32) -> Duration {
+        self.spread * (buyer - self.buyers.start) / (self.buyers.end - self.buyers.start)
     }
 
     fn stalls(&self, buyer: u32) -> bool {
@@ -101,9 +108,14 @@ pub async fn serve<I: Inventory>(
     let mut join = |buyer: u32, pause: Pause, barrier: Option<Arc<Barrier>>| {
         let (mode, item) = (crowd.mode, crowd.item_for(buyer).to_owned());
         let (shop, start_time, responses) = (shop.clone(), start_time.clone(), responses.clone());
+        let arrival = crowd.arrival(buyer);
         running.spawn(async move {
             if let Some(barrier) = barrier {
                 barrier.wait().await;
+            }
+            // Even a sleep of zero would wait for the timer's next tick.
+            if !arrival.is_zero() {
+                tokio::time::sleep(arrival).await;
             }
             let outcome = shop.buy(mode, &item, buyer, pause).await.into();
             // The wait counts from the start of the sale, not from the first poll of this buyer.
@@ -128,4 +140,18 @@ pub async fn serve<I: Inventory>(
     barrier.wait().await;
     while running.join_next().await.is_some() {}
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Crowd, Duration, Mode};
+
+    #[test]
+    fn the_buyers_of_each_process_arrive_evenly_from_the_start() {
+        let spread = Duration::from_millis(100);
+        let crowd =
+            Crowd { mode: Mode::Fleet, items: Vec::new(), buyers: 8..12, spread, stall: false };
+        let arrivals = [8, 9, 10, 11].map(|buyer| crowd.arrival(buyer).as_millis());
+        assert_eq!(arrivals, [0, 25, 50, 75]);
+    }
 }

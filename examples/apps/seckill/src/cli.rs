@@ -12,8 +12,8 @@ use crate::Error;
 const EXIT_CODES: &str = "\
 Exit codes:
   0    every mode kept its guarantees; the verdict INCOMPLETE counts buyers who were not served
-  1    a mode broke a guarantee: a protected mode oversold or lost an order, or fenced or
-       combined did not refuse the write of --stall
+  1    a mode broke a guarantee: a protected mode oversold or lost an order, or a mode
+       with fencing did not refuse the write of --stall
   2    an argument is invalid, or a server cannot be used
   130  interrupted (143: terminated)";
 
@@ -38,7 +38,7 @@ pub struct Options {
     #[arg(long, default_value_t = 300, allow_negative_numbers = true, value_parser = clap::value_parser!(u32).range(0..))]
     pub stock: u32,
 
-    /// Buyers, all released at once; each wants one piece.
+    /// Buyers, who arrive at once unless --spread is given; each wants one piece.
     #[arg(long, default_value_t = 1000, allow_negative_numbers = true, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub buyers: u32,
 
@@ -46,11 +46,15 @@ pub struct Options {
     #[arg(long, default_value_t = 2, allow_negative_numbers = true, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub items: u32,
 
-    /// Time between reading the stock and writing it; the combined mode spends it once per group.
+    /// Time between reading the stock and writing it; combined and fleet spend it once per group.
     #[arg(long, default_value = "1ms", value_parser = duration)]
     pub think: Duration,
 
-    /// One buyer freezes for longer than its lease, then writes. Applies to lock, fenced and combined.
+    /// The buyers of each process arrive evenly over this time.
+    #[arg(long, default_value = "0ms", value_parser = duration)]
+    pub spread: Duration,
+
+    /// One buyer freezes for longer than its lease, then writes. Applies to the modes that take a lock.
     #[arg(long)]
     pub stall: bool,
 
@@ -88,6 +92,14 @@ pub struct Options {
 }
 
 impl Options {
+    /// The modes in the order in which they run.
+    #[must_use]
+    pub fn modes(&self) -> Vec<Mode> {
+        // With one process, `fleet` would only repeat `combined`.
+        let adds_fleet = self.mode == Selection::All && self.processes > 1;
+        self.mode.modes().iter().copied().chain(adds_fleet.then_some(Mode::Fleet)).collect()
+    }
+
     /// Checks the constraints between arguments.
     ///
     /// # Errors
@@ -99,9 +111,9 @@ impl Options {
                 self.processes
             )));
         }
-        if self.stall && !self.mode.modes().iter().any(|mode| mode.takes_lock()) {
+        if self.stall && !self.modes().iter().any(|mode| mode.takes_lock()) {
             return Err(Error::Usage(
-                "--stall needs a mode that takes a lock: --mode lock, fenced, combined or all"
+                "--stall needs a mode that takes a lock: --mode lock, fenced, combined, fleet or all"
                     .to_owned(),
             ));
         }
@@ -136,6 +148,8 @@ pub enum Mode {
     Atomic,
     /// As `Fenced`, with one critical section for all buyers that wait in a process.
     Combined,
+    /// As `Combined`, with one critical section for the buyers that wait in all processes.
+    Fleet,
 }
 
 impl Mode {
@@ -148,6 +162,7 @@ impl Mode {
             Self::Fenced => "fenced",
             Self::Atomic => "atomic",
             Self::Combined => "combined",
+            Self::Fleet => "fleet",
         }
     }
 
@@ -160,7 +175,7 @@ impl Mode {
     /// Whether the database refuses the writes of older holders.
     #[must_use]
     pub fn is_fenced(self) -> bool {
-        matches!(self, Self::Fenced | Self::Combined)
+        matches!(self, Self::Fenced | Self::Combined | Self::Fleet)
     }
 }
 
@@ -175,14 +190,16 @@ pub enum Selection {
     Fenced,
     /// The database's own conditional update, no lock.
     Atomic,
-    /// Fenced, and one critical section sells to all waiting buyers.
+    /// Fenced, and one critical section sells to all buyers that wait in a process.
     Combined,
-    /// One after the other.
+    /// Fenced, and one critical section sells to the buyers that wait in all processes.
+    Fleet,
+    /// One after the other; fleet runs only with several processes.
     All,
 }
 
 impl Selection {
-    /// The modes in the order in which they run.
+    /// The modes of a run in one process. See [`Options::modes`] for several processes.
     #[must_use]
     pub fn modes(self) -> &'static [Mode] {
         match self {
@@ -191,6 +208,7 @@ impl Selection {
             Self::Fenced => &[Mode::Fenced],
             Self::Atomic => &[Mode::Atomic],
             Self::Combined => &[Mode::Combined],
+            Self::Fleet => &[Mode::Fleet],
             Self::All => &[Mode::Naive, Mode::Lock, Mode::Fenced, Mode::Atomic, Mode::Combined],
         }
     }

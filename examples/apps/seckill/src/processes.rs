@@ -12,7 +12,7 @@ pub struct LockCounts {
     pub acquired: u64,
     /// Acquisitions by hand-over from another buyer of the same process, without a request.
     pub handed_over: u64,
-    /// Critical sections of the combined mode.
+    /// Critical sections of the modes `combined` and `fleet`.
     pub groups: u64,
     /// The buyers of those groups.
     pub buyers_in_groups: u64,

@@ -61,7 +61,7 @@ impl Run {
     /// Describes the sale and its servers.
     #[must_use]
     pub fn header(&self) -> String {
-        let Options { buyers, items, stock, think, processes, .. } = &self.options;
+        let Options { buyers, items, stock, think, spread, processes, .. } = &self.options;
         let locks = match self.options.servers.redis() {
             Some(url) => match &self.redis_version {
                 Some(version) => format!("Redis {version} at {url}"),
@@ -79,8 +79,9 @@ impl Run {
             1 => "this process".to_owned(),
             number => format!("{number} processes"),
         };
+        let when = if spread.is_zero() { String::new() } else { format!(" over {spread:?}") };
         format!(
-            "Seckill: {buyers} buyers from {where_from}, items: {items}, pieces of each: {stock}, \
+            "Seckill: {buyers} buyers from {where_from}{when}, items: {items}, pieces of each: {stock}, \
              think time: {think:?}\n\
              Locks: {locks}\n\
              Inventory: {inventory}\n"
@@ -113,14 +114,14 @@ impl Run {
 
     async fn run_modes<I: Inventory>(&self, inventory: &I) -> Result<Report, Error> {
         let mut modes = Vec::new();
-        for &mode in self.options.mode.modes() {
+        for mode in self.options.modes() {
             modes.push(self.run_mode(inventory, mode).await?);
         }
         Ok(Report { modes })
     }
 
     async fn run_mode<I: Inventory>(&self, inventory: &I, mode: Mode) -> Result<ModeReport, Error> {
-        let Options { buyers, items, stock, think, stall, .. } = self.options;
+        let Options { buyers, items, stock, think, spread, stall, .. } = self.options;
         let shop = Shop { inventory: inventory.clone(), think, crash_after: None };
         let items: Vec<String> =
             (1..=items).map(|n| format!("{}-{}-item-{n}", self.id, mode.name())).collect();
@@ -128,7 +129,7 @@ impl Run {
             items.iter().map(|id| Item::new(id.clone(), stock.into())).collect();
         inventory.add_items(&documents).await?;
 
-        let crowd = Crowd { mode, items, buyers: 0..buyers, stall };
+        let crowd = Crowd { mode, items, buyers: 0..buyers, spread, stall };
         let commands_before = self.redis_commands().await;
         let Served { responses, wall, locks } = self.serve(&shop, &crowd).await?;
         let commands_after = self.redis_commands().await;
@@ -155,7 +156,7 @@ impl Run {
         self.redis.as_ref()?.count().await
     }
 
-    /// Starts all buyers at once and collects their responses.
+    /// Starts the buyers and collects their responses.
     async fn serve<I: Inventory>(&self, shop: &Shop<I>, crowd: &Crowd) -> Result<Served, Error> {
         let (sender, mut receiver) = mpsc::unbounded_channel();
         let started = OnceLock::new();

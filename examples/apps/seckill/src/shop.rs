@@ -1,18 +1,21 @@
-//! How a purchase is made: the same sale under five kinds of protection.
+//! The shop, and the steps that its purchases share. The purchases are in `shop/purchases.rs`.
 
-mod combined;
+mod purchases;
 
 use std::time::Duration;
 
-use cache_lock::{LockError, LockGuard, cache_lock};
+use cache_lock::{LockError, LockGuard, LockOptions, OnLost};
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+pub use self::purchases::settle;
+use self::purchases::{buy_combined, buy_fenced, buy_in_fleet, buy_unfenced};
 use crate::cli::{Mode, Step};
 use crate::inventory::{Inventory, InventoryError};
 use crate::model::{Item, Order};
 
 /// How a purchase ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Purchase {
     /// The buyer has a piece, and the order is stored.
     Bought,
@@ -42,7 +45,7 @@ impl PurchaseError {
             }
             Self::Lock(LockError::Backend { source, .. }) => format!("no lock: {source}"),
             Self::Lock(LockError::Lost { reason, .. }) => format!("the lock was lost: {reason}"),
-            // The oldest buyer of the group reports the cause.
+            // The cause names the item and the fencing token, so it differs between groups.
             Self::Lock(LockError::GroupFailed { .. }) => "the buyer's group failed".to_owned(),
             Self::Lock(error) => error.to_string(),
             Self::Inventory(error) => error.reason(),
@@ -60,6 +63,29 @@ pub enum Pause {
         /// Set to `true` when the buyer falls asleep.
         asleep: watch::Sender<bool>,
     },
+}
+
+impl Pause {
+    /// The lease of a purchase. A frozen buyer behaves like a paused process: it does not renew its
+    /// lease, and continues after the lease has expired.
+    fn lease(&self) -> LockOptions {
+        let options = LockOptions::new();
+        match self {
+            Self::Think => options.expire(Duration::from_secs(5)),
+            Self::Freeze { .. } => {
+                options.expire(Duration::from_secs(1)).renew(false).on_lost(OnLost::Finish)
+            }
+        }
+    }
+}
+
+/// How the stock is divided among a group of buyers.
+struct Allocation {
+    /// The result for each buyer.
+    purchases: Vec<Purchase>,
+    /// The orders that are not stored yet.
+    orders: Vec<Order>,
+    stock_left: i64,
 }
 
 /// The lease of the buyer that freezes ends within this time.
@@ -86,8 +112,8 @@ impl<I: Inventory> Shop<I> {
     /// See [`PurchaseError`].
     ///
     /// # Cancel safety
-    /// A purchase that is dropped may have happened, in part or in full; in the fenced and combined
-    /// modes the next holder completes it.
+    /// A purchase that is dropped may have happened, in part or in full; in the modes with fencing,
+    /// the next holder completes it.
     pub async fn buy(
         &self,
         mode: Mode,
@@ -95,59 +121,17 @@ impl<I: Inventory> Shop<I> {
         buyer: u32,
         pause: Pause,
     ) -> Result<Purchase, PurchaseError> {
-        match (mode, pause) {
-            (Mode::Naive, pause) => self.read_then_write(item_id, buyer, pause).await,
-            (Mode::Lock, Pause::Think) => buy_locked(self, item_id, buyer).await,
-            (Mode::Lock, freeze) => freeze_locked(self, item_id, buyer, freeze).await,
-            (Mode::Fenced, Pause::Think) => buy_fenced(self, item_id, buyer).await,
-            (Mode::Fenced, freeze) => freeze_fenced(self, item_id, buyer, freeze).await,
-            (Mode::Atomic, _) => self.update_if_available(item_id, buyer).await,
-            (Mode::Combined, pause) => self.buy_in_group(item_id, buyer, pause).await,
-        }
-    }
-
-    /// An unfenced read-modify-write. It is safe only while the caller has exclusive access.
-    async fn read_then_write(
-        &self,
-        item_id: &str,
-        buyer: u32,
-        pause: Pause,
-    ) -> Result<Purchase, PurchaseError> {
-        let item = self.inventory.item(item_id).await?;
-        if item.stock < 1 {
-            return Ok(Purchase::SoldOut);
-        }
-        self.spend(pause, &item).await?;
-        self.inventory.write_stock(item_id, item.stock - 1).await?;
-        self.reached(Step::ItemUpdate);
-        self.inventory.insert_order(&Order::new(item_id, buyer, None)).await?;
-        self.reached(Step::OrderInsert);
-        Ok(Purchase::Bought)
-    }
-
-    /// Sells a piece safely even if the lock is lost: the fence rejects a stale holder's writes, and the next holder completes any
-    /// pending order.
-    async fn sell_under_fence(
-        &self,
-        lock: &LockGuard,
-        item_id: &str,
-        buyer: u32,
-        pause: Pause,
-    ) -> Result<Purchase, PurchaseError> {
-        let item = self.claim_and_settle(lock, item_id).await?;
-        let order = Order::new(item_id, buyer, Some(lock.token().as_i64()));
-        // The buyer may be retrying after an error that left the outcome unknown.
-        if self.inventory.has_order(&order.id).await? {
-            return Ok(Purchase::Bought);
-        }
-        if item.stock < 1 {
-            return Ok(Purchase::SoldOut);
-        }
-        self.spend(pause, &item).await?;
-        self.inventory.sell(lock, item.stock - 1, &order).await?;
-        self.reached(Step::ItemUpdate);
-        self.complete(&order).await?;
-        Ok(Purchase::Bought)
+        Ok(match mode {
+            Mode::Naive | Mode::Lock => buy_unfenced(self, mode, item_id, buyer, pause).await?,
+            Mode::Fenced => buy_fenced(self, item_id, buyer, pause).await?,
+            Mode::Atomic => self.update_if_available(item_id, buyer).await?,
+            Mode::Combined => {
+                buy_combined(self.clone(), item_id.to_owned(), vec![buyer], pause).await?[0]
+            }
+            Mode::Fleet => {
+                buy_in_fleet(self.clone(), item_id.to_owned(), vec![buyer], pause).await?[0]
+            }
+        })
     }
 
     /// Raises the fence, reads the item and completes its pending orders. The fence must be raised first, or a stale holder could
@@ -170,6 +154,43 @@ impl<I: Inventory> Shop<I> {
         // If the order is no longer pending, another holder has completed it.
         self.inventory.clear_pending(order).await?;
         Ok(())
+    }
+
+    /// Like `complete`, for a group. Any of its orders identifies the group, since no order is sold twice.
+    async fn complete_group(&self, orders: &[Order]) -> Result<(), InventoryError> {
+        let Some(first) = orders.first() else { return Ok(()) };
+        self.inventory.insert_orders(orders).await?;
+        self.reached(Step::OrderInsert);
+        self.inventory.clear_pending_group(first).await?;
+        Ok(())
+    }
+
+    /// Gives a piece to each buyer in turn, until the stock runs out. It writes nothing.
+    async fn allocate(
+        &self,
+        lock: &LockGuard,
+        item: &Item,
+        buyers: &[u32],
+    ) -> Result<Allocation, InventoryError> {
+        let token = Some(lock.token().as_i64());
+        let wanted: Vec<_> =
+            buyers.iter().map(|&buyer| Order::new(&item.id, buyer, token)).collect();
+        // A buyer may have bought in an earlier group, or be in this group twice.
+        let mut served = self.inventory.existing_orders(&wanted).await?;
+        let (mut stock_left, mut orders, mut purchases) = (item.stock, Vec::new(), Vec::new());
+        for order in wanted {
+            purchases.push(if served.contains(&order.id) {
+                Purchase::Bought
+            } else if stock_left < 1 {
+                Purchase::SoldOut
+            } else {
+                stock_left -= 1;
+                served.insert(order.id.clone());
+                orders.push(order);
+                Purchase::Bought
+            });
+        }
+        Ok(Allocation { purchases, orders, stock_left })
     }
 
     async fn update_if_available(
@@ -209,68 +230,4 @@ impl<I: Inventory> Shop<I> {
             std::process::abort();
         }
     }
-}
-
-#[cache_lock(prefix = "seckill", key = "{item_id}", timeout = "120s", expire = "5s")]
-async fn buy_locked<I: Inventory>(
-    shop: &Shop<I>,
-    item_id: &str,
-    buyer: u32,
-) -> Result<Purchase, PurchaseError> {
-    shop.read_then_write(item_id, buyer, Pause::Think).await
-}
-
-#[cache_lock(prefix = "seckill", key = "{item_id}", timeout = "120s", expire = "5s", bind = lock)]
-async fn buy_fenced<I: Inventory>(
-    shop: &Shop<I>,
-    item_id: &str,
-    buyer: u32,
-) -> Result<Purchase, PurchaseError> {
-    shop.sell_under_fence(lock, item_id, buyer, Pause::Think).await
-}
-
-/// A buyer that continues after its lease has expired, as any holder would after a long process pause.
-#[cache_lock(
-    prefix = "seckill",
-    key = "{item_id}",
-    timeout = "120s",
-    expire = "1s",
-    renew = false,
-    on_lost = "finish"
-)]
-async fn freeze_locked<I: Inventory>(
-    shop: &Shop<I>,
-    item_id: &str,
-    buyer: u32,
-    freeze: Pause,
-) -> Result<Purchase, PurchaseError> {
-    shop.read_then_write(item_id, buyer, freeze).await
-}
-
-#[cache_lock(
-    prefix = "seckill",
-    key = "{item_id}",
-    timeout = "120s",
-    expire = "1s",
-    renew = false,
-    on_lost = "finish",
-    bind = lock
-)]
-async fn freeze_fenced<I: Inventory>(
-    shop: &Shop<I>,
-    item_id: &str,
-    buyer: u32,
-    freeze: Pause,
-) -> Result<Purchase, PurchaseError> {
-    shop.sell_under_fence(lock, item_id, buyer, freeze).await
-}
-
-/// Completes any orders that the last holder left pending. Call this before the audit.
-///
-/// # Errors
-/// See [`PurchaseError`].
-#[cache_lock(prefix = "seckill", key = "{item_id}", timeout = "120s", expire = "5s", bind = lock)]
-pub async fn settle<I: Inventory>(shop: &Shop<I>, item_id: &str) -> Result<(), PurchaseError> {
-    shop.claim_and_settle(lock, item_id).await?;
-    Ok(())
 }

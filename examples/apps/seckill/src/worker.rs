@@ -90,6 +90,7 @@ pub async fn work() -> Result<(), Error> {
     };
     tokio::try_join!(serving, reporting)?;
     let counts = LockCounts::between(before, locks.stats());
-    locks.shutdown().await;
+    // In the mode `fleet`, other workers may still be waiting for the results of a group that this one led.
+    locks.drain(Duration::from_secs(20)).await;
     Ok(child_process::report(&Message::Served(counts))?)
 }

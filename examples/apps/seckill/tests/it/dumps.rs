@@ -43,7 +43,7 @@ async fn each_stored_document_is_read_with_all_of_its_fields() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stored_sale_goes_on_under_rising_fences_and_completes_pending_orders() {
-    let modes = [Mode::Fenced, Mode::Combined];
+    let modes = [Mode::Fenced, Mode::Combined, Mode::Fleet];
     for (release, mode) in RELEASES.into_iter().flat_map(|release| modes.map(|m| (release, m))) {
         let mut completed = 0;
         for dump in dumps(release) {

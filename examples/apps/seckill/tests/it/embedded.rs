@@ -16,7 +16,7 @@ fn an_unprotected_sale_oversells() {
 
 #[test]
 fn with_protection_both_items_sell_out_and_no_more() {
-    for mode in ["lock", "fenced", "atomic", "combined"] {
+    for mode in ["lock", "fenced", "atomic", "combined", "fleet"] {
         let row = sound_row(&seckill(&["--mode", mode, "--json"]));
         let numbers = ["sold", "left", "turned_away", "errors"].map(|name| number(&row, name));
         assert_eq!(numbers, [600, 0, 400, 0], "{mode}");
@@ -25,7 +25,7 @@ fn with_protection_both_items_sell_out_and_no_more() {
 
 #[test]
 fn with_stock_for_everybody_everybody_buys() {
-    for mode in ["lock", "fenced", "atomic", "combined"] {
+    for mode in ["lock", "fenced", "atomic", "combined", "fleet"] {
         let row = sound_row(&seckill(&["--mode", mode, "--stock", "10000", "--json"]));
         let numbers = ["sold", "left", "turned_away", "errors"].map(|name| number(&row, name));
         assert_eq!(numbers, [1000, 19_000, 0, 0], "{mode}");

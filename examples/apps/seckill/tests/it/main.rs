@@ -6,6 +6,8 @@ mod command;
 mod dumps;
 mod embedded;
 mod failures;
+#[cfg(feature = "mongodb")]
+mod fleet;
 mod inventory;
 mod report;
 #[cfg(feature = "mongodb")]

@@ -8,10 +8,10 @@ use test_support::{
     Cluster, Data, MongoServer, Output, Proxy, RedisServer, ReplicatedRedis, wait_until,
 };
 
-const FENCED: [&str; 2] = ["fenced", "combined"];
+const FENCED: [&str; 3] = ["fenced", "combined", "fleet"];
 
 /// Runs `seckill` on these servers.
-fn on(redis: &RedisServer, arguments: &[&str]) -> Output {
+pub(crate) fn on(redis: &RedisServer, arguments: &[&str]) -> Output {
     let redis = redis.url();
     let mut all = vec!["--redis", &redis, "--mongodb", MongoServer::start().uri()];
     all.extend(arguments);
@@ -187,6 +187,18 @@ fn a_killed_holder_loses_nothing_under_the_fence() {
 #[test]
 fn a_killed_group_loses_nothing() {
     kill_a_holder_after_each_step("combined");
+}
+
+/// The only buyer of the first process has an item of its own, so that process leads a group.
+#[test]
+fn a_killed_leader_loses_nothing() {
+    let redis = RedisServer::start();
+    let sale = ["--json", "--mode", "fleet", "--processes", "2", "--buyers", "2", "--stock", "1"];
+    for (step, sold) in [("claim", 1), ("order-insert", 2)] {
+        let row = sound_row(&on(&redis, &[&sale[..], &["--crash-after", step]].concat()));
+        let numbers = ["sold", "lost", "errors"].map(|name| number(&row, name));
+        assert_eq!(numbers, [sold, 0, 1], "{step}: {row}");
+    }
 }
 
 fn kill_a_holder_after_each_step(mode: &str) {
