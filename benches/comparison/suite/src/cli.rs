@@ -8,8 +8,8 @@ use clap::{Parser, ValueEnum};
 /// Redis.
 ///
 /// It starts its own Redis servers, runs every implementation on every workload for several rounds,
-/// and writes docs/benchmarks.md with its charts. A full run takes about 55 minutes on two cores,
-/// and needs an otherwise idle machine.
+/// and writes docs/benchmarks.md with its charts and the figures in README.md. A full run takes
+/// about an hour on two cores, and needs an otherwise idle machine.
 #[derive(Debug, Parser)]
 #[command(name = "lock-bench", bin_name = "lock-bench", version)]
 pub(crate) struct Options {
@@ -34,7 +34,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
     /// Writes benchmarks.md, the tables and the charts into this directory, or with --only sale
-    /// just the sale's page and chart [default: docs/ of the repository, if the run is complete]
+    /// just the sale's page and chart. It also updates the figures in a README.md beside the
+    /// directory [default: docs/ of the repository, if the run is complete]
     #[arg(long, value_name = "DIR")]
     pub(crate) docs: Option<PathBuf>,
 }
@@ -72,7 +73,8 @@ pub(crate) enum Workload {
     Quorum,
     /// A busy process and five quiet ones on one key, with and without `fair`
     Fair,
-    /// 1 to 1000 buyers of one item on MongoDB, with and without `combine`; needs mongod
+    /// Buyers of one item on MongoDB in 1 to 64 processes, with and without `combine` and `fleet`;
+    /// needs mongod
     Sale,
 }
 

@@ -115,6 +115,8 @@ pub(crate) enum Strategy {
     Locked,
     /// The same body with `combine`.
     Combined,
+    /// The same body with `combine` and `fleet`.
+    Fleet,
     /// `combine` around a fenced transaction.
     Transaction,
     /// One task in each process executes the lock-free writes for all waiting buyers at once.
@@ -122,14 +124,21 @@ pub(crate) enum Strategy {
 }
 
 impl Strategy {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::LockFree, Self::Locked, Self::Combined, Self::Transaction, Self::LockFreeGrouped];
+    pub(crate) const ALL: [Self; 6] = [
+        Self::Fleet,
+        Self::Combined,
+        Self::LockFreeGrouped,
+        Self::LockFree,
+        Self::Locked,
+        Self::Transaction,
+    ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::LockFree => "lock-free",
             Self::Locked => "under the lock",
             Self::Combined => "combined",
+            Self::Fleet => "fleet",
             Self::Transaction => "combined, fenced transaction",
             Self::LockFreeGrouped => "lock-free, grouped",
         }
@@ -236,12 +245,15 @@ impl Kind {
     }
 
     /// Whether the client sends a plain `SET` to acquire. Redis counts the `SET` commands of
-    /// clients and scripts together, but no implementation uses both.
+    /// clients and scripts together. Only `fleet` uses both, so its count is too high by one for
+    /// each group.
     pub(crate) fn sends_set(self) -> bool {
         match self {
             Self::Raw { .. } | Self::Unfenced => true,
             Self::Peer(peer, _) => peer != Peer::AsyncRedisLock,
-            Self::Sale(strategy) => matches!(strategy, Strategy::Locked | Strategy::Combined),
+            Self::Sale(strategy) => {
+                matches!(strategy, Strategy::Locked | Strategy::Combined | Strategy::Fleet)
+            }
             Self::OnQuorum(voter) => voter == Voter::Rslock,
             Self::OnCluster(lock) => lock != Clustered::CacheLock,
             Self::RawFenced

@@ -27,6 +27,8 @@ pub(crate) struct Outcome {
     pub(crate) held: u32,
     pub(crate) lost: u32,
     pub(crate) purchases: u64,
+    /// How many updates of the stock this process has made. Each serves one group of buyers.
+    pub(crate) groups: u64,
 }
 
 impl Outcome {

@@ -5,6 +5,7 @@ mod figures;
 mod format;
 mod machine;
 mod markdown;
+mod readme;
 mod row;
 mod sale;
 mod table;
@@ -54,6 +55,11 @@ pub(crate) fn write(options: &Options, results: &[Results<'_>]) -> Result<(), Er
             pages.push((charts.join("tables.md"), markdown::tables(locks)));
         }
         pages.extend(sale.map(|sale| (charts.join("sale.md"), sale::page(sale))));
+        let readme = docs.canonicalize()?.with_file_name("README.md");
+        if let Ok(old) = fs::read_to_string(&readme) {
+            let new = readme::updated(&old, locks, sale);
+            pages.extend((new != old).then_some((readme, new)));
+        }
         for (file, text) in pages {
             fs::write(&file, text)?;
             println!("{} is written.", file.display());

@@ -8,6 +8,7 @@ use test_support::{Cluster, Proxy, RedisServer};
 use crate::{
     Error,
     cli::Workload,
+    clock,
     implementation::{FOREIGN_RELEASE_RUNS, Kind, Voter},
     outcome::Outcome,
     sale::Stock,
@@ -33,6 +34,12 @@ pub(crate) struct Results<'a> {
     pub(crate) mongodb: Option<String>,
 }
 
+impl Results<'_> {
+    pub(crate) fn find(&self, kind: Kind, variant: &str) -> Option<&Measured> {
+        self.cases.iter().find(|found| found.case.kind == kind && found.case.variant == variant)
+    }
+}
+
 /// One run of a case.
 #[derive(Debug)]
 pub(crate) struct Sample {
@@ -48,6 +55,12 @@ pub(crate) struct Sample {
     pub(crate) waits_us: Vec<f64>,
     pub(crate) spent: Spent,
     pub(crate) client_cpu_us: f64,
+    /// The CPU time of all programs on the machine.
+    pub(crate) machine_cpu: Duration,
+    /// Only in the sale.
+    pub(crate) mongodb_cpu: Duration,
+    /// Only in the sale: the number of sections, each of which serves a group of buyers.
+    pub(crate) groups: u64,
     /// Only for [`Figure::Fairness`].
     pub(crate) fairness: Option<Fairness>,
 }
@@ -94,6 +107,9 @@ impl Sample {
             waits_us: Vec::new(),
             spent: Spent { sent: 0, ran: 0, cpu: Duration::ZERO },
             client_cpu_us: 0.0,
+            machine_cpu: Duration::ZERO,
+            mongodb_cpu: Duration::ZERO,
+            groups: 0,
             fairness: None,
         }
     }
@@ -219,6 +235,8 @@ async fn run(
         }
     }
     let before = Counters::read(nodes);
+    let mongodb_cpu_before = mongodb_cpu(stock).await?;
+    let machine_cpu_before = clock::machine_cpu();
     let stopped = (case.kind == Kind::OnQuorum(Voter::BesideStopped)).then(|| Stopped::new(server));
     for worker in &workers {
         worker.send(&())?;
@@ -227,18 +245,27 @@ async fn run(
     for worker in &mut workers {
         outcomes.push(worker::outcome(worker).await?);
     }
+    let machine_cpu = clock::machine_cpu().saturating_sub(machine_cpu_before);
     drop(stopped);
+    let mongodb_cpu = mongodb_cpu(stock).await? - mongodb_cpu_before;
     let sends_set = case.kind.sends_set();
     let mut spent = Counters::read(nodes).since(&before, sends_set);
     for outcome in &outcomes {
         without_foreign(&mut spent, outcome, sends_set);
     }
-    let sample = sample(case.figure, outcomes, spent);
+    let sample = Sample { machine_cpu, mongodb_cpu, ..sample(case.figure, outcomes, spent) };
     // A failed purchase may have taken a unit, and already counts as an error.
     if let Some(stock) = stock.filter(|_| sample.errors == 0) {
         stock.audit(sample.acquired).await?;
     }
     Ok(sample)
+}
+
+async fn mongodb_cpu(stock: Option<&Stock>) -> Result<Duration, Error> {
+    match stock {
+        Some(stock) => stock.cpu().await,
+        None => Ok(Duration::ZERO),
+    }
 }
 
 /// Suspends a server with SIGSTOP, and resumes it on drop.
@@ -278,6 +305,9 @@ fn sample(figure: Figure, outcomes: Vec<Outcome>, spent: Spent) -> Sample {
         waits_us: Vec::new(),
         spent,
         client_cpu_us: 0.0,
+        machine_cpu: Duration::ZERO,
+        mongodb_cpu: Duration::ZERO,
+        groups: outcomes.iter().map(|outcome| outcome.groups).sum(),
         fairness: if figure == Figure::Fairness { Fairness::new(&outcomes) } else { None },
     };
     let mut sections = Vec::new();

@@ -174,7 +174,7 @@ impl Prepared {
                 cycle(lock, run, cycles, process).await
             }
             (Ready::Crowd { callers, barrier }, _) => crowd(callers, &barrier).await?,
-            (Ready::Sell(buyers), _) => buyers.buy().await?,
+            (Ready::Sell(buyers), _) => return buyers.measure().await,
             (Ready::TakeTurns(turns, signal, player), _) => {
                 take_turns(&turns, &signal, player).await?
             }

@@ -80,8 +80,8 @@ pub(crate) fn main() -> Result<(), Error> {
     // Run in a task, as an application would. On the multi-threaded runtime, `block_on` does not
     // run its future on a worker thread.
     let outcome = runtime.block_on(runtime.spawn(work(job, start_signal)));
-    // The remaining tasks need not finish.
-    runtime.shutdown_background();
+    // The remaining tasks need not finish, and those of the MongoDB driver can panic in a shutdown.
+    std::mem::forget(runtime);
     Ok(child_process::report(&Some(outcome??))?)
 }
 

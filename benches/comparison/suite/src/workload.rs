@@ -7,7 +7,7 @@ mod crowds;
 mod fair;
 mod leases;
 mod quorum;
-mod sale;
+pub(crate) mod sale;
 mod shared;
 
 use std::{path::Path, time::Duration};

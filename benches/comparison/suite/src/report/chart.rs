@@ -1,4 +1,4 @@
-//! Draws horizontal bar charts on linear scales, with a legend and the value beside each bar.
+//! Draws horizontal bar charts on a linear scale, with a legend and the value beside each bar.
 
 use std::path::Path;
 
@@ -14,7 +14,6 @@ use crate::Error;
 
 // The Okabe-Ito palette, whose colours stay distinct with colour blindness.
 pub(super) const BLUE: RGBColor = RGBColor(0, 114, 178);
-pub(super) const SKY_BLUE: RGBColor = RGBColor(86, 180, 233);
 pub(super) const ORANGE: RGBColor = RGBColor(230, 159, 0);
 pub(super) const GREEN: RGBColor = RGBColor(0, 158, 115);
 pub(super) const PURPLE: RGBColor = RGBColor(204, 121, 167);
@@ -26,11 +25,11 @@ const WIDTH: i32 = 860;
 const MARGIN: i32 = 16;
 const LEGEND_Y: i32 = 70;
 const PANELS_Y: i32 = 84;
-const PANEL_GAP: i32 = 10;
+const PANEL_GAP: i32 = 16;
 const ROW_HEIGHT: i32 = 26;
-const BAR_X: i32 = 260;
-const LONGEST_BAR: f64 = 450.0;
-/// An estimate for the legend. The viewer chooses the font, so text cannot be measured.
+/// The room for the value beside the longest bar.
+const VALUE_WIDTH: i32 = 70;
+/// An estimate for the legend and the labels. The viewer chooses the font, so text cannot be measured.
 const CHARACTER_WIDTH: i32 = 7;
 
 /// An entry of the legend.
@@ -49,10 +48,9 @@ pub(super) struct Bar {
     pub(super) series: Series,
 }
 
-/// Bars that share a scale.
+/// Bars that stand close together.
 #[derive(Debug)]
 pub(super) struct Panel {
-    pub(super) heading: Option<String>,
     pub(super) bars: Vec<Bar>,
 }
 
@@ -80,18 +78,14 @@ impl Chart {
             root.draw(&Text::new(name, (x + 18, LEGEND_Y), style(16, INK, HPos::Left)))?;
             x += 36 + CHARACTER_WIDTH * name.len() as i32;
         }
-        let mut y = PANELS_Y + ROW_HEIGHT / 2;
+        let (bar_x, mut y) = (self.bar_x(), PANELS_Y + ROW_HEIGHT / 2);
         for panel in &self.panels {
             y += PANEL_GAP;
-            if let Some(heading) = &panel.heading {
-                root.draw(&Text::new(&**heading, (MARGIN, y), style(19, INK, HPos::Left)))?;
-                y += ROW_HEIGHT;
-            }
             for bar in &panel.bars {
-                let end = BAR_X + panel.length(bar);
-                root.draw(&Text::new(&*bar.label, (BAR_X - 8, y), style(16, INK, HPos::Right)))?;
+                let end = bar_x + self.length(bar);
+                root.draw(&Text::new(&*bar.label, (bar_x - 8, y), style(16, INK, HPos::Right)))?;
                 root.draw(&Rectangle::new(
-                    [(BAR_X, y - 9), (end, y + 9)],
+                    [(bar_x, y - 9), (end, y + 9)],
                     bar.series.colour.filled(),
                 ))?;
                 root.draw(&Text::new(&*bar.text, (end + 6, y), style(16, INK, HPos::Left)))?;
@@ -101,10 +95,27 @@ impl Chart {
         Ok(root.present()?)
     }
 
+    fn bars(&self) -> impl Iterator<Item = &Bar> {
+        self.panels.iter().flat_map(|panel| &panel.bars)
+    }
+
+    /// The left end of the bars, which leaves room for the longest label.
+    fn bar_x(&self) -> i32 {
+        let longest = self.bars().map(|bar| bar.label.len()).max().unwrap_or(0);
+        2 * MARGIN + CHARACTER_WIDTH * longest as i32
+    }
+
+    /// The length of a bar. Even the shortest bar is wide enough to show its colour.
+    fn length(&self, bar: &Bar) -> i32 {
+        let highest = self.bars().map(|bar| bar.value).fold(0.0, f64::max);
+        let longest = f64::from(WIDTH - MARGIN - VALUE_WIDTH - self.bar_x());
+        ((bar.value / highest * longest).round() as i32).max(2)
+    }
+
     /// Returns each series once, in the order of its first bar.
     fn legend(&self) -> Vec<Series> {
         let mut legend = Vec::new();
-        for bar in self.panels.iter().flat_map(|panel| &panel.bars) {
+        for bar in self.bars() {
             if !legend.contains(&bar.series) {
                 legend.push(bar.series);
             }
@@ -115,13 +126,7 @@ impl Chart {
 
 impl Panel {
     fn height(&self) -> i32 {
-        PANEL_GAP + ROW_HEIGHT * (self.bars.len() as i32 + i32::from(self.heading.is_some()))
-    }
-
-    /// The length of a bar. Even the shortest bar is wide enough to show its colour.
-    fn length(&self, bar: &Bar) -> i32 {
-        let highest = self.bars.iter().map(|bar| bar.value).fold(0.0, f64::max);
-        ((bar.value / highest * LONGEST_BAR).round() as i32).max(2)
+        PANEL_GAP + ROW_HEIGHT * self.bars.len() as i32
     }
 }
 
@@ -134,11 +139,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bars_are_proportional_and_always_visible() {
+    fn bars_of_all_panels_are_proportional_and_always_visible() {
         let series = Series { name: "", colour: BLUE };
         let bar = |value| Bar { label: String::new(), value, text: String::new(), series };
-        let panel = Panel { heading: None, bars: [0.1, 500.0, 1000.0].map(bar).into() };
-        let lengths: Vec<_> = panel.bars.iter().map(|bar| panel.length(bar)).collect();
-        assert_eq!(lengths, [2, 225, 450]);
+        let panels = [0.1, 500.0, 1000.0].map(|value| Panel { bars: vec![bar(value)] }).into();
+        let chart = Chart { title: String::new(), subtitle: "", panels };
+        let lengths: Vec<_> = chart.bars().map(|bar| chart.length(bar)).collect();
+        assert_eq!(lengths, [2, 371, 742]);
     }
 }

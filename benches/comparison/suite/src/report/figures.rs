@@ -4,24 +4,27 @@ use std::collections::HashSet;
 
 use super::{
     Row,
-    chart::{BLUE, Bar, Chart, GREEN, ORANGE, PURPLE, Panel, SKY_BLUE, Series},
-    format::{digits, time},
+    chart::{BLUE, Bar, Chart, GREEN, ORANGE, PURPLE, Panel, Series},
+    format::{rate, time},
 };
 use crate::{
     cli::Workload,
     implementation::{Kind, Strategy},
     run::{Measured, Results},
     worker::Flavour,
-    workload::Figure,
+    workload::{Figure, sale::BY_PROCESSES},
 };
 
 const OURS: Series = Series { name: "cache-lock", colour: BLUE };
 const BASELINE: Series = Series { name: "baseline of raw commands", colour: ORANGE };
 const PEER: Series = Series { name: "other crate", colour: GREEN };
 
-/// The sizes of the sale that are charted. Grouping does not pay at the first, and does at the
-/// others.
-const BUYERS: [&str; 3] = ["4 buyers", "64 buyers", "1000 buyers"];
+#[rustfmt::skip]
+const SALE: [(Strategy, Series); 3] = [
+    (Strategy::Fleet, Series { name: "cache-lock with combine and fleet", colour: BLUE }),
+    (Strategy::Combined, Series { name: "cache-lock with combine", colour: PURPLE }),
+    (Strategy::LockFreeGrouped, Series { name: "lock-free update, grouped in each process", colour: ORANGE }),
+];
 
 /// Returns the chart of a workload, if it has one.
 pub(super) fn of(results: &Results<'_>) -> Option<Chart> {
@@ -44,10 +47,9 @@ pub(super) fn of(results: &Results<'_>) -> Option<Chart> {
             vec![times(results, |_| true)],
         ),
         Workload::Sale => (
-            "A sale of one item on MongoDB".to_owned(),
-            "Purchases a second. Median of the rounds; higher is better. \
-             Each group has its own scale.",
-            BUYERS.iter().filter_map(|buyers| purchases(results, buyers)).collect(),
+            "1,024 buyers of one item on MongoDB, in 1 to 64 processes".to_owned(),
+            "Purchases a second. Median of the rounds; higher is better.",
+            BY_PROCESSES.iter().filter_map(|setup| purchases(results, setup.name)).collect(),
         ),
         _ => return None,
     };
@@ -75,7 +77,7 @@ fn times(results: &Results<'_>, is_wanted: fn(&Measured) -> bool) -> Panel {
         };
         Bar { label, value: row.figure_us, text: time(row.figure_us), series }
     });
-    Panel { heading: None, bars: bars.collect() }
+    Panel { bars: bars.collect() }
 }
 
 /// Returns `None` for the variants that only the tables show.
@@ -88,28 +90,16 @@ fn series(kind: Kind) -> Option<Series> {
     }
 }
 
-/// One bar for each strategy. Returns `None` if the run did not include this number of buyers.
-fn purchases(results: &Results<'_>, buyers: &str) -> Option<Panel> {
-    let cases = results.cases.iter().filter(|measured| measured.case.variant == buyers);
-    let bar = |measured: &Measured| {
-        let Kind::Sale(strategy) = measured.case.kind else { return None };
-        let colour = match strategy {
-            Strategy::LockFree => ORANGE,
-            Strategy::Locked => PURPLE,
-            Strategy::Combined => BLUE,
-            Strategy::Transaction => SKY_BLUE,
-            Strategy::LockFreeGrouped => GREEN,
-        };
-        let (name, value) = (strategy.name(), 1e6 / row(results, measured)?.figure_us);
-        Some(Bar {
-            label: name.to_owned(),
-            value,
-            text: digits(value),
-            series: Series { name, colour },
-        })
+/// One bar for each strategy that groups its buyers. Returns `None` if the run lacks this setup.
+fn purchases(results: &Results<'_>, setup: &str) -> Option<Panel> {
+    let bar = |(strategy, series)| {
+        let figure_us = row(results, results.find(Kind::Sale(strategy), setup)?)?.figure_us;
+        Some(Bar { label: String::new(), value: 1e6 / figure_us, text: rate(figure_us), series })
     };
-    let bars: Vec<_> = cases.filter_map(bar).collect();
-    (!bars.is_empty()).then(|| Panel { heading: Some(buyers.to_owned()), bars })
+    let mut bars: Vec<_> = SALE.into_iter().filter_map(bar).collect();
+    let middle = bars.len() / 2;
+    bars.get_mut(middle)?.label = setup.to_owned();
+    Some(Panel { bars })
 }
 
 /// Returns `None` for a case with errors, because its time is not comparable.

@@ -49,6 +49,18 @@ pub(super) fn digits(value: f64) -> String {
     format!("{value:.decimals$}")
 }
 
+/// Formats the operations a second, given the microseconds of each. The result has three
+/// significant digits and a thousands separator.
+pub(super) fn rate(us_each: f64) -> String {
+    let rate = 1e6 / us_each;
+    if !(999.5..999_500.0).contains(&rate) {
+        return digits(rate);
+    }
+    let step = 10_f64.powf(rate.log10().floor() - 2.0);
+    let rounded = ((rate / step).round() * step) as u64;
+    format!("{},{:03}", rounded / 1000, rounded % 1000)
+}
+
 /// Formats a time in microseconds with a suitable unit.
 pub(super) fn time(us: f64) -> String {
     if !us.is_finite() {
@@ -76,6 +88,15 @@ mod tests {
         assert_eq!(time(1_500.0), "1.50 ms");
         assert_eq!(time(2_000_000.0), "2.00 s");
         assert_eq!(time(f64::NAN), "-");
+    }
+
+    #[test]
+    fn rates_have_three_digits_and_a_separator() {
+        let rates = [226.4, 999.7, 1_046.0, 26_249.0, 99_970.0, f64::NAN];
+        assert_eq!(
+            rates.map(|each| rate(1e6 / each)),
+            ["226", "1,000", "1,050", "26,200", "100,000", "-"]
+        );
     }
 
     #[test]

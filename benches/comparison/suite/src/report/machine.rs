@@ -4,7 +4,7 @@ use std::{fs, process::Command};
 
 /// The processor, the system, and the versions of the programs that are involved.
 pub(super) fn description() -> String {
-    let cores = std::thread::available_parallelism().map_or(0, usize::from);
+    let cores = cores();
     let processor = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let processor = processor
         .lines()
@@ -23,6 +23,10 @@ pub(super) fn description() -> String {
         // Omit the commit and the date.
         output("rustc", "--version").split(" (").next().unwrap_or_default()
     )
+}
+
+pub(super) fn cores() -> usize {
+    std::thread::available_parallelism().map_or(0, usize::from)
 }
 
 /// Reads the versions of the compared crates from the lock file.

@@ -15,12 +15,13 @@ use crate::{
 const INTRODUCTION: &str = "\
 # Benchmarks
 
-`cargo run --release -p lock-bench` generates this page and the [full tables](benchmarks/tables.md) in about 55 minutes,
-on servers that it starts. `--quick` takes a few minutes, and `--json FILE` writes the rows for programs.
+`cargo run --release -p lock-bench` generates this page, the [full tables](benchmarks/tables.md), the sale's page and the
+figures in the README. It takes about an hour, and starts its own servers.
+`--quick` takes a few minutes, and `--json FILE` writes the rows for programs.
 Key building, the attribute and hand-offs within a process have micro-benchmarks:
 `cargo bench --manifest-path benches/comparison/suite/Cargo.toml`.
 
-[The sale on MongoDB](benchmarks/sale.md), which measures `combine`, has a page of its own.
+[The sale on MongoDB](benchmarks/sale.md), which measures `combine` and `fleet`, has a page of its own.
 ";
 
 const RATIOS: &str = "

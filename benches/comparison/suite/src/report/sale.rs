@@ -1,97 +1,263 @@
-//! The page `docs/benchmarks/sale.md`. It has its own run, so it can be regenerated without the
-//! other pages.
+//! The page `docs/benchmarks/sale.md`, which can be regenerated without the other pages.
 
 use super::{
     Row,
-    format::{Table, digits, markdown, time},
+    format::{Table, digits, markdown, rate, time},
     machine,
-    row::errors,
+    row::{errors, p99_us},
     targets::{Comparison, published},
 };
 use crate::{
-    implementation::{Kind, Strategy},
-    run::{Measured, Results},
+    implementation::{
+        Kind,
+        Strategy::{self, Combined, Fleet, LockFree, LockFreeGrouped, Locked, Transaction},
+    },
+    run::{Measured, Results, Sample, median},
+    workload::sale::{
+        BY_BUYERS, BY_PROCESSES, FOUR, LONE, MANAGERS, RUNTIMES, SIXTEEN, SIXTY_FOUR, SLOW, Setup,
+    },
 };
+
+const INTRODUCTION: &str = "\
+# A sale of one item on MongoDB
+
+Each purchase decrements the stock of one item and inserts an order. [`combine`](../combine.md) does this once for all buyers
+that wait in a process, and `fleet` does it once for the buyers of all processes.
+`cargo run --release -p lock-bench -- --only sale --docs docs` generates this page in about 15 minutes. It needs `mongod`, which
+`scripts/set-up.sh` installs.
+";
+
+const STRATEGIES: &str = "\
+| strategy | a purchase |
+|---|---|
+| *under the lock* | reads the stock, updates it and inserts the order. Its writes are not fenced. |
+| *combined* | runs the same body with `combine`. |
+| *fleet* | runs the same body with `combine` and `fleet`. |
+| *combined, fenced transaction* | makes the same three requests in a [fenced transaction](../fencing.md#transactions). Only this strategy loses no order if a process dies between its writes. Unlike `group_sale.rs`, it does not look for repeated buyers. |
+| *lock-free* | decrements the stock on the condition that a unit is left, and then inserts the order. |
+| *lock-free, grouped* | goes through a channel to one task in its process. That task takes the units of all waiting buyers with one update, and stores their orders with one `insert_many`. The processes do not wait for each other. |
+";
+
+const RATIOS: &str = "\
+A *ratio* divides two medians, and a ratio above 1 means that the first strategy is faster. It compares the purchases a second,
+unless the case names the p99. *Rounds* is the range of the ratio within single rounds. The disk and the shared cores set the
+absolute figures, so compare only within one run.
+";
+
+const PROCESSES: &str = "\
+1,024 buyers are spread evenly over the processes, and each buys again as soon as it has its response.
+";
+
+const ONE_PROCESS: &str = "\
+The buyers are the same as above. In the first setup, each process has one manager and 16 single-threaded runtimes, like a server
+in actix-web. The lock-free update still has one task in each process. In the second setup, each manager has its own connections
+and its own task for the lock-free update, so it stands for a process without the cost of one.
+";
+
+const SLOW_SECTIONS: &str = "\
+3,000 buyers a second arrive at random times, however many are still waiting. Each section sleeps for 35 ms in addition to its
+requests, as if it called another service. The lock-free update sleeps once for each group too, but its processes sleep in
+parallel. These runs last four times as long as the others. Compare the waits here, since the arrivals limit the rate.
+";
+
+const BUYERS: &str = "\
+A group needs buyers that wait at the same time. Here they are spread over four processes, and a lone buyer has one process.
+";
 
 const METHOD: &str = "\
 ## Method
 
-- The buyers are spread over four processes, and a lone buyer has one. Each buys again as soon as it has its response. The time
-  includes the purchases that are in progress at the end, and p50 and p99 are those of whole purchases.
-- MongoDB is a replica set of one member with its default write concern, so each write or commit waits for the journal. The
-  driver has its default pool of 10 connections in each process.
 - Every case runs once in each round, in rotating order, in fresh processes that have already connected. Afterwards, the stock and
   the orders must match the confirmed purchases.
-- *lock-free* is the baseline: an `$inc` on the condition that a unit is left, then an insert.
-- *under the lock* reads the stock, updates it and inserts the order. *combined* is the same body with `combine`. Neither is fenced.
-- *combined, fenced transaction* makes these three requests in a [fenced transaction](../fencing.md#transactions). Only this
-  strategy loses no order if a process dies between its writes. It does not look for repeated buyers, as `group_sale.rs` does.
-- *lock-free, grouped* has one task in each process, which takes all waiting buyers from a channel. One pipeline update takes
-  their units, and one `insert_many` stores their orders. The processes do not wait for each other.
+- The time of a run includes the purchases that are in progress at its end. *Rounds* in a table of results is the range of the
+  purchases a second, and *p50* and *p99* are the times of whole purchases.
+- *Group* is the mean number of buyers that one update of the stock serves.
+- *CPU* is the CPU time of the processes, Redis and MongoDB together, as a share of all cores.
+- MongoDB is a replica set of one member with its default write concern, so each write or commit waits for the journal. Each
+  client has the driver's default pool of 10 connections.
 ";
 
-/// Compares two strategies with the same number of buyers.
+/// From this share of all cores, the page says that they are saturated.
+const SATURATED: f64 = 0.85;
+/// If other programs use this share of all cores, the page and the README say so.
+const DISTURBED: f64 = 0.15;
+
+/// Compares two strategies in the same setup.
 struct Target {
-    variant: &'static str,
+    setup: Setup,
     ours: Strategy,
     other: Strategy,
-    /// The lowest ratio of purchases a second that meets the target.
-    ratio: f64,
-    needs_lower_p99: bool,
+    measure: Measure,
+    /// The lowest ratio that meets the target. A comparison without one is only reported.
+    ratio: Option<f64>,
+}
+
+#[derive(Clone, Copy)]
+enum Measure {
+    Rate,
+    P99,
 }
 
 #[rustfmt::skip]
-const TARGETS: [Target; 3] = [
-    Target { variant: "1000 buyers", ours: Strategy::Combined, other: Strategy::LockFree, ratio: 20.0, needs_lower_p99: true },
-    Target { variant: "1000 buyers", ours: Strategy::Transaction, other: Strategy::LockFree, ratio: 15.0, needs_lower_p99: false },
-    Target { variant: "1 buyer", ours: Strategy::Combined, other: Strategy::Locked, ratio: 0.9, needs_lower_p99: false },
-];
+const TARGETS: [Target; 16] = {
+    use Measure::{P99, Rate};
+    [
+        Target { setup: FOUR, ours: Fleet, other: Combined, measure: Rate, ratio: Some(1.0) },
+        Target { setup: FOUR, ours: Fleet, other: LockFreeGrouped, measure: Rate, ratio: None },
+        Target { setup: SIXTEEN, ours: Fleet, other: LockFreeGrouped, measure: Rate, ratio: Some(1.5) },
+        Target { setup: SIXTY_FOUR, ours: Fleet, other: Combined, measure: Rate, ratio: Some(8.0) },
+        Target { setup: SIXTY_FOUR, ours: Fleet, other: LockFreeGrouped, measure: Rate, ratio: Some(4.0) },
+        Target { setup: MANAGERS, ours: Fleet, other: Combined, measure: Rate, ratio: Some(8.0) },
+        Target { setup: MANAGERS, ours: Fleet, other: LockFreeGrouped, measure: Rate, ratio: Some(4.0) },
+        Target { setup: RUNTIMES, ours: Fleet, other: Combined, measure: Rate, ratio: None },
+        Target { setup: RUNTIMES, ours: Fleet, other: LockFreeGrouped, measure: Rate, ratio: None },
+        Target { setup: SLOW, ours: Fleet, other: Combined, measure: P99, ratio: Some(10.0) },
+        Target { setup: SLOW, ours: Fleet, other: LockFreeGrouped, measure: P99, ratio: None },
+        Target { setup: LONE, ours: Fleet, other: Combined, measure: Rate, ratio: Some(0.8) },
+        Target { setup: LONE, ours: Combined, other: Locked, measure: Rate, ratio: Some(0.9) },
+        Target { setup: FOUR, ours: Combined, other: LockFree, measure: Rate, ratio: Some(20.0) },
+        Target { setup: FOUR, ours: Combined, other: LockFree, measure: P99, ratio: Some(1.0) },
+        Target { setup: FOUR, ours: Transaction, other: LockFree, measure: Rate, ratio: Some(15.0) },
+    ]
+};
 
 pub(super) fn page(results: &Results<'_>) -> String {
     let Results { plan, mongodb, .. } = results;
     let mut text = format!(
-        "# A sale of one item on MongoDB\n\n\
-         Each purchase decrements the stock of one item and inserts an order. [`combine`](../combine.md) does this once for all\n\
-         waiting buyers. `cargo run --release -p lock-bench -- --only sale --docs docs` generates this page in about 8 minutes.\n\
-         It needs `mongod`, which `scripts/set-up.sh` installs.\n\n\
-         The figures are medians of {} rounds, with {}, on loopback:\n{}; MongoDB {}.\n\n\
-         ![Purchases a second for each strategy](sale.svg)\n\n",
+        "{INTRODUCTION}\n![Purchases a second in 1 to 64 processes](sale.svg)\n\n\
+         The figures are medians of {} rounds, with {}, on loopback:\n{}; MongoDB {}.\n{}\n{STRATEGIES}\n",
         plan.rounds,
         plan.size,
         machine::description(),
         mongodb.as_deref().unwrap_or("?"),
+        disturbance(results),
     );
     if let Some(targets) = targets(results) {
-        text += &format!("## Summary\n\n{}\n", markdown(&published(targets)));
+        text += &format!("## Summary\n\n{}\n{RATIOS}\n", markdown(&published(targets)));
     }
-    text += &format!(
-        "## Results\n\n{}\nHigher is better. A *ratio* divides two medians, here by that of *lock-free* with the same buyers.\n\
-         The disk and the shared cores set the absolute figures, so compare only within one run.\n\n",
-        markdown(&table(results))
-    );
+    let processes = PROCESSES.to_owned() + &cpu_use(results).unwrap_or_default();
+    let sections: [(_, &str, &[Setup]); 4] = [
+        ("More processes", &processes, &BY_PROCESSES),
+        ("Several runtimes or managers in a process", ONE_PROCESS, &[RUNTIMES, MANAGERS]),
+        ("Slow sections", SLOW_SECTIONS, &[SLOW]),
+        ("Fewer buyers", BUYERS, &BY_BUYERS),
+    ];
+    for (heading, about, setups) in sections {
+        let is_wanted = |name: &str| setups.iter().any(|setup| setup.name == name);
+        let table = rows(results.cases.iter().filter(|found| is_wanted(&found.case.variant)));
+        if table.len() > 1 {
+            text += &format!("## {heading}\n\n{about}\n{}\n", markdown(&table));
+        }
+    }
     text.extend(errors(results).iter().map(|error| format!("- {error}\n\n")));
     text + METHOD
 }
 
-/// Every case, the most buyers first.
+/// The sentences below the chart in the README. `None` if the run lacks one of their figures.
+pub(super) fn headline(results: &Results<'_>) -> Option<String> {
+    let ratio = |setup, ours, other| {
+        Some(digits(compare(results, setup, [ours, other], Measure::Rate)?.ratio()))
+    };
+    let saturation = match total_cpu(find(results, SIXTY_FOUR, Fleet)?) >= SATURATED {
+        true => ", which 64 processes saturate",
+        false => "",
+    };
+    Some(format!(
+        "With 64 processes, `fleet` sells {} times as fast as `combine` alone, and {} times as fast as a lock-free update that each\n\
+         process groups itself. With 4 processes, these ratios are {} and {}. The processes, Redis and MongoDB share\n\
+         {} cores{saturation}.\n{}",
+        ratio(SIXTY_FOUR, Fleet, Combined)?,
+        ratio(SIXTY_FOUR, Fleet, LockFreeGrouped)?,
+        ratio(FOUR, Fleet, Combined)?,
+        ratio(FOUR, Fleet, LockFreeGrouped)?,
+        machine::cores(),
+        disturbance(results),
+    ))
+}
+
+/// Says whether `fleet` in 64 processes is limited by the machine's cores.
+fn cpu_use(results: &Results<'_>) -> Option<String> {
+    let measured = find(results, SIXTY_FOUR, Fleet)?;
+    let [processes, redis, mongodb] =
+        [0, 1, 2].map(|part| percent(median_of(measured, |sample| cpu_shares(sample)[part])));
+    let verdict = match total_cpu(measured) >= SATURATED {
+        true => "The cores are saturated, so this row also measures the machine",
+        false if !disturbance(results).is_empty() => "Other programs competed for the cores",
+        false => "The cores are not saturated on average",
+    };
+    Some(format!(
+        "With *fleet*, 64 processes use {processes} of the {} cores, Redis uses {redis}, and MongoDB uses {mongodb}.\n{verdict}.\n",
+        machine::cores()
+    ))
+}
+
+/// A warning if the machine was not idle, and otherwise nothing.
+fn disturbance(results: &Results<'_>) -> String {
+    let of_others = |sample: &Sample| {
+        let all = sample.machine_cpu.as_secs_f64() / available_cpu_seconds(sample);
+        all - cpu_shares(sample).iter().sum::<f64>()
+    };
+    let samples = results.cases.iter().flat_map(|measured| &measured.samples);
+    match median(&Vec::from_iter(samples.map(of_others))) {
+        share if share >= DISTURBED => {
+            format!("**Other programs used {} of the cores during this run.**\n", percent(share))
+        }
+        _ => String::new(),
+    }
+}
+
+fn available_cpu_seconds(sample: &Sample) -> f64 {
+    sample.wall_ms / 1e3 * machine::cores() as f64
+}
+
+/// The shares of all cores that the processes, Redis and MongoDB have used in a round.
+fn cpu_shares(sample: &Sample) -> [f64; 3] {
+    let available = available_cpu_seconds(sample);
+    let (redis, mongodb) = (sample.spent.cpu.as_secs_f64(), sample.mongodb_cpu.as_secs_f64());
+    [sample.client_cpu_us / 1e6, redis, mongodb].map(|seconds| seconds / available)
+}
+
+fn total_cpu(measured: &Measured) -> f64 {
+    median_of(measured, |sample| cpu_shares(sample).iter().sum())
+}
+
+fn median_of(measured: &Measured, value: impl Fn(&Sample) -> f64) -> f64 {
+    median(&Vec::from_iter(measured.samples.iter().map(value)))
+}
+
+fn percent(share: f64) -> String {
+    format!("{:.0} %", share * 100.0)
+}
+
+/// Every case.
 pub(super) fn table(results: &Results<'_>) -> Table {
-    let heads =
-        ["buyers", "strategy", "purchases a second", "rounds", "ratio", "p50", "p99", "errors"];
+    rows(results.cases.iter())
+}
+
+fn rows<'a>(cases: impl Iterator<Item = &'a Measured>) -> Table {
+    let heads = [
+        "setup",
+        "strategy",
+        "purchases a second",
+        "rounds",
+        "p50",
+        "p99",
+        "group",
+        "CPU",
+        "errors",
+    ];
     let mut table = vec![heads.map(str::to_owned).to_vec()];
-    let sizes = results.cases.chunk_by(|left, right| left.case.variant == right.case.variant);
-    for measured in sizes.rev().flatten() {
-        let row = row(measured);
-        let baseline = find(results, &measured.case.variant, Strategy::LockFree);
-        let comparison = baseline.and_then(|baseline| compare(measured, baseline));
-        let rate = |us_each: f64| digits(1e6 / us_each);
+    for measured in cases {
+        let row = Row::new("sale", measured);
         table.push(vec![
             row.settings.clone(),
             row.implementation.to_owned(),
             rate(row.figure_us),
             format!("{} to {}", rate(row.figure_us_max), rate(row.figure_us_min)),
-            digits(comparison.map_or(f64::NAN, Comparison::ratio)),
             time(row.p50_us),
             time(row.p99_us),
+            digits(median_of(measured, |sample| sample.acquired as f64 / sample.groups as f64)),
+            percent(total_cpu(measured)),
             row.errors.to_string(),
         ]);
     }
@@ -100,7 +266,7 @@ pub(super) fn table(results: &Results<'_>) -> Table {
 
 /// One line for each target that this run has measured, under a header. `None` if there is none.
 pub(super) fn targets(results: &Results<'_>) -> Option<Table> {
-    let heads = ["case", "compared with", "ratio", "rounds", "target"];
+    let heads = ["case", "strategies", "ratio", "rounds", "target"];
     let mut table = vec![heads.map(str::to_owned).to_vec()];
     table.extend(TARGETS.iter().filter_map(|target| target.line(results)));
     (table.len() > 1).then_some(table)
@@ -108,43 +274,44 @@ pub(super) fn targets(results: &Results<'_>) -> Option<Table> {
 
 impl Target {
     fn line(&self, results: &Results<'_>) -> Option<Vec<String>> {
-        let ours = find(results, self.variant, self.ours)?;
-        let other = find(results, self.variant, self.other)?;
-        let comparison = compare(ours, other)?;
-        let (ours, other) = (row(ours), row(other));
-        let is_met = comparison.ratio() >= self.ratio
-            && ours.errors == 0
-            && (!self.needs_lower_p99 || ours.p99_us < other.p99_us);
+        let Self { setup, ours, other, measure, ratio } = *self;
+        let comparison = compare(results, setup, [ours, other], measure)?;
+        let has_errors = find(results, setup, ours)?.samples.iter().any(|sample| sample.errors > 0);
+        let verdict = |ratio: f64| match comparison.ratio() >= ratio && !has_errors {
+            true => format!("{ratio}, met"),
+            false => format!("{ratio}, missed"),
+        };
         Some(vec![
-            format!("{}, {}", ours.implementation, self.variant),
-            other.implementation.to_owned(),
+            match measure {
+                Measure::Rate => setup.name.to_owned(),
+                Measure::P99 => format!("{}, p99", setup.name),
+            },
+            format!("*{}* against *{}*", ours.name(), other.name()),
             digits(comparison.ratio()),
             comparison.range(),
-            format!(
-                "{}{}, {}",
-                self.ratio,
-                if self.needs_lower_p99 { " with a lower p99" } else { "" },
-                if is_met { "met" } else { "missed" }
-            ),
+            ratio.map(verdict).unwrap_or_default(),
         ])
     }
 }
 
-fn row(measured: &Measured) -> Row {
-    Row::new("sale", measured)
+fn find<'a>(results: &'a Results<'_>, setup: Setup, strategy: Strategy) -> Option<&'a Measured> {
+    results.find(Kind::Sale(strategy), setup.name)
 }
 
-fn find<'a>(results: &'a Results<'_>, variant: &str, strategy: Strategy) -> Option<&'a Measured> {
-    let mut cases = results.cases.iter();
-    cases.find(|found| found.case.kind == Kind::Sale(strategy) && found.case.variant == variant)
-}
-
-/// Compares the purchases a second of two cases. Their figure is the time per purchase, so the
-/// ratio is inverted.
-fn compare(ours: &Measured, other: &Measured) -> Option<Comparison> {
+/// Both measures are times, so the other strategy's time is divided by ours.
+fn compare(
+    results: &Results<'_>,
+    setup: Setup,
+    [ours, other]: [Strategy; 2],
+    measure: Measure,
+) -> Option<Comparison> {
+    let time = |sample: &Sample| match measure {
+        Measure::Rate => sample.figure_us,
+        Measure::P99 => p99_us(sample),
+    };
     let times =
-        |case: &Measured| Vec::from_iter(case.samples.iter().map(|sample| sample.figure_us));
-    Comparison::new(&times(other), &times(ours))
+        |strategy| Some(Vec::from_iter(find(results, setup, strategy)?.samples.iter().map(time)));
+    Comparison::new(&times(other)?, &times(ours)?)
 }
 
 #[cfg(test)]
@@ -161,7 +328,7 @@ mod tests {
         let options = Options::parse_from(["lock-bench", "--only", "sale"]);
         let [plan] = &workload::plan(&options, Path::new(""))[..] else { panic!("one workload") };
         for target in TARGETS {
-            let cases = plan.cases.iter().filter(|case| case.variant == target.variant);
+            let cases = plan.cases.iter().filter(|case| case.variant == target.setup.name);
             let kinds: Vec<_> = cases.map(|case| case.kind).collect();
             assert!(
                 [target.ours, target.other]

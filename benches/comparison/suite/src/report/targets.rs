@@ -73,6 +73,12 @@ pub(super) fn table(results: &[Results<'_>]) -> Option<Table> {
     (table.len() > 1).then_some(table)
 }
 
+/// Whether a full run has a line of [`table`] with this first cell.
+#[cfg(test)]
+pub(super) fn exists(what: &str) -> bool {
+    TARGETS.iter().any(|target| target.what == what)
+}
+
 /// Drops the target column, which is meant for maintainers and not for users.
 pub(super) fn published(mut table: Table) -> Table {
     table.iter_mut().for_each(|line| drop(line.pop()));
@@ -82,10 +88,7 @@ pub(super) fn published(mut table: Table) -> Table {
 impl Target {
     fn line(&self, results: &[Results<'_>]) -> Option<Vec<String>> {
         let results = results.iter().find(|results| results.plan.workload == self.workload)?;
-        let find = |kind| {
-            let mut cases = results.cases.iter();
-            cases.find(|found| found.case.kind == kind && found.case.variant == self.variant)
-        };
+        let find = |kind| results.find(kind, self.variant);
         let (ours, other) =
             (find(self.ours)?, self.other.map_or_else(|| best_peer(results), find)?);
         let times = |case: &Measured| case.samples.iter().map(self.measure).collect::<Vec<_>>();

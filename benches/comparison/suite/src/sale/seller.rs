@@ -1,6 +1,14 @@
 //! Implements the sale strategies. Each checks the stock, decrements it, and inserts an order.
 
-use cache_lock::{FenceError, cache_lock};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use cache_lock::{FenceError, LockManager, cache_lock};
 use mongodb::{
     Collection, Database,
     bson::{Document, doc},
@@ -15,6 +23,7 @@ type Request = (u32, oneshot::Sender<Result<bool, String>>);
 /// Sells one item with one strategy.
 #[derive(Clone)]
 pub(super) struct Seller {
+    pub(super) locks: LockManager,
     strategy: Strategy,
     shop: Shop,
     item: u32,
@@ -22,22 +31,34 @@ pub(super) struct Seller {
 }
 
 impl Seller {
-    pub(super) fn new(strategy: Strategy, db: Database, item: u32) -> Self {
-        let shop = Shop { items: db.collection("items"), orders: db.collection("orders") };
+    pub(super) fn new(
+        strategy: Strategy,
+        locks: LockManager,
+        db: &Database,
+        item: u32,
+        delay: Duration,
+    ) -> Self {
+        let (items, orders) = (db.collection("items"), db.collection("orders"));
+        let shop = Shop { items, orders, delay, groups: Arc::default() };
         let (requests, queue) = mpsc::unbounded_channel();
         if strategy == Strategy::LockFreeGrouped {
             tokio::spawn(serve_groups(shop.clone(), item, queue));
         }
-        Self { strategy, shop, item, requests }
+        Self { locks, strategy, shop, item, requests }
     }
 
     /// Returns whether a unit was in stock.
     pub(super) async fn sell(&self, buyer: u32) -> Result<bool, Error> {
+        self.locks.scope(self.sell_in_scope(buyer)).await
+    }
+
+    async fn sell_in_scope(&self, buyer: u32) -> Result<bool, Error> {
         let (shop, item) = (&self.shop, self.item);
         Ok(match self.strategy {
             Strategy::LockFree => lock_free(shop, item, buyer).await?,
             Strategy::Locked => locked(shop.clone(), item, vec![buyer]).await?[0],
             Strategy::Combined => combined(shop.clone(), item, vec![buyer]).await?[0],
+            Strategy::Fleet => sell(shop.clone(), item, vec![buyer]).await?[0],
             Strategy::Transaction => in_transaction(shop.clone(), item, vec![buyer]).await?[0],
             Strategy::LockFreeGrouped => {
                 let (respond, response) = oneshot::channel();
@@ -46,12 +67,30 @@ impl Seller {
             }
         })
     }
+
+    /// The number of sections that this seller has run.
+    pub(super) fn groups(&self) -> u64 {
+        self.shop.groups.load(Ordering::Relaxed)
+    }
 }
 
 #[derive(Clone)]
 struct Shop {
     items: Collection<Document>,
     orders: Collection<Document>,
+    delay: Duration,
+    groups: Arc<AtomicU64>,
+}
+
+impl Shop {
+    /// Counts a section, and spends its additional time.
+    async fn begin_section(&self) {
+        self.groups.fetch_add(1, Ordering::Relaxed);
+        // Even a sleep of zero would wait for the timer's next tick.
+        if !self.delay.is_zero() {
+            tokio::time::sleep(self.delay).await;
+        }
+    }
 }
 
 /// Returns the buyers for whom the item has enough stock.
@@ -77,6 +116,7 @@ fn results(served: &[u32], buyers: &[u32]) -> Vec<bool> {
 }
 
 async fn lock_free(shop: &Shop, item: u32, buyer: u32) -> Result<bool, Error> {
+    shop.begin_section().await;
     let available = doc! { "_id": item, "stock": { "$gte": 1 } };
     let is_sold = shop.items.update_one(available, decrement(&[buyer])).await?.matched_count == 1;
     if is_sold {
@@ -99,7 +139,13 @@ async fn combined(
     read_then_write(&shop, item, &buyers).await
 }
 
+#[cache_lock(prefix = "sale", key = "{item}", timeout = "60s", combine = buyers, fleet = "sell-v1")]
+async fn sell(#[lock_shared] shop: Shop, item: u32, buyers: Vec<u32>) -> Result<Vec<bool>, Error> {
+    read_then_write(&shop, item, &buyers).await
+}
+
 async fn read_then_write(shop: &Shop, item: u32, buyers: &[u32]) -> Result<Vec<bool>, Error> {
+    shop.begin_section().await;
     let served = served(shop.items.find_one(doc! { "_id": item }).await?, buyers);
     if !served.is_empty() {
         shop.items.update_one(doc! { "_id": item }, decrement(served)).await?;
@@ -114,6 +160,7 @@ async fn in_transaction(
     item: u32,
     buyers: Vec<u32>,
 ) -> Result<Vec<bool>, Error> {
+    shop.begin_section().await;
     let mut session = shop.items.client().start_session().await?;
     let context = (lock.fenced(&shop.items), &shop, buyers);
     let sale = session.start_transaction().and_run(context, |session, (items, shop, buyers)| {
@@ -145,6 +192,7 @@ async fn serve_groups(shop: Shop, item: u32, mut queue: mpsc::UnboundedReceiver<
 
 /// Takes as many units as are available in one update, and returns their count.
 async fn lock_free_group(shop: &Shop, item: u32, buyers: &[u32]) -> Result<usize, Error> {
+    shop.begin_section().await;
     let rest = doc! { "$max": [0_i64, { "$subtract": ["$stock", buyers.len() as i64] }] };
     let take = vec![doc! { "$set": { "stock": rest } }];
     let served = served(shop.items.find_one_and_update(doc! { "_id": item }, take).await?, buyers);
@@ -156,11 +204,10 @@ async fn lock_free_group(shop: &Shop, item: u32, buyers: &[u32]) -> Result<usize
 
 #[cfg(test)]
 mod tests {
-    use cache_lock::LockManager;
-    use test_support::leave_out;
+    use test_support::{RedisServer, leave_out};
     use tokio::task::JoinSet;
 
-    use super::{Seller, Strategy};
+    use super::{Duration, LockManager, Seller, Strategy};
     use crate::{
         Error,
         sale::{ITEM, Stock},
@@ -174,12 +221,16 @@ mod tests {
             return Ok(());
         };
         stock.units = 30;
-        LockManager::in_memory().install()?;
+        let redis = RedisServer::start();
         for strategy in Strategy::ALL {
             stock.refill().await?;
-            let seller = Seller::new(strategy, stock.db.clone(), ITEM);
+            let mut sellers = Vec::new();
+            for _ in 0..2 {
+                let locks = LockManager::connect(&redis.url()).await?;
+                sellers.push(Seller::new(strategy, locks, &stock.db, ITEM, Duration::ZERO));
+            }
             let buy = |(buyer, seller): (_, Seller)| async move { seller.sell(buyer).await };
-            let buyers: JoinSet<_> = (0..100).zip(std::iter::repeat(seller)).map(buy).collect();
+            let buyers: JoinSet<_> = (0..100).zip(sellers.into_iter().cycle()).map(buy).collect();
             let sold: Vec<_> = buyers.join_all().await.into_iter().collect::<Result<_, _>>()?;
             assert_eq!(sold.iter().filter(|sold| **sold).count(), 30, "{strategy:?}");
             stock.audit(30).await?;

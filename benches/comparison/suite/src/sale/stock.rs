@@ -1,5 +1,7 @@
 //! The sale's MongoDB server: it is refilled before each run, and audited afterwards.
 
+use std::time::Duration;
+
 use mongodb::{
     Client, Database,
     bson::{Document, doc},
@@ -31,6 +33,14 @@ impl Stock {
 
     pub(crate) async fn version(&self) -> Result<String, Error> {
         Ok(self.db.run_command(doc! { "buildInfo": 1 }).await?.get_str("version")?.to_owned())
+    }
+
+    /// The CPU time that the server has used so far.
+    pub(crate) async fn cpu(&self) -> Result<Duration, Error> {
+        let status = self.db.run_command(doc! { "serverStatus": 1 }).await?;
+        let usage = status.get_document("extra_info")?;
+        let microseconds = usage.get_i64("user_time_us")? + usage.get_i64("system_time_us")?;
+        Ok(Duration::from_micros(microseconds.try_into()?))
     }
 
     pub(crate) async fn refill(&self) -> Result<(), Error> {
