@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Breaks the library in each of the ways of tests/fault-lab/breaks, and ends with 1 unless the fault lab finds each
-# within a minute. Breaks whose names are given are the only ones.
+# Applies each deliberate bug in tests/fault-lab/breaks, and exits with 1 unless the fault lab finds
+# it within a minute. If names are given as arguments, it applies only those bugs.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export PATH="$PATH:${CARGO_HOME:-${HOME:-/root}/.cargo}/bin"
@@ -15,8 +15,8 @@ if [ $# = 0 ]; then
     breaks=("${breaks[@]%.patch}")
 fi
 
-# A copy, so that no file here is ever broken. It has another version: else Cargo, which shares what it has built
-# between copies of a workspace, would take a broken library for the whole one. The dependencies are shared.
+# The bugs are applied to a copy, which shares the compiled dependencies. The copy gets another
+# version number, since Cargo would otherwise reuse its broken library for the real workspace.
 rm -rf "$work"
 mkdir -p "$sources"
 git ls-files -z | tar --create --null --files-from - | tar --extract --touch --directory "$sources"
@@ -34,7 +34,7 @@ for break in "${breaks[@]}"; do
     [[ " ${options[*]}" == *" --stores"* ]] || options+=(--stores redis)
     "$work/fault-lab" --minutes 1 --seed 1 --output "$work/$break" "${options[@]}" \
         >"$work/$break.txt" 2>&1 || status=$?
-    # It gives the files that were broken new times, so that they are built again.
+    # This also updates the files' modification times, so Cargo builds them again.
     patch --quiet --reverse --strip 1 --directory "$sources" <"tests/fault-lab/breaks/$break.patch"
     if [ $status = 1 ] && grep -q '^VIOLATION' "$work/$break.txt"; then
         printf '%-32s found: %s\n' "$break" "$(grep -m 1 '^VIOLATION' "$work/$break.txt")"
@@ -43,6 +43,6 @@ for break in "${breaks[@]}"; do
         missed+=("$break")
     fi
 done
-# It is a broken one.
+# That program was built with the last break.
 rm -f "$target/release/fault-lab"
 [ ${#missed[@]} = 0 ]

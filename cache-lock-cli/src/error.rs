@@ -43,6 +43,8 @@ pub(crate) enum Error {
     Lost { key: String, reason: LostReason },
     #[error(transparent)]
     Server(#[from] BackendError),
+    #[error("no majority of the quorum's servers can be read: {0}")]
+    NoMajority(String),
     #[error("the locks of one node are not listed: {0}")]
     Node(Box<Error>),
     #[error("the locks on the cluster's other nodes are not listed: {0}")]
@@ -89,6 +91,7 @@ impl Error {
             Self::Command { .. } => NOT_EXECUTABLE,
             Self::Lost { .. } => LOST,
             Self::Server(_)
+            | Self::NoMajority(_)
             | Self::Node { .. }
             | Self::UnknownNodes(_)
             | Self::Unreadable { .. }

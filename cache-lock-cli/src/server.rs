@@ -38,9 +38,12 @@ impl Server {
         let builder = LockManager::builder().client_name("cache-lock").replicas(self.replicas);
         let builder = builder.namespace(self.namespace());
         // It is not inherited, because the key would then differ from that of earlier releases.
-        if let (None, Ok(outer)) = (&self.namespace, std::env::var(OUTER_NAMESPACE)) {
+        if let Ok(outer) = std::env::var(OUTER_NAMESPACE)
+            && self.namespace == std::env::var("CACHE_LOCK_NAMESPACE").ok()
+            && self.namespace.as_ref() != Some(&outer)
+        {
             tracing::warn!(
-                "this command has no namespace, but the `exec` around it has; add `--namespace {outer}`, or `--namespace ''` if that is intended"
+                "this command does not use the namespace of the `exec` around it; add `--namespace {outer}`, or pass another `--namespace` if that is intended"
             );
         }
         #[cfg(feature = "tls")]

@@ -35,7 +35,7 @@ mod watchdog_handle;
 /// CACHE_LOCK_KEY contains the key. CACHE_LOCK_TOKEN contains a fencing token, which increases with
 /// each holder, so that a database can reject the writes of a stale holder.
 /// CACHE_LOCK_OUTER_NAMESPACE contains the namespace. A nested cache-lock does not use it, but warns
-/// if it is given no namespace of its own.
+/// if its own namespace differs and does not come from --namespace.
 ///
 /// Job control and all signals except KILL, STOP, PIPE and CHLD are forwarded to the command's
 /// process group, including WINCH, ALRM and the real-time signals. TERM, INT, HUP and QUIT reach all

@@ -81,7 +81,7 @@ async fn list(server: &Server, options: &Options) -> Result<ExitCode, Error> {
         let is_glob = options.pattern.contains(['*', '?', '[']);
         let hint =
             if is_glob { String::new() } else { format!("; for a prefix, write `{pattern}:*`") };
-        eprintln!("no lock is held among {strings} strings{}{hint}", server.place());
+        eprintln!("no lock is held{} (keys checked: {strings}){hint}", server.place());
     }
     let mut code = ExitCode::SUCCESS;
     for gap in gaps {

@@ -185,13 +185,9 @@ pub(super) async fn read(locks: &LockManager, key: &LockKey) -> Result<LockRecor
     let names = RecordNames::of(locks.namespace(), key)?;
     let (servers, unknown) = locks.servers().await;
     if locks.restart_wait().is_some() {
-        let records = quorum::of_majority(
-            join_all(servers.iter().map(|server| read_one(server, &names))).await,
-        )?;
-        let replied = records.len();
-        return Ok(quorum::merge(records, replied, servers.len())
-            .pop()
-            .unwrap_or(LockRecords::free(names.key)));
+        let results = join_all(servers.iter().map(|server| read_one(server, &names))).await;
+        let lock = quorum::merge_one(quorum::of_majority(&servers, results)?, servers.len());
+        return Ok(lock.unwrap_or(LockRecords::free(names.key)));
     }
     // Another node would redirect the request, but it may be down.
     let server = servers.iter().find(|server| server.has(&names.lock)).or(servers.first());

@@ -37,7 +37,8 @@ async fn locks_are_listed_shown_and_released_through_the_quorum() {
     servers[2].cli(&["SET", "leftover", "cl0:host.1.0:0q", "EX", "3600"]);
     let (code, listed) = json(&url, &["ls"]);
     assert!(code == Some(0) && listed.len() == 1 && listed[0]["key"] == "job", "{listed:?}");
-    assert_eq!(cache_lock(&url, &["show", "leftover"]).code, Some(1));
+    let leftover = cache_lock(&url, &["show", "leftover"]);
+    assert!(leftover.code == Some(1) && leftover.stderr.contains("on 1 of the 3"), "{leftover:?}");
     assert_eq!(json(&url, &["show", "job"]).1[0]["fence"], guard.token().as_i64());
 
     let release = ["release", "--force", "--yes", "job"];
@@ -47,7 +48,11 @@ async fn locks_are_listed_shown_and_released_through_the_quorum() {
     assert!(guard.extend(test_support::LONG_LEASE).await.is_err_and(|error| error.is_lost()));
     assert_eq!(cache_lock(&url, &["show", "job"]).code, Some(1));
     servers[..2].iter().for_each(RedisServer::kill);
-    assert_eq!(cache_lock(&url, &["ls"]).code, Some(69));
+    let unread = cache_lock(&url, &["ls"]);
+    assert!(
+        unread.code == Some(69) && unread.stderr.contains("can be read: redis://"),
+        "{unread:?}"
+    );
 }
 
 #[test]
@@ -58,6 +63,34 @@ fn exec_runs_nothing_for_a_user_who_may_not_run_scripts() {
     let ended = cache_lock(&url, &["exec", "job", "--no-token", "--", "true"]);
     assert!(ended.code == Some(69) && !ended.stderr.contains("waiting"), "{ended:?}");
     assert!(servers.iter().all(|server| server.calls("set") == 0));
+}
+
+#[test]
+fn unfenced_lock_is_refused_to_a_user_who_could_not_release_it() {
+    let servers =
+        [(); 3].map(|()| RedisServer::builder().user("app", "word", "~shop:job +@all").start());
+    let url = quorum_url(servers.iter().map(RedisServer::port), "0").replace("://", "://app:word@");
+    let ended = cache_lock(
+        &url,
+        &["--namespace", "shop", "exec", "-w", "20s", "job", "--no-token", "--", "true"],
+    );
+    assert_eq!(ended.code, Some(69), "{ended:?}");
+    assert!(servers.iter().all(|server| server.cli(&["DBSIZE"]) == "0"));
+}
+
+#[test]
+fn doctor_reports_denied_keys_only_if_the_servers_differ() {
+    let servers =
+        [(); 3].map(|()| RedisServer::builder().user("app", "word", "~room:* +@all").start());
+    let url = quorum_url(servers.iter().map(RedisServer::port), "0").replace("://", "://app:word@");
+    let report = |prefix: &str| cache_lock(&url, &["doctor", "--prefix", prefix]).stdout;
+    let limited = report("other");
+    assert!(limited.contains("--prefix") && !limited.contains("cannot-lock"), "{limited}");
+    assert!(!limited.contains("quorum-server"), "{limited}");
+
+    servers[1].cli(&["ACL", "SETUSER", "app", "resetkeys"]);
+    let uneven = report("room");
+    assert!(uneven.contains("quorum-server") && uneven.contains("keys are denied on"), "{uneven}");
 }
 
 #[test]

@@ -130,7 +130,7 @@ impl Problem {
                 (Warning, "Wait for the migration, or finish it with `redis-cli --cluster fix`.")
             }
             Self::QuorumServer => {
-                (Warning, "Start the server or wait for it, before you stop another one.")
+                (Warning, "Repair the server or wait for it, before you stop another one.")
             }
             Self::QuorumClocks => (
                 Error,

@@ -28,6 +28,7 @@ pub(super) async fn check(
     }
     let (servers, _) = locks.servers().await;
     let (mut clocks, mut reached, mut ready) = (Vec::new(), Vec::new(), 0);
+    let mut denying = Vec::new();
     for server in &servers {
         report.node = Some(server.name().to_owned());
         let Some(is_ready) = is_ready(server, restart_wait, report).await else { continue };
@@ -36,13 +37,26 @@ pub(super) async fn check(
         info::check(server, report).await;
         settings::check(server, report).await;
         clocks.extend(clock::check(server, report).await);
-        trial::check_rights(locks, server, prefix, report).await;
+        if trial::check_rights(locks, server, prefix, report).await.is_none() {
+            denying.push(server.name());
+        }
         keys::check(server, locks.namespace(), most_keys, report).await;
     }
     report.node = None;
     compare_clocks(clock::spread(&clocks), restart_wait, report);
+    // If all servers deny the test keys, the user may simply be limited to other keys.
+    let may_try = denying.len() < reached.len();
+    if may_try && !denying.is_empty() {
+        let denying = denying.join(", ");
+        report.find(
+            Problem::QuorumServer,
+            format!("the user's ACL differs between the servers: the keys are denied on {denying}"),
+        );
+    }
     if ready > servers.len() / 2 {
-        trial::check_quorum(locks, &reached, prefix, report).await;
+        if may_try {
+            trial::check_quorum(locks, &reached, prefix, report).await;
+        }
     } else {
         report.find(
             Problem::CannotLock,
@@ -51,7 +65,7 @@ pub(super) async fn check(
     }
 }
 
-/// Whether the server takes part in locks. `None` if it does not respond.
+/// Whether the server takes part in locks. `None` if it cannot be checked.
 async fn is_ready(
     server: &ServerHandle,
     restart_wait: Duration,
@@ -64,6 +78,13 @@ async fn is_ready(
             Problem::QuorumReplicas,
             format!("the server has replicas ({replicas}), but a quorum must not fail over"),
         );
+    }
+    if info.get::<String>("role").is_some_and(|role| role != "master") {
+        report.find(
+            Problem::QuorumReplicas,
+            "the server is a replica; make it independent with `REPLICAOF NO ONE`",
+        );
+        return None;
     }
     // The uptime is negative if the server's clock was set back.
     let uptime: i64 = info.get("uptime_in_seconds").unwrap_or(0);

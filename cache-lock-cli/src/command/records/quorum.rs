@@ -2,26 +2,47 @@
 
 use std::collections::BTreeMap;
 
+use cache_lock::private::records::ServerHandle;
+
 use super::LockRecords;
 use crate::error::Error;
 
-/// Returns the results of the servers that have replied, or an error unless they are a majority.
-pub(crate) fn of_majority<T>(results: Vec<Result<T, Error>>) -> Result<Vec<T>, Error> {
-    let (majority, mut replies, mut failure) = (results.len() / 2 + 1, Vec::new(), None);
-    for result in results {
+/// Takes one result for each server. Returns those of the servers that have replied, or an error
+/// unless they are a majority.
+pub(crate) fn of_majority<T>(
+    servers: &[ServerHandle],
+    results: Vec<Result<T, Error>>,
+) -> Result<Vec<T>, Error> {
+    let (mut replies, mut failures) = (Vec::new(), Vec::new());
+    for (server, result) in servers.iter().zip(results) {
         match result {
             Ok(reply) => replies.push(reply),
-            Err(error) => failure = Some(error),
+            Err(error) => failures.push(format!("{}: {error}", server.name())),
         }
     }
-    match failure {
-        Some(error) if replies.len() < majority => Err(error),
-        Some(error) => {
-            eprintln!("warning: a server of the quorum was not read: {error}");
-            Ok(replies)
-        }
-        None => Ok(replies),
+    let failures = failures.join("; ");
+    if replies.len() <= servers.len() / 2 {
+        return Err(Error::NoMajority(failures));
     }
+    if !failures.is_empty() {
+        tracing::warn!("some servers of the quorum were not read: {failures}");
+    }
+    Ok(replies)
+}
+
+/// Merges the records of one lock. Warns of records that no majority shares, since they can keep
+/// callers from a lock that nobody holds.
+pub(crate) fn merge_one(records: Vec<LockRecords>, servers: usize) -> Option<LockRecords> {
+    let (replied, occupied) =
+        (records.len(), records.iter().filter(|lock| lock.lease.is_some()).count());
+    let lock = merge(records, replied, servers).pop()?;
+    if lock.lease.is_none() && occupied > 0 {
+        tracing::warn!(
+            "nobody holds the lock on a majority, but a record of it is on {occupied} of the {servers} servers; \
+             if it blocks the lock and does not expire soon, run `show` and `release --force` on each server"
+        );
+    }
+    Some(lock)
 }
 
 /// Merges the records of `replied` of the `servers`. A lock counts as held if a majority may have the same record.

@@ -96,6 +96,7 @@ impl Search<'_> {
 
     pub(crate) async fn run_on_quorum(&self, servers: &[ServerHandle]) -> Result<Found, Error> {
         let mut each = super::quorum::of_majority(
+            servers,
             join_all(servers.iter().map(|server| self.run(server))).await,
         )?;
         let replied = each.len();

@@ -21,7 +21,8 @@ impl LockManager {
     ///
     /// The next leader takes over immediately if the leader stops cleanly, and after `expire` if it
     /// crashes. `options.timeout` is ignored: candidates keep waiting, even while the server is
-    /// unreachable, and log one warning for each outage. Each candidate sends one request per second.
+    /// unreachable, and log one warning for each outage. Each candidate sends one request a
+    /// second. On a quorum, it polls each server about 20 times a second.
     ///
     /// In a spawned task, the closure must own what it uses: clone the values and write
     /// `async move`. In a method, take `self: Arc<Self>` and move a clone of that. Otherwise rustc

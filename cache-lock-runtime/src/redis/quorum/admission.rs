@@ -84,6 +84,10 @@ impl Register {
         self.servers.lock()[server].is_misnamed
     }
 
+    pub(super) fn run_id(&self, server: usize) -> Option<String> {
+        self.servers.lock()[server].run_id.clone()
+    }
+
     /// Zero until the server has replied.
     pub(super) fn round_trip(&self, server: usize) -> Duration {
         self.servers.lock()[server].round_trip

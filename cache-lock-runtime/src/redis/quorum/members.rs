@@ -109,6 +109,13 @@ impl Members {
         each[self.majority() - 1]
     }
 
+    /// Whether a vote may be a plain `SET`. A restricted user might be unable to release such a vote,
+    /// and the rights are unknown until the servers have replied.
+    pub(super) fn may_set(&self) -> bool {
+        !self.round_trip().is_zero()
+            && self.links.iter().all(|link| !link.server.capabilities.rights().is_restricted)
+    }
+
     /// Logs that a server refuses votes, once until it has granted one again. No call fails, so an operator would not notice.
     pub(super) fn note_refusal(&self, server: usize, refusal: Option<&BackendError>) {
         let has_warned = self.is_refusing[server].swap(refusal.is_some(), Ordering::Relaxed);
@@ -168,9 +175,11 @@ impl Members {
             move |server: usize| async move { (server, self.links[server].connect(give_up).await) };
         let mut results: FuturesUnordered<_> = (0..self.len()).map(connect).collect();
         let (mut errors, mut reached) = (Vec::new(), 0);
+        let mut silent = Vec::from_iter(0..self.len());
         while let Some(Some((server, result))) =
             driver.within(give_up + STALLED, results.next()).await
         {
+            silent.retain(|other| *other != server);
             match result.map_err(|error| self.locate(server, error)) {
                 Err(error) if self.register.is_misnamed(server) => return Err(error),
                 Err(error) if !self.register.is_waiting(server) => {
@@ -186,6 +195,9 @@ impl Members {
                 give_up = give_up.min(Instant::now() + self.links[server].server.settings.attempt);
             }
         }
+        let silence =
+            BackendError::new(BackendErrorKind::Unavailable, "the server did not respond");
+        errors.extend(silent.into_iter().map(|server| self.locate(server, silence.clone())));
         if reached < self.majority() {
             return Err(self.summarize(errors));
         }

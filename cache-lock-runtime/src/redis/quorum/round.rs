@@ -4,7 +4,7 @@ use std::{sync::OnceLock, time::Duration};
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 
-use super::{Quorum, ballot::Ballot, members::PerServer};
+use super::{Quorum, admission::Register, ballot::Ballot, members::PerServer};
 use crate::{
     protocol::messages::AcquireResponse,
     redis::{
@@ -93,10 +93,13 @@ impl Tally {
         (!is_own && alike >= majority).then_some(response)
     }
 
-    /// Whether this caller has the first of the servers that have replied. All rivals agree on that, so it breaks a tie.
-    pub(super) fn wins_tie(&self) -> bool {
-        let first = self.granted.iter().min();
-        first.is_some_and(|first| self.rivals.iter().all(|rival| rival.server > *first))
+    /// Whether this caller has the server with the lowest ID among those that have replied. All
+    /// rivals agree on the IDs, however their URLs name and order the servers, so that breaks a tie.
+    pub(super) fn wins_tie(&self, register: &Register) -> bool {
+        let first = self.granted.iter().map(|server| register.run_id(*server)).min();
+        first.is_some_and(|first| {
+            self.rivals.iter().all(|rival| register.run_id(rival.server) > first)
+        })
     }
 }
 

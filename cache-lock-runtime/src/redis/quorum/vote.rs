@@ -97,7 +97,9 @@ impl Quorum {
     /// After a split, the winner of the tie keeps its votes and requests the others again.
     async fn vote(&self, request: &AcquireRequest, ballot: &mut Ballot) -> Tally {
         let call = match request.kind {
-            RequestKind::Plain => Call::set(&request.key, &request.token, request.expire),
+            RequestKind::Plain if self.members.may_set() => {
+                Call::set(&request.key, &request.token, request.expire)
+            }
             _ => Call::vote(request, self.settings.fence_lifetime),
         };
         let (round, mut tally) = (self.round(request, &call), Tally::default());
@@ -108,7 +110,8 @@ impl Quorum {
                 && tally.replies() >= majority
                 && tally.rival_with(majority, old).is_none();
             let start = Instant::now() + pause;
-            if !is_split || !tally.wins_tie() || start + self.members.round_trip() * 3 > give_up {
+            let has_time = start + self.members.round_trip() * 3 <= give_up;
+            if !is_split || !has_time || !tally.wins_tie(&self.members.register) {
                 break;
             }
             self.driver.sleep_until(start).await;

@@ -64,7 +64,7 @@ impl QuorumServers {
                 }
                 "restart_wait" => {
                     let wait = parse_duration(value).map_err(|_| {
-                        refused("`restart_wait` is 0, or a duration with the unit, such as `30s` or `1m30s`")
+                        refused("`restart_wait` is 0, or a duration with a unit, such as `30s` or `1m30s`")
                     })?;
                     if restart_wait.replace(wait).is_some_and(|other| other != wait) {
                         return Err(invalid(

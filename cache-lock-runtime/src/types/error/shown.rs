@@ -70,6 +70,9 @@ impl fmt::Display for LockError {
                 let hint = if *no_expiry { NO_EXPIRY } else { "" };
                 write!(f, "; gave up after {}{hint}", Rounded(*waited))
             }
+            Self::Backend { key, waited: Duration::ZERO, source } => {
+                write!(f, "lock `{key}`: {source}")
+            }
             Self::Backend { key, waited, source } => {
                 write!(f, "lock `{key}`: {source} (tried for {})", Rounded(*waited))
             }

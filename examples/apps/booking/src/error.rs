@@ -90,7 +90,7 @@ pub enum Write {
     Cancellation,
     /// The deletion of a slot.
     Deletion,
-    /// Any write, for the page that explains the kinds of problem.
+    /// Stands for all writes on the page that explains the kinds of problem.
     Any,
 }
 

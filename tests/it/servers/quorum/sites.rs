@@ -23,9 +23,14 @@ async fn patient(ports: [u16; 3]) -> LockManager {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_winner_of_a_tie_votes_again() {
     for (free, wins) in [(0, true), (2, false)] {
-        let servers = servers();
+        let mut servers = servers();
+        servers.sort_by_key(|server| {
+            server.cli(&["INFO", "server"]).split_once("run_id:").map(|(_, id)| id.to_owned())
+        });
         let recorder = Recorder::before(&servers[1]);
-        let locks = patient([servers[0].port(), recorder.proxy.port(), servers[2].port()]).await;
+        // Each site may list its own server first.
+        let locks =
+            patient([servers[free].port(), recorder.proxy.port(), servers[2 - free].port()]).await;
         occupy(&servers[1], "one");
         occupy(&servers[2 - free], "other");
         let scripts = || recorder.scripts.lock().expect("no panic").clone();
