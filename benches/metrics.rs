@@ -1,7 +1,9 @@
-//! Measures the cost of metrics for an uncontended lock: `cargo bench --features metrics --bench metrics`.
+//! Measures the cost of metrics for an uncontended lock:
+//! `cargo bench --features metrics --bench metrics`.
 //!
-//! Two managers take turns, one with a recorder and one without, so that noise affects both equally. Without the
-//! feature both do the same work, and their difference is the measurement error.
+//! Two managers take turns, one with a recorder and one without, so that noise affects both
+//! equally. Without the feature both do the same work, and their difference is the measurement
+//! error.
 
 use std::time::{Duration, Instant};
 

@@ -1,10 +1,10 @@
 //! A job that a fleet does once a night, though the timer of each process goes off.
 //!
-//! `skip_if_locked` is not enough: it keeps two runs from overlapping. A process whose timer goes off after
-//! the first run has ended finds the lock free, and would run the job again.
+//! `skip_if_locked` is not enough: it keeps two runs from overlapping. A process whose timer goes
+//! off after the first run has ended finds the lock free, and would run the job again.
 //!
-//! `cargo run --example once_a_night --features serde` uses a store in memory; with `REDIS_URL` set, a Redis
-//! server, and then the second start within the night finds the job done.
+//! `cargo run --example once_a_night --features serde` uses a store in memory; with `REDIS_URL`
+//! set, a Redis server, and then the second start within the night finds the job done.
 
 use std::{env, time::Duration};
 
@@ -15,8 +15,8 @@ use cache_lock::{
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// The record lasts until no timer of the night can go off any more. A process that waits takes over
-/// when the one that imports fails or dies.
+/// The record lasts until no timer of the night can go off any more. A process that waits takes
+/// over when the one that imports fails or dies.
 const ONCE: SingleFlight<Recorded> =
     SingleFlight::new().lock(LockOptions::new().timeout(HOUR)).record(HOUR.saturating_mul(20));
 

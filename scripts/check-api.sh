@@ -16,7 +16,8 @@ if [[ $(rustc --version) != "$toolchain"* ]]; then
 fi
 [ "${1:-}" != --is-possible ] || exit 0
 
-# Prints the public items of the runtime in the current directory. The facade re-exports all of them.
+# Prints the public items of the runtime in the current directory. The facade re-exports all of
+# them.
 listing() { # FEATURES
     local packages=(--package cache-lock-runtime --no-default-features)
     # With these targets, cargo reuses the dependencies that clippy has already checked.

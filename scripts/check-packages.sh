@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Checks that the crates compile from the files that would be published, and that their pages have no dead links.
+# Checks that the crates compile from the files that would be published, and that their pages have
+# no dead links.
 #
 # The verification of `cargo package` is no substitute. It unpacks a crate's siblings into
 # CARGO_HOME only once per version, so each later run would check new code against old.

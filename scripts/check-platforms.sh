@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Checks that the library and the command compile with the oldest supported Rust, and for macOS and Windows.
-# The toolchains come from conda-forge, and go into target/toolchains.
+# Checks that the library and the command compile with the oldest supported Rust, and for macOS and
+# Windows. The toolchains come from conda-forge, and go into target/toolchains.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

@@ -45,7 +45,8 @@ leave_out() { # TITLE REASON
     echo "$1 ($2)" >>"$LEFT_OUT_TESTS"
 }
 
-# Runs steps at the lowest priority, so that they get only the processor time that the other steps leave.
+# Runs steps at the lowest priority, so that they get only the processor time that the other steps
+# leave.
 start_background() { # FUNCTION
     # Job control gives the steps their own process group, which `summary` can kill as a whole.
     set -m

@@ -24,8 +24,8 @@
 //! # }
 //! ```
 //!
-//! [`macro@cache_lock`] documents all arguments of the attribute. [`LockManager`] connects to Redis,
-//! and also acquires locks without the attribute. A program needs only one manager.
+//! [`macro@cache_lock`] documents all arguments of the attribute. [`LockManager`] connects to
+//! Redis, and also acquires locks without the attribute. A program needs only one manager.
 //!
 //! | you want to | use |
 //! |---|---|

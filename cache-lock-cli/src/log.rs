@@ -1,4 +1,5 @@
-//! The warnings of the library and of the global options, which the command prints or `doctor` reports.
+//! The warnings of the library and of the global options, which the command prints or `doctor`
+//! reports.
 
 use std::{
     fmt::{self, Write as _},
@@ -17,7 +18,8 @@ use tracing_subscriber::{
 
 use crate::error::Warning;
 
-/// The beginnings of warnings that the command reports in its own words, or that do not apply to it.
+/// The beginnings of warnings that the command reports in its own words, or that do not apply to
+/// it.
 const REPLACED: [&str; 5] = [
     "lock lost",
     "locks lost",
@@ -27,12 +29,14 @@ const REPLACED: [&str; 5] = [
 ];
 /// The beginning of the warning that waiters have to poll.
 const POLLING: &str = "no push notifications";
-/// The modules that warn of suspicious input. `doctor` has checks of its own for the other warnings.
+/// The modules that warn of suspicious input. `doctor` has checks of its own for the other
+/// warnings.
 const INPUT: [&str; 3] = ["::url", "::namespace", "cache_lock::server"];
 /// This warning is about input too, although it takes a connection to find out.
 const WRONG_SEED: &str = "the URL's seeds";
 
-/// Prints warnings to standard error from now on. Polling is of no interest to a command that never waits.
+/// Prints warnings to standard error from now on. Polling is of no interest to a command that never
+/// waits.
 pub(crate) fn print(json: bool, waits: bool) {
     listen(move |_, text| {
         let is_replaced = REPLACED.iter().any(|start| text.starts_with(start));
@@ -42,7 +46,8 @@ pub(crate) fn print(json: bool, waits: bool) {
     });
 }
 
-/// Collects the warnings about suspicious input from now on. The returned function returns them, each once.
+/// Collects the warnings about suspicious input from now on. The returned function returns them,
+/// each once.
 pub(crate) fn collect() -> impl Fn() -> Vec<String> {
     let collected = Arc::new(Mutex::new(Vec::new()));
     let warnings = Arc::clone(&collected);

@@ -16,7 +16,8 @@ use clap::{CommandFactory, Parser};
 use crate::cli::{Command, Options};
 
 fn main() -> ExitCode {
-    // The program name selects the watchdog, so that it does not appear among the subcommands or their completions.
+    // The program name selects the watchdog, so that it does not appear among the subcommands or
+    // their completions.
     #[cfg(unix)]
     if std::env::args_os().next().is_some_and(|name| name == command::exec::watchdog::NAME) {
         return command::exec::watchdog::run();

@@ -15,7 +15,8 @@ pub(crate) const OUTER_NAMESPACE: &str = "CACHE_LOCK_OUTER_NAMESPACE";
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Server {
-    /// The server that stores the locks: redis://, rediss://, unix://, redis-sentinel://, redis-cluster:// or redis-quorum://
+    /// The server that stores the locks: redis://, rediss://, unix://, redis-sentinel://,
+    /// redis-cluster:// or redis-quorum://
     #[arg(long, global = true, env = "REDIS_URL", hide_env_values = true, value_name = "URL")]
     pub(crate) redis: Option<String>,
     /// The namespace of the locks, as in the program's `LockManagerBuilder::namespace`
@@ -62,7 +63,8 @@ impl Server {
         namespace.map_or_else(String::new, |name| format!(" in the namespace {name}"))
     }
 
-    /// An empty variable counts as unset, since that is how a shell clears one for a single command.
+    /// An empty variable counts as unset, since that is how a shell clears one for a single
+    /// command.
     pub(crate) fn url(&self) -> Result<&str, Error> {
         self.redis.as_deref().filter(|url| !url.is_empty()).ok_or(Error::NoServer)
     }

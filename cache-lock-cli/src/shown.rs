@@ -37,7 +37,8 @@ pub(crate) fn json(value: &impl serde::Serialize) -> String {
     text.chars().map(escaped).chain(["\n".to_owned()]).collect()
 }
 
-/// Control characters, those that change the direction of text, and those that break a line or have no width.
+/// Control characters, those that change the direction of text, and those that break a line or have
+/// no width.
 fn is_control(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')

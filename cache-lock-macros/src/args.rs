@@ -47,7 +47,8 @@ pub(crate) struct Args {
     pub(crate) when: Option<Expr>,
     pub(crate) with: Option<Expr>,
     pub(crate) krate: Option<Path>,
-    /// The names of the written arguments, in order. A misspelled name counts as the suggested name.
+    /// The names of the written arguments, in order. A misspelled name counts as the suggested
+    /// name.
     seen: Vec<String>,
 }
 

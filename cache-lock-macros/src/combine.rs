@@ -1,7 +1,7 @@
 //! The checks of a function with `combine`.
 //!
-//! A group runs the body with one caller's arguments, in a task of its own. So each argument must be owned, and must either be
-//! the same for all callers or not matter.
+//! A group runs the body with one caller's arguments, in a task of its own. So each argument must
+//! be owned, and must either be the same for all callers or not matter.
 
 use proc_macro2::{Span, TokenTree};
 use quote::ToTokens;

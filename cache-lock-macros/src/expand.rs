@@ -2,7 +2,8 @@
 //!
 //! The expansion must work whatever names the user has in scope, and without the prelude:
 //!
-//! - Its own names have the hygiene of `Span::mixed_site()`, so they cannot collide with the user's.
+//! - Its own names have the hygiene of `Span::mixed_site()`, so they cannot collide with the
+//!   user's.
 //! - All paths start at the runtime's `private` module, even those of the standard library, since
 //!   `::core` may be a dependency of the user's crate.
 //! - It calls methods by path, since a trait of the user may have a method of the same name.
@@ -101,8 +102,8 @@ impl Expansion<'_> {
                 }
             }
         };
-        // The guard is declared before the block of the arguments, so Rust drops the arguments first:
-        // at the end of the body, on unwinding, and when the future is dropped.
+        // The guard is declared before the block of the arguments, so Rust drops the arguments
+        // first: at the end of the body, on unwinding, and when the future is dropped.
         quote_spanned! {Span::mixed_site()=>
             #type_hint
             let #guard;

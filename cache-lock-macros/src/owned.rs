@@ -13,7 +13,8 @@ pub(crate) fn check_on_drop(args: &Args, function: &Function, errors: &mut Error
     }
 }
 
-/// Returns whether the parameter is owned. The error names the `argument` that needs the task, and suggests `owned_receiver`.
+/// Returns whether the parameter is owned. The error names the `argument` that needs the task, and
+/// suggests `owned_receiver`.
 pub(crate) fn check(
     input: &FnArg,
     argument: &str,

@@ -128,8 +128,8 @@ pub(crate) fn mentions(tokens: TokenStream, ident: &Ident) -> bool {
     })
 }
 
-/// Renames `self` in an expression of the attribute to `receiver`. async_trait renames `self` in the
-/// body, but does not see the attribute's arguments.
+/// Renames `self` in an expression of the attribute to `receiver`. async_trait renames `self` in
+/// the body, but does not see the attribute's arguments.
 pub(crate) fn rename_self(tokens: TokenStream, receiver: Option<&Ident>) -> TokenStream {
     let Some(receiver) = receiver.filter(|receiver| *receiver != "self") else { return tokens };
     tokens

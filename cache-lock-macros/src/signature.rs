@@ -61,7 +61,8 @@ fn item_span(item: &Item) -> Span {
     }
 }
 
-/// Checks the function except for its parameters. Returns its return type, with `_` for `impl Trait`.
+/// Checks the function except for its parameters. Returns its return type, with `_` for
+/// `impl Trait`.
 pub(crate) fn check(
     item: &ItemFn,
     boxed: Option<&Boxed>,
@@ -156,7 +157,8 @@ fn check_duplicate(item: &ItemFn, errors: &mut Errors) {
     }
 }
 
-/// Whether `attr` is `#[cache_lock]`. A renamed import is not recognised and acquires a second lock.
+/// Whether `attr` is `#[cache_lock]`. A renamed import is not recognised and acquires a second
+/// lock.
 pub(crate) fn is_cache_lock(attr: &Attribute) -> bool {
     attr.path().segments.last().is_some_and(|segment| {
         segment.ident == "cache_lock" || segment.ident == "cache_lock_facade"

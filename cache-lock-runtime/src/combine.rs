@@ -1,10 +1,13 @@
-//! `combine`: one critical section for many callers. This is flat combining (Hendler and others, 2010) under a distributed lock.
+//! `combine`: one critical section for many callers. This is flat combining (Hendler and
+//! others, 2010) under a distributed lock.
 //!
-//! Each call leaves its items and its body in a list, and waits for the lock as an ordinary waiter. So it has its own timeout and
-//! the usual errors, and the protocol knows nothing of groups. The caller that gets the lock takes calls from the list, ends
-//! their waits, and spawns the oldest call's body with all their items. Each caller then receives its own results.
+//! Each call leaves its items and its body in a list, and waits for the lock as an ordinary waiter.
+//! So it has its own timeout and the usual errors, and the protocol knows nothing of groups. The
+//! caller that gets the lock takes calls from the list, ends their waits, and spawns the oldest
+//! call's body with all their items. Each caller then receives its own results.
 //!
-//! The list decides every race: a call is either withdrawn by its caller or taken by a group, never both.
+//! The list decides every race: a call is either withdrawn by its caller or taken by a group, never
+//! both.
 
 mod bounds;
 mod caller;
@@ -106,7 +109,8 @@ async fn in_this_process<I: Items, G: Guard, B: Body<I, G>>(
         let (core, key) = (Arc::clone(&manager), place.name.key.clone());
         let acquisition = Box::pin(async move {
             let guard = acquire::wait(&core, key, settings, started).await?;
-            // The task may have yielded since the grant, for so long that a shutdown has released the lock.
+            // The task may have yielded since the grant, for so long that a shutdown has released
+            // the lock.
             if core.refuses(&settings) { Err(LockError::ShutDown) } else { Ok(guard) }
         });
         match caller.wait(acquisition).await {
@@ -153,8 +157,8 @@ struct Place<'a, C: 'static> {
 }
 
 impl<I: Items, B: Send + 'static, R: Send + 'static> Place<'_, Call<I, B, R>> {
-    /// Takes the oldest calls whose items fit, and at least one. It skips other calls whose time has run out, so that they fail
-    /// without having been processed.
+    /// Takes the oldest calls whose items fit, and at least one. It skips other calls whose time
+    /// has run out, so that they fail without having been processed.
     fn take_group(&self, most_items: usize) -> Taken<I, B, R> {
         let now = Instant::now();
         self.manager.calls.take(&self.name, |calls: &mut BTreeMap<u64, Call<I, B, R>>| {
@@ -169,7 +173,8 @@ impl<I: Items, B: Send + 'static, R: Send + 'static> Place<'_, Call<I, B, R>> {
                 serials.push(*serial);
             }
             let taken: Vec<_> = serials.iter().filter_map(|serial| calls.remove(serial)).collect();
-            // Under the list's mutex, since a caller that is dropped releases its enclosing locks right after it has left the list.
+            // Under the list's mutex, since a caller that is dropped releases its enclosing locks
+            // right after it has left the list.
             let enclosing = taken
                 .iter()
                 .flat_map(|call| &call.enclosing)

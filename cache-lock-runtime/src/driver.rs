@@ -1,8 +1,9 @@
 //! The thread that keeps locks alive whatever the caller's runtime does.
 //!
-//! A body may block its thread, and a test's runtime ends with the test, but leases must still be renewed, deadlines noticed and
-//! releases sent. So each manager has its own thread with a small runtime. Waits are timed here too: the timers of the caller's
-//! runtime stop when that runtime is blocked, and run ahead in tests that pause the clock.
+//! A body may block its thread, and a test's runtime ends with the test, but leases must still be
+//! renewed, deadlines noticed and releases sent. So each manager has its own thread with a small
+//! runtime. Waits are timed here too: the timers of the caller's runtime stop when that runtime is
+//! blocked, and run ahead in tests that pause the clock.
 
 use std::{
     io, mem,
@@ -61,8 +62,8 @@ impl Driver {
         Self { runtime: OnceLock::new(), starting: Mutex::default(), shared: Arc::new(shared) }
     }
 
-    /// Starts the thread and runs `resident` on it until the driver stops. Does nothing if the thread is already running. If the
-    /// start fails, the next call retries it.
+    /// Starts the thread and runs `resident` on it until the driver stops. Does nothing if the
+    /// thread is already running. If the start fails, the next call retries it.
     pub(crate) fn start<F>(&self, resident: impl FnOnce() -> F) -> Result<(), BackendError>
     where
         F: Future<Output = ()> + Send + 'static,
@@ -84,7 +85,8 @@ impl Driver {
     }
 
     /// # Errors
-    /// Fails with [`BackendErrorKind::Forked`] in a process that was forked after the thread was started.
+    /// Fails with [`BackendErrorKind::Forked`] in a process that was forked after the thread was
+    /// started.
     pub(crate) fn check_process(&self) -> Result<(), BackendError> {
         self.runtime.get().map_or(Ok(()), Started::check)
     }
@@ -93,7 +95,8 @@ impl Driver {
         let fork = forkguard::Guard::try_new().map_err(io::Error::other)?;
         let shared = Arc::clone(&self.shared);
         let (sender, receiver) = mpsc::sync_channel(1);
-        // The runtime is built on its own thread, since dropping a runtime is forbidden in async code.
+        // The runtime is built on its own thread, since dropping a runtime is forbidden in async
+        // code.
         std::thread::Builder::new().name("cache-lock".to_owned()).spawn(move || {
             let mut builder = runtime::Builder::new_current_thread();
             // Only DNS lookups and pauses of less than a millisecond use blocking threads.
@@ -114,8 +117,8 @@ impl Driver {
         self.runtime.get().map(|started| &started.handle)
     }
 
-    /// Runs `task` on the thread; [`Driver::idle`] waits for it. If the thread was never started, the task is dropped, since no
-    /// lock was acquired that it could clean up.
+    /// Runs `task` on the thread; [`Driver::idle`] waits for it. If the thread was never started,
+    /// the task is dropped, since no lock was acquired that it could clean up.
     pub(crate) fn spawn<F>(&self, task: F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -175,7 +178,8 @@ impl Driver {
     }
 }
 
-/// Returns the output of `future`, or `None` if `other` finishes first. If both are ready, `future` wins.
+/// Returns the output of `future`, or `None` if `other` finishes first. If both are ready, `future`
+/// wins.
 pub(crate) async fn race<F: Future>(
     future: F,
     other: impl Future<Output = ()>,
@@ -189,8 +193,9 @@ pub(crate) async fn race<F: Future>(
 }
 
 impl Started {
-    /// Without the thread, an acquisition would wait for ever. This reads a counter that `pthread_atfork` increments, since
-    /// `getpid` would be a system call at every check. A guard reports a fork only once, hence the clone.
+    /// Without the thread, an acquisition would wait for ever. This reads a counter that
+    /// `pthread_atfork` increments, since `getpid` would be a system call at every check. A guard
+    /// reports a fork only once, hence the clone.
     fn check(&self) -> Result<(), BackendError> {
         if !self.fork.clone().detected_fork() {
             return Ok(());
@@ -255,7 +260,8 @@ impl Future for Sleep<'_> {
         }
         match self.slot {
             Some(slot) => {
-                // The previous waker is dropped outside the mutex, since its drop runs code of its task.
+                // The previous waker is dropped outside the mutex, since its drop runs code of its
+                // task.
                 let mut waker = context.waker().clone();
                 self.timers.update(slot, |before| mem::swap(before, &mut waker));
             }

@@ -1,4 +1,5 @@
-//! Executes the protocol's decisions, and keeps leases alive. It sends its requests to a [`Store`](crate::store::Store).
+//! Executes the protocol's decisions, and keeps leases alive. It sends its requests to a
+//! [`Store`](crate::store::Store).
 
 pub(crate) mod call_lists;
 #[cfg(feature = "serde")]

@@ -146,7 +146,8 @@ pub async fn acquire_all(
     manager?.acquire_all(keys, options).await
 }
 
-/// Returns `options`, overridden by the attribute's other arguments. The parameter's type lets a reference or a `Box` coerce.
+/// Returns `options`, overridden by the attribute's other arguments. The parameter's type lets a
+/// reference or a `Box` coerce.
 pub fn refined(options: &LockOptions, arguments: &LockOptions) -> LockOptions {
     arguments.or(options)
 }
@@ -156,7 +157,8 @@ pub fn lease_of(guard: &SharedGuard) -> &UnfencedGuard {
     &guard.guard
 }
 
-/// Declares that no work has run under a guard, so that its release ignores `hold_at_least`. For the `cache-lock` command.
+/// Declares that no work has run under a guard, so that its release ignores `hold_at_least`. For
+/// the `cache-lock` command.
 pub fn mark_unused(guard: &UnfencedGuard) {
     guard.lease().mark_unused();
 }

@@ -1,7 +1,7 @@
 //! Locks on Redis.
 //!
-//! [`route`] finds the server, [`node`] talks to it, and [`wire`] is the format of what they exchange. [`quorum`] is a
-//! separate store on several independent servers.
+//! [`route`] finds the server, [`node`] talks to it, and [`wire`] is the format of what they
+//! exchange. [`quorum`] is a separate store on several independent servers.
 
 #[cfg(feature = "serde")]
 mod groups;
@@ -333,7 +333,8 @@ impl Values for RedisStore {
     ) -> Response<'a, bool> {
         Box::pin(async move {
             let call = Call::record(name, token, text, lifetime);
-            // The value may queue behind others. Its lock is held meanwhile, so no other process computes it.
+            // The value may queue behind others. Its lock is held meanwhile, so no other process
+            // computes it.
             let queued = self.nodes.first.server.settings.longest_flight();
             match self.call(&name.key, call, give_up + queued).await? {
                 Value::Int(recorded) => Ok(recorded == 1),

@@ -1,4 +1,5 @@
-//! Tests that replay random walks of the protocol's model (`tests/model`) on the real scripts and the real state machine.
+//! Tests that replay random walks of the protocol's model (`tests/model`) on the real scripts and
+//! the real state machine.
 
 mod machine;
 mod permits;

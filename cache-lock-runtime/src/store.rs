@@ -1,7 +1,7 @@
 //! The seam between the engine and the place where locks are kept.
 //!
-//! A store owns each acquisition and release from the moment it is submitted. No caller's future drives a request, so
-//! dropping a future, or not polling it, cannot strand one.
+//! A store owns each acquisition and release from the moment it is submitted. No caller's future
+//! drives a request, so dropping a future, or not polling it, cannot strand one.
 
 mod capabilities;
 #[cfg(feature = "serde")]
@@ -38,8 +38,8 @@ pub(crate) type Offered<T> = Result<Arc<T>, BackendError>;
 
 /// A store, with all that it offers.
 ///
-/// The traits are private, since a store must keep promises about atomicity, order and time that a trait cannot express.
-/// They have no default methods, so that a wrapper cannot forget one.
+/// The traits are private, since a store must keep promises about atomicity, order and time that a
+/// trait cannot express. They have no default methods, so that a wrapper cannot forget one.
 pub(crate) struct Backend {
     pub(crate) store: Arc<dyn Store>,
     /// The store's address, without a password.
@@ -57,20 +57,22 @@ pub(crate) struct Backend {
 
 /// What every store does. One suite of tests runs on all of them.
 pub(crate) trait Store: Debug + Send + Sync {
-    /// Acquires the locks in order, up to the first one that is taken; the rest count as taken. Never blocks.
+    /// Acquires the locks in order, up to the first one that is taken; the rest count as taken.
+    /// Never blocks.
     ///
-    /// Each acquisition that is not withdrawn completes exactly once. If its response is lost, the store takes back
-    /// whatever the request may have acquired.
+    /// Each acquisition that is not withdrawn completes exactly once. If its response is lost, the
+    /// store takes back whatever the request may have acquired.
     fn acquire(&self, acquisitions: &[Arc<dyn Acquisition>]);
 
-    /// Ends leases or waits, and retries until the server responds or the records have expired. Never blocks.
+    /// Ends leases or waits, and retries until the server responds or the records have expired.
+    /// Never blocks.
     fn release(&self, releases: &[Arc<dyn Release>]);
 
     /// Whether one call of [`acquire`](Self::acquire) may name all of these locks.
     fn supports_set(&self, keys: &[LockKey]) -> bool;
 
-    /// Extends each lease to its length from now, unless it already ends later. Never creates a record. Returns when the
-    /// request was sent, and a result for each lease.
+    /// Extends each lease to its length from now, unless it already ends later. Never creates a
+    /// record. Returns when the request was sent, and a result for each lease.
     fn extend<'a>(
         &'a self,
         leases: &'a [Extension],
@@ -106,7 +108,8 @@ pub(crate) trait Operator: Send + Sync {
     /// Returns the record of a lock, or `None` if the lock is free.
     fn find<'a>(&'a self, key: &'a LockKey, give_up: Instant) -> Response<'a, Option<FoundRecord>>;
 
-    /// Ends the lease of any holder whose record is still `token`. Returns a higher fencing token than the holder's.
+    /// Ends the lease of any holder whose record is still `token`. Returns a higher fencing token
+    /// than the holder's.
     fn force_release<'a>(
         &'a self,
         key: &'a LockKey,
@@ -116,8 +119,9 @@ pub(crate) trait Operator: Send + Sync {
 }
 
 pub(crate) trait Tickets: Send + Sync {
-    /// Takes over the lock of a ticket. Returns its fencing token and when the request was sent, or `None` if the ticket
-    /// is invalid. If the future is dropped or fails, the store takes the request back.
+    /// Takes over the lock of a ticket. Returns its fencing token and when the request was sent, or
+    /// `None` if the ticket is invalid. If the future is dropped or fails, the store takes the
+    /// request back.
     fn adopt<'a>(
         &'a self,
         adoption: &'a Adoption,

@@ -1,10 +1,12 @@
 //! A critical section in a task of its own, for `combine` and `on_drop = "finish"`.
 //!
-//! The caller acquires the lock, and moves it into a [`Section`]. The task runs the body, releases the lock, and delivers the
-//! outcome. Until then it also keeps the locks that enclose its callers, even if those callers are dropped.
+//! The caller acquires the lock, and moves it into a [`Section`]. The task runs the body, releases
+//! the lock, and delivers the outcome. Until then it also keeps the locks that enclose its callers,
+//! even if those callers are dropped.
 //!
-//! A task may never start, because its runtime is blocked or idle. So an alarm on the manager's thread competes with the task for
-//! the section. If the alarm wins, it releases the locks and fails the callers, and the body never runs.
+//! A task may never start, because its runtime is blocked or idle. So an alarm on the manager's
+//! thread competes with the task for the section. If the alarm wins, it releases the locks and
+//! fails the callers, and the body never runs.
 
 pub(crate) mod cancel;
 pub(crate) mod finish;
@@ -37,7 +39,8 @@ use crate::{
     util::{clock::Instant, log::Span, mutex::Mutex},
 };
 
-/// The callers that wait for a section. If the task is dropped, so is this value, which must then fail them.
+/// The callers that wait for a section. If the task is dropped, so is this value, which must then
+/// fail them.
 pub(crate) trait Receiver: Send + 'static {
     type Output: Send;
 
@@ -129,7 +132,8 @@ async fn hold_if_valid<G: Guards, F: Future>(
     body: impl FnOnce(Arc<G>) -> F,
 ) -> Result<F::Output, LockError> {
     let (locks, lock) = (&**guard, first(&**guard));
-    // The task may start so late that a shutdown has released the lock, and `hold` does not check a body that finishes.
+    // The task may start so late that a shutdown has released the lock, and `hold` does not check a
+    // body that finishes.
     let _busy = if lock.reentry().is_none() && lock.lease().settings.on_lost == OnLost::Finish {
         let busy = busy(locks);
         leases(locks).try_for_each(|lease| lease.check(Instant::now()))?;

@@ -1,7 +1,8 @@
 # Prometheus alerts on the metrics of cache-lock. docs/metrics.md says what to do about each.
 #
-# The series of a prefix appear with its first call. If that call fails, its counter begins at 1, and `increase` sees no change.
-# The expressions after `or` therefore match a counter that is new and above 0.
+# The series of a prefix appear with its first call. If that call fails, its counter begins at 1,
+# and `increase` sees no change. The expressions after `or` therefore match a counter that is new
+# and above 0.
 groups:
   - name: cache-lock
     rules:

@@ -1,4 +1,5 @@
-//! The Markdown pages: their links resolve, their listings are compiled, and the book includes every page.
+//! The Markdown pages: their links resolve, their listings are compiled, and the book includes
+//! every page.
 
 use std::{
     collections::{HashMap, HashSet},

@@ -1,5 +1,6 @@
-//! The integration tests, one module for each subject. A test in `on_each_store!` runs in memory, on one server, on a cluster and on a quorum.
-//! Tests that need a process of their own have binaries beside this one, whose first lines say why.
+//! The integration tests, one module for each subject. A test in `on_each_store!` runs in memory,
+//! on one server, on a cluster and on a quorum. Tests that need a process of their own have
+//! binaries beside this one, whose first lines say why.
 
 mod common;
 

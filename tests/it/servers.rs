@@ -1,4 +1,5 @@
-//! Reaching a server: URLs, credentials, TLS, Sentinel, Cluster, a quorum, proxies, and other clients on the same keys.
+//! Reaching a server: URLs, credentials, TLS, Sentinel, Cluster, a quorum, proxies, and other
+//! clients on the same keys.
 
 mod access;
 mod cluster;

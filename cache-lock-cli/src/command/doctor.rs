@@ -56,7 +56,8 @@ pub(crate) struct Options {
     /// others.
     #[arg(long, default_value = "cache-lock")]
     prefix: String,
-    /// How many keys to scan for locks without an expiry, and to estimate the memory of fences from.
+    /// How many keys to scan for locks without an expiry, and to estimate the memory of fences
+    /// from.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(..=1_000_000_000))]
     keys: u64,
 }

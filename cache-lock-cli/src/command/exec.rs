@@ -34,12 +34,12 @@ mod watchdog_handle;
 /// The command starts once the lock is acquired, and the lock is released when the command exits.
 /// CACHE_LOCK_KEY contains the key. CACHE_LOCK_TOKEN contains a fencing token, which increases with
 /// each holder, so that a database can reject the writes of a stale holder.
-/// CACHE_LOCK_OUTER_NAMESPACE contains the namespace. A nested cache-lock does not use it, but warns
-/// if its own namespace differs and does not come from --namespace.
+/// CACHE_LOCK_OUTER_NAMESPACE contains the namespace. A nested cache-lock does not use it, but
+/// warns if its own namespace differs and does not come from --namespace.
 ///
 /// Job control and all signals except KILL, STOP, PIPE and CHLD are forwarded to the command's
-/// process group, including WINCH, ALRM and the real-time signals. TERM, INT, HUP and QUIT reach all
-/// descendants, and the lock is then held until all of them have exited. While a job is stopped
+/// process group, including WINCH, ALRM and the real-time signals. TERM, INT, HUP and QUIT reach
+/// all descendants, and the lock is then held until all of them have exited. While a job is stopped
 /// (Ctrl-Z), its lease is not renewed, and --on-lost applies.
 ///
 /// If the lease cannot be renewed, or this program is killed or frozen, the command and its
@@ -210,7 +210,8 @@ async fn hold(
             Err(error.into())
         }
     };
-    // A lost lock is released when its guard is dropped, which avoids a second message about the same server.
+    // A lost lock is released when its guard is dropped, which avoids a second message about the
+    // same server.
     let is_lost = guard.is_lost() || matches!(ended, Err(Error::Lost { .. }));
     if !is_lost && let Err(error) = guard.release().await {
         Warning::NotReleased(error).report(json);

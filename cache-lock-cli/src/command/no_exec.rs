@@ -1,4 +1,5 @@
-//! `cache-lock exec` on systems other than Unix, where it cannot stop a command before the lease expires.
+//! `cache-lock exec` on systems other than Unix, where it cannot stop a command before the lease
+//! expires.
 
 use std::{ffi::OsString, process::ExitCode};
 

@@ -35,11 +35,13 @@ pub(super) struct LockRecords {
 
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Lease {
-    /// `None` if another library holds the lock. For a shared lock, this is the holder whose lease ends last.
+    /// `None` if another library holds the lock. For a shared lock, this is the holder whose lease
+    /// ends last.
     pub(super) holder: Option<Process>,
     /// `None` if the record has no expiry.
     pub(super) remaining_ms: Option<u64>,
-    /// No section runs: the lock is kept for the rest of its `hold_at_least`, or for the process that gets its ticket.
+    /// No section runs: the lock is kept for the rest of its `hold_at_least`, or for the process
+    /// that gets its ticket.
     pub(super) kept: bool,
     /// The manager may retain the lease between two sections.
     pub(super) retainable: bool,

@@ -26,7 +26,8 @@ Exit codes:
   64  an argument is wrong or missing
   69  the server cannot be reached, or refuses the request";
 
-/// The quorum of an earlier release does not mark its records, so they look like those of a manager without notifications.
+/// The quorum of an earlier release does not mark its records, so they look like those of a manager
+/// without notifications.
 const MAY_BE_A_VOTE: &str = "If this server belongs to a quorum, the holder restores its lock; use the quorum's URL instead.\n";
 
 /// The exit code if no lock was released.

@@ -23,7 +23,8 @@ Exit codes:
 /// The exit code if the lock is free.
 const FREE: u8 = 1;
 
-/// Callers in the holder's process are not on the waiting list, and the callers of another process count as one.
+/// Callers in the holder's process are not on the waiting list, and the callers of another process
+/// count as one.
 const WAITING: &str = "waiting processes";
 
 const ENDLESS: &str = "\

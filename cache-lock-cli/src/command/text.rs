@@ -6,8 +6,8 @@ use tabwriter::TabWriter;
 
 pub(super) use crate::shown::{Shown, json};
 
-/// Writes to standard output, with colours if that is a terminal. It is not an error if a reader such as `head` closes
-/// the pipe.
+/// Writes to standard output, with colours if that is a terminal. It is not an error if a reader
+/// such as `head` closes the pipe.
 pub(super) fn print(text: &str) {
     let mut output = anstream::stdout().lock();
     if let Err(error) = output.write_all(text.as_bytes()).and_then(|()| output.flush())

@@ -6,8 +6,8 @@ use test_support::{LONG_LEASE, RedisServer, Running, wait_until};
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_cache-lock");
 
-/// Runs a script under a lock on the server of this URL. The arguments are the key and the options. Without `--expire`, the
-/// lease outlasts the test.
+/// Runs a script under a lock on the server of this URL. The arguments are the key and the options.
+/// Without `--expire`, the lease outlasts the test.
 pub(crate) fn exec(url: &str, arguments: &[&str], script: &str) -> Running {
     let command = ["--", "sh", "-c", script];
     // The tests may run under a program that ignores signals, such as nohup.
@@ -17,7 +17,8 @@ pub(crate) fn exec(url: &str, arguments: &[&str], script: &str) -> Running {
     Running::start("env", &[&program, expire, arguments, &command].concat())
 }
 
-/// Runs a command that holds the lock `job` until it gets a signal. It holds the lock when this returns.
+/// Runs a command that holds the lock `job` until it gets a signal. It holds the lock when this
+/// returns.
 pub(crate) fn hold(url: &str, options: &[&str]) -> Running {
     let holder = exec(url, &[&["job"], options].concat(), "echo 'in the section'; exec sleep 600");
     let _ = holder.wait_for_line("in the section");
@@ -33,7 +34,8 @@ pub(crate) fn try_lock(url: &str) -> Option<i32> {
 pub(crate) fn assert_lost(command: Running) {
     let output = command.finish();
     assert_eq!(output.code, Some(76), "{}", output.stderr);
-    // Warnings may precede the error, and a shell may also report that its commands were terminated.
+    // Warnings may precede the error, and a shell may also report that its commands were
+    // terminated.
     let error = output.stderr.lines().rfind(|line| line.starts_with("cache-lock: "));
     let error = error.expect("an error");
     assert!(error.starts_with("cache-lock: lock `job` was lost: "), "{error}");

@@ -10,7 +10,8 @@ use crate::{
 /// A shell that dies of the signal at once, and a worker in a session of its own.
 const SHELL_AND_WORKER: &str = "echo \"shell $$\"; setsid $WORKER & exec sleep 600";
 
-/// Checks that the lock outlasts the shell, and is released after the worker. Returns the exit code.
+/// Checks that the lock outlasts the shell, and is released after the worker. Returns the exit
+/// code.
 #[track_caller]
 fn drain(redis: &RedisServer, family: &Family, command: Running) -> Option<i32> {
     wait_until_ended(&command.wait_for_line("shell "));

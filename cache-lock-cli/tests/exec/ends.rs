@@ -6,7 +6,8 @@ use test_support::{RedisServer, Running, TempDir};
 
 use crate::common::{PROGRAM, exec, try_lock};
 
-/// Returns the path. Another process writes the file: a fork of this one could inherit it open, and it could not run.
+/// Returns the path. Another process writes the file: a fork of this one could inherit it open, and
+/// it could not run.
 fn executable(dir: &TempDir, name: &str, content: &str) -> String {
     let (source, file) = (dir.join("source").display().to_string(), dir.join(name));
     fs::write(&source, content).expect("the directory is writable");

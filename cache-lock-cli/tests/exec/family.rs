@@ -6,8 +6,8 @@ use test_support::{Running, TempDir};
 
 use crate::common::exec;
 
-/// One process of each kind that a signal to the command's process group does not end. All ignore TERM. The shell
-/// prints its parent's process ID, and runs `$LAST_STEP` if that is set.
+/// One process of each kind that a signal to the command's process group does not end. All ignore
+/// TERM. The shell prints its parent's process ID, and runs `$LAST_STEP` if that is set.
 pub(crate) const ESCAPERS: &str = r#"
     trap '' TERM
     idle='trap "" TERM; touch $DIR/$0; while [ -d $DIR ]; do sleep 0.1; done'
@@ -34,8 +34,8 @@ const WORKER: &str = r#"
     select undef, undef, undef, 0.01 while -d $ENV{DIR} && !($ending && -e "$ENV{DIR}/may-exit");
 "#;
 
-/// The processes of one command. Each inherits a file lock, which is free only when the last of them is dead. They end
-/// by themselves when the directory is removed.
+/// The processes of one command. Each inherits a file lock, which is free only when the last of
+/// them is dead. They end by themselves when the directory is removed.
 pub(crate) struct Family(TempDir);
 
 impl Family {
@@ -67,7 +67,8 @@ impl Family {
         fs::write(self.0.join("may-exit"), "").expect("the directory is writable");
     }
 
-    /// A command that waits for the lock, and exits with 0 if the family is dead when it gets the lock.
+    /// A command that waits for the lock, and exits with 0 if the family is dead when it gets the
+    /// lock.
     pub(crate) fn next_holder(&self, url: &str) -> Running {
         exec(url, &["job"], &self.check())
     }

@@ -4,8 +4,8 @@ use test_support::{RedisServer, Running, signal, wait_until};
 
 use crate::common::{PROGRAM, exec, hold, only_child, try_lock};
 
-/// The signals whose default action ends a process, except for KILL and PIPE. The shell has no name for STKFLT (16), and
-/// 34 to 64 are the real-time signals.
+/// The signals whose default action ends a process, except for KILL and PIPE. The shell has no name
+/// for STKFLT (16), and 34 to 64 are the real-time signals.
 const FATAL: [&str; 24] = [
     "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "USR1", "SEGV", "USR2", "ALRM",
     "TERM", "16", "XCPU", "XFSZ", "VTALRM", "PROF", "IO", "PWR", "SYS", "35", "50", "64",
@@ -14,13 +14,15 @@ const FATAL: [&str; 24] = [
 /// The signals that a process ignores by default.
 const HARMLESS: [&str; 2] = ["WINCH", "URG"];
 
-/// A script that reports a signal and exits with 3. Its `sleep` gets the signal too, and must not dump core.
+/// A script that reports a signal and exits with 3. Its `sleep` gets the signal too, and must not
+/// dump core.
 fn trap(signal: &str) -> String {
     let wait = "echo 'ready to go'; while :; do sleep 0.05; done";
     format!("ulimit -c 0; trap 'echo got {signal}; exit 3' {signal}; {wait}")
 }
 
-/// Sends each signal to an `exec` of its own, whose command is this prefix and a shell that traps the signal.
+/// Sends each signal to an `exec` of its own, whose command is this prefix and a shell that traps
+/// the signal.
 fn assert_forwarded(prefix: &[&str], signals: &[&str]) {
     let redis = RedisServer::start();
     for signal in signals {

@@ -82,7 +82,8 @@ async fn foreign_records_are_distinguished() {
     assert!(output.contains("foreign") && output.contains("NO EXPIRY"), "{output}");
 }
 
-/// A user that may not touch every key sees the locks of its own, and learns that there may be others.
+/// A user that may not touch every key sees the locks of its own, and learns that there may be
+/// others.
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_of_others_are_counted() {
     let rules = "~room:* +scan +eval +getrange +get +pttl +zrange";

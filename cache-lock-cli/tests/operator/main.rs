@@ -1,4 +1,5 @@
-//! The commands for operators (`ls`, `show`, `release`, `doctor`), run as processes against real servers.
+//! The commands for operators (`ls`, `show`, `release`, `doctor`), run as processes against real
+//! servers.
 
 mod cluster;
 mod doctor;
@@ -44,7 +45,8 @@ async fn hold(locks: &LockManager, key: &str) -> LockGuard {
     locks.acquire(key, &LONG).await.expect("it is free")
 }
 
-/// Starts to wait for a lock. Returns when the manager is on the waiting list, behind the given number of others.
+/// Starts to wait for a lock. Returns when the manager is on the waiting list, behind the given
+/// number of others.
 async fn wait_for(
     server: &RedisServer,
     url: &str,

@@ -1,4 +1,5 @@
-//! Dragonfly, ElastiCache Serverless and sharding proxies, each imitated by a proxy in front of Redis.
+//! Dragonfly, ElastiCache Serverless and sharding proxies, each imitated by a proxy in front of
+//! Redis.
 
 use test_support::{Proxy, RedisServer, Running, Verdict};
 

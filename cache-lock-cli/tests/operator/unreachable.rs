@@ -13,7 +13,8 @@ fn url_of(node: &RedisServer) -> String {
     node.url_through(node.port())
 }
 
-/// Has a node announce the port of a proxy that refuses connections, and waits until `observer` has learned it.
+/// Has a node announce the port of a proxy that refuses connections, and waits until `observer` has
+/// learned it.
 pub(crate) fn announce_dead_end(node: &RedisServer, observer: &RedisServer) -> Proxy {
     let dead_end = Proxy::start(node.port());
     dead_end.refuse();

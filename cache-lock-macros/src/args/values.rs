@@ -159,8 +159,8 @@ pub(super) fn limited_time(
     Ok(time)
 }
 
-/// A bare integer below this limit is reported, since the user probably means seconds. 0 is the same
-/// in any unit.
+/// A bare integer below this limit is reported, since the user probably means seconds. 0 is the
+/// same in any unit.
 const BARE_MIN: u64 = 100;
 /// One day in seconds. A bare `hold_at_least` above this can only mean milliseconds.
 const SECONDS_PER_DAY: u64 = 86_400;

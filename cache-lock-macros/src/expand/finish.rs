@@ -1,4 +1,5 @@
-//! The expansion of a function with `on_drop = "finish"`. The caller acquires the lock, and a task runs the body.
+//! The expansion of a function with `on_drop = "finish"`. The caller acquires the lock, and a task
+//! runs the body.
 
 use proc_macro2::{Span, TokenStream};
 use quote::quote_spanned;

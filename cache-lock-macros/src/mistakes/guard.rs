@@ -1,8 +1,8 @@
 //! Warns if a body moves or releases the borrowed guard, or reads the fencing token of a shared
 //! lock. Rustc's own errors do not explain these mistakes, so the warnings suggest a fix.
 //!
-//! They are not errors, since a macro cannot know what `spawn` or `release` resolves to. If the body
-//! rebinds the guard's name, the name may mean another value, so nothing is reported.
+//! They are not errors, since a macro cannot know what `spawn` or `release` resolves to. If the
+//! body rebinds the guard's name, the name may mean another value, so nothing is reported.
 
 use proc_macro2::{Ident, Span, TokenStream, TokenTree};
 use quote::ToTokens as _;
@@ -89,8 +89,8 @@ impl Search<'_> {
         closure.inputs.iter().flat_map(pattern::names).any(|name| name.ident == *self.bind)
     }
 
-    /// Searches the tokens of a macro call. A name before a dot is a value; any other use of the name
-    /// may bind it.
+    /// Searches the tokens of a macro call. A name before a dot is a value; any other use of the
+    /// name may bind it.
     fn search_tokens(&mut self, tokens: TokenStream) {
         let mut tokens = tokens.into_iter().peekable();
         let mut is_part_of_path = false;

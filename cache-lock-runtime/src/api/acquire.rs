@@ -98,7 +98,8 @@ pub(crate) async fn acquire(
     Ok(guard)
 }
 
-/// Resolves the settings for a lock, and starts the manager's thread. Fails if the manager was shut down.
+/// Resolves the settings for a lock, and starts the manager's thread. Fails if the manager was shut
+/// down.
 pub(crate) fn settings(
     manager: &Core,
     key: &LockKey,
@@ -135,7 +136,8 @@ fn start(manager: &Core, key: &LockKey, settings: &Settings) -> Result<(), LockE
     manager.start().map_err(|error| LockError::backend(key, Duration::ZERO, error))
 }
 
-/// Checks that the keys are valid, and that no enclosing body holds one of them. The keys are sorted.
+/// Checks that the keys are valid, and that no enclosing body holds one of them. The keys are
+/// sorted.
 pub(crate) fn check_keys(
     manager: &Core,
     keys: &[LockKey],
@@ -285,7 +287,8 @@ impl<'a> AcquireCall<'a> {
                 outcome => outcome?,
             };
             let now = Instant::now();
-            // The process may have been paused since the response, so check the lease against the clock.
+            // The process may have been paused since the response, so check the lease against the
+            // clock.
             if manager.refuses(&self.settings) || !acquired.lease.is_valid(now) {
                 manager.give_back(&acquired);
                 if manager.refuses(&self.settings) {

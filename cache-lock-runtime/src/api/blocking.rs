@@ -316,8 +316,8 @@ fn wait<T>(
     }
     // `future` also starts the thread, and returns the error if that fails.
     let _ = core.start();
-    // Requests go over the connection of the manager's thread. The thread may have entered a runtime that nothing
-    // drives, or that waits for this call.
+    // Requests go over the connection of the manager's thread. The thread may have entered a
+    // runtime that nothing drives, or that waits for this call.
     let _entered = core.driver.handle().map(|runtime| runtime.enter());
     park::block_on(future)
 }

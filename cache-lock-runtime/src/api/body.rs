@@ -23,9 +23,11 @@ use crate::{
 /// A release that waits for the server. It is boxed, so that the user's future stays small.
 pub(crate) type PendingRelease = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 
-/// The locks that a body runs under. They have the same settings, and only a single lock can be reentrant.
+/// The locks that a body runs under. They have the same settings, and only a single lock can be
+/// reentrant.
 ///
-/// No method is async, since rustc cannot always prove that a caller's future is `Send` through an async trait method.
+/// No method is async, since rustc cannot always prove that a caller's future is `Send` through an
+/// async trait method.
 pub trait Guards {
     /// Returns the lock at this position, or `None` after the last one.
     fn lock_at(&self, position: usize) -> Option<&UnfencedGuard>;
@@ -68,8 +70,8 @@ impl Guards for LockGuard {
 
 /// Polls a body for as long as all leases last.
 ///
-/// With [`OnLost::Cancel`], the clock is checked before each poll, and a body whose lease has ended is not polled again. A body
-/// that finishes in a poll that began in time succeeds.
+/// With [`OnLost::Cancel`], the clock is checked before each poll, and a body whose lease has ended
+/// is not polled again. A body that finishes in a poll that began in time succeeds.
 ///
 /// # Errors
 /// [`LockError::Lost`].
@@ -115,8 +117,8 @@ pub async fn hold_to_end<G: Guards, F: Future>(guards: &G, mut body: Pin<&mut F>
     .await
 }
 
-/// Releases the locks after their body has ended. A failed release never replaces the body's outcome: it is logged, and retried
-/// in the background.
+/// Releases the locks after their body has ended. A failed release never replaces the body's
+/// outcome: it is logged, and retried in the background.
 ///
 /// # Cancel safety
 /// The locks are released in the background.

@@ -2,8 +2,8 @@
 
 #[cfg(feature = "redis")]
 use super::manager::{LockManager, LockManagerBuilder};
-/// The earlier name of [`ReleaseOutcome`](crate::ReleaseOutcome). A re-export, since no variant can be imported through a
-/// type alias. rustc does not warn about the use of a deprecated re-export.
+/// The earlier name of [`ReleaseOutcome`](crate::ReleaseOutcome). A re-export, since no variant can
+/// be imported through a type alias. rustc does not warn about the use of a deprecated re-export.
 #[doc(hidden)]
 pub use crate::protocol::messages::ReleaseOutcome as Released;
 #[cfg(feature = "redis")]

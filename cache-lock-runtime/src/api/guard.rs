@@ -186,7 +186,8 @@ pub struct UnfencedGuard {
     is_counted: bool,
 }
 
-// A panic in the user's code cannot leave a lease half changed: that code never runs under the lease's mutex.
+// A panic in the user's code cannot leave a lease half changed: that code never runs under the
+// lease's mutex.
 impl UnwindSafe for UnfencedGuard {}
 impl RefUnwindSafe for UnfencedGuard {}
 
@@ -442,8 +443,8 @@ impl UnfencedGuard {
         checked.map_err(|source| LockError::backend(self.key(), Duration::ZERO, source))
     }
 
-    /// Ends the lease locally. Returns the outcome, or `None` if a release has yet to be sent, and whether the lease was still
-    /// valid.
+    /// Ends the lease locally. Returns the outcome, or `None` if a release has yet to be sent, and
+    /// whether the lease was still valid.
     fn let_go(&mut self, now: Instant) -> (Option<ReleaseOutcome>, bool) {
         if self.defer_release() {
             self.state = GuardState::Done;
@@ -454,7 +455,8 @@ impl UnfencedGuard {
             self.manager.sections.end();
         }
         let lease = &self.acquired.lease;
-        // A lease that drained during a shutdown is released in time, but its holder has seen it as lost.
+        // A lease that drained during a shutdown is released in time, but its holder has seen it as
+        // lost.
         let in_time = in_time && lease.state().lost_reason().is_none();
         self.manager.counts.let_go(self.prefix, lease, now, in_time);
         let released = match ending {
@@ -476,8 +478,8 @@ impl UnfencedGuard {
         (Some(released), in_time)
     }
 
-    /// Cancels the reentrant calls that have outlived the body. If one of them is running, the lease passes to a guard that
-    /// is dropped after that call, and the result is true.
+    /// Cancels the reentrant calls that have outlived the body. If one of them is running, the
+    /// lease passes to a guard that is dropped after that call, and the result is true.
     fn defer_release(&self) -> bool {
         let Self { manager, acquired, waited, prefix, .. } = self;
         let Some(calls) = acquired.lease.inner_calls.get() else { return false };
@@ -513,8 +515,8 @@ impl UnfencedGuard {
         }
     }
 
-    /// Releases the lock after a body has ended, if the settings and the state allow that without waiting. Otherwise returns the
-    /// guard, which has to be released.
+    /// Releases the lock after a body has ended, if the settings and the state allow that without
+    /// waiting. Otherwise returns the guard, which has to be released.
     pub(super) fn finish_at_once(mut self) -> Option<Self> {
         if self.reentry().is_some() {
             return None;
@@ -522,8 +524,8 @@ impl UnfencedGuard {
         let lease = &self.acquired.lease;
         // A retained lock is not free when the call returns, so there is no response to wait for.
         let background = lease.settings.background_release || lease.owner.is_retainable();
-        // The program may exit when the call returns. Unless the server already keeps the lock by then, it becomes free when its
-        // lease expires.
+        // The program may exit when the call returns. Unless the server already keeps the lock by
+        // then, it becomes free when its lease expires.
         let background = background && lease.settings.hold_at_least.is_zero();
         if !background && !self.manager.queues.ends_at_once(&self.acquired) {
             return Some(self);

@@ -57,7 +57,8 @@ pub struct LockManager {
     core: Arc<Core>,
 }
 
-// A panic in user code never leaves a manager half changed: that code runs outside the manager's mutexes, or its panic is caught.
+// A panic in user code never leaves a manager half changed: that code runs outside the manager's
+// mutexes, or its panic is caught.
 impl UnwindSafe for LockManager {}
 impl RefUnwindSafe for LockManager {}
 
@@ -407,8 +408,8 @@ impl LockManager {
         LockStats { batches: sent.scripts, batched: sent.requests, ..self.core.counts.stats() }
     }
 
-    /// Returns the manager's resources in use. All but the connections are zero when no lock is held or waited for. For this
-    /// project's tests.
+    /// Returns the manager's resources in use. All but the connections are zero when no lock is
+    /// held or waited for. For this project's tests.
     #[doc(hidden)]
     #[must_use]
     pub fn in_hand(&self) -> InHand {

@@ -52,7 +52,8 @@ impl LockManager {
         SharedGuard::acquire(self.core(), key.into(), options, Access::READ).await
     }
 
-    /// Acquires a read lock without waiting, or returns `None` if a writer holds or waits for the key.
+    /// Acquires a read lock without waiting, or returns `None` if a writer holds or waits for the
+    /// key.
     ///
     /// # Errors
     /// The same as [`acquire_read`](Self::acquire_read), except for [`LockError::Contended`].
@@ -182,7 +183,8 @@ impl SharedGuard {
         self.guard.extend(duration).await
     }
 
-    /// Releases the lock, like [`UnfencedGuard::release`]. Only a manager's last reader sends a request.
+    /// Releases the lock, like [`UnfencedGuard::release`]. Only a manager's last reader sends a
+    /// request.
     ///
     /// # Errors
     /// The same as [`UnfencedGuard::release`].

@@ -1,4 +1,5 @@
-//! Retention on a real server. The managers here retain for longer than users may set, so a retention never ends by itself.
+//! Retention on a real server. The managers here retain for longer than users may set, so a
+//! retention never ends by itself.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,13 +30,15 @@ impl Pair {
         Arc::get_mut(&mut core).expect("the manager is new").defaults.retain = LONG_LEASE;
         let rival = builder().connect(&server.url()).await.expect("the server runs");
         let pair = Self { holder: core.into(), rival, server };
-        // An inbox that opens ends all retentions. After this hand-off, the holder has handled that event.
+        // An inbox that opens ends all retentions. After this hand-off, the holder has handled that
+        // event.
         pair.retain(&["first"]);
         drop(pair.rival.lock("first").await.expect("no section runs"));
         pair
     }
 
-    /// Returns once the holder retains these locks. It does so only with an open inbox, and only soon after its request.
+    /// Returns once the holder retains these locks. It does so only with an open inbox, and only
+    /// soon after its request.
     fn retain(&self, keys: &[&str]) {
         for key in keys {
             // Without an earlier fence, a request reserves only one fencing token.

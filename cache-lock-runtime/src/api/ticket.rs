@@ -1,4 +1,5 @@
-//! Locks that go from one process to another: a ticket names the lock, and the process that gets it adopts the lock.
+//! Locks that go from one process to another: a ticket names the lock, and the process that gets it
+//! adopts the lock.
 
 use std::{
     fmt,
@@ -178,7 +179,8 @@ impl LockGuard {
     }
 }
 
-/// A ticket that its caller has not received. No process could adopt its lock, so dropping this frees the lock.
+/// A ticket that its caller has not received. No process could adopt its lock, so dropping this
+/// frees the lock.
 struct Unissued<'a> {
     manager: &'a Core,
     lease: &'a Lease,
@@ -254,7 +256,8 @@ impl LockManager {
         let adopter = Waiter::new(settings, started, started);
         let fencing_tokens = TokenRange::new(number.as_i64(), number.as_i64());
         let acquired = core.queues.adopt(adopter, adoption, fencing_tokens, sent_at);
-        // The process may have been paused since the response, so check the lease against the clock.
+        // The process may have been paused since the response, so check the lease against the
+        // clock.
         if !acquired.lease.is_valid(Instant::now()) {
             core.give_back(&acquired);
             return Err(lost(LostReason::Expired));

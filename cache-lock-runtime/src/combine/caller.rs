@@ -12,7 +12,8 @@ use crate::{
 
 type LockWait = BoxFuture<'static, Result<UnfencedGuard, LockError>>;
 
-/// Keeps a group's body running. The body is cancelled when the last clone is dropped. `None` with `on_drop = "finish"`.
+/// Keeps a group's body running. The body is cancelled when the last clone is dropped. `None` with
+/// `on_drop = "finish"`.
 pub(super) type Interest = Option<Arc<CancelOnDrop>>;
 
 /// Only the call's future owns it, so it is gone once that future is dropped.
@@ -22,8 +23,8 @@ pub(super) struct Caller<R> {
 }
 
 enum State {
-    /// The wait for the lock is here, and not in the call's future, so that a group can end it. Otherwise each caller that is not
-    /// polled would still get a turn at the lock.
+    /// The wait for the lock is here, and not in the call's future, so that a group can end it.
+    /// Otherwise each caller that is not polled would still get a turn at the lock.
     Waiting(Option<LockWait>),
     InGroup {
         _interest: Interest,
@@ -42,7 +43,8 @@ impl<R> Default for Caller<R> {
 }
 
 impl<R> Caller<R> {
-    /// Waits for the lock. Once a group has taken the call, it waits for that group's outcome instead.
+    /// Waits for the lock. Once a group has taken the call, it waits for that group's outcome
+    /// instead.
     pub(super) async fn wait(&self, acquisition: LockWait) -> Next<R> {
         if let State::Waiting(waiting) = &mut *self.state.lock() {
             *waiting = Some(acquisition);

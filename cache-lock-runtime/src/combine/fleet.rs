@@ -1,13 +1,16 @@
 //! `fleet`: groups that span processes. See `docs/internals/protocol.md#fleet-groups`.
 //!
-//! A call waits in a list until that list's [poster](poster) sends it to the store as part of a *parcel*. The first parcel opens a
-//! group, and its process [leads](leader) it: it waits for the lock, runs the body with all parcels, and writes a *verdict*. The
-//! other processes are [members](member), and read their results from that verdict.
+//! A call waits in a list until that list's [poster](poster) sends it to the store as part of a
+//! *parcel*. The first parcel opens a group, and its process [leads](leader) it: it waits for the
+//! lock, runs the body with all parcels, and writes a *verdict*. The other processes are
+//! [members](member), and read their results from that verdict.
 //!
-//! Only the leader decides whether a parcel runs, so a store that loses or restores data cannot repeat one. A parcel that has not
-//! run is *returned*, and its calls *go local*: they form groups within their process, as they would without `fleet`.
+//! Only the leader decides whether a parcel runs, so a store that loses or restores data cannot
+//! repeat one. A parcel that has not run is *returned*, and its calls *go local*: they form groups
+//! within their process, as they would without `fleet`.
 //!
-//! These tasks run on the manager's thread, so a blocked runtime delays no other process. Only the body runs on the callers' runtime.
+//! These tasks run on the manager's thread, so a blocked runtime delays no other process. Only the
+//! body runs on the callers' runtime.
 
 mod call;
 mod json;
@@ -90,7 +93,8 @@ where
     checked(in_this_process(start, grouping, items, body).await?, &fleet.key)
 }
 
-/// Returns the store and the items as JSON, or `None` in memory. `Err` means that the call goes local, and may have a reason to log.
+/// Returns the store and the items as JSON, or `None` in memory. `Err` means that the call goes
+/// local, and may have a reason to log.
 #[expect(clippy::type_complexity, reason = "it has one caller")]
 fn prepare<B: 'static>(
     manager: &Core,
@@ -133,7 +137,8 @@ fn is_first_function<B: 'static>(fleet: &Fleet) -> bool {
     found.is_none_or(|body| body == TypeId::of::<B>())
 }
 
-/// Puts a call into its list, and waits for its reply. Until the poster has taken the call, dropping the future withdraws it.
+/// Puts a call into its list, and waits for its reply. Until the poster has taken the call,
+/// dropping the future withdraws it.
 async fn post<I, G, B>(
     shared: Shared,
     start: &Start,
@@ -168,7 +173,8 @@ where
     reply.take().await
 }
 
-/// A result that JSON would change is an error in every process, so that it shows in a test with a single one.
+/// A result that JSON would change is an error in every process, so that it shows in a test with a
+/// single one.
 fn checked<R: Results<One: Json>>(returned: R, key: &LockKey) -> Result<R, LockError> {
     let results = returned.split();
     if let Ok(results) = &results {

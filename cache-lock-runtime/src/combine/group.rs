@@ -1,6 +1,7 @@
 //! One group: its body runs with the items of all calls, and each caller gets its own results.
 //!
-//! It runs in a task of its own, since in a caller's future one client that disconnects would cancel the work of all others.
+//! It runs in a task of its own, since in a caller's future one client that disconnects would
+//! cancel the work of all others.
 
 use std::sync::{Arc, Weak};
 
@@ -97,7 +98,8 @@ impl<R> Callers<R> {
     /// Gives `of_oldest` to the oldest caller that still waits, and `GroupFailed` to all others.
     fn fail(&mut self, of_oldest: Option<Outcome<R>>, reason: &str) {
         let error = LockError::GroupFailed { key: self.key.clone(), reason: reason.into() };
-        // A typed error cannot reach another process, and callers should not depend on where their group has run.
+        // A typed error cannot reach another process, and callers should not depend on where their
+        // group has run.
         let of_oldest =
             of_oldest.filter(|_| self.grouping.fleet.is_none() || self.waiting.len() == 1);
         self.fail_with(of_oldest, &error);
@@ -173,7 +175,8 @@ pub(super) fn split<R: Results>(
                 ))
             }
             Err(error) => {
-                // With its causes, if the type prints them in its alternate form, as `anyhow::Error` does.
+                // With its causes, if the type prints them in its alternate form, as
+                // `anyhow::Error` does.
                 let reason = format!("{error:#}");
                 Err(Failed::Body(Some(Outcome::Returned(R::join(Err(error)))), reason))
             }

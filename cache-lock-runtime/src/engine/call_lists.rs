@@ -9,7 +9,8 @@ use tokio::runtime;
 
 use crate::{types::key::LockKey, util::mutex::Mutex};
 
-/// Which calls may share a group. With the runtime in it, no caller depends on another runtime, which may have stopped.
+/// Which calls may share a group. With the runtime in it, no caller depends on another runtime,
+/// which may have stopped.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct ListName {
     pub(crate) runtime: runtime::Id,
@@ -39,7 +40,8 @@ impl CallLists {
         *last_serial
     }
 
-    /// Takes calls out of a list. `take` must return them and not drop them, since that runs the user's code.
+    /// Takes calls out of a list. `take` must return them and not drop them, since that runs the
+    /// user's code.
     pub(crate) fn take<C: 'static, R: Default>(
         &self,
         name: &ListName,

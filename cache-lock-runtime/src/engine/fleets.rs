@@ -1,4 +1,5 @@
-//! What the tasks of fleet groups share in a manager: who posts each list, and which groups have sent a push.
+//! What the tasks of fleet groups share in a manager: who posts each list, and which groups have
+//! sent a push.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -22,7 +23,8 @@ pub(crate) struct Fleets {
     watched: Mutex<HashMap<String, Weak<Watch>>>,
 }
 
-/// Receives the push for one group. It exists before `join` is sent, since the push may overtake the reply.
+/// Receives the push for one group. It exists before `join` is sent, since the push may overtake
+/// the reply.
 pub(crate) struct Watch {
     pub(crate) group: String,
     pub(crate) is_done: AtomicBool,

@@ -1,7 +1,8 @@
 //! The flights of a manager: the caller that computes, the callers that wait, and the outcome.
 //!
-//! The lead is never handed to a particular waiter. When it becomes free, one waiter is woken, and the first caller that is
-//! polled takes it. If it is still free after [`LEAD_TIMEOUT`], all waiters are woken, since the first may never be polled.
+//! The lead is never handed to a particular waiter. When it becomes free, one waiter is woken, and
+//! the first caller that is polled takes it. If it is still free after [`LEAD_TIMEOUT`], all
+//! waiters are woken, since the first may never be polled.
 
 use std::{
     any::{Any, TypeId},
@@ -60,7 +61,8 @@ pub(crate) struct Flights {
 #[derive(Default)]
 struct Table {
     by_id: HashMap<FlightId, FlightEntry>,
-    /// The flights whose values are kept, ordered by expiry. Expired ones are removed whenever a caller joins any flight.
+    /// The flights whose values are kept, ordered by expiry. Expired ones are removed whenever a
+    /// caller joins any flight.
     kept: BTreeMap<(Instant, u64), FlightId>,
     serial: u64,
 }
@@ -79,8 +81,8 @@ struct Flight {
     trouble: Mutex<Option<LockError>>,
 }
 
-/// Tracks whether a flight has a leader, and wakes its waiters. It holds no user value, since the driver's thread may keep it
-/// alive for a while.
+/// Tracks whether a flight has a leader, and wakes its waiters. It holds no user value, since the
+/// driver's thread may keep it alive for a while.
 #[derive(Default)]
 struct Leadership {
     led: AtomicBool,
@@ -145,8 +147,8 @@ impl Flights {
         self.closed.load(Ordering::SeqCst)
     }
 
-    /// Ready when the manager is shut down. Call it before [`is_closed`](Self::is_closed), or a shutdown in
-    /// between is missed.
+    /// Ready when the manager is shut down. Call it before [`is_closed`](Self::is_closed), or a
+    /// shutdown in between is missed.
     pub(crate) fn closing(&self) -> Notification<'_> {
         self.closing.notified()
     }
@@ -221,7 +223,8 @@ impl Caller {
     }
 }
 
-/// Waits for the lead to be offered. If it is dropped after an offer, it wakes the next waiter, whose waker may panic.
+/// Waits for the lead to be offered. If it is dropped after an offer, it wakes the next waiter,
+/// whose waker may panic.
 struct Offered<'a, 'b>(Pin<&'a mut Option<Notified<'b>>>);
 
 impl<'a, 'b> Offered<'a, 'b> {
@@ -255,7 +258,8 @@ impl Drop for Caller {
     }
 }
 
-/// The right to compute a flight's value. If it is dropped before the flight has an outcome, another caller takes the lead.
+/// The right to compute a flight's value. If it is dropped before the flight has an outcome,
+/// another caller takes the lead.
 pub(crate) struct Leader<'a> {
     caller: &'a Caller,
     driver: &'a Arc<Driver>,
@@ -272,8 +276,8 @@ impl Leader<'_> {
         *self.caller.flight.trouble.lock() = (!error.is_contended()).then(|| error.clone());
     }
 
-    /// Gives the value to all callers that have joined by now. With `keep`, callers that join within that time
-    /// get it, too; otherwise they start a new flight.
+    /// Gives the value to all callers that have joined by now. With `keep`, callers that join
+    /// within that time get it, too; otherwise they start a new flight.
     pub(crate) fn land<T: Clone + Send + Sync + 'static>(
         self,
         value: T,
@@ -340,7 +344,8 @@ impl Leadership {
         driver.spawn(async move { leadership.guard(&timers).await });
     }
 
-    /// Wakes all waiters if no caller takes the lead. Returns after that, or once the lead has stayed taken for
+    /// Wakes all waiters if no caller takes the lead. Returns after that, or once the lead has
+    /// stayed taken for
     /// [`LEAD_TIMEOUT`]: a waiter only sleeps while the lead is taken, and a lead that becomes free gets a new guard.
     async fn guard(&self, timers: &Driver) {
         loop {

@@ -1,5 +1,5 @@
-//! The keys that a manager's callers hold or wait for. It applies each event to the key's [`Machine`], and executes the
-//! effects: it submits requests, sets timers and wakes waiters.
+//! The keys that a manager's callers hold or wait for. It applies each event to the key's
+//! [`Machine`], and executes the effects: it submits requests, sets timers and wakes waiters.
 //!
 //! A key has at most one acquisition in flight, however many callers wait for it.
 
@@ -58,8 +58,8 @@ mod wait;
 /// The most fencing tokens that are reserved at a time.
 const MAX_TOKEN_RANGE: u32 = 1000;
 
-/// A retention's timer may fire this much too early, so that short sections share one timer. An even earlier timer would fire
-/// while the key is in use.
+/// A retention's timer may fire this much too early, so that short sections share one timer. An
+/// even earlier timer would fire while the key is in use.
 const EARLY: Duration = Duration::from_millis(1);
 
 /// The queues of all keys of a manager.
@@ -133,7 +133,8 @@ impl KeyQueues {
     /// Waits for a lock.
     ///
     /// # Cancel safety
-    /// If the future is dropped at any point, the next waiter gets its turn, and a lock that was requested is released.
+    /// If the future is dropped at any point, the next waiter gets its turn, and a lock that was
+    /// requested is released.
     pub(crate) fn acquire(
         self: &Arc<Self>,
         key: &LockKey,
@@ -174,7 +175,8 @@ impl KeyQueues {
         self.apply_event(entry, entry.lock(), now, |machine| {
             let request = machine.end_adopted(lease, in_time).or_else(|| {
                 machine.end_section(lease, in_time);
-                // A release that a waiter's request follows is sent at once, since the caller may not be polled.
+                // A release that a waiter's request follows is sent at once, since the caller may
+                // not be polled.
                 let is_last = machine.queue.is_releasing();
                 let permit =
                     (!machine.queue.has_waiters()).then(|| machine.effects.freed_permits.pop());
@@ -191,12 +193,14 @@ impl KeyQueues {
         })
     }
 
-    /// Returns an owner token for adopting a ticket. The waiters of all managers treat it as a foreign holder's.
+    /// Returns an owner token for adopting a ticket. The waiters of all managers treat it as a
+    /// foreign holder's.
     pub(crate) fn token_to_adopt(&self) -> OwnerToken {
         self.tokens.next_silent()
     }
 
-    /// Returns an ID for a parcel of a fleet group. It names the manager's inbox for as long as it exists.
+    /// Returns an ID for a parcel of a fleet group. It names the manager's inbox for as long as it
+    /// exists.
     #[cfg(feature = "serde")]
     pub(crate) fn parcel_id(&self) -> OwnerToken {
         self.tokens.next_with(crate::types::owner::Purpose::Exclusive)
@@ -227,7 +231,8 @@ impl KeyQueues {
         self.apply_event(entry, entry.lock(), now, |machine| machine.on_released(&lease.owner))
     }
 
-    /// Reports that a section's lease may have been lost, so that the waiters need not wait for the section to end.
+    /// Reports that a section's lease may have been lost, so that the waiters need not wait for the
+    /// section to end.
     pub(crate) fn on_lease_lost(self: &Arc<Self>, lease: &Arc<Lease>) {
         if let Some(entry) = self.keys.get(&lease.key, lease.settings.lane) {
             self.apply(&entry, |machine| machine.on_lease_lost(lease));
@@ -250,7 +255,8 @@ impl KeyQueues {
         self.keys.get(key, lane).map(leases).unwrap_or_default()
     }
 
-    /// Marks a lease as lost because its record is gone, along with any other leases that its tenure has by now.
+    /// Marks a lease as lost because its record is gone, along with any other leases that its
+    /// tenure has by now.
     pub(crate) fn lose_tenure(self: &Arc<Self>, lease: &Lease) {
         lease.lose(LostReason::Gone);
         self.record_is_gone(&lease.key, &lease.owner);
@@ -359,8 +365,8 @@ impl KeyQueues {
         result
     }
 
-    /// Runs the machine under the key's mutex, and executes the effects outside of it. The caller has to submit the
-    /// acquisition, if there is one.
+    /// Runs the machine under the key's mutex, and executes the effects outside of it. The caller
+    /// has to submit the acquisition, if there is one.
     fn decide<R>(
         self: &Arc<Self>,
         entry: &Arc<KeyEntry>,
@@ -369,7 +375,8 @@ impl KeyQueues {
         event: impl FnOnce(&mut Machine<'_>) -> R,
     ) -> (R, Option<Arc<dyn Acquisition>>) {
         let EntryState { queue, timer, time, request } = &mut *state;
-        // Another event may have been applied since the clock was read. A key's time never goes backwards.
+        // Another event may have been applied since the clock was read. A key's time never goes
+        // backwards.
         *time = now.max(*time);
         let pushes = self.store.pushes(&entry.key);
         let env = Env {
@@ -462,7 +469,8 @@ impl KeyQueues {
         }
     }
 
-    /// Sets the key's timer. An earlier timer is kept unless it is far too early, since it is set again when it fires.
+    /// Sets the key's timer. An earlier timer is kept unless it is far too early, since it is set
+    /// again when it fires.
     fn set_timer(
         &self,
         timer: &mut Option<TimerId>,

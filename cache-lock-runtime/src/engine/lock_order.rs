@@ -1,9 +1,10 @@
-//! Finds callers that acquire two locks in opposite orders: each may hold the lock that the other one waits for.
+//! Finds callers that acquire two locks in opposite orders: each may hold the lock that the other
+//! one waits for.
 //!
-//! Keys that differ only in their last part form a group. Two nestings conflict if they take the same two groups in opposite
-//! orders. Within a group, integers are compared by value, as programs sort them. A set takes its locks in text order, in which
-//! `account:10` comes before `account:9`. So once two prefixes have been locked as a set, their nestings are compared in text
-//! order too.
+//! Keys that differ only in their last part form a group. Two nestings conflict if they take the
+//! same two groups in opposite orders. Within a group, integers are compared by value, as programs
+//! sort them. A set takes its locks in text order, in which `account:10` comes before `account:9`.
+//! So once two prefixes have been locked as a set, their nestings are compared in text order too.
 
 use std::{
     cmp::Ordering,
@@ -20,7 +21,8 @@ use crate::{
 const MAX_PAIRS: usize = 1024;
 /// The most keys that stand for a set in the check: the first and the last of each prefix.
 const MAX_SAMPLES: usize = 16;
-/// Of the locks that enclose a nesting, only this many outermost and this many innermost ones are compared.
+/// Of the locks that enclose a nesting, only this many outermost and this many innermost ones are
+/// compared.
 const MAX_AROUND: usize = 8;
 
 const ADVICE: &str = "two callers may wait for each other until their timeouts; acquire both locks \
@@ -83,8 +85,8 @@ impl LockOrder {
         Self { strict, tables: Mutex::default(), warned_of_full_table: AtomicBool::new(false) }
     }
 
-    /// Records that a caller waits for the sorted `keys` while it holds `held`, outermost first. Takes linear time in the number
-    /// of locks.
+    /// Records that a caller waits for the sorted `keys` while it holds `held`, outermost first.
+    /// Takes linear time in the number of locks.
     ///
     /// # Panics
     /// In strict mode, if another caller takes two of the locks in the opposite order.
@@ -141,8 +143,8 @@ impl Table {
         self.0.len() >= MAX_PAIRS
     }
 
-    /// Records a nesting. Returns the locks of an earlier one that conflicts with it, but only once per pair unless `repeats` is
-    /// set.
+    /// Records a nesting. Returns the locks of an earlier one that conflicts with it, but only once
+    /// per pair unless `repeats` is set.
     fn add(
         &mut self,
         pair: Pair,
@@ -190,8 +192,8 @@ fn samples(keys: &[LockKey]) -> Vec<&LockKey> {
     ends.take(MAX_SAMPLES).collect()
 }
 
-/// A key built from a single string declares no prefix. Its prefix then ends before the first later part with a digit, which is
-/// probably an ID, or else before the last part.
+/// A key built from a single string declares no prefix. Its prefix then ends before the first later
+/// part with a digit, which is probably an ID, or else before the last part.
 fn prefix(key: &LockKey) -> &str {
     key.declared_prefix().unwrap_or_else(|| {
         let group = key.group();

@@ -49,7 +49,8 @@ pub(crate) struct Core {
     pub(crate) order: LockOrder,
     pub(crate) attempt_timeout: Duration,
     pub(crate) counts: Arc<Counts>,
-    /// A caller counts its section here before it checks for a drain, so either the caller is refused or the drain waits for it.
+    /// A caller counts its section here before it checks for a drain, so either the caller is
+    /// refused or the drain waits for it.
     pub(crate) sections: Arc<WaitGroup>,
     pub(crate) closed: AtomicBool,
 }
@@ -82,7 +83,8 @@ impl Core {
         })
     }
 
-    /// Ends a lease locally. Returns what remains to be done on the server, and whether the lease was still valid.
+    /// Ends a lease locally. Returns what remains to be done on the server, and whether the lease
+    /// was still valid.
     pub(crate) fn end(&self, acquired: &Acquired, now: Instant) -> (Ending, bool) {
         let in_time = self.end_lease(&acquired.lease, now);
         (self.queues.end(acquired, in_time, now), in_time)
@@ -95,7 +97,8 @@ impl Core {
         }
     }
 
-    /// After a shutdown, waits one attempt for the holders to release. Then releases the locks under which no body is running.
+    /// After a shutdown, waits one attempt for the holders to release. Then releases the locks
+    /// under which no body is running.
     pub(crate) async fn release_stopped(&self) {
         self.driver.within(Instant::now() + self.attempt_timeout, self.renewer.all_left()).await;
         let (busy, stopped): (Vec<_>, Vec<_>) =

@@ -1,4 +1,5 @@
-//! A reentrant body, which runs under the lease of an enclosing one. The server knows nothing of it.
+//! A reentrant body, which runs under the lease of an enclosing one. The server knows nothing of
+//! it.
 
 use std::{
     future::poll_fn,
@@ -47,7 +48,8 @@ impl Reentry {
         Ok(Self { body, of_caller, runs_to_end, entered: runs_to_end.then_some(entered), turn })
     }
 
-    /// Keeps a caller's lock for a task that may outlive the caller. Returns `None` if the caller has ended.
+    /// Keeps a caller's lock for a task that may outlive the caller. Returns `None` if the caller
+    /// has ended.
     pub(crate) fn for_task(caller: &Body) -> Option<Self> {
         let (entered, calls) = (Some(caller.inner_calls().enter()?), caller.inner_calls().branch());
         let body = Body { reentrant: Some(Arc::clone(&calls)), ..caller.clone() };
@@ -93,7 +95,8 @@ impl Reentry {
     }
 }
 
-/// Enters before it checks the lease: either the body sees a shutdown, or the shutdown sees the body.
+/// Enters before it checks the lease: either the body sees a shutdown, or the shutdown sees the
+/// body.
 fn enter(calls: &Arc<InnerCalls>, body: &Body) -> Result<Entered, LockError> {
     let (entered, lease, now) = (calls.enter(), &body.lease, Instant::now());
     if !(body.outlasts_shutdown && lease.is_valid(now)) {

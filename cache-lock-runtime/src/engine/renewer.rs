@@ -1,4 +1,5 @@
-//! The renewer: it extends a manager's leases while they are held, and notices when one has expired.
+//! The renewer: it extends a manager's leases while they are held, and notices when one has
+//! expired.
 
 use std::{
     collections::HashMap,
@@ -162,13 +163,13 @@ impl Renewer {
         batches.chain(permits).for_each(|batch| self.spawn_extension(batch));
     }
 
-    /// Adds the permits of the same key that would become due before these are due again. Each request rewrites the record of
-    /// all permits, so they are renewed together.
+    /// Adds the permits of the same key that would become due before these are due again. Each
+    /// request rewrites the record of all permits, so they are renewed together.
     fn with_other_permits(&self, mut due: Vec<Arc<Lease>>) -> Vec<Arc<Lease>> {
         let (key, again) = (due[0].key.clone(), Instant::now() + due[0].settings.expire / 3);
         for lease in self.queues.leases(&key, Lane::Permit) {
-            // A lease without a timer has not reached its caller yet, or has left it. A timer at the deadline means that the
-            // lease is being renewed already, or never will be.
+            // A lease without a timer has not reached its caller yet, or has left it. A timer at
+            // the deadline means that the lease is being renewed already, or never will be.
             let timer = lease.renewal.lock().timer;
             let awaits_renewal =
                 timer.is_some_and(|(due, _)| due < lease.deadline() && due <= again);
@@ -185,8 +186,8 @@ impl Renewer {
         self.driver.spawn(async move { renewer.extend(&leases).await });
     }
 
-    /// Extends leases with one request, and schedules a retry if the response is overdue. A late response still counts, since
-    /// a lease counts from the time at which its request was sent.
+    /// Extends leases with one request, and schedules a retry if the response is overdue. A late
+    /// response still counts, since a lease counts from the time at which its request was sent.
     async fn extend(self: &Arc<Self>, leases: &[Arc<Lease>]) {
         let now = Instant::now();
         let extensions: Vec<_> = leases.iter().map(|lease| extension(lease, now)).collect();
@@ -209,7 +210,8 @@ impl Renewer {
                     self.extended(lease, extension, sent_at, kept);
                 }
             }
-            // An ACL that forbids one key refuses the whole script. Halving finds that key in few requests.
+            // An ACL that forbids one key refuses the whole script. Halving finds that key in few
+            // requests.
             Err(error)
                 if !error.is_transient()
                     && leases.iter().any(|lease| lease.key != leases[0].key) =>
@@ -221,8 +223,8 @@ impl Renewer {
         }
     }
 
-    /// Extends leases to their full length with one request, including leases without renewal. The caller's future awaits the
-    /// response.
+    /// Extends leases to their full length with one request, including leases without renewal. The
+    /// caller's future awaits the response.
     pub(crate) async fn refresh(
         &self,
         leases: &[&Arc<Lease>],
@@ -277,7 +279,8 @@ impl Renewer {
             let expire = lease.settings.expire;
             let pause = match error.is_transient() {
                 true => (expire / 20).clamp(Duration::from_millis(5), Duration::from_millis(250)),
-                // A longer pause: each such lease needs its own requests, and only an operator can end the refusal.
+                // A longer pause: each such lease needs its own requests, and only an operator can
+                // end the refusal.
                 false => (expire / 6).min(Duration::from_secs(2)),
             };
             self.enter_for(lease, (now + pause).min(lease.deadline()));
@@ -295,7 +298,8 @@ impl Renewer {
         }
     }
 
-    /// Notifies all holders of the shutdown, including those whose leases are entered later. Renewal continues.
+    /// Notifies all holders of the shutdown, including those whose leases are entered later.
+    /// Renewal continues.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         let leases = self.timers.take_all();
@@ -340,7 +344,8 @@ fn by_key(leases: impl Iterator<Item = Arc<Lease>>) -> impl Iterator<Item = Vec<
     by_key.into_values()
 }
 
-/// Groups the leases of readers by their share. A key has several only while an old one is being replaced.
+/// Groups the leases of readers by their share. A key has several only while an old one is being
+/// replaced.
 fn by_share(readers: impl Iterator<Item = Arc<Lease>>) -> impl Iterator<Item = Vec<Arc<Lease>>> {
     by_key(readers).flat_map(|mut rest| {
         iter::from_fn(move || {
@@ -354,7 +359,8 @@ fn is_renewed(lease: &Lease) -> bool {
     lease.settings.renew && !lease.reaches_hold_limit()
 }
 
-/// The time of a lease's next timer. Renewal starts after a third of the lease, which leaves time for several retries.
+/// The time of a lease's next timer. Renewal starts after a third of the lease, which leaves time
+/// for several retries.
 fn next_due(lease: &Lease) -> Instant {
     let (deadline, expire) = (lease.deadline(), lease.settings.expire);
     if !is_renewed(lease) {

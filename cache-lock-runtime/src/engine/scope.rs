@@ -1,7 +1,7 @@
 //! The context of the running code: its manager, and the bodies that enclose it.
 //!
-//! Both belong to the *task*, not the thread: they are set while a future is polled, and restored afterwards. They do not cross
-//! `spawn`.
+//! Both belong to the *task*, not the thread: they are set while a future is polled, and restored
+//! afterwards. They do not cross `spawn`.
 
 use std::{
     cell::RefCell,
@@ -30,7 +30,8 @@ pub(crate) struct Body {
     pub(crate) lease: Arc<Lease>,
     /// The calls of a reentrant body. Those of the outermost body are in the lease.
     pub(super) reentrant: Option<Arc<InnerCalls>>,
-    /// The body runs to completion, or is part of one that does, so it keeps the lock during a shutdown.
+    /// The body runs to completion, or is part of one that does, so it keeps the lock during a
+    /// shutdown.
     pub(crate) outlasts_shutdown: bool,
 }
 

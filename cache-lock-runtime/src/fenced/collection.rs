@@ -59,7 +59,8 @@ impl LockGuard {
 ///   can insert the document again. If that is harmful, mark the document as deleted instead.
 /// - **In a transaction, write through [`session`](Self::session).** As with the driver, any other
 ///   write is outside of it: an abort does not undo that write, and it waits for a document that
-///   the transaction has written. Only a fenced write conflicts with a newer holder; a read does not.
+///   the transaction has written. Only a fenced write conflicts with a newer holder; a read does
+///   not.
 /// - **A type with `deny_unknown_fields` needs a `fence` field**, such as `Option<i64>`.
 /// - **Use `WriteConcern::majority()`.** Otherwise a MongoDB failover may roll back the fence.
 ///
@@ -111,7 +112,8 @@ impl<'a, T: Send + Sync> FencedCollection<'a, T> {
         self.writer(Some(session))
     }
 
-    /// Updates a document and returns the updated document. The driver's method returns the old one.
+    /// Updates a document and returns the updated document. The driver's method returns the old
+    /// one.
     ///
     /// Use it as the first write after acquiring the lock. The update `doc! {}` only raises the
     /// fence.

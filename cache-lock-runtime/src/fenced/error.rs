@@ -74,7 +74,8 @@ impl From<mongodb::error::Error> for FenceError {
 }
 
 /// For the callback of the driver's `and_run`. [`FenceError::MongoDb`] keeps its labels, so a
-/// transient error is retried. The other variants become custom errors, which abort the transaction.
+/// transient error is retried. The other variants become custom errors, which abort the
+/// transaction.
 #[cfg(feature = "mongodb")]
 impl From<FenceError> for mongodb::error::Error {
     fn from(error: FenceError) -> Self {

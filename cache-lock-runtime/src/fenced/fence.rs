@@ -22,7 +22,8 @@ impl Fence<'_> {
     }
 
     pub(super) fn unless_stale(&self, filter: &Document) -> Document {
-        // Beside the filter and not in it, as that may have the same operators and the fence's field.
+        // Beside the filter and not in it, as that may have the same operators and the fence's
+        // field.
         doc! { "$and": [filter.clone(), { "$or": self.not_newer() }] }
     }
 
@@ -64,12 +65,14 @@ impl Fence<'_> {
         self.with_fence(doc! {}, self.token())
     }
 
-    /// Makes an update set the fence above the token, so that it changes a document that this holder has written.
+    /// Makes an update set the fence above the token, so that it changes a document that this
+    /// holder has written.
     pub(super) fn overshoot(&self, update: Document) -> Document {
         self.with_fence(update, self.above_token())
     }
 
-    /// A pipeline that always changes the fence: it raises an older one, and overshoots this holder's own.
+    /// A pipeline that always changes the fence: it raises an older one, and overshoots this
+    /// holder's own.
     pub(super) fn raise_or_overshoot(&self) -> Vec<Document> {
         let is_own = doc! { "$eq": [format!("${}", self.field), self.token()] };
         let fence = doc! { "$cond": [is_own, self.above_token(), self.token()] };
@@ -98,7 +101,8 @@ impl Fence<'_> {
         doc! { "$and": [self.identity(filter), { "$nor": self.not_newer() }] }
     }
 
-    /// The part of a filter that names its document. Another holder may have changed all fields but the `_id`.
+    /// The part of a filter that names its document. Another holder may have changed all fields but
+    /// the `_id`.
     pub(super) fn identity(&self, filter: &Document) -> Document {
         let mut which = filter.get("_id").map_or_else(|| filter.clone(), |id| doc! { "_id": id });
         which.remove(self.field);

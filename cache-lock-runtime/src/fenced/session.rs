@@ -32,7 +32,8 @@ const DUPLICATE_KEY: i32 = 11000;
 /// `_id`, and a filter whose `_id` matches but whose other conditions do not.
 ///
 /// A missing document cannot be locked. The write is stale if a newer holder has inserted the
-/// document by then, but a later insert does not conflict. To prevent that insert, make it yourself.
+/// document by then, but a later insert does not conflict. To prevent that insert, make it
+/// yourself.
 ///
 /// | requests of | the holder's first write of the document | a later one |
 /// |---|---|---|
@@ -48,14 +49,15 @@ const DUPLICATE_KEY: i32 = 11000;
 /// and change streams see that value.
 ///
 /// # Errors
-/// The collection's [errors](super::FencedCollection#errors). After [`FenceError::Stale`], abort the
-/// transaction. If a newer holder has written the document since the transaction began, MongoDB
-/// reports a write conflict instead, and a retry of the transaction is stale. A duplicate in a unique
-/// index other than `_id` aborts a transaction, so there it is a [`FenceError::MongoDb`].
+/// The collection's [errors](super::FencedCollection#errors). After [`FenceError::Stale`], abort
+/// the transaction. If a newer holder has written the document since the transaction began, MongoDB
+/// reports a write conflict instead, and a retry of the transaction is stale. A duplicate in a
+/// unique index other than `_id` aborts a transaction, so there it is a [`FenceError::MongoDb`].
 ///
 /// # Cancel safety
 /// After a cancelled write, the transaction has to be ended, which
-/// [`LockGuard::transaction`](crate::LockGuard::transaction) does. Dropping a session is not enough.
+/// [`LockGuard::transaction`](crate::LockGuard::transaction) does. Dropping a session is not
+/// enough.
 #[must_use]
 pub struct FencedSession<'a, T: Send + Sync> {
     pub(super) fence: Fence<'a>,
@@ -234,7 +236,8 @@ impl<T: Send + Sync> FencedSession<'_, T> {
         }
     }
 
-    /// Returns the error if it is a duplicate of a document that no newer holder has written, and fails otherwise.
+    /// Returns the error if it is a duplicate of a document that no newer holder has written, and
+    /// fails otherwise.
     async fn check_duplicate(
         &mut self,
         error: mongodb::error::Error,
@@ -250,8 +253,8 @@ impl<T: Send + Sync> FencedSession<'_, T> {
         }
     }
 
-    /// After a write that has found no document: fails if a newer holder has written it, even outside the snapshot of a
-    /// transaction.
+    /// After a write that has found no document: fails if a newer holder has written it, even
+    /// outside the snapshot of a transaction.
     async fn check_miss(&mut self, filter: &Document) -> Result<(), FenceError> {
         let (fence, documents) = (self.fence, self.collection.clone_with_type());
         let Some(mut transaction) = self.transaction().await? else {
@@ -287,8 +290,8 @@ impl<T: Send + Sync> fmt::Debug for FencedSession<'_, T> {
     }
 }
 
-/// The document as the driver's `insert_one` writes it. The driver's own bson is version 2 or 3, whose functions differ
-/// in their names; both read these bytes.
+/// The document as the driver's `insert_one` writes it. The driver's own bson is version 2 or 3,
+/// whose functions differ in their names; both read these bytes.
 fn to_document<T: Serialize>(value: &T) -> Result<Document, FenceError> {
     let bytes = bson::to_vec(value).map_err(FenceError::unfenceable)?;
     Document::from_reader(bytes.as_slice()).map_err(FenceError::unfenceable)

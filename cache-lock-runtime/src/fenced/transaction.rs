@@ -18,7 +18,8 @@ impl LockGuard {
     ///
     /// After a transient error, such as a write conflict or a failover, the body runs again, for up
     /// to 120 s. So it may borrow local values, but not change them. Pass the session to each
-    /// operation, and begin with a [fenced](Self::fenced) write, which guards the whole transaction.
+    /// operation, and begin with a [fenced](Self::fenced) write, which guards the whole
+    /// transaction.
     ///
     /// ```
     /// use cache_lock::{FenceError, LockGuard};

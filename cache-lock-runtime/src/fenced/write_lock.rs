@@ -1,11 +1,13 @@
 //! The requests that make a fenced write in a transaction conflict with a newer holder's.
 //!
-//! A transaction checks the fence in its snapshot, which may be out of date. MongoDB notices that only if the transaction
-//! changes the document: an update that changes nothing takes no write lock, and conflicts with nothing.
+//! A transaction checks the fence in its snapshot, which may be out of date. MongoDB notices that
+//! only if the transaction changes the document: an update that changes nothing takes no write
+//! lock, and conflicts with nothing.
 //!
-//! A write that raises the fence is such a change. If the fence already equals the token, one request sets it to the
-//! token plus 1, and a second one sets it back. The fence is the only field that a schema is known to allow. This is safe
-//! only in a transaction, where no other holder can write between the two requests.
+//! A write that raises the fence is such a change. If the fence already equals the token, one
+//! request sets it to the token plus 1, and a second one sets it back. The fence is the only field
+//! that a schema is known to allow. This is safe only in a transaction, where no other holder can
+//! write between the two requests.
 
 use mongodb::{
     ClientSession, Collection,
@@ -24,7 +26,8 @@ pub(super) struct Transaction<'a, T: Send + Sync> {
     pub(super) session: &'a mut ClientSession,
 }
 
-/// Whether a session has an open transaction. The driver reveals this only by refusing to start another one.
+/// Whether a session has an open transaction. The driver reveals this only by refusing to start
+/// another one.
 ///
 /// It sends no request, since a transaction reaches the server only with its first operation.
 pub(super) async fn is_open(session: &mut ClientSession) -> Result<bool> {
@@ -40,7 +43,8 @@ pub(super) async fn is_open(session: &mut ClientSession) -> Result<bool> {
     }
 }
 
-/// Whether a newer holder has committed the document of a filter, even after the snapshot of a transaction.
+/// Whether a newer holder has committed the document of a filter, even after the snapshot of a
+/// transaction.
 pub(super) async fn is_stale_now(
     fence: Fence<'_>,
     documents: &Collection<Document>,
@@ -53,7 +57,8 @@ pub(super) async fn is_stale_now(
 }
 
 impl<T: Send + Sync> Transaction<'_, T> {
-    /// Applies an update that [raises](Fence::raise) the fence, and takes the document's write lock.
+    /// Applies an update that [raises](Fence::raise) the fence, and takes the document's write
+    /// lock.
     pub(super) async fn find_one_and_update(
         &mut self,
         filter: &Document,
@@ -75,8 +80,8 @@ impl<T: Send + Sync> Transaction<'_, T> {
         self.update(self.fence.if_overshot(&overshot), self.fence.set()).await
     }
 
-    /// Takes the write lock of a document and raises its fence. Returns `false` if the filter matches no document, or
-    /// one that a newer holder has written.
+    /// Takes the write lock of a document and raises its fence. Returns `false` if the filter
+    /// matches no document, or one that a newer holder has written.
     pub(super) async fn lock(&mut self, filter: &Document) -> Result<bool> {
         let documents = self.collection.clone_with_type::<Document>();
         let changed = documents

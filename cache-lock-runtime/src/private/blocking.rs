@@ -1,4 +1,5 @@
-//! The functions that the expansion of a plain `fn` calls. Each has the same name as its async counterpart.
+//! The functions that the expansion of a plain `fn` calls. Each has the same name as its async
+//! counterpart.
 
 use crate::{
     api::{
@@ -9,7 +10,8 @@ use crate::{
 };
 
 /// # Errors
-/// The same as [`BlockingLockManager::acquire`](crate::BlockingLockManager::acquire), or the error from finding the manager.
+/// The same as [`BlockingLockManager::acquire`](crate::BlockingLockManager::acquire), or the error
+/// from finding the manager.
 pub fn acquire(
     manager: Result<LockManager, LockError>,
     key: LockKey,
@@ -49,7 +51,8 @@ pub fn acquire_permit(
     manager?.blocking().acquire_share(key, options, Access::permit(permits)?.for_body())
 }
 
-/// Makes rustc infer `FnOnce` for a body. Otherwise it infers `FnMut` for a body that returns `&mut self`, and rejects it.
+/// Makes rustc infer `FnOnce` for a body. Otherwise it infers `FnMut` for a body that returns
+/// `&mut self`, and rejects it.
 pub fn once<T, F: FnOnce() -> T>(body: F) -> F {
     body
 }

@@ -1,4 +1,5 @@
-//! Range checks for the constants that an attribute names. They panic at compile time, in the user's crate.
+//! Range checks for the constants that an attribute names. They panic at compile time, in the
+//! user's crate.
 
 use std::time::Duration;
 

@@ -26,11 +26,12 @@ pub const fn check_at_most(items: usize) -> usize {
 /// Runs `body` once for the items of this call and of others that wait for the same lock.
 ///
 /// # Errors
-/// The same as [`LockManager::acquire`], and [`LockError::Lost`], [`LockError::GroupFailed`] and [`LockError::NoRuntime`].
+/// The same as [`LockManager::acquire`], and [`LockError::Lost`], [`LockError::GroupFailed`] and
+/// [`LockError::NoRuntime`].
 ///
 /// # Cancel safety
-/// Before its group starts, none of the call's items is processed. Later, the body is cancelled with its last caller,
-/// unless the group finishes.
+/// Before its group starts, none of the call's items is processed. Later, the body is cancelled
+/// with its last caller, unless the group finishes.
 pub fn combine<R, G, I, B, F>(
     manager: Result<LockManager, LockError>,
     key: LockKey,

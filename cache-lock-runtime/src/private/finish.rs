@@ -7,7 +7,8 @@ use crate::{api::body::Guards, types::error::LockError};
 /// Runs `body` in a task of its own, which then releases the lock.
 ///
 /// # Errors
-/// [`LockError::Lost`], [`LockError::NoRuntime`], and [`LockError::Backend`] if the task does not start.
+/// [`LockError::Lost`], [`LockError::NoRuntime`], and [`LockError::Backend`] if the task does not
+/// start.
 ///
 /// # Cancel safety
 /// After the first poll, the body runs to its end.
@@ -26,7 +27,8 @@ where
     Box::pin(crate::task::finish::finish(guard, error_of, body))
 }
 
-/// Wraps a body's value of any type. A method call picks the outermost wrapper whose bounds the type meets.
+/// Wraps a body's value of any type. A method call picks the outermost wrapper whose bounds the
+/// type meets.
 pub fn returned<R>(value: &R) -> Displayed<'_, R> {
     Displayed(AnyResult(value))
 }

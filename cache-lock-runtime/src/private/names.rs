@@ -1,7 +1,8 @@
-//! Standard library items for the expansion. In a user's crate, `::core` may be a dependency, and `Ok` or `bool` may be shadowed.
+//! Standard library items for the expansion. In a user's crate, `::core` may be a dependency, and
+//! `Ok` or `bool` may be shadowed.
 //!
-//! Variants and functions are exported on their own: for a path through a type that it cannot find, rustc reports a separate
-//! error that suggests importing the type.
+//! Variants and functions are exported on their own: for a path through a type that it cannot find,
+//! rustc reports a separate error that suggests importing the type.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ pub use core::{
 
 use crate::{api::manager::LockManager, types::error::LockError};
 
-/// Clones the manager that `with` names. The parameter's type lets a reference, a `Box` or an `Arc` coerce.
+/// Clones the manager that `with` names. The parameter's type lets a reference, a `Box` or an `Arc`
+/// coerce.
 ///
 /// # Errors
 /// Never fails. It returns a `Result` to match `manager`.

@@ -49,14 +49,16 @@ pub struct Owner<'a> {
     pub process: u32,
     /// The manager's label.
     pub label: Option<String>,
-    /// No section runs: the lock is kept for the rest of its `hold_at_least`, or for the process that gets its ticket.
+    /// No section runs: the lock is kept for the rest of its `hold_at_least`, or for the process
+    /// that gets its ticket.
     pub kept: bool,
     /// The manager may retain the lease between two sections.
     pub retainable: bool,
 }
 
 impl<'a> Owner<'a> {
-    /// Reads the record of a lock, or a member of its waiting list. `None` if another library has written it.
+    /// Reads the record of a lock, or a member of its waiting list. `None` if another library has
+    /// written it.
     #[must_use]
     pub fn read(record: &'a str) -> Option<Self> {
         let token = record.strip_suffix('+').unwrap_or(record);

@@ -1,6 +1,7 @@
 //! How an expansion turns a [`LockError`] into what the function returns.
 //!
-//! These traits wrap `From<LockError>`, because only our own traits can explain what is missing, at the function's return type.
+//! These traits wrap `From<LockError>`, because only our own traits can explain what is missing, at
+//! the function's return type.
 
 use crate::LockError;
 
@@ -21,7 +22,8 @@ impl<T, E: FromLockError> ReportLockError for Result<T, E> {
     }
 }
 
-/// Implemented for every `E: From<LockError>`, so that a missing conversion gets a custom diagnostic.
+/// Implemented for every `E: From<LockError>`, so that a missing conversion gets a custom
+/// diagnostic.
 #[diagnostic::on_unimplemented(
     message = "`#[cache_lock]` cannot turn a `LockError` into `{Self}`",
     label = "`From<cache_lock::LockError>` is not implemented for `{Self}`",
@@ -40,7 +42,8 @@ impl<E: From<LockError>> FromLockError for E {
     }
 }
 
-/// Like [`ReportLockError`], for a function whose `or_else` closure handles every failure except a lost lock.
+/// Like [`ReportLockError`], for a function whose `or_else` closure handles every failure except a
+/// lost lock.
 #[diagnostic::on_unimplemented(
     message = "a lock that is lost while the body runs cannot be reported through the return type `{Self}`",
     label = "this return type cannot carry a `LockError`",

@@ -21,12 +21,12 @@ const AFTER_YIELD: Duration = Duration::from_millis(2);
 const SLOW_SHORTEST: Duration = Duration::from_millis(4);
 const SLOW_WAIT_DIVISOR: u32 = 16;
 
-/// A manager on the waiting list retries when the holder's lease expires, but within these bounds. The upper bound limits the
-/// delay after a lost grant.
+/// A manager on the waiting list retries when the holder's lease expires, but within these bounds.
+/// The upper bound limits the delay after a lost grant.
 const LISTED: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
 
-/// The pauses of one wait. They have jitter, so that waiters do not retry together (M. Brooker, *Exponential Backoff And
-/// Jitter*, 2015).
+/// The pauses of one wait. They have jitter, so that waiters do not retry together (M. Brooker,
+/// *Exponential Backoff And Jitter*, 2015).
 #[derive(Debug)]
 pub(crate) struct Backoff {
     since: Option<Instant>,
@@ -50,13 +50,15 @@ impl Backoff {
         self.since = None;
     }
 
-    /// When to poll a taken lock again. `remaining` is the rest of the holder's lease, if that has an expiry.
+    /// When to poll a taken lock again. `remaining` is the rest of the holder's lease, if that has
+    /// an expiry.
     pub(crate) fn polling(&mut self, now: Instant, remaining: Option<Duration>) -> Instant {
         self.poll_after(SHORTEST, now, remaining)
     }
 
     /// The same on a store where polls are expensive. The pause soon grows to just below the time
-    /// for which a holder [stays away after a yield](Self::after_yield). After a second it grows further, as on one server.
+    /// for which a holder [stays away after a yield](Self::after_yield). After a second it grows
+    /// further, as on one server.
     pub(crate) fn polling_sparingly(
         &mut self,
         now: Instant,
@@ -90,7 +92,8 @@ impl Backoff {
         now + (pause + pause / 8 - self.upper_half(pause / 8))
     }
 
-    /// When the first manager on the waiting list retries after a yield. Until then, clients that poll can find the lock free.
+    /// When the first manager on the waiting list retries after a yield. Until then, clients that
+    /// poll can find the lock free.
     pub(crate) fn in_yield(&mut self, now: Instant) -> Instant {
         now + self.upper_half(IN_YIELD)
     }

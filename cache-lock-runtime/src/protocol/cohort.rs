@@ -1,4 +1,5 @@
-//! Limits how long the callers of one manager hand a lock over among themselves (lock cohorting: Dice, Marathe, Shavit, 2012).
+//! Limits how long the callers of one manager hand a lock over among themselves (lock cohorting:
+//! Dice, Marathe, Shavit, 2012).
 
 use std::time::Duration;
 
@@ -12,19 +13,23 @@ const HAND_OVERS: u32 = 128;
 const TURN: Duration = Duration::from_millis(10);
 /// The longest cohort otherwise. A manager may be waiting whose demand was lost.
 const TURN_ALONE: Duration = Duration::from_millis(100);
-/// A manager yields once in each period of this length. Other libraries and managers without pushes are not on the waiting
-/// list, so they get a lock only if they find it free.
+/// A manager yields once in each period of this length. Other libraries and managers without pushes
+/// are not on the waiting list, so they get a lock only if they find it free.
 ///
-/// A cohort that found the lock free does not yield, since those clients could have found it free too.
+/// A cohort that found the lock free does not yield, since those clients could have found it free
+/// too.
 const YIELD_WITHIN: Duration = Duration::from_millis(250);
-/// The period of a manager without pushes. It cannot learn of waiters, and most of its fleet probably polls too.
+/// The period of a manager without pushes. It cannot learn of waiters, and most of its fleet
+/// probably polls too.
 const YIELD_WITHIN_NO_PUSHES: Duration = Duration::from_millis(50);
-/// Long yields are at least this many times their length apart, so that a manager without rivals loses little.
+/// Long yields are at least this many times their length apart, so that a manager without rivals
+/// loses little.
 const YIELD_SPACING: u32 = 6;
 
-/// A manager yields at a random time within each period, and a cohort yields if it lasts until such a time. So a fleet yields
-/// each lock as often as one manager would, without shared state. All keys have the same times, so a caller that locks several
-/// keys in turn waits for one pause instead of one for each key.
+/// A manager yields at a random time within each period, and a cohort yields if it lasts until such
+/// a time. So a fleet yields each lock as often as one manager would, without shared state. All
+/// keys have the same times, so a caller that locks several keys in turn waits for one pause
+/// instead of one for each key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct YieldTimes {
     seed: u64,
@@ -104,8 +109,8 @@ impl Cohort {
         }
     }
 
-    /// The time from which a cohort that begins `now` yields. `pushes`: the manager may receive pushes.
-    /// `was_free`: its request found the lock free.
+    /// The time from which a cohort that begins `now` yields. `pushes`: the manager may receive
+    /// pushes. `was_free`: its request found the lock free.
     pub(super) fn yields_from(
         now: Instant,
         pushes: bool,

@@ -23,7 +23,8 @@ pub(crate) enum Waiting {
     /// An owner token waits until it gets the lock, on a waiting list if pushes arrive.
     #[default]
     Listed,
-    /// The store ends a token with its response, so each request needs a new one. Waiters poll, and polls are expensive.
+    /// The store ends a token with its response, so each request needs a new one. Waiters poll, and
+    /// polls are expensive.
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has such a store"))]
     Polled,
 }
@@ -39,7 +40,8 @@ pub(crate) struct Env<'a> {
     pub(crate) tokens: &'a Arc<TokenSource>,
     /// The longest time that a request may take.
     pub(crate) attempt: Duration,
-    /// False once pushes are known to be unavailable. The manager then cannot learn that other managers wait.
+    /// False once pushes are known to be unavailable. The manager then cannot learn that other
+    /// managers wait.
     pub(crate) may_receive_pushes: bool,
     /// Another manager can demand a lock from this one: pushes arrive, and no shutdown has begun.
     pub(crate) demandable: bool,
@@ -84,7 +86,8 @@ pub(crate) struct Effects {
 }
 
 impl Effects {
-    /// Whether the event leaves a request to handle or a waiter to wake. Most events of an uncontended lock do not.
+    /// Whether the event leaves a request to handle or a waiter to wake. Most events of an
+    /// uncontended lock do not.
     pub(crate) fn has_work(&self) -> bool {
         self.acquire.is_some()
             || self.release.is_some()

@@ -15,7 +15,8 @@ pub(crate) struct KeyQueue {
     pub(super) phase: Phase,
     /// The callers that have no lease yet. Requests use the settings of the first one.
     pub(super) waiters: WaiterQueue,
-    /// The last known reason why the lock is unavailable. Waiters that time out get it as their error.
+    /// The last known reason why the lock is unavailable. Waiters that time out get it as their
+    /// error.
     pub(super) refusal: Option<Refusal>,
     /// When the manager learned that reason.
     pub(super) refused_at: Instant,
@@ -26,10 +27,11 @@ pub(crate) struct KeyQueue {
     pub(super) undecided: Option<BackendError>,
     /// The last response has found the lock taken, or was undecided.
     pub(super) is_polling: bool,
-    /// The latest expiry of any record under a token that this queue has used. It excludes the tokens of unanswered requests,
-    /// which the store takes back.
+    /// The latest expiry of any record under a token that this queue has used. It excludes the
+    /// tokens of unanswered requests, which the store takes back.
     pub(super) expires_by: Instant,
-    /// The tenure of a lock that was adopted with a ticket. The waiters treat it as another process's.
+    /// The tenure of a lock that was adopted with a ticket. The waiters treat it as another
+    /// process's.
     pub(super) adopted: Option<Box<Tenure>>,
     /// Used only in the lane of permits, where `phase` is just that of the acquisition.
     pub(super) permits: Permits,

@@ -1,8 +1,9 @@
-//! The state machine of one key. Each public method is an event: it changes the key's [`Phase`], and records [`Effects`] such as
-//! a request to send or a waiter to wake.
+//! The state machine of one key. Each public method is an event: it changes the key's [`Phase`],
+//! and records [`Effects`] such as a request to send or a waiter to wake.
 //!
-//! Callers of one manager queue locally as *waiters*, and the manager sends one request at a time for all of them. The request uses
-//! the settings of the first waiter, and a unique *owner token*, which the server stores as the lock's record.
+//! Callers of one manager queue locally as *waiters*, and the manager sends one request at a time
+//! for all of them. The request uses the settings of the first waiter, and a unique *owner token*,
+//! which the server stores as the lock's record.
 //!
 //! ```text
 //! Idle --join--> Requesting --acquired--> Holding --last section ends--> Releasing --> Idle
@@ -12,15 +13,18 @@
 //!                Registered <--- taken --- Passing: one request releases the old token and acquires under a new one
 //! ```
 //!
-//! The server grants a [`Tenure`], and each waiter in turn gets a *lease* of that tenure for its critical section. After a limited
-//! number of hand-overs (a [`Cohort`]), the manager passes the lock to the server's *waiting list*. Now and then it *yields*
-//! instead: it leaves the lock free briefly, for clients that poll.
+//! The server grants a [`Tenure`], and each waiter in turn gets a *lease* of that tenure for its
+//! critical section. After a limited number of hand-overs (a [`Cohort`]), the manager passes the
+//! lock to the server's *waiting list*. Now and then it *yields* instead: it leaves the lock free
+//! briefly, for clients that poll.
 //!
-//! One rule keeps this safe: an owner token is retired once its release is sent or its request may have been lost, and no section
-//! ever runs under a retired token. A late request or push therefore affects only a token that nobody relies on.
+//! One rule keeps this safe: an owner token is retired once its release is sent or its request may
+//! have been lost, and no section ever runs under a retired token. A late request or push therefore
+//! affects only a token that nobody relies on.
 //!
-//! This file has the waiters and the timer. `requests` has what the manager sends, `responses` and `pushes` what it receives, `hold`
-//! what follows a section, `offers` a lease that is not taken, and `timeout` the end of a wait. The other submodules each add one feature.
+//! This file has the waiters and the timer. `requests` has what the manager sends, `responses` and
+//! `pushes` what it receives, `hold` what follows a section, `offers` a lease that is not taken,
+//! and `timeout` the end of a wait. The other submodules each add one feature.
 
 use std::sync::Arc;
 
@@ -82,8 +86,9 @@ impl Machine<'_> {
                 if *yields && due < waiter.wait_deadline {
                     self.wait_out_yield(waiter, due);
                 } else {
-                    // The server may execute the pending release and this pass in either order. Both ways, the lock goes to
-                    // the waiting list if that has members, and otherwise to this waiter.
+                    // The server may execute the pending release and this pass in either order.
+                    // Both ways, the lock goes to the waiting list if that has members, and
+                    // otherwise to this waiter.
                     let token = (!self.env.lane.is_shared()).then(|| token.clone());
                     self.request_first(token);
                 }
@@ -106,8 +111,9 @@ impl Machine<'_> {
         }
     }
 
-    /// Queues a waiter for one lock of a set. Returns true if the key was idle, so that its request can share a script with
-    /// those of the set's other locks. The first such request creates their common `token`.
+    /// Queues a waiter for one lock of a set. Returns true if the key was idle, so that its request
+    /// can share a script with those of the set's other locks. The first such request creates their
+    /// common `token`.
     pub(crate) fn join_set(
         &mut self,
         waiter: &Arc<Waiter>,
@@ -124,15 +130,16 @@ impl Machine<'_> {
         true
     }
 
-    /// Delays the request of a caller that arrives during a yield. Otherwise a caller in a loop would take the lock back
-    /// before other clients could find it free.
+    /// Delays the request of a caller that arrives during a yield. Otherwise a caller in a loop
+    /// would take the lock back before other clients could find it free.
     fn wait_out_yield(&mut self, waiter: &Waiter, due: Instant) {
         let (token, expire) = (self.new_token(), waiter.settings.expire);
         self.queue.phase =
             Phase::Registered(Registered { token, kind: RequestKind::New, expire, due });
     }
 
-    /// Removes a waiter whose future was dropped. If the waiter had been handed a lease, that lease ends.
+    /// Removes a waiter whose future was dropped. If the waiter had been handed a lease, that lease
+    /// ends.
     pub(crate) fn leave(&mut self, waiter: &Arc<Waiter>) {
         match waiter.leave() {
             Some(lease) => {
@@ -175,7 +182,8 @@ impl Machine<'_> {
         }
     }
 
-    /// Handles the key's timer: it retries a request, calls further waiters, or ends an offer, a yield or a retention.
+    /// Handles the key's timer: it retries a request, calls further waiters, or ends an offer, a
+    /// yield or a retention.
     pub(crate) fn on_timer(&mut self) {
         let now = self.env.now;
         self.on_offer_timer();

@@ -23,7 +23,8 @@ pub(crate) struct AcquireRequest {
     pub(crate) block: u32,
     /// If the lock is taken, the token joins the waiting list, and a writer bars new shares.
     pub(crate) wait: bool,
-    /// When the first waiter's call began, if it is fair. That time is the token's position on the waiting list.
+    /// When the first waiter's call began, if it is fair. That time is the token's position on the
+    /// waiting list.
     pub(crate) arrived: Option<Instant>,
     /// The last response has found the lock taken, so this one probably will too.
     #[cfg_attr(
@@ -60,7 +61,8 @@ pub(crate) enum RequestKind {
     Again,
     /// A push has reported that the lock is granted to the token.
     Claim,
-    /// Also releases an old token. The first manager on the waiting list gets the lock, or the requester if the list is empty.
+    /// Also releases an old token. The first manager on the waiting list gets the lock, or the
+    /// requester if the list is empty.
     Pass(ReleaseRequest),
 }
 
@@ -73,7 +75,8 @@ impl RequestKind {
         }
     }
 
-    /// The kind of a retry after the server has refused a request. By then it is too late for a yield or a claim.
+    /// The kind of a retry after the server has refused a request. By then it is too late for a
+    /// yield or a claim.
     pub(crate) fn retried(self) -> Self {
         match self {
             Self::Pass(old) => Self::Pass(ReleaseRequest { yields: false, ..old }),
@@ -97,7 +100,8 @@ pub(crate) enum AcquireResponse {
         sent_at: Instant,
         /// Other managers wait for the lock.
         others: bool,
-        /// How much longer a yield has to last, because the managers that poll are far from the store.
+        /// How much longer a yield has to last, because the managers that poll are far from the
+        /// store.
         distance: Duration,
     },
     /// The first tokens of a request have permits.
@@ -113,18 +117,21 @@ pub(crate) enum AcquireResponse {
     Busy {
         /// The rest of the holder's lease; `None` if the record has no expiry.
         remaining: Option<Duration>,
-        /// The holder's host and process, if the holder is a manager. Together with `listed`, it promises a push.
+        /// The holder's host and process, if the holder is a manager. Together with `listed`, it
+        /// promises a push.
         holder: Option<Arc<str>>,
         label: Option<Label>,
         /// The token is on the waiting list, so its manager gets a push when its turn comes.
         listed: bool,
-        /// The holder may only be retaining the lock. In that case this request's demand makes it release the lock.
+        /// The holder may only be retaining the lock. In that case this request's demand makes it
+        /// release the lock.
         retains: bool,
         /// The lock is kept without a holder, so nothing frees it early.
         kept: bool,
         cause: Contention,
     },
-    /// `SET NX` or the request of a set has found the lock taken. Nothing is known about the holder.
+    /// `SET NX` or the request of a set has found the lock taken. Nothing is known about the
+    /// holder.
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has plain commands"))]
     Taken,
     /// The lock is left free for another client.
@@ -150,7 +157,8 @@ pub(crate) struct AcquireError {
 pub(crate) enum Fate {
     /// The server has not executed it.
     NotExecuted,
-    /// The server may have executed it, or may do so later. The store takes the request back, and its tokens are retired.
+    /// The server may have executed it, or may do so later. The store takes the request back, and
+    /// its tokens are retired.
     Unanswered,
     /// Like `Unanswered`, and the connection has broken, perhaps long before the request.
     Broken,
@@ -202,7 +210,8 @@ pub(crate) struct ReleaseRequest {
     pub(crate) token: OwnerToken,
     /// The length of its lease.
     pub(crate) expire: Duration,
-    /// The latest time at which the token's record expires. Retrying the release after that is pointless.
+    /// The latest time at which the token's record expires. Retrying the release after that is
+    /// pointless.
     pub(crate) expires_by: Instant,
     /// Leaves the lock free, instead of granting it to the first manager on the waiting list.
     pub(crate) yields: bool,
@@ -250,8 +259,8 @@ pub enum ReleaseOutcome {
     Unknown,
 }
 
-/// A notification from the store. Pushes may be lost, late or duplicated, and may overtake responses. They are hints: no push
-/// starts a section.
+/// A notification from the store. Pushes may be lost, late or duplicated, and may overtake
+/// responses. They are hints: no push starts a section.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has pushes"))]
 pub(crate) enum Push {
@@ -259,7 +268,8 @@ pub(crate) enum Push {
     Grant { key: LockKey, token: String },
     /// Another manager waits for the lock that is held under the token.
     Demand { key: LockKey, token: String },
-    /// The holder has left the lock free for clients that poll. The token's turn comes after a short pause.
+    /// The holder has left the lock free for clients that poll. The token's turn comes after a
+    /// short pause.
     Yielded { key: LockKey, token: String },
     /// An operator has released the token's lock.
     Revoked { key: LockKey, token: String },

@@ -1,7 +1,7 @@
 //! The times of an offer: a lease that was handed to a waiter whose future has not taken it yet.
 //!
-//! The waiter has a *head start*, after which other callers may take the lease over. If another manager waits, the offer ends with
-//! the head start. `machine/offers.rs` has the events.
+//! The waiter has a *head start*, after which other callers may take the lease over. If another
+//! manager waits, the offer ends with the head start. `machine/offers.rs` has the events.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,13 +13,15 @@ use crate::{
 
 /// The head start of a caller that is not known to be slow.
 const HEAD_START: Duration = Duration::from_millis(100);
-/// The pause between two rounds of calls. Calling all waiters at once would disturb their order, and slow down a busy runtime.
+/// The pause between two rounds of calls. Calling all waiters at once would disturb their order,
+/// and slow down a busy runtime.
 const CALL_PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
 pub(super) struct Offer {
     pub(super) waiter: Arc<Waiter>,
-    /// The tenure's fencing tokens before the lease took one. No caller has seen that one, so a take-over reuses it.
+    /// The tenure's fencing tokens before the lease took one. No caller has seen that one, so a
+    /// take-over reuses it.
     pub(super) fencing_tokens: TokenRange,
     /// A running caller of this manager cannot use the tenure, and so waits like another manager.
     pub(super) is_in_the_way: bool,
@@ -40,7 +42,8 @@ impl Offer {
         let usual = (settings.expire / 10).min(env.attempt);
         let needed = waiter.delay.map_or(Duration::ZERO, |delay| longest(settings).min(delay * 2));
         let head_start = needed.min(env.attempt).max(usual.min(HEAD_START));
-        // Without pushes, the manager would not learn that another one waits. But a set cannot be offered its locks again.
+        // Without pushes, the manager would not learn that another one waits. But a set cannot be
+        // offered its locks again.
         let alone = if env.demandable || settings.is_in_set { needed } else { head_start };
         // Readers do not keep each other from a share.
         let first_call = if env.lane == Lane::Read { Instant::FAR } else { now + head_start };
@@ -75,14 +78,15 @@ impl Offer {
         count
     }
 
-    /// Whether the caller has missed a turn before, and is therefore slow rather than parked, and is still likely to be polled.
+    /// Whether the caller has missed a turn before, and is therefore slow rather than parked, and
+    /// is still likely to be polled.
     pub(super) fn is_awaited(&self, now: Instant) -> bool {
         let is_due = self.waiter.delay.is_some_and(|delay| now < self.woken + delay * 2);
         is_due && !self.is_in_the_way && now < self.waiter.wait_deadline
     }
 
-    /// Doubles the time of a set's caller, who would otherwise have to request all locks again, up to the caller's timeout.
-    /// Returns false if the offer stays as it is.
+    /// Doubles the time of a set's caller, who would otherwise have to request all locks again, up
+    /// to the caller's timeout. Returns false if the offer stays as it is.
     pub(super) fn prolong_for_set(&mut self, now: Instant) -> bool {
         let Waiter { settings, response_deadline, .. } = &*self.waiter;
         let end = (self.made + longest(settings)).min(*response_deadline);
@@ -97,7 +101,8 @@ impl Offer {
     }
 }
 
-/// An offer is not renewed, and its time counts towards `max_hold`. This limit leaves the body enough of both.
+/// An offer is not renewed, and its time counts towards `max_hold`. This limit leaves the body
+/// enough of both.
 fn longest(settings: &Settings) -> Duration {
     settings.expire / if settings.renew && settings.max_hold.is_none() { 3 } else { 10 }
 }

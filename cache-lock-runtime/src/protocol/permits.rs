@@ -16,7 +16,8 @@ pub(super) struct Permits {
     pub(super) limit: u16,
     /// Another manager or a writer is known to wait.
     pub(super) others: bool,
-    /// A permit was released for the waiters' next request, so finding it free says nothing about clients that poll.
+    /// A permit was released for the waiters' next request, so finding it free says nothing about
+    /// clients that poll.
     pub(super) has_passed: bool,
     /// After a yield, the manager requests no permit until this time.
     pub(super) yields_until: Instant,
@@ -42,14 +43,16 @@ impl Permits {
         Some(self.held.swap_remove(position))
     }
 
-    /// Takes out the permit of a section that has ended. `None` if the lease was lost before, and its permit released.
+    /// Takes out the permit of a section that has ended. `None` if the lease was lost before, and
+    /// its permit released.
     pub(super) fn end(&mut self, lease: &Arc<Lease>) -> Option<Tenure> {
         let ends = |tenure: &mut Tenure| tenure.token == lease.owner && tenure.remove_lease(lease);
         let position = self.held.iter_mut().position(ends)?;
         Some(self.held.swap_remove(position))
     }
 
-    /// When an offer ends, or further waiters are called. `has_waiters`: other callers of this manager wait.
+    /// When an offer ends, or further waiters are called. `has_waiters`: other callers of this
+    /// manager wait.
     pub(super) fn due(&self, has_waiters: bool) -> Option<Instant> {
         self.held.iter().filter_map(|tenure| tenure.due(has_waiters, self.others)).min()
     }

@@ -20,9 +20,11 @@ pub(super) enum Phase {
     Retaining(Retained),
     /// A release is pending, and no caller waits.
     Releasing(Releasing),
-    /// A request is pending that keeps the lock taken until this time, for this manager's callers too.
+    /// A request is pending that keeps the lock taken until this time, for this manager's callers
+    /// too.
     Keeping(OwnerToken, Instant),
-    /// The manager has yielded the lock, and no caller waits. A caller that arrives waits until this time.
+    /// The manager has yielded the lock, and no caller waits. A caller that arrives waits until
+    /// this time.
     Yielded(Instant),
 }
 
@@ -42,7 +44,8 @@ impl Phase {
         }
     }
 
-    /// Whether a caller that does not wait has demanded a retained lock, and is making its second request.
+    /// Whether a caller that does not wait has demanded a retained lock, and is making its second
+    /// request.
     pub(super) fn has_demanded(&self) -> bool {
         match self {
             Self::Requesting(Pending { kind, .. }) | Self::Registered(Registered { kind, .. }) => {
@@ -65,7 +68,8 @@ pub(super) struct Pending {
     pub(super) repeated: bool,
     /// Waiters whose timeouts end get its response instead of an older one.
     pub(super) is_last_try: bool,
-    /// The last of its tokens for which a push reported a grant. The response may be older than that grant.
+    /// The last of its tokens for which a push reported a grant. The response may be older than
+    /// that grant.
     pub(super) granted: Option<OwnerToken>,
     /// A push reported that another manager waits. The response may be older than that push.
     pub(super) others: bool,

@@ -1,4 +1,5 @@
-//! A tenure: one grant of the lock to a manager, and the leases that its callers hold under that grant.
+//! A tenure: one grant of the lock to a manager, and the leases that its callers hold under that
+//! grant.
 //!
 //! Readers hold many leases of one tenure at once. Other callers hold one at a time.
 
@@ -21,7 +22,8 @@ use crate::{
     util::clock::Instant,
 };
 
-/// It begins with the response that grants the lock, and ends with the request that releases its token.
+/// It begins with the response that grants the lock, and ends with the request that releases its
+/// token.
 #[derive(Debug)]
 pub(super) struct Tenure {
     pub(super) token: OwnerToken,
@@ -33,7 +35,8 @@ pub(super) struct Tenure {
     pub(super) cohort: Cohort,
     /// The server has reported that the token no longer holds the lock.
     pub(super) is_gone: bool,
-    /// The server has reported that another manager waits. The cohort also assumes that when a push may have been lost.
+    /// The server has reported that another manager waits. The cohort also assumes that when a push
+    /// may have been lost.
     pub(super) is_demanded: bool,
     pub(super) check: Check,
     /// Stored apart from `rest`, so that an exclusive lock allocates nothing.
@@ -121,7 +124,8 @@ impl Tenure {
         lease
     }
 
-    /// Removes a lease whose section has ended. Returns false if the lease belongs to another tenure.
+    /// Removes a lease whose section has ended. Returns false if the lease belongs to another
+    /// tenure.
     pub(super) fn remove_lease(&mut self, lease: &Arc<Lease>) -> bool {
         if self.first.as_ref().is_some_and(|first| Arc::ptr_eq(first, lease)) {
             self.first = self.rest.pop_last().map(|(_, next)| next);
@@ -153,7 +157,8 @@ impl Tenure {
         Some(self.earlier_offers.front().or(self.offer.as_ref())?.ends(others_wait))
     }
 
-    /// When an offer ends, or further waiters are called. `has_waiters`: other callers of this manager wait.
+    /// When an offer ends, or further waiters are called. `has_waiters`: other callers of this
+    /// manager wait.
     pub(super) fn due(&self, has_waiters: bool, others_wait: bool) -> Option<Instant> {
         let calls_at = self.offer.as_ref().filter(|_| has_waiters).map(Offer::calls_at);
         self.oldest_offer_ends(others_wait).into_iter().chain(calls_at).min()
@@ -188,16 +193,16 @@ impl Tenure {
         Some(lease)
     }
 
-    /// Whether a waiter can use the rest of the tenure. The rest must not exceed the waiter's `expire`, or a crash would block
-    /// the key for longer than the waiter allows.
+    /// Whether a waiter can use the rest of the tenure. The rest must not exceed the waiter's
+    /// `expire`, or a crash would block the key for longer than the waiter allows.
     pub(super) fn suits(&self, settings: &Settings, now: Instant) -> bool {
         self.has_fencing_token_for(settings)
             && self.lasts_for(settings, now)
             && self.valid_until - now <= settings.expire
     }
 
-    /// Whether enough of the tenure is left for a waiter. With renewal, half of its lease is enough, since renewal starts at once.
-    /// Without renewal, it needs nine tenths.
+    /// Whether enough of the tenure is left for a waiter. With renewal, half of its lease is
+    /// enough, since renewal starts at once. Without renewal, it needs nine tenths.
     pub(super) fn lasts_for(&self, settings: &Settings, now: Instant) -> bool {
         let requested = valid_until(now, settings.expire) - now;
         self.valid_until - now >= if settings.renew { requested / 2 } else { requested / 10 * 9 }

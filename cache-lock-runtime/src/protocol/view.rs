@@ -87,8 +87,9 @@ impl KeyQueue {
         self.waiters.len()
     }
 
-    /// Makes the cohort choose `succession` if the section ends `now`. The model chooses freely, while the code decides by times.
-    /// A hand-over needs a waiter that suits the rest of the lease, so this replaces the first waiter with one, and returns it.
+    /// Makes the cohort choose `succession` if the section ends `now`. The model chooses freely,
+    /// while the code decides by times. A hand-over needs a waiter that suits the rest of the
+    /// lease, so this replaces the first waiter with one, and returns it.
     pub(crate) fn decide(&mut self, succession: Succession, now: Instant) -> Option<Arc<Waiter>> {
         let Phase::Holding(tenure) = &mut self.phase else { return None };
         let others = tenure.cohort.others;
@@ -107,7 +108,8 @@ impl KeyQueue {
 }
 
 impl KeyQueue {
-    /// The token that waits for a permit or comes first in the pending request, and whether it may be on the waiting list.
+    /// The token that waits for a permit or comes first in the pending request, and whether it may
+    /// be on the waiting list.
     pub(crate) fn waiting_token(&self) -> Option<(&OwnerToken, bool)> {
         match &self.phase {
             Phase::Requesting(Pending { token, kind, .. })

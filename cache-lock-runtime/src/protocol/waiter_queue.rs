@@ -7,7 +7,8 @@ use std::{
 
 use crate::{types::waiter::Waiter, util::clock::Instant};
 
-/// Each operation is O(log n), because all waiters of a key may time out together, each under the key's mutex.
+/// Each operation is O(log n), because all waiters of a key may time out together, each under the
+/// key's mutex.
 #[derive(Debug, Default)]
 pub(super) struct WaiterQueue {
     /// Stored apart, so that a lone waiter needs no allocation. `None` only if the queue is empty.
@@ -15,7 +16,8 @@ pub(super) struct WaiterQueue {
     others: BTreeMap<u64, Arc<Waiter>>,
     /// The serial numbers of `others`, by their deadlines.
     by_wait_deadline: BTreeSet<(Instant, u64)>,
-    /// The highest serial number. Serial numbers are times of arrival, so a waiter's position outlasts the queue.
+    /// The highest serial number. Serial numbers are times of arrival, so a waiter's position
+    /// outlasts the queue.
     last: u64,
     /// How many waiters need a fencing token.
     fenced: usize,
@@ -91,7 +93,8 @@ impl WaiterQueue {
     /// Does nothing if the waiter has left before.
     pub(super) fn remove(&mut self, waiter: &Arc<Waiter>) {
         let serial = waiter.serial();
-        // The queue may have been recreated since, and another waiter may have the same serial number.
+        // The queue may have been recreated since, and another waiter may have the same serial
+        // number.
         if self.front.as_ref().is_some_and(|front| Arc::ptr_eq(front, waiter)) {
             self.pop_front();
         } else if self.others.get(&serial).is_some_and(|other| Arc::ptr_eq(other, waiter)) {

@@ -27,7 +27,8 @@ const MEMBER: i64 = 1;
 const LEADER: i64 = 2;
 
 impl RedisStore {
-    /// The callers of a running group wait for these requests, so they go ahead of new acquisitions.
+    /// The callers of a running group wait for these requests, so they go ahead of new
+    /// acquisitions.
     async fn for_group<T: FromRedisValue>(
         &self,
         fleet: &Fleet,
@@ -73,7 +74,8 @@ impl Groups for RedisStore {
                 Err(failure) => failure,
             };
             let fate = match failure {
-                // Adding the parcel is the script's last command, so an aborted script has not added it.
+                // Adding the parcel is the script's last command, so an aborted script has not
+                // added it.
                 Failure::NotSent(_) | Failure::Refused(_) | Failure::Aborted(_) => {
                     Fate::NotExecuted
                 }

@@ -1,11 +1,14 @@
-//! Locks on a majority of independent servers: Redlock, with fencing tokens. See `docs/internals/protocol.md#a-quorum`.
+//! Locks on a majority of independent servers: Redlock, with fencing tokens. See
+//! `docs/internals/protocol.md#a-quorum`.
 //!
-//! Each [vote](vote) or [renewal](renewal) is a server's promise to admit no other owner token until the lease ends. A server either
-//! remembers its promises, or [stays out](admission) after a restart until they have expired. Any two majorities share a server, so
-//! two holders cannot coexist.
+//! Each [vote](vote) or [renewal](renewal) is a server's promise to admit no other owner token
+//! until the lease ends. A server either remembers its promises, or [stays out](admission) after a
+//! restart until they have expired. Any two majorities share a server, so two holders cannot
+//! coexist.
 //!
-//! An owner token is used for one attempt only. Its [ballot](ballot) records which servers may have it, and nothing is
-//! [released](release) or taken back before the token has ended. There is no waiting list, so waiters poll.
+//! An owner token is used for one attempt only. Its [ballot](ballot) records which servers may have
+//! it, and nothing is [released](release) or taken back before the token has ended. There is no
+//! waiting list, so waiters poll.
 
 mod admission;
 mod backlog;

@@ -1,5 +1,5 @@
-//! Which server has a lock: the one in the URL, the primary that the sentinels name, or the node of a cluster that owns its
-//! slot.
+//! Which server has a lock: the one in the URL, the primary that the sentinels name, or the node of
+//! a cluster that owns its slot.
 
 mod discovery;
 mod job;

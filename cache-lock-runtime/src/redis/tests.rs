@@ -1,4 +1,5 @@
-//! Requests that wait in the link's queue, requests whose replies do not arrive, and refused connections.
+//! Requests that wait in the link's queue, requests whose replies do not arrive, and refused
+//! connections.
 
 use std::{
     sync::{
@@ -168,11 +169,13 @@ async fn extension_whose_reply_is_lost_is_given_up_long_before_its_lease_ends() 
     assert_eq!((error.kind(), reports.try_iter().count()), (BackendErrorKind::Timeout, 1));
 }
 
-/// The server's error message is lost if the client has already sent something. So after two connections were closed at HELLO, the
-/// manager reads the reason from a connection on which it sends nothing.
+/// The server's error message is lost if the client has already sent something. So after two
+/// connections were closed at HELLO, the manager reads the reason from a connection on which it
+/// sends nothing.
 #[tokio::test(start_paused = true)]
 async fn server_that_closes_at_hello_is_probed_for_reason() {
-    // A paused clock stands still while a blocking task runs, so the short wait for the reason cannot time out.
+    // A paused clock stands still while a blocking task runs, so the short wait for the reason
+    // cannot time out.
     let (_running, ended) = mpsc::channel::<()>();
     tokio::task::spawn_blocking(move || ended.recv_timeout(LONG));
     let (redis, accepted) = (RedisServer::start(), AtomicUsize::new(0));

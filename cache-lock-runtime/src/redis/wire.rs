@@ -1,6 +1,7 @@
 //! What a manager and Redis exchange: scripts, their arguments, and their replies.
 //!
-//! Processes of earlier releases share the records, so their format is frozen: see `docs/internals/protocol.md#records`.
+//! Processes of earlier releases share the records, so their format is frozen: see
+//! `docs/internals/protocol.md#records`.
 
 pub(crate) mod call;
 pub(crate) mod cluster;

@@ -1,16 +1,20 @@
-//! Replays random walks of the protocol's model (`tests/model/`) on the state machine and the scripts together.
+//! Replays random walks of the protocol's model (`tests/model/`) on the state machine and the
+//! scripts together.
 //!
-//! The replay has a real server, and a key queue for each manager of the model. Each event of a manager is applied to its queue.
-//! The walk controls the clock and the network: when a request reaches the server, when a response or push is read, and what is
-//! lost. The scripts execute the machine's requests, and the machine gets their responses. After each step, the effects, the
+//! The replay has a real server, and a key queue for each manager of the model. Each event of a
+//! manager is applied to its queue. The walk controls the clock and the network: when a request
+//! reaches the server, when a response or push is read, and what is lost. The scripts execute the
+//! machine's requests, and the machine gets their responses. After each step, the effects, the
 //! phases and the server's records must match the model.
 //!
-//! Where the machine and the model differ, `Replay::check_sent` and `check_phase` explain why they are equivalent. The model has
-//! no turns missed by unpolled waiters, no waiter deadlines and no manager shutdowns, so these are not replayed. Neither are a
-//! cohort's time limits, which the model leaves open (see `KeyQueue::decide`). After a lost connection the store repeats releases
+//! Where the machine and the model differ, `Replay::check_sent` and `check_phase` explain why they
+//! are equivalent. The model has no turns missed by unpolled waiters, no waiter deadlines and no
+//! manager shutdowns, so these are not replayed. Neither are a cohort's time limits, which the
+//! model leaves open (see `KeyQueue::decide`). After a lost connection the store repeats releases
 //! and forgets tokens on its own; here the scripts execute the model's requests for that.
 //!
-//! Walks are deterministic, so a mismatch is reproducible. `REPLAY=100` runs a hundred times as many walks.
+//! Walks are deterministic, so a mismatch is reproducible. `REPLAY=100` runs a hundred times as
+//! many walks.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -153,8 +157,9 @@ impl Replay<'_> {
                 let is_it = |real: &_| self.server.is_same(push, real, &self.tokens);
                 let push = manager.pushes.iter().position(is_it).ok_or("no such push")?;
                 let push = manager.pushes.remove(push);
-                // Where the model forgets a token and sends a new request, the queue may send a pass. A late demand for that
-                // token keeps the queue from retaining the next lease, which the model may retain.
+                // Where the model forgets a token and sends a new request, the queue may send a
+                // pass. A late demand for that token keeps the queue from retaining the next lease,
+                // which the model may retain.
                 let is_moot = matches!(then.phase, PhaseView::Requesting { .. })
                     && manager.demands_old(&push);
                 if !matches!(step.action, Action::LosePush(..)) && !is_moot {
@@ -186,13 +191,14 @@ impl Replay<'_> {
     /// Checks that the machine requests what the model sends, and then sends the model's requests.
     ///
     /// The model forgets two kinds of token that the queue does not:
-    /// - *A token that the server has never seen*, or is known to have dropped. The queue knows this, while the model sends a
-    ///   release that finds nothing.
-    /// - *A token that is already being released.* A section whose lease was lost is released like any other, and the queue is
-    ///   *releasing* until the response arrives, with or without a connection. The model then has no waiter and no request in
-    ///   flight, so it is *idle*.
+    /// - *A token that the server has never seen*, or is known to have dropped. The queue knows
+    ///   this, while the model sends a release that finds nothing.
+    /// - *A token that is already being released.* A section whose lease was lost is released like
+    ///   any other, and the queue is *releasing* until the response arrives, with or without a
+    ///   connection. The model then has no waiter and no request in flight, so it is *idle*.
     ///
-    /// In the second case, the queue may release a token for which the model has a release in flight or queued.
+    /// In the second case, the queue may release a token for which the model has a release in
+    /// flight or queued.
     fn check_sent(
         &mut self,
         id: usize,
@@ -326,8 +332,8 @@ impl Replay<'_> {
 
 /// Compares the phase of a manager's queue with the model's.
 ///
-/// Without a connection, the model's *requesting* matches either a request that waits for a connection, or the pause after a
-/// failed connection attempt.
+/// Without a connection, the model's *requesting* matches either a request that waits for a
+/// connection, or the pause after a failed connection attempt.
 fn check_phase(
     tokens: &mut Tokens,
     manager: &ReplayedManager,
@@ -360,7 +366,8 @@ fn check_phase(
             PhaseView::Registered { token, timer: Some(timer) },
             Seen::Registered { token: real, old, due },
         ) => {
-            // A manager without pushes retries sooner, since its polling is tuned for other locks than the model's.
+            // A manager without pushes retries sooner, since its polling is tuned for other locks
+            // than the model's.
             let latest = TICK * u32::from(timer) + TICK / 8;
             is(token, real) && old.is_none() && *due - manager.now <= latest
         }
@@ -393,7 +400,8 @@ fn check_phase(
     Ok(())
 }
 
-/// Whether `real` stands for the model's token. Pairs the two if both are new, so the mapping stays one to one.
+/// Whether `real` stands for the model's token. Pairs the two if both are new, so the mapping stays
+/// one to one.
 fn pair(tokens: &mut Tokens, expected: Token, real: &OwnerToken) -> bool {
     if let Some(known) = tokens.get(&expected) {
         return known == real;
@@ -438,7 +446,8 @@ fn is_acquisition(request: &Request) -> bool {
 /// Replays walks, and returns the names of all their actions.
 fn walk(name: &str, config: Config, walks: u64) -> BTreeSet<String> {
     let waiters = u16::from(config.waiters);
-    // So much time passes on a real server that it can always reserve as many fencing tokens as requested.
+    // So much time passes on a real server that it can always reserve as many fencing tokens as
+    // requested.
     let config = Config { times: TIMES, block: waiters, pace: waiters, ..config };
     let more = std::env::var("REPLAY").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
     let sources: Vec<_> = (0..config.managers).map(|_| Arc::new(TokenSource::new())).collect();
@@ -518,9 +527,9 @@ fn three_managers_of_twelve_waiters() {
     assert_eq!(actions, all.map(ToString::to_string).collect());
 }
 
-/// No cancellations: after one, the first waiter may not be the one whose lease length was requested, and the code may pass on a
-/// lock that the model takes. No retentions either: the code does not retain a lease that was extended beyond the requested
-/// length.
+/// No cancellations: after one, the first waiter may not be the one whose lease length was
+/// requested, and the code may pass on a lock that the model takes. No retentions either: the code
+/// does not retain a lease that was extended beyond the requested length.
 #[test]
 fn leases_of_two_lengths() {
     walk("mixed", Config { mixed: true, cancels: 0, retains: 0, ..large() }, 240);
@@ -533,7 +542,8 @@ fn unfenced_callers() {
     walk("unfenced, no pushes", Config { unfenced: true, push: false, cancels: 0, ..large() }, 80);
 }
 
-/// No cancellations, for the same reason as in `leases_of_two_lengths`. No retentions, since they exclude keeping.
+/// No cancellations, for the same reason as in `leases_of_two_lengths`. No retentions, since they
+/// exclude keeping.
 #[test]
 fn locks_that_are_kept() {
     let config = Config { keeps: true, cancels: 0, retains: 0, ..large() };

@@ -1,5 +1,6 @@
-//! Replays random walks of the model of permits. Each manager's machine gets the events of the walk, and the scripts execute its
-//! requests. After each step, the managers, their messages and the records must match the model's.
+//! Replays random walks of the model of permits. Each manager's machine gets the events of the
+//! walk, and the scripts execute its requests. After each step, the managers, their messages and
+//! the records must match the model's.
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
@@ -140,7 +141,8 @@ impl Replay {
         }
     }
 
-    /// Pairs a real token with the model's when it is first seen, and checks that pair from then on.
+    /// Pairs a real token with the model's when it is first seen, and checks that pair from then
+    /// on.
     fn pair(tokens: &mut HashMap<Token, OwnerToken>, token: Token, real: &OwnerToken) {
         let is_new = !tokens.values().any(|known| known == real);
         assert_eq!(is_new, !tokens.contains_key(&token), "{token:?} and {real}");
@@ -334,7 +336,8 @@ impl Manager {
                 let response = read_acquired(&value, sent_at).expect("it was compared");
                 self.at(|machine| machine.on_response(&request.token, Ok(response)));
             }
-            // The renewer would skip a lease that was handed over meanwhile. The model shows that even this is safe.
+            // The renewer would skip a lease that was handed over meanwhile. The model shows that
+            // even this is safe.
             (StoreRequest::Extensions(all), sent_at, value) => {
                 let extended = read_extended(&value, all.len()).expect("it was compared");
                 for (one, _) in all.iter().zip(extended).filter(|(_, extended)| extended.is_held())

@@ -1,11 +1,12 @@
-//! Replays random walks of the protocol's model (`tests/model/`) on the scripts. A real server executes each request that the
-//! model's server executes, through the store's code for building calls and parsing responses and pushes. After each request, the
-//! response, the pushes and the records must match the model.
+//! Replays random walks of the protocol's model (`tests/model/`) on the scripts. A real server
+//! executes each request that the model's server executes, through the store's code for building
+//! calls and parsing responses and pushes. After each request, the response, the pushes and the
+//! records must match the model.
 //!
-//! Time is simulated. A tick of the model is half a second, so a claim, the cap of a timer and the lifetime of a waiting list
-//! last as many ticks in the scripts as in the model, without scaling. Between requests, the records have no expiry. Each request
-//! runs in a transaction that first sets their TTLs from the model's clock, and afterwards reads the TTLs that the script has
-//! left.
+//! Time is simulated. A tick of the model is half a second, so a claim, the cap of a timer and the
+//! lifetime of a waiting list last as many ticks in the scripts as in the model, without scaling.
+//! Between requests, the records have no expiry. Each request runs in a transaction that first sets
+//! their TTLs from the model's clock, and afterwards reads the TTLs that the script has left.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -89,9 +90,11 @@ pub(crate) struct ReplayServer {
     /// Maps the model's fencing tokens to real ones.
     fencing_tokens: HashMap<u16, i64>,
     last_fencing_token: i64,
-    /// How many real fencing tokens are reserved for each one in the model, if the model reserves several.
+    /// How many real fencing tokens are reserved for each one in the model, if the model reserves
+    /// several.
     pub(crate) scale: u16,
-    /// A pattern subscriber, present in every other walk. PUBLISH counts it, which must not make a dead manager look alive.
+    /// A pattern subscriber, present in every other walk. PUBLISH counts it, which must not make a
+    /// dead manager look alive.
     watcher: Option<PatternSubscriber>,
     redis: RedisServer,
 }
@@ -273,7 +276,8 @@ impl ReplayServer {
         Ok((response, self.pushes()))
     }
 
-    /// Rounds the ends in a record of shares to whole ticks, since its clock has run on during the transaction.
+    /// Rounds the ends in a record of shares to whole ticks, since its clock has run on during the
+    /// transaction.
     fn round_shares(&mut self, record: String) -> String {
         if !record.starts_with("cl3:") {
             return record;
@@ -312,8 +316,8 @@ impl ReplayServer {
         }
     }
 
-    /// Returns the pushes that each inbox has received since the last call. A published message arrives before the response to a
-    /// later `PING` on the same connection.
+    /// Returns the pushes that each inbox has received since the last call. A published message
+    /// arrives before the response to a later `PING` on the same connection.
     fn pushes(&mut self) -> Vec<Vec<Push>> {
         let ping = redis::cmd("PING").get_packed_command();
         for inbox in self.inboxes.iter_mut().filter(|inbox| inbox.is_open) {
@@ -369,7 +373,8 @@ impl ReplayServer {
         if agrees { Ok(()) } else { Err(mismatch()) }
     }
 
-    /// Records reserved fencing tokens. Each block must be above all earlier ones, and as long as the model's.
+    /// Records reserved fencing tokens. Each block must be above all earlier ones, and as long as
+    /// the model's.
     fn reserved(
         &mut self,
         block: Option<lock_model::Block>,
@@ -397,8 +402,8 @@ impl ReplayServer {
         self.fencing_tokens.get(&fencing_token).copied()
     }
 
-    /// Checks that the received pushes are those that the model's server published. Skips managers that have stopped listening,
-    /// since they still receive some here.
+    /// Checks that the received pushes are those that the model's server published. Skips managers
+    /// that have stopped listening, since they still receive some here.
     pub(crate) fn check_pushes(
         &self,
         pushes: &[Vec<Push>],

@@ -51,7 +51,8 @@ where
     T: Clone + Send + Sync + 'static,
     K: Copy,
 {
-    /// Converts the leader's outcome into this caller's result. Returns `None` for an error that is not shared.
+    /// Converts the leader's outcome into this caller's result. Returns `None` for an error that is
+    /// not shared.
     pub(super) fn accept<E>(
         &self,
         outcome: &FlightOutcome,
@@ -87,7 +88,8 @@ where
                     return Ok(self.refresh(record, stale, compute).await);
                 }
                 Ok(Lookup::Missing | Lookup::Unreadable(_)) => {}
-                // The acquisition below retries until the timeout, and the leader then reads the record again.
+                // The acquisition below retries until the timeout, and the leader then reads the
+                // record again.
                 Err(error) if error.is_retryable() => {}
                 Err(error) => return Err(error.into()),
             }
@@ -98,8 +100,8 @@ where
         outcome
     }
 
-    /// Polls a computation that has no lease. A shutdown cancels it at once, like a body under a lease, unless `on_lost` lets it
-    /// finish.
+    /// Polls a computation that has no lease. A shutdown cancels it at once, like a body under a
+    /// lease, unless `on_lost` lets it finish.
     async fn compute_locally<F: Future>(
         &self,
         mut computing: Pin<&mut F>,

@@ -119,7 +119,8 @@ impl<K: Copy, P> SingleFlight<K, P> {
         self
     }
 
-    /// Frees the lock right after the computation, whatever the options of its prefix: a refresh or another process may need it.
+    /// Frees the lock right after the computation, whatever the options of its prefix: a refresh or
+    /// another process may need it.
     pub(super) const fn lock_options(&self) -> LockOptions {
         self.lock.retain(Duration::ZERO).hold_at_least(Duration::ZERO)
     }

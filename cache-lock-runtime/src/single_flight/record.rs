@@ -66,8 +66,8 @@ impl<T: Serialize + DeserializeOwned> ValueRecord<T> {
 }
 
 impl<T> ValueRecord<T> {
-    /// Reads the recorded value. That takes one round trip, or two for a large value. The read may queue behind other
-    /// values until `deadline`.
+    /// Reads the recorded value. That takes one round trip, or two for a large value. The read may
+    /// queue behind other values until `deadline`.
     pub(super) async fn find(
         &self,
         manager: &Core,
@@ -144,8 +144,8 @@ impl<T> ValueRecord<T> {
         }
     }
 
-    /// Records a value if the lock is still held. A failure is only logged: this caller has its value, and a caller that finds no
-    /// record computes a new one.
+    /// Records a value if the lock is still held. A failure is only logged: this caller has its
+    /// value, and a caller that finds no record computes a new one.
     pub(super) async fn write(
         &self,
         manager: &Core,

@@ -1,4 +1,5 @@
-//! What a store declares about itself, and the checks that follow from it before any request is sent.
+//! What a store declares about itself, and the checks that follow from it before any request is
+//! sent.
 
 use std::{num::NonZeroU32, time::Duration};
 

@@ -1,11 +1,13 @@
-//! The records through which the calls of several processes form one group. See `docs/internals/protocol.md#fleet-groups`.
+//! The records through which the calls of several processes form one group. See
+//! `docs/internals/protocol.md#fleet-groups`.
 
 use std::time::Duration;
 
 use super::{BoxFuture, Response};
 use crate::{protocol::messages::AcquireError, types::key::LockKey, util::clock::Instant};
 
-/// How long a group's record outlasts its last renewal, or its verdict. The scripts have the same constant.
+/// How long a group's record outlasts its last renewal, or its verdict. The scripts have the same
+/// constant.
 pub(crate) const GROUP_LIFETIME: Duration = Duration::from_secs(5);
 /// The most bytes of JSON that the members of a group may post. The scripts have the same constant.
 pub(crate) const GROUP_BYTES: usize = 1 << 20;
@@ -32,7 +34,8 @@ pub(crate) struct Parcel<'a> {
 pub(crate) enum Joined {
     AsMember,
     AsLeader,
-    /// Nothing was posted, because the request has not named the open group. That is this one, if there is any.
+    /// Nothing was posted, because the request has not named the open group. That is this one, if
+    /// there is any.
     TryAgain(Option<String>),
 }
 
@@ -43,12 +46,14 @@ pub(crate) type ByParcel = Vec<(String, Vec<u8>)>;
 pub(crate) struct GroupState {
     /// The remaining lifetime of its record; `None` if there is no record.
     pub(crate) remaining: Option<Duration>,
-    /// The outcome of each parcel that the request has named. It is empty for a parcel that is returned.
+    /// The outcome of each parcel that the request has named. It is empty for a parcel that is
+    /// returned.
     pub(crate) verdict: Option<Vec<Vec<u8>>>,
 }
 
 pub(crate) trait Groups: Send + Sync {
-    /// Adds a parcel to the group `open`, or else opens a group. It is never sent twice, since the parcel could then run twice.
+    /// Adds a parcel to the group `open`, or else opens a group. It is never sent twice, since the
+    /// parcel could then run twice.
     fn join<'a>(
         &'a self,
         fleet: &'a Fleet,

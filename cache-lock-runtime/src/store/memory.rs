@@ -249,8 +249,8 @@ impl MemoryStore {
 }
 
 impl MemoryStore {
-    /// Transfers a ticket's lock to the adopter. Returns the fencing token and the start of the lease, or `None` if the ticket is
-    /// invalid.
+    /// Transfers a ticket's lock to the adopter. Returns the fencing token and the start of the
+    /// lease, or `None` if the ticket is invalid.
     pub(crate) fn adopt(&self, adoption: &Adoption) -> Option<(FencingToken, Instant)> {
         let Adoption { key, ticket, token, expire } = adoption;
         let now = Instant::now();
@@ -288,7 +288,8 @@ impl Records {
         Some(result)
     }
 
-    /// The response to a request for a key that has shares. `None` if it has none, or if a writer may take it.
+    /// The response to a request for a key that has shares. `None` if it has none, or if a writer
+    /// may take it.
     fn acquire_among_shares(
         &mut self,
         request: &AcquireRequest,
@@ -320,8 +321,8 @@ impl Records {
         }
     }
 
-    /// Reserves fencing tokens from the wall clock, so that documents fenced by an earlier run accept this run. A block extends
-    /// backwards, so that no token is ahead of the clock.
+    /// Reserves fencing tokens from the wall clock, so that documents fenced by an earlier run
+    /// accept this run. A block extends backwards, so that no token is ahead of the clock.
     fn reserve(&mut self, block: u32) -> TokenRange {
         if block == 0 {
             return TokenRange::NONE;

@@ -1,7 +1,7 @@
 //! A store whose records lie in a namespace.
 //!
-//! It qualifies each key on the way to the inner store, and strips the keys of pushes. The engine therefore sees only the user's
-//! keys, and a manager without a namespace pays nothing.
+//! It qualifies each key on the way to the inner store, and strips the keys of pushes. The engine
+//! therefore sees only the user's keys, and a manager without a namespace pays nothing.
 
 use std::sync::Arc;
 

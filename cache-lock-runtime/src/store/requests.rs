@@ -17,7 +17,8 @@ pub(crate) trait Acquisition: Send + Sync {
     /// The store calls [`Progress::begin`] before it sends or completes the request.
     fn progress(&self) -> &Progress;
 
-    /// Delivers the result. It may submit further requests, so the store must hold none of its mutexes during the call.
+    /// Delivers the result. It may submit further requests, so the store must hold none of its
+    /// mutexes during the call.
     fn complete(&self, result: Result<AcquireResponse, AcquireError>);
 }
 

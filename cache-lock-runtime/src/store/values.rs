@@ -36,8 +36,9 @@ pub(crate) struct ValueName {
 
 #[cfg(feature = "redis")]
 impl ValueName {
-    /// Returns the Redis key: `room:{room}:result` for version 0, and `room:{room}:v2:result` for version 2. Both end in
-    /// `result`, so no lock can have this name. The digit before that part distinguishes it from all unversioned records.
+    /// Returns the Redis key: `room:{room}:result` for version 0, and `room:{room}:v2:result` for
+    /// version 2. Both end in `result`, so no lock can have this name. The digit before that part
+    /// distinguishes it from all unversioned records.
     pub(crate) fn in_redis(&self) -> String {
         let mut name = self.key.result_key().to_string();
         if self.version != 0

@@ -1,7 +1,7 @@
 //! A future for a spawned task that another thread can drop at once.
 //!
-//! Tokio's `abort` leaves the drop to the task's runtime. If that runtime is idle or blocked, a cancelled body would keep its
-//! lock, which the manager's own thread keeps renewing.
+//! Tokio's `abort` leaves the drop to the task's runtime. If that runtime is idle or blocked, a
+//! cancelled body would keep its lock, which the manager's own thread keeps renewing.
 
 use std::{
     future::poll_fn,

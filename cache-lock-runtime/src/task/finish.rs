@@ -19,7 +19,8 @@ use crate::{
     util::slot::Slot,
 };
 
-/// Runs a body in a task that outlives this call. `error_of` returns the text of the error in the body's value, if it has one.
+/// Runs a body in a task that outlives this call. `error_of` returns the text of the error in the
+/// body's value, if it has one.
 pub(crate) async fn finish<G, F>(
     mut guard: G,
     error_of: fn(&F::Output) -> Option<String>,

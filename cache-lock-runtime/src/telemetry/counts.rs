@@ -1,4 +1,5 @@
-//! The one place that counts what a manager does: for `LockStats`, and for the recorder of the program.
+//! The one place that counts what a manager does: for `LockStats`, and for the recorder of the
+//! program.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},

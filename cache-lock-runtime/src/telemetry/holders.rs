@@ -1,4 +1,5 @@
-//! The gauges of held locks. An age changes without an event, so they are sampled, which also costs an acquisition nothing.
+//! The gauges of held locks. An age changes without an event, so they are sampled, which also costs
+//! an acquisition nothing.
 
 use std::{collections::HashMap, mem, sync::Arc, time::Duration};
 
@@ -24,7 +25,8 @@ struct Gauges {
 #[derive(Clone, Copy, Default)]
 struct Held {
     locks: f64,
-    /// `None` if all are younger than [`PERIOD`], so that short sections do not hide a hung one of another manager.
+    /// `None` if all are younger than [`PERIOD`], so that short sections do not hide a hung one of
+    /// another manager.
     oldest: Option<Duration>,
 }
 

@@ -1,5 +1,5 @@
-//! Reports metrics to the program's recorder through the `metrics` facade. Without the feature `metrics`, the same functions do
-//! nothing, and their calls compile away.
+//! Reports metrics to the program's recorder through the `metrics` facade. Without the feature
+//! `metrics`, the same functions do nothing, and their calls compile away.
 
 #[cfg(not(feature = "metrics"))]
 mod off;

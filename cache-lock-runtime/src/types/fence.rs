@@ -61,7 +61,8 @@ impl TokenRange {
         Self { next: low, last: high }
     }
 
-    /// The greatest lower end and the greatest upper end of two ranges. The result lies above the fences of both servers.
+    /// The greatest lower end and the greatest upper end of two ranges. The result lies above the
+    /// fences of both servers.
     #[cfg(feature = "redis")]
     pub(crate) fn max(self, other: Self) -> Self {
         Self::new(self.next.max(other.next), self.last.max(other.last))

@@ -1,8 +1,9 @@
 //! The reentrant calls and the tasks of one body, which may outlive that body.
 //!
-//! An inner body [enters](InnerCalls::enter) before it runs: for one poll if it can be cancelled, and otherwise until it ends.
-//! Once the outer body has [ended](InnerCalls::end), no inner body can enter. What the outer body holds, be it the lock or its
-//! own turn, is dropped when the last inner body has left.
+//! An inner body [enters](InnerCalls::enter) before it runs: for one poll if it can be cancelled,
+//! and otherwise until it ends. Once the outer body has [ended](InnerCalls::end), no inner body can
+//! enter. What the outer body holds, be it the lock or its own turn, is dropped when the last inner
+//! body has left.
 
 use std::{fmt, sync::Arc};
 
@@ -10,8 +11,8 @@ use super::turns::Turns;
 use crate::util::mutex::Mutex;
 
 pub(crate) struct InnerCalls {
-    /// Set if the body is itself a reentrant one that can be cancelled: the calls of its caller. When that caller ends, the
-    /// body is cancelled, and so are its inner bodies.
+    /// Set if the body is itself a reentrant one that can be cancelled: the calls of its caller.
+    /// When that caller ends, the body is cancelled, and so are its inner bodies.
     outer: Option<Arc<InnerCalls>>,
     pub(crate) turns: Arc<Turns>,
     state: Mutex<State>,
@@ -58,7 +59,8 @@ impl InnerCalls {
         Some(Entered { calls: Arc::clone(self), _outer })
     }
 
-    /// Records the end of the body. If an inner body is running, stores `held()` until the last one has left, and returns true.
+    /// Records the end of the body. If an inner body is running, stores `held()` until the last one
+    /// has left, and returns true.
     pub(crate) fn end(&self, held: impl FnOnce() -> Box<dyn Send>) -> bool {
         let mut state = self.state.lock();
         state.has_ended = true;

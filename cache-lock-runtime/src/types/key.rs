@@ -41,7 +41,8 @@ pub(crate) const MAX_LEN: usize = 1024;
 /// `:waiting` or `:result`.
 #[derive(Clone)]
 pub struct LockKey {
-    /// A [`Header`], followed by the text. Clones share it, since a held lock has its key in several places.
+    /// A [`Header`], followed by the text. Clones share it, since a held lock has its key in
+    /// several places.
     stored: Arc<str>,
 }
 
@@ -68,8 +69,8 @@ impl LockKey {
         &self.stored[Header::LEN..]
     }
 
-    /// The prefix. Of a key that came as one text it is what stands before the first colon: the rest may be
-    /// different for each key.
+    /// The prefix. Of a key that came as one text it is what stands before the first colon: the
+    /// rest may be different for each key.
     #[cfg(any(feature = "metrics", test))]
     pub(crate) fn prefix(&self) -> &str {
         self.declared_prefix().or(self.as_str().split(':').next()).unwrap_or_default()
@@ -121,14 +122,16 @@ impl LockKey {
     }
 }
 
-/// The name of a record beside a lock's own: it is written where it is sent, without a copy in between.
+/// The name of a record beside a lock's own: it is written where it is sent, without a copy in
+/// between.
 ///
-/// The record lies in the same cluster slot as the lock's, and its name begins as the key does up to its last
-/// part, so that an ACL rule for a prefix covers it.
+/// The record lies in the same cluster slot as the lock's, and its name begins as the key does up
+/// to its last part, so that an ACL rule for a prefix covers it.
 ///
-/// No two records have the same name. Before the suffix stands `}` if the key has no tag of its own, and then
-/// the key is between the braces; else it is `:`, and the key is all before that. Both names have a tag and
-/// such an end, with which [`validate`](LockKey::validate) accepts no key.
+/// No two records have the same name. Before the suffix stands `}` if the key has no tag of its
+/// own, and then the key is between the braces; else it is `:`, and the key is all before that.
+/// Both names have a tag and such an end, with which [`validate`](LockKey::validate) accepts no
+/// key.
 #[cfg(any(feature = "redis", test))]
 #[derive(Clone, Copy)]
 pub(crate) struct RecordName<'a> {
@@ -294,7 +297,8 @@ impl<'a> PartWriter<'a> {
         let is_special = |c: char| {
             matches!(c, '%' | ':' | '{' | '}') || c == escape || c.is_control() || Some(c) == end
         };
-        // Most parts are ASCII and have no special character. To decode them would cost more than to copy them.
+        // Most parts are ASCII and have no special character. To decode them would cost more than
+        // to copy them.
         if text.bytes().all(|byte| byte.is_ascii() && !is_special(char::from(byte))) {
             return self.key.push_str(text);
         }
@@ -531,8 +535,8 @@ mod tests {
         }
     }
 
-    /// All keys of up to five of these pieces, the names of records beside those, and the names beside
-    /// them in turn.
+    /// All keys of up to five of these pieces, the names of records beside those, and the names
+    /// beside them in turn.
     #[test]
     fn no_two_records_have_the_same_name() {
         let pieces = ["", "a", ":", "{", "}", "{a}", ":fence", ":result", ":waiting"];
@@ -552,7 +556,8 @@ mod tests {
             let own = [key.as_str().to_owned()];
             for name in own.into_iter().chain(records_beside(&key)) {
                 assert_eq!(hash_tag(&name).unwrap_or(&name), slot(&key), "{name} of {key}");
-                // As the rules `~prefix:*`, and `~key ~key:*` for a key that is nothing but a prefix.
+                // As the rules `~prefix:*`, and `~key ~key:*` for a key that is nothing but a
+                // prefix.
                 for (end, _) in key.as_str().match_indices(':') {
                     assert!(name.starts_with(&key.as_str()[..=end]), "{name} of {key}");
                 }

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-/// The most permits of a key. Each request for one costs the server time in proportion to their number.
+/// The most permits of a key. Each request for one costs the server time in proportion to their
+/// number.
 pub(crate) const MAX_PERMITS: usize = 1000;
 
 /// The most permits that one request acquires or releases, which keeps its script short.
@@ -30,7 +31,8 @@ impl fmt::Display for LockKind {
     }
 }
 
-/// One of a manager's queues for a key. Lanes meet only in the store, as two managers do, so a queue never mixes kinds.
+/// One of a manager's queues for a key. Lanes meet only in the store, as two managers do, so a
+/// queue never mixes kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Lane {
     Exclusive,
@@ -66,7 +68,8 @@ pub enum Contention {
     Readers,
     /// Callers with permits hold the lock, and the caller needs another kind.
     PermitHolders,
-    /// All permits are in use. The number is the `permits` of the manager's latest call for the key.
+    /// All permits are in use. The number is the `permits` of the manager's latest call for the
+    /// key.
     AllPermits(u16),
     /// A writer waits for the lock, so no further reader or permit is admitted.
     WaitingWriter,

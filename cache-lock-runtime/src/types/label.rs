@@ -1,6 +1,7 @@
 //! The label of a manager, and its form inside an owner token.
 //!
-//! The label follows the nonce of the manager's name, where earlier releases carry it along without reading it.
+//! The label follows the nonce of the manager's name, where earlier releases carry it along without
+//! reading it.
 
 #[cfg(feature = "redis")]
 use std::iter;
@@ -8,13 +9,14 @@ use std::sync::Arc;
 
 use super::error::LockError;
 
-/// Escaping can double this. Release c7af817 accepts a ticket whose record has up to 256 bytes, and the other parts of that
-/// record take up to 124.
+/// Escaping can double this. Release c7af817 accepts a ticket whose record has up to 256 bytes, and
+/// the other parts of that record take up to 124.
 const MAX_LEN: usize = 64;
 
 /// Begins the label, and each escape within it.
 const ESCAPE: char = '~';
-/// The characters that delimit the parts of a token, a record of shares, a push or a ticket, each with its code.
+/// The characters that delimit the parts of a token, a record of shares, a push or a ticket, each
+/// with its code.
 const ESCAPED: [(char, char); 7] =
     [('.', 'd'), (':', 'c'), ('+', 'p'), ('=', 'e'), (',', 'm'), (' ', 's'), (ESCAPE, 't')];
 
@@ -34,7 +36,8 @@ pub(crate) fn check(label: &str) -> Result<(), LockError> {
     Err(LockError::invalid_name("label", label, limit))
 }
 
-/// Whether a text lacks characters that control a terminal, break a line or change the direction of text.
+/// Whether a text lacks characters that control a terminal, break a line or change the direction of
+/// text.
 pub(crate) fn is_printable(text: &str) -> bool {
     // `escape_debug` escapes those, and also a combining mark at the start of a string.
     let is_unescaped = |c: char| format!("a{c}").escape_debug().count() == 2;
@@ -52,7 +55,8 @@ pub(super) fn append(name: &mut String, label: &str) {
     }
 }
 
-/// Reads the label of an owner token. Any client may have written the token, so an invalid label is left out.
+/// Reads the label of an owner token. Any client may have written the token, so an invalid label is
+/// left out.
 #[cfg(feature = "redis")]
 pub(crate) fn of_token(token: &str) -> Option<String> {
     let (_, escaped) = token.split(':').nth(1)?.split_once(ESCAPE)?;

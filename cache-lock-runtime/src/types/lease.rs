@@ -1,10 +1,12 @@
 //! A lease: one caller's right to a lock, until a deadline.
 //!
-//! The deadline counts from the time at which the granting request was *sent*, less an allowance for clock drift. The server starts
-//! counting later, so its record outlasts the lease. Each renewal moves the deadline.
+//! The deadline counts from the time at which the granting request was *sent*, less an allowance
+//! for clock drift. The server starts counting later, so its record outlasts the lease. Each
+//! renewal moves the deadline.
 //!
-//! A lease ends once: its holder releases it, or it is lost. [`State`] has the transitions. No timer is needed for an expiry:
-//! whoever reads the state through [`Lease::state_at`] compares the deadline with the clock, and records the loss.
+//! A lease ends once: its holder releases it, or it is lost. [`State`] has the transitions. No
+//! timer is needed for an expiry: whoever reads the state through [`Lease::state_at`] compares the
+//! deadline with the clock, and records the loss.
 
 #[cfg(test)]
 mod loom_tests;
@@ -110,7 +112,8 @@ impl Lease {
         self.acquired.get()
     }
 
-    /// Moves [`acquired`](Self::acquired) to the time at which all locks of an `acquire_all` were acquired. Returns false if that is no later.
+    /// Moves [`acquired`](Self::acquired) to the time at which all locks of an `acquire_all` were
+    /// acquired. Returns false if that is no later.
     pub(crate) fn count_from(&self, acquired: Instant) -> bool {
         self.acquired.raise(acquired)
     }
@@ -120,7 +123,8 @@ impl Lease {
         self.deadline.get()
     }
 
-    /// The latest time at which the server's record can expire. It includes extensions whose responses were lost.
+    /// The latest time at which the server's record can expire. It includes extensions whose
+    /// responses were lost.
     pub(crate) fn expires_by(&self) -> Instant {
         self.expires_by.get()
     }
@@ -136,12 +140,14 @@ impl Lease {
             && self.deadline() + drift(self.settings.expire) >= self.hold_limit()
     }
 
-    /// Records an extension that will be sent by `sent_by`. The server may execute it even if no response arrives.
+    /// Records an extension that will be sent by `sent_by`. The server may execute it even if no
+    /// response arrives.
     pub(crate) fn before_extension(&self, sent_by: Instant, expire: Duration) {
         self.expires_by.raise(sent_by + expire);
     }
 
-    /// Records a successful extension. It never shortens the lease, passes `max_hold`, or revives a lease that has ended.
+    /// Records a successful extension. It never shortens the lease, passes `max_hold`, or revives a
+    /// lease that has ended.
     pub(crate) fn on_extended(&self, now: Instant, sent_at: Instant, expire: Duration) {
         if self.state_at(now).is_active() {
             self.deadline.raise(valid_until(sent_at, expire).min(self.hold_limit()));
@@ -157,7 +163,8 @@ impl Lease {
         self.state.get()
     }
 
-    /// The state at `now`. If the deadline has passed, this records the loss, which logs and wakes tasks.
+    /// The state at `now`. If the deadline has passed, this records the loss, which logs and wakes
+    /// tasks.
     pub(crate) fn state_at(&self, now: Instant) -> State {
         if now >= self.deadline() {
             self.lose(self.expiry_reason());
@@ -165,7 +172,8 @@ impl Lease {
         self.state()
     }
 
-    /// Whether the lock is ours at `now`. It has no side effects, so it can be called under a key's mutex.
+    /// Whether the lock is ours at `now`. It has no side effects, so it can be called under a key's
+    /// mutex.
     pub(crate) fn is_valid(&self, now: Instant) -> bool {
         self.state().is_active() && now < self.deadline()
     }
@@ -209,7 +217,8 @@ impl Lease {
         }
     }
 
-    /// Notifies the holder of a shutdown. Returns false if the holder already knew, or the lease has ended.
+    /// Notifies the holder of a shutdown. Returns false if the holder already knew, or the lease
+    /// has ended.
     pub(crate) fn drain(&self) -> bool {
         let is_notified = self.state.drain();
         if is_notified {
@@ -223,7 +232,8 @@ impl Lease {
 
 /// The bodies that run under a lease.
 impl Lease {
-    /// Keeps a shutdown from releasing the lock. A body must call this before [`check`](Self::check).
+    /// Keeps a shutdown from releasing the lock. A body must call this before
+    /// [`check`](Self::check).
     pub(crate) fn busy(&self) -> Busy<'_> {
         self.state.busy()
     }
@@ -238,7 +248,8 @@ impl Lease {
         self.changed.notify();
     }
 
-    /// Completes at the next loss or [`wake_bodies`](Self::wake_bodies). Call it before reading the state, so that no change is missed.
+    /// Completes at the next loss or [`wake_bodies`](Self::wake_bodies). Call it before reading the
+    /// state, so that no change is missed.
     pub(crate) fn changed(&self) -> Notification<'_> {
         self.changed.notified()
     }
@@ -278,7 +289,8 @@ impl Lease {
         self.has_begun.store(false, Ordering::Relaxed);
     }
 
-    /// Has the release keep the lock until `until`, so that another process can adopt it (`LockGuard::into_ticket`).
+    /// Has the release keep the lock until `until`, so that another process can adopt it
+    /// (`LockGuard::into_ticket`).
     pub(crate) fn write_ticket(&self, until: Instant) {
         let _ = self.ticket.set(until);
     }
@@ -316,13 +328,14 @@ fn hold_limit(settings: &Settings, acquired: Instant) -> Instant {
     settings.max_hold.map_or(Instant::FAR, |max_hold| acquired + max_hold)
 }
 
-/// How much earlier than the server's record a lease ends, since the clocks of two machines run at slightly different speeds. The
-/// allowance is that of Redlock.
+/// How much earlier than the server's record a lease ends, since the clocks of two machines run at
+/// slightly different speeds. The allowance is that of Redlock.
 pub(crate) fn drift(expire: Duration) -> Duration {
     expire / 100 + Duration::from_millis(2)
 }
 
-/// The timeout of one request for a lease. A response that takes more than half of the lease is hardly useful.
+/// The timeout of one request for a lease. A response that takes more than half of the lease is
+/// hardly useful.
 pub(crate) fn attempt(longest: Duration, expire: Duration) -> Duration {
     longest.min(expire / 2)
 }

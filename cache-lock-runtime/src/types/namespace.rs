@@ -44,7 +44,8 @@ impl Namespace {
         Err(LockError::invalid_name("namespace", self.name(), limit))
     }
 
-    /// Such a name is still used as it is, since another name would not exclude the processes that already use it.
+    /// Such a name is still used as it is, since another name would not exclude the processes that
+    /// already use it.
     pub(crate) fn warn_if_suspicious(&self) {
         let cause = if self.0.contains(['"', '\'', '`']) {
             "it contains quotes, which a shell would have removed"

@@ -191,8 +191,8 @@ impl LockOptions {
     /// attribute and [`LockManager::run`](crate::LockManager::run), because a guard could outlive
     /// the outer body. A lock set is never reentrant.
     ///
-    /// Outside tokio, reentrancy is per thread. Do not use it on rayon's threads if the body also uses
-    /// rayon; see [`BlockingLockManager`](crate::BlockingLockManager).
+    /// Outside tokio, reentrancy is per thread. Do not use it on rayon's threads if the body also
+    /// uses rayon; see [`BlockingLockManager`](crate::BlockingLockManager).
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -231,7 +231,8 @@ impl LockOptions {
         Self { is_term: true, ..self.timeout(Duration::MAX) }
     }
 
-    /// Refuses the options that only an exclusive lock has, and turns off those that a share would inherit.
+    /// Refuses the options that only an exclusive lock has, and turns off those that a share would
+    /// inherit.
     pub(crate) fn for_share(&self) -> Result<Self, LockError> {
         let limit = "it applies only to exclusive locks, so remove it for a reader or a permit";
         for (option, value) in [("retain", self.retain), ("hold_at_least", self.hold_at_least)] {
@@ -249,8 +250,9 @@ impl LockOptions {
         self.reentrant == Some(true)
     }
 
-    /// These options, with the others' where these leave one out. `hold_at_least` turns the others' `retain` off. The
-    /// reverse would drop a guarantee for speed, so [`resolve`](Self::resolve) refuses that pair.
+    /// These options, with the others' where these leave one out. `hold_at_least` turns the others'
+    /// `retain` off. The reverse would drop a guarantee for speed, so [`resolve`](Self::resolve)
+    /// refuses that pair.
     pub(crate) fn or(&self, others: &Self) -> Self {
         let holds = self.hold_at_least.is_some();
         Self {
@@ -415,7 +417,8 @@ impl PrefixOptions {
     }
 }
 
-/// The part of a prefix before its `*` or placeholder, if it has one. Braces at the very start are a hash tag.
+/// The part of a prefix before its `*` or placeholder, if it has one. Braces at the very start are
+/// a hash tag.
 fn without_pattern(prefix: &str) -> Option<&str> {
     let end = prefix.find('*').into_iter().chain(prefix.find(":{")).min()?;
     Some(

@@ -22,33 +22,37 @@ use crate::util::{clock::Instant, mutex::Mutex, number_hasher::BuildNumberHasher
 #[cfg(test)]
 mod tests;
 
-/// The token prefix of managers that grant the lock to the waiting list; the scripts match on it. It includes the version of
-/// the records, so a manager of another version treats the holder as a foreign one.
+/// The token prefix of managers that grant the lock to the waiting list; the scripts match on it.
+/// It includes the version of the records, so a manager of another version treats the holder as a
+/// foreign one.
 const NOTIFYING: &str = "cl2";
 /// The token prefix of managers that cannot grant it. Their waiters poll.
 const SILENT: &str = "cl0";
-/// Ends the token of a lock that may be retained; `busy.lua` looks for it. It must not be a hexadecimal digit.
+/// Ends the token of a lock that may be retained; `busy.lua` looks for it. It must not be a
+/// hexadecimal digit.
 const RETAINABLE: &str = "r";
 /// Ends a token that has a record on each server of a quorum.
 const VOTE: char = 'q';
 /// The bit of `SilenceReason::Store`.
 const WITHOUT_LISTS: u8 = 4;
-/// Precedes the number that ends the token of a share: 0 for a reader, or the number of permits. `shares.lua` looks for it.
+/// Precedes the number that ends the token of a share: 0 for a reader, or the number of permits.
+/// `shares.lua` looks for it.
 const SHARE: char = 's';
 /// Prefix of the record that keeps a lock in a store of this process.
 const KEPT_IN_MEMORY: &str = "kept:";
 /// A map with more capacity than this shrinks when it is less than an eighth full.
 const SHRINK_ABOVE: usize = 1024;
 
-/// How many retired tokens are remembered. A late request may acquire a lock under one, which must then be released.
+/// How many retired tokens are remembered. A late request may acquire a lock under one, which must
+/// then be released.
 const MAX_RETIRED: usize = 1 << 16;
 
 /// Creates the owner tokens of one manager, and recognises them in pushes.
 #[derive(Debug)]
 pub(crate) struct TokenSource {
     serial: AtomicU64,
-    /// Why the manager cannot grant locks to other managers, in bits of [`SilenceReason`]. If any is set, new tokens start with
-    /// [`SILENT`].
+    /// Why the manager cannot grant locks to other managers, in bits of [`SilenceReason`]. If any
+    /// is set, new tokens start with [`SILENT`].
     silent: AtomicU8,
     /// The store is a server, so tokens need a text form.
     shared: bool,
@@ -83,7 +87,8 @@ pub(crate) enum Purpose {
 
 #[derive(Debug, Default)]
 struct Issued {
-    /// Created on first use, so that the children of a process that forks earlier get different identities.
+    /// Created on first use, so that the children of a process that forks earlier get different
+    /// identities.
     identity: Option<Arc<Identity>>,
     /// The tokens that are still in use, by their serial numbers.
     alive: HashMap<u64, Weak<Written>, BuildNumberHasher>,
@@ -91,7 +96,8 @@ struct Issued {
     retired: VecDeque<(u64, u64)>,
     /// The inbox has closed, and no other connection has been opened for it.
     has_lost_inbox: bool,
-    /// How many connections listen to the name, or are about to. In a cluster there is one for each node.
+    /// How many connections listen to the name, or are about to. In a cluster there is one for each
+    /// node.
     listeners: usize,
 }
 
@@ -100,7 +106,8 @@ impl Issued {
         self.identity.get_or_insert_with(|| Arc::new(Identity::draw(source.label.as_ref())))
     }
 
-    /// Discards the identity if no token is in use and no connection listens. A holder must keep its name, which is its channel.
+    /// Discards the identity if no token is in use and no connection listens. A holder must keep
+    /// its name, which is its channel.
     fn retire_name(&mut self) {
         if self.listeners > 0 {
             return;
@@ -115,12 +122,12 @@ impl Issued {
 
 #[derive(Debug)]
 struct Identity {
-    /// The host, the process ID, a random number that separates managers with the same host and process ID, and the label.
-    /// Operators read it in records.
+    /// The host, the process ID, a random number that separates managers with the same host and
+    /// process ID, and the label. Operators read it in records.
     manager: String,
     random: RandomState,
-    /// Randomness from the kernel. The hasher's keys are not enough: a thread draws them once, and a forked copy of that thread
-    /// reuses them.
+    /// Randomness from the kernel. The hasher's keys are not enough: a thread draws them once, and
+    /// a forked copy of that thread reuses them.
     seed: u128,
 }
 
@@ -142,8 +149,8 @@ impl Identity {
     }
 }
 
-/// What differs between two clones of a virtual machine: the kernel's randomness, and the wall clock's nanoseconds in case the
-/// kernel has not noticed the cloning.
+/// What differs between two clones of a virtual machine: the kernel's randomness, and the wall
+/// clock's nanoseconds in case the kernel has not noticed the cloning.
 struct Entropy {
     random: u128,
     /// In nanoseconds.
@@ -184,7 +191,8 @@ impl TokenSource {
         Self { label, ..self }
     }
 
-    /// An ID for a manager within its process. Tokens do not use it, since the process may still fork.
+    /// An ID for a manager within its process. Tokens do not use it, since the process may still
+    /// fork.
     pub(crate) fn number() -> u64 {
         RandomState::new().hash_one("manager")
     }
@@ -223,7 +231,8 @@ impl TokenSource {
             issued.retire_name();
         }
         let identity = issued.identity(self);
-        // The serial number makes the token unique in this manager, and the random part among all managers.
+        // The serial number makes the token unique in this manager, and the random part among all
+        // managers.
         let random = identity.fresh(&entropy, serial);
         let mut text = String::with_capacity(prefix.len() + identity.manager.len() + 36);
         let _ = write!(text, "{prefix}:{}:{random:016x}{serial:x}", identity.manager);
@@ -241,8 +250,9 @@ impl TokenSource {
         written
     }
 
-    /// Registers a connection that will subscribe to the manager's channel. If no token is in use, the manager gets a new name
-    /// first. A cloned machine must reconnect, and so gets a name of its own.
+    /// Registers a connection that will subscribe to the manager's channel. If no token is in use,
+    /// the manager gets a new name first. A cloned machine must reconnect, and so gets a name of
+    /// its own.
     #[cfg(feature = "redis")]
     pub(crate) fn start_listening(self: &Arc<Self>) -> Listening {
         let mut issued = self.issued.lock();
@@ -251,7 +261,8 @@ impl TokenSource {
         Listening(Arc::clone(self))
     }
 
-    /// Records the end of the inbox if `ended` returns true. No token is created while `ended` runs.
+    /// Records the end of the inbox if `ended` returns true. No token is created while `ended`
+    /// runs.
     #[cfg(feature = "redis")]
     pub(crate) fn end_listening(&self, ended: impl FnOnce() -> bool) -> bool {
         let mut issued = self.issued.lock();
@@ -281,7 +292,8 @@ impl TokenSource {
         format!("{NOTIFYING}:{}", self.issued.lock().identity(self).manager)
     }
 
-    /// Parses a token, and returns `None` unless this manager created it. A cloned machine may share the channel.
+    /// Parses a token, and returns `None` unless this manager created it. A cloned machine may
+    /// share the channel.
     pub(crate) fn read(self: &Arc<Self>, token: &str) -> Option<OwnerToken> {
         let (name, number) = token.rsplit_once(':')?;
         let (random, serial) = (number.get(..16)?, number.get(16..)?);
@@ -325,7 +337,8 @@ impl Drop for Listening {
     }
 }
 
-/// The value of a lock's record, which each extension and release must present. The locks of one request share a token.
+/// The value of a lock's record, which each extension and release must present. The locks of one
+/// request share a token.
 #[derive(Clone, PartialEq)]
 pub(crate) struct OwnerToken(TokenForm);
 
@@ -404,15 +417,16 @@ impl OwnerToken {
         is_notifying(self.as_str())
     }
 
-    /// Whether a retry needs a new token, because this one is silent although the manager no longer is.
+    /// Whether a retry needs a new token, because this one is silent although the manager no longer
+    /// is.
     pub(crate) fn is_outdated(&self) -> bool {
         self.written().is_some_and(|written| {
             written.text.starts_with(SILENT) && written.source.silent.load(Ordering::Relaxed) == 0
         })
     }
 
-    /// The record that keeps the token's lock after its section. A ticket contains this record, so it differs between the locks
-    /// of a set, although they share a token.
+    /// The record that keeps the token's lock after its section. A ticket contains this record, so
+    /// it differs between the locks of a set, although they share a token.
     pub(crate) fn kept(&self, key: &LockKey, until: Instant) -> String {
         match self.written() {
             Some(written) => {
@@ -423,7 +437,8 @@ impl OwnerToken {
         }
     }
 
-    /// Whether the lock may be retained. Other managers read this from the token, and then demand the lock.
+    /// Whether the lock may be retained. Other managers read this from the token, and then demand
+    /// the lock.
     pub(crate) fn is_retainable(&self) -> bool {
         self.written().is_some_and(|written| is_retainable(&written.text))
     }
@@ -488,7 +503,8 @@ impl fmt::Debug for Written {
     }
 }
 
-/// The host and process that a record names, as `host.4242`. Returns `None` if another library wrote the record.
+/// The host and process that a record names, as `host.4242`. Returns `None` if another library
+/// wrote the record.
 #[cfg(feature = "redis")]
 pub(crate) fn process_in(record: &str) -> Option<&str> {
     let is_ours = matches!(record.as_bytes(), [b'c', b'l', b'0'..=b'9', b':', ..])

@@ -1,4 +1,5 @@
-//! What the renewer remembers about a lease. The lease stores it, so that a release finds its timer without a lookup.
+//! What the renewer remembers about a lease. The lease stores it, so that a release finds its timer
+//! without a lookup.
 
 use crate::util::timer_queue::TimerId;
 

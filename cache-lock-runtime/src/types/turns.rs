@@ -1,7 +1,8 @@
 //! Keeps `join!` from running two inner bodies at once.
 //!
-//! The calls take turns in the order of their arrival. The first one may be parked, so once the turn has been free for a head start,
-//! any call that is polled may take it. The calls that it passes leave the queue until they are polled again.
+//! The calls take turns in the order of their arrival. The first one may be parked, so once the
+//! turn has been free for a head start, any call that is polled may take it. The calls that it
+//! passes leave the queue until they are polled again.
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 

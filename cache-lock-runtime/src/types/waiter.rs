@@ -22,8 +22,8 @@ pub(crate) enum Refusal {
     Backend(BackendError),
     /// The manager has shut down.
     ShutDown,
-    /// The waiter has left the queue because its offer has ended or it was called. Its caller, who was woken at this time, joins
-    /// again when it is polled.
+    /// The waiter has left the queue because its offer has ended or it was called. Its caller, who
+    /// was woken at this time, joins again when it is polled.
     Missed(Instant),
 }
 
@@ -45,7 +45,8 @@ pub(crate) struct Waiter {
     pub(crate) response_deadline: Instant,
     /// When its call began.
     pub(crate) arrived: Instant,
-    /// How long its caller took to be polled after the last wake-up, if it has [missed](Refusal::Missed) a turn.
+    /// How long its caller took to be polled after the last wake-up, if it has
+    /// [missed](Refusal::Missed) a turn.
     pub(crate) delay: Option<Duration>,
     /// The time of the first wake-up since the last poll, in nanoseconds; 0 if there was none.
     woken: AtomicU64,
@@ -93,12 +94,14 @@ impl Waiter {
         }
     }
 
-    /// The age up to which a response is recent enough to report contention: a tenth of the timeout, from 10 to 100 ms.
+    /// The age up to which a response is recent enough to report contention: a tenth of the
+    /// timeout, from 10 to 100 ms.
     pub(crate) fn slack(&self) -> Duration {
         (self.settings.timeout / 10).clamp(Duration::from_millis(10), Duration::from_millis(100))
     }
 
-    /// When it sends a last request: at its timeout, or earlier if the response could not arrive by `response_deadline`.
+    /// When it sends a last request: at its timeout, or earlier if the response could not arrive by
+    /// `response_deadline`.
     pub(crate) fn last_try(&self) -> Instant {
         self.wait_deadline.min(self.response_deadline - self.slack())
     }
@@ -119,7 +122,8 @@ impl Waiter {
         }
     }
 
-    /// Records that the future was dropped. Returns a lease that was handed to the waiter and not taken.
+    /// Records that the future was dropped. Returns a lease that was handed to the waiter and not
+    /// taken.
     pub(crate) fn leave(&self) -> Option<Arc<Lease>> {
         match mem::replace(&mut *self.state.lock(), WaiterState::Resolved(None)) {
             WaiterState::Resolved(outcome) => outcome?.ok(),
@@ -127,7 +131,8 @@ impl Waiter {
         }
     }
 
-    /// Takes an offered lease back, unless the future has taken it. The waiter then waits again, or gets `refusal`.
+    /// Takes an offered lease back, unless the future has taken it. The waiter then waits again, or
+    /// gets `refusal`.
     pub(crate) fn withdraw_offer(&self, refusal: Option<Refusal>) -> Option<Arc<Lease>> {
         let mut state = self.state.lock();
         let WaiterState::Resolved(Some(Ok(lease))) = &*state else { return None };

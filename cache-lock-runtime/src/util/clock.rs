@@ -1,8 +1,8 @@
 //! The clock that leases are measured by.
 //!
-//! A lease keeps expiring on the server while this machine is suspended, so the clock must count that time. On Linux,
-//! `CLOCK_BOOTTIME` does, and the clock behind [`std::time::Instant`] does not. Wall time would jump, and users' tests pause
-//! tokio's clock.
+//! A lease keeps expiring on the server while this machine is suspended, so the clock must count
+//! that time. On Linux, `CLOCK_BOOTTIME` does, and the clock behind [`std::time::Instant`] does
+//! not. Wall time would jump, and users' tests pause tokio's clock.
 
 use std::{
     ops::{Add, Sub},

@@ -1,9 +1,10 @@
 //! Compares two values by what they serialize, so that users need not implement `PartialEq`.
 //!
-//! A JSON round trip can change a value: `Some(None)` becomes `null`, and so does NaN inside an `Option`. Comparing the JSON
-//! texts misses this, since both are `null`. The fingerprint therefore hashes everything that a value passes to a serializer,
-//! including `Option` variants and numeric types. The hashes of the elements of sequences and maps are summed, since a
-//! deserialized `HashMap` has a different order.
+//! A JSON round trip can change a value: `Some(None)` becomes `null`, and so does NaN inside an
+//! `Option`. Comparing the JSON texts misses this, since both are `null`. The fingerprint therefore
+//! hashes everything that a value passes to a serializer, including `Option` variants and numeric
+//! types. The hashes of the elements of sequences and maps are summed, since a deserialized
+//! `HashMap` has a different order.
 
 use std::{
     convert::identity,

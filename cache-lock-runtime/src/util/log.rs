@@ -1,4 +1,5 @@
-//! All of this crate's events and spans. A subscriber is the user's code: if it panics, only that event is lost.
+//! All of this crate's events and spans. A subscriber is the user's code: if it panics, only that
+//! event is lost.
 
 use std::{pin::Pin, time::Duration};
 
@@ -33,8 +34,8 @@ impl Span {
         let mut entered = None;
         catch_panic(|| entered = Some(span.enter()));
         if entered.is_none() {
-            // One layer has panicked after another had entered the span. Without this exit, the span would become the parent of
-            // all later spans on this thread.
+            // One layer has panicked after another had entered the span. Without this exit, the
+            // span would become the parent of all later spans on this thread.
             catch_panic(|| {
                 span.with_subscriber(|(id, subscriber)| subscriber.exit(id));
             });
@@ -51,7 +52,8 @@ impl Span {
         }
     }
 
-    /// Polls a future inside the span. The caller pins it, since a moved future would be stored twice.
+    /// Polls a future inside the span. The caller pins it, since a moved future would be stored
+    /// twice.
     pub(crate) async fn around<F: Future>(&self, mut future: Pin<&mut F>) -> F::Output {
         std::future::poll_fn(|context| {
             let _entered = self.enter();

@@ -1,6 +1,8 @@
-//! A mutex without poisoning. Each guarded value is consistent between any two calls, so one caller's panic does not affect the next.
+//! A mutex without poisoning. Each guarded value is consistent between any two calls, so one
+//! caller's panic does not affect the next.
 //!
-//! It wraps the mutex of `std`, which has no global state. The global table of `parking_lot` may stay locked in a forked child.
+//! It wraps the mutex of `std`, which has no global state. The global table of `parking_lot` may
+//! stay locked in a forked child.
 
 pub(crate) use std::sync::MutexGuard;
 use std::sync::{self, PoisonError};

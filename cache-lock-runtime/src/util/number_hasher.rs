@@ -13,8 +13,8 @@ impl Hasher for NumberHasher {
     }
 
     fn write_u64(&mut self, number: u64) {
-        // Serial numbers differ in their lowest bits, and a table looks at the highest, too (D. Knuth, *The
-        // Art of Computer Programming*, volume 3, 6.4: Fibonacci hashing).
+        // Serial numbers differ in their lowest bits, and a table looks at the highest, too (D.
+        // Knuth, *The Art of Computer Programming*, volume 3, 6.4: Fibonacci hashing).
         self.0 = (self.0 ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     }
 

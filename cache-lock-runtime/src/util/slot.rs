@@ -29,7 +29,8 @@ impl<T> Slot<T> {
         self.0.lock().0.take()
     }
 
-    /// Yields at least once, so that a loop of requests to a fast server leaves its thread to other tasks.
+    /// Yields at least once, so that a loop of requests to a fast server leaves its thread to other
+    /// tasks.
     pub(crate) fn take(&self) -> impl Future<Output = T> {
         let mut has_yielded = false;
         poll_fn(move |context| {

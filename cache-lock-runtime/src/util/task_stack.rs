@@ -1,7 +1,7 @@
 //! A stack of values that are set while a future is polled, and that only its own task sees.
 //!
-//! A thread-local alone would not do: synchronous code inside such a poll may run a current-thread runtime, whose tasks are
-//! then polled on the same thread.
+//! A thread-local alone would not do: synchronous code inside such a poll may run a current-thread
+//! runtime, whose tasks are then polled on the same thread.
 
 use std::{cell::RefCell, thread::LocalKey};
 
@@ -15,7 +15,8 @@ impl<T> TaskStack<T> {
     }
 }
 
-/// Pushes values, and pops them when the result is dropped. A thread that is exiting has no stack, so they are ignored.
+/// Pushes values, and pops them when the result is dropped. A thread that is exiting has no stack,
+/// so they are ignored.
 pub(crate) fn push<T>(
     stack: &'static LocalKey<TaskStack<T>>,
     values: impl IntoIterator<Item = T>,

@@ -17,11 +17,12 @@ use super::{clock::Instant, mutex::Mutex};
 /// An entry's due time and serial number.
 pub(crate) type TimerId = (Instant, u64);
 
-/// The longest sleep while there are entries. Tokio's timer stops while the machine is suspended, and [`Instant`] does not.
+/// The longest sleep while there are entries. Tokio's timer stops while the machine is suspended,
+/// and [`Instant`] does not.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
 
-/// The longest sleep of a precise queue while entries come and go. Most entries are due later than this, so inserting them
-/// need not wake the consumer, which would cost a system call.
+/// The longest sleep of a precise queue while entries come and go. Most entries are due later than
+/// this, so inserting them need not wake the consumer, which would cost a system call.
 const BUSY_SLEEP: Duration = Duration::from_millis(40);
 
 /// Tokio's timer rounds up to this. A precise queue uses a blocking thread for shorter sleeps.
@@ -112,7 +113,8 @@ impl<T> TimerQueue<T> {
         self.entries.lock().by_time.len()
     }
 
-    /// Waits until an entry is due, and takes all entries that are. There must be one consumer, on the driver's runtime.
+    /// Waits until an entry is due, and takes all entries that are. There must be one consumer, on
+    /// the driver's runtime.
     ///
     /// # Cancel safety
     /// Nothing is taken before the call returns.
@@ -132,8 +134,9 @@ impl<T> TimerQueue<T> {
                     }
                     return due;
                 }
-                // The entry that woke the consumer may be gone already. Sleeping beyond its time would let each short section wake
-                // the consumer again. An empty queue still comes to rest after one more wake-up.
+                // The entry that woke the consumer may be gone already. Sleeping beyond its time
+                // would let each short section wake the consumer again. An empty queue still comes
+                // to rest after one more wake-up.
                 let woken_for =
                     entries.asleep_until.filter(|until| now + TOKIO_RESOLUTION < *until);
                 let next = woken_for.map_or(next, |until| until.min(next).min(now + MAX_SLEEP));
@@ -153,7 +156,8 @@ impl<T> TimerQueue<T> {
                         tokio::task::yield_now().await;
                         continue;
                     }
-                    // `spawn_blocking` panics if no thread can be started, which must not end the driver.
+                    // `spawn_blocking` panics if no thread can be started, which must not end the
+                    // driver.
                     let sleep = || tokio::task::spawn_blocking(move || thread::sleep(wait));
                     let Ok(slept) = panic::catch_unwind(AssertUnwindSafe(sleep)) else {
                         self.precise.store(false, Ordering::Relaxed);

@@ -46,7 +46,8 @@ impl WaitGroup {
     }
 
     pub(crate) async fn all_ended(&self) {
-        // Written before the count is read, because `end` reads this flag after it has changed the count.
+        // Written before the count is read, because `end` reads this flag after it has changed the
+        // count.
         self.is_awaited.store(true, SeqCst);
         loop {
             let ended = self.last_ended.notified();

@@ -31,7 +31,8 @@ pub(crate) struct Options {
     /// Processes that lock with `SET NX PX`, if the store supports them.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(0..=16))]
     pub(crate) foreigners: u16,
-    /// The number of keys besides the few contended ones; unless given, 10 to 100,000, drawn from the seed.
+    /// The number of keys besides the few contended ones; unless given, 10 to 100,000, drawn from
+    /// the seed.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) keys: Option<u32>,
     /// The kinds of sections, in equal shares of the calls; a mix of all unless given.
@@ -43,7 +44,8 @@ pub(crate) struct Options {
     /// The mean time between two faults, in milliseconds.
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(10..=60_000))]
     pub(crate) pause: u64,
-    /// The round trip to one server or a quorum, in milliseconds; unless given, 0, 2 or 20, drawn from the seed.
+    /// The round trip to one server or a quorum, in milliseconds; unless given, 0, 2 or 20, drawn
+    /// from the seed.
     #[arg(long, value_parser = clap::value_parser!(u64).range(0..=40))]
     pub(crate) round_trip: Option<u64>,
     /// If a rule is broken, looks for the shortest schedule that still breaks it.

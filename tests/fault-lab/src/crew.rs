@@ -47,7 +47,8 @@ impl Member {
         self.process.signal(name);
     }
 
-    /// Kills the process with SIGKILL and starts a replacement. Returns the ID of the killed process.
+    /// Kills the process with SIGKILL and starts a replacement. Returns the ID of the killed
+    /// process.
     pub(crate) fn replace(&mut self) -> u32 {
         let killed = self.process.id();
         let mut assignment = self.assignment.clone();

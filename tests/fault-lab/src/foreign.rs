@@ -1,4 +1,5 @@
-//! A process that locks without the library: it polls with `SET NX PX`, and releases by compare-and-delete.
+//! A process that locks without the library: it polls with `SET NX PX`, and releases by
+//! compare-and-delete.
 
 use std::{
     io,

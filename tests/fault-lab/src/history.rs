@@ -104,8 +104,8 @@ impl Section {
         self.begun.valid_until = self.begun.valid_until.max(valid_until);
     }
 
-    /// The end of the time in which the section may rely on its lock. A killed or stopped process relies on the lock until its
-    /// validity ends.
+    /// The end of the time in which the section may rely on its lock. A killed or stopped process
+    /// relies on the lock until its validity ends.
     pub(crate) fn relies_until(&self) -> u64 {
         self.end.unwrap_or(u64::MAX).min(self.valid_until)
     }
@@ -161,7 +161,8 @@ impl Span {
     }
 }
 
-/// A period in which the store lost data, or its clock expired leases early. Leases granted before it no longer exclude anyone.
+/// A period in which the store lost data, or its clock expired leases early. Leases granted before
+/// it no longer exclude anyone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Loss {
     pub(crate) from: u64,

@@ -110,7 +110,8 @@ impl Judge {
         })
     }
 
-    /// Waits until these processes have completed a step of an idle period. Returns those that have not.
+    /// Waits until these processes have completed a step of an idle period. Returns those that have
+    /// not.
     pub(crate) fn wait_for_step(
         &self,
         processes: &[u16],

@@ -1,4 +1,5 @@
-//! Moves the clocks of a process with a library that is preloaded before libc. The wall clock runs 0.8 % fast.
+//! Moves the clocks of a process with a library that is preloaded before libc. The wall clock runs
+//! 0.8 % fast.
 
 use std::{
     fs::{self, File},
@@ -50,7 +51,8 @@ impl JumpingClock {
         vec![("LD_PRELOAD".into(), path("clock.so")), ("JUMPING_CLOCK".into(), path("offsets"))]
     }
 
-    /// Sets the wall clock's offset from the machine's, in milliseconds. Returns how far the clock jumped forward.
+    /// Sets the wall clock's offset from the machine's, in milliseconds. Returns how far the clock
+    /// jumped forward.
     pub(crate) fn set(&mut self, millis: i64) -> i64 {
         let ahead = millis - std::mem::replace(&mut self.wall, millis);
         self.write();

@@ -12,14 +12,15 @@ pub(crate) enum Group {
     Slow,
     /// Many keys, each requested occasionally.
     Many,
-    /// Keys that are each requested only once or twice, with a one-minute lease. A leaked record is still there at the end of a
-    /// run.
+    /// Keys that are each requested only once or twice, with a one-minute lease. A leaked record is
+    /// still there at the end of a run.
     Long,
     /// Keys of single flights.
     Flight,
     /// A few keys, of which each caller locks two at once.
     Pair,
-    /// Keys that the processes pass to each other about once a second, so that a quiet period has many hand-offs.
+    /// Keys that the processes pass to each other about once a second, so that a quiet period has
+    /// many hand-offs.
     Relay,
     /// A new key for each slow runtime, which no other process wants.
     Own,
@@ -55,7 +56,8 @@ impl Group {
         if matches!(self, Self::Wide) { 1000 } else { 2 }
     }
 
-    /// Whether its callers run at a steady pace, are never cancelled, and report each lock that they get.
+    /// Whether its callers run at a steady pace, are never cancelled, and report each lock that
+    /// they get.
     pub(crate) const fn is_steady(self) -> bool {
         matches!(self, Self::Relay | Self::Wide | Self::Parked)
     }

@@ -28,8 +28,8 @@ use crate::{
 
 /// How often the history is checked during a run.
 const LOOK: Duration = Duration::from_secs(2);
-/// If injecting a fault takes longer than this, the later faults are postponed. Otherwise a busy machine would get them all at
-/// once.
+/// If injecting a fault takes longer than this, the later faults are postponed. Otherwise a busy
+/// machine would get them all at once.
 const LONGEST: Duration = Duration::from_millis(500);
 /// Sections older than this were covered by an earlier check.
 const LOOK_BACK: u64 = millis(15_000);
@@ -194,7 +194,8 @@ impl Lab<'_> {
         found
     }
 
-    /// Returns a fault with the index of the process that it hits. A memory store has one process, whichever index was drawn.
+    /// Returns a fault with the index of the process that it hits. A memory store has one process,
+    /// whichever index was drawn.
     fn planned(&self, index: usize) -> Planned {
         let mut planned = self.schedule.faults[index];
         if let Fault::Kill { process }

@@ -27,7 +27,8 @@ pub(crate) struct Link {
     next: AtomicU64,
 }
 
-/// A running section. Dropping it reports the section's end, so it must be dropped before the lock is released.
+/// A running section. Dropping it reports the section's end, so it must be dropped before the lock
+/// is released.
 #[derive(Debug)]
 pub(crate) struct Running {
     link: Arc<Link>,
@@ -44,7 +45,8 @@ pub(crate) struct Read {
 }
 
 impl Link {
-    /// Connects to the judge. `on_order` receives the orders that are not replies. The process exits when the judge disconnects.
+    /// Connects to the judge. `on_order` receives the orders that are not replies. The process
+    /// exits when the judge disconnects.
     pub(crate) fn open(
         assignment: &Assignment,
         on_order: impl Fn(Order) + Send + 'static,
@@ -125,7 +127,8 @@ impl Running {
         }
     }
 
-    /// Writes an update of the values that were read. The caller must await the reply before it releases the lock.
+    /// Writes an update of the values that were read. The caller must await the reply before it
+    /// releases the lock.
     pub(crate) fn write(&mut self, read: Read, valid_until: u64) -> oneshot::Receiver<Order> {
         self.valid_until = self.valid_until.max(valid_until);
         let Read { fenced, unfenced } = read;

@@ -39,7 +39,8 @@ pub(crate) struct Update {
 }
 
 impl Registers {
-    /// Raises the fence to the token, if any, and reads both registers. The fenced value is `None` if the fence is higher.
+    /// Raises the fence to the token, if any, and reads both registers. The fenced value is `None`
+    /// if the fence is higher.
     pub(crate) fn read(&mut self, key: Key, token: Option<i64>) -> (Option<u64>, u64) {
         let register = self.0.entry(key).or_default();
         let fenced = token.filter(|token| *token >= register.fence).map(|token| {
@@ -78,7 +79,8 @@ impl Registers {
         counts.unfenced_writes += 1;
         counts.late_writes += u64::from(late);
         if register.unfenced.value != unfenced {
-            // One of the two writers had lost its lock, and only a fence would have rejected its write.
+            // One of the two writers had lost its lock, and only a fence would have rejected its
+            // write.
             if late || register.unfenced.writer.is_some_and(|(_, late)| late) {
                 counts.excused += 1;
             } else {

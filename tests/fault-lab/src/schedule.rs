@@ -16,19 +16,22 @@ use crate::wire::{Setup, Work};
 pub(crate) const LEAD_IN: u64 = 2_000;
 /// The time after the last fault.
 pub(crate) const TAIL: u64 = 5_000;
-/// Each round of this length also ends with a quiet period, in which no fault excuses a waiting caller.
+/// Each round of this length also ends with a quiet period, in which no fault excuses a waiting
+/// caller.
 const ROUND: u64 = 20_000;
 /// The rounds repeat in cycles of this length.
 const CYCLE: u64 = 3 * ROUND;
 /// The long quiet period, as times in a cycle. Most of a short one is the aftermath of faults.
 const LONG_QUIET: Range<u64> = 2 * ROUND - 10_000..2 * ROUND;
-/// Each cycle begins with a slow runtime of this length and no other fault, so that nothing excuses a lack of progress.
+/// Each cycle begins with a slow runtime of this length and no other fault, so that nothing excuses
+/// a lack of progress.
 pub(crate) const SLOW_ALONE: u64 = 4_000;
 /// The share of the other faults that come with a slow runtime.
 const WITH_SLOW: f64 = 0.03;
 /// The lease of the group `Long`, in milliseconds.
 pub(crate) const LONG_LEASE: u64 = 60_000;
-/// A restarted server of a quorum takes part again after this many milliseconds: its `restart_wait`, and a second for rounding.
+/// A restarted server of a quorum takes part again after this many milliseconds: its
+/// `restart_wait`, and a second for rounding.
 pub(crate) const REJOINS_WITHIN: u64 = 4_000;
 /// The furthest jump of a clock, in milliseconds.
 pub(crate) const FURTHEST_JUMP: i64 = 3_000;
@@ -103,8 +106,9 @@ pub(crate) enum Fault {
     ServerClock {
         millis: i64,
     },
-    /// The wall clock of a process jumps in the same way. Its lease clock moves ahead by as much and stays there, as after a
-    /// suspend. That needs `--cfg rustix_use_libc`, since other builds read the lease clock without libc.
+    /// The wall clock of a process jumps in the same way. Its lease clock moves ahead by as much
+    /// and stays there, as after a suspend. That needs `--cfg rustix_use_libc`, since other builds
+    /// read the lease clock without libc.
     ProcessClock {
         process: u16,
         millis: i64,
@@ -120,7 +124,8 @@ pub(crate) enum Fault {
         requests: u64,
         replies: u64,
     },
-    /// Requests arrive when the fault ends, though their senders have given up or lost the connection.
+    /// Requests arrive when the fault ends, though their senders have given up or lost the
+    /// connection.
     Hold {
         process: u16,
     },
@@ -135,12 +140,14 @@ pub(crate) enum Fault {
     FailOver {
         cause: Cause,
     },
-    /// The slot of a lock that is in use moves to another primary. A classic migration stays open until the fault ends.
+    /// The slot of a lock that is in use moves to another primary. A classic migration stays open
+    /// until the fault ends.
     Migrate {
         key: u8,
         is_atomic: bool,
     },
-    /// A server of a quorum is killed, and comes back empty. The fault lasts until the server takes part again.
+    /// A server of a quorum is killed, and comes back empty. The fault lasts until the server takes
+    /// part again.
     RestartNode {
         node: u8,
     },
@@ -270,8 +277,8 @@ impl Schedule {
                 continue;
             }
             let Some(&kind) = kinds.choose(&mut random) else { break };
-            // The last third has no such faults: an empty server would hide leaked records, and a replica may bring back released
-            // ones.
+            // The last third has no such faults: an empty server would hide leaked records, and a
+            // replica may bring back released ones.
             if matches!(kind, Kind::RestartEmpty | Kind::Promote | Kind::FailOver)
                 && (at - LEAD_IN) * 3 > (last - LEAD_IN) * 2
             {

@@ -1,4 +1,5 @@
-//! Finds the shortest schedule that still fails, by removing faults as long as it does (delta debugging, A. Zeller).
+//! Finds the shortest schedule that still fails, by removing faults as long as it does (delta
+//! debugging, A. Zeller).
 
 use crate::schedule::{LEAD_IN, Schedule, TAIL};
 

@@ -69,9 +69,11 @@ pub(crate) trait Backend {
     fn end(&mut self, fault: Fault) -> Option<Loss>;
     /// Ends all faults.
     fn heal(&mut self) -> Option<Loss>;
-    /// The records that idle managers have left in the store. Records of dead processes do not count.
+    /// The records that idle managers have left in the store. Records of dead processes do not
+    /// count.
     fn left(&mut self, dead: &HashSet<u32>) -> Vec<String>;
-    /// The hash tags for the idle period around a change of the topology. `None` if that change is not possible now.
+    /// The hash tags for the idle period around a change of the topology. `None` if that change is
+    /// not possible now.
     fn tags(&self, _fault: Fault) -> Option<Tags> {
         None
     }
@@ -130,6 +132,7 @@ fn builder(assignment: &Assignment) -> LockManagerBuilder {
     if setup.has_namespace {
         builder = builder.namespace(setup.prefix());
     }
-    // In a mixed fleet, earlier releases have to hand over to a label with delimiters in it, and adopt its tickets.
+    // In a mixed fleet, earlier releases have to hand over to a label with delimiters in it, and
+    // adopt its tickets.
     if setup.has_labels { builder.label("a+b=c, 0.1:2") } else { builder }
 }

@@ -86,7 +86,8 @@ impl Setup {
 }
 
 impl Work {
-    /// The same work for a worker of another commit, which would reject a kind that it does not know.
+    /// The same work for a worker of another commit, which would reject a kind that it does not
+    /// know.
     pub(crate) fn for_other_commit(&self) -> Self {
         let mut work = self.clone();
         work.sections.retain(|kind| !matches!(kind, Kind::Escaped | Kind::Combined | Kind::Fleet));
@@ -107,7 +108,8 @@ pub(crate) struct Assignment {
     /// The environment variables of the process.
     pub(crate) variables: Vec<(String, String)>,
     pub(crate) work: Work,
-    /// The judge and the worker are of the same commit. Otherwise the worker uses only the messages that older judges know.
+    /// The judge and the worker are of the same commit. Otherwise the worker uses only the messages
+    /// that older judges know.
     #[serde(default)]
     pub(crate) same_commit: bool,
 }
@@ -256,7 +258,8 @@ pub(crate) struct Escape {
     pub(crate) at: u64,
     /// The call has `on_lost = "finish"`.
     pub(crate) finishes: bool,
-    /// The body was polled after the outer call had ended. A body that `finishes` counts only if that was its first poll.
+    /// The body was polled after the outer call had ended. A body that `finishes` counts only if
+    /// that was its first poll.
     pub(crate) ran_late: bool,
 }
 
@@ -321,7 +324,8 @@ pub(crate) struct FleetCall {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Ending {
     Results(Vec<Receipt>),
-    /// An error for which `may_have_taken_effect` is false. A call without a timeout is never posted to a group.
+    /// An error for which `may_have_taken_effect` is false. A call without a timeout is never
+    /// posted to a group.
     Refused {
         bound: u64,
         had_timeout: bool,
@@ -398,19 +402,22 @@ pub(crate) enum Order {
     Block {
         millis: u64,
     },
-    /// Poll woken tasks only after `millis`, and have several callers lock `key`. Only for workers of the judge's commit.
+    /// Poll woken tasks only after `millis`, and have several callers lock `key`. Only for workers
+    /// of the judge's commit.
     Slow {
         millis: u64,
         until: u64,
         key: Key,
     },
-    /// The topology is about to change: prepare the idle managers. Only for workers of the judge's commit.
+    /// The topology is about to change: prepare the idle managers. Only for workers of the judge's
+    /// commit.
     Idle {
         step: u32,
         tags: Tags,
         pauses_callers: bool,
     },
-    /// The change has finished: make the first tries, and resume the callers. Only after [`Order::Idle`].
+    /// The change has finished: make the first tries, and resume the callers. Only after
+    /// [`Order::Idle`].
     Try {
         step: u32,
     },

@@ -1,4 +1,5 @@
-//! A worker process that locks with the library. It starts its callers, follows the judge's orders and reports when it is done.
+//! A worker process that locks with the library. It starts its callers, follows the judge's orders
+//! and reports when it is done.
 
 mod caller;
 mod combined;
@@ -33,12 +34,14 @@ use crate::{
     wire::{Assignment, Order, Report, Stats},
 };
 
-/// The number of callers on the key of a slow runtime. One of them is always waiting, so each has only a short turn.
+/// The number of callers on the key of a slow runtime. One of them is always waiting, so each has
+/// only a short turn.
 const CROWD: usize = 8;
 /// A process reports any scheduling delay longer than this.
 const LAG: Duration = Duration::from_millis(20);
 const LAG_LOOK: Duration = Duration::from_millis(10);
-/// The time limit for releasing everything. The take-back of an abandoned request is retried for ten attempts.
+/// The time limit for releasing everything. The take-back of an abandoned request is retried for
+/// ten attempts.
 const CLEAN: Duration = Duration::from_secs(20);
 
 pub(crate) fn work(assignment: Assignment) -> io::Result<()> {

@@ -50,8 +50,8 @@ fn run_without_faults_reports_that_recovery_was_not_checked() {
     assert!(report["rules"].as_array().expect("it is a list").contains(&recovery), "{report}");
 }
 
-/// The blocked runtime cannot report its lag before it is killed, so only the lab's record of the stop excuses the
-/// blocking callers.
+/// The blocked runtime cannot report its lag before it is killed, so only the lab's record of the
+/// stop excuses the blocking callers.
 #[test]
 fn stop_excuses_the_only_process_whatever_number_was_drawn() {
     let (stdout, report) = run(&json!({

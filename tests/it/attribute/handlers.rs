@@ -23,7 +23,8 @@ impl FromRequest for State<Arc<str>> {
 
 type Response = Pin<Box<dyn Future<Output = Result<String, u16>> + Send>>;
 
-/// What web frameworks require of a handler: a function of extractors whose future is `Send` and `'static`.
+/// What web frameworks require of a handler: a function of extractors whose future is `Send` and
+/// `'static`.
 trait Handler<Args>: Clone + Send + 'static {
     fn call(self, request: &str) -> Response;
 }

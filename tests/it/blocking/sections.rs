@@ -135,7 +135,8 @@ fn release_returns_outcome(fleet: Fleet) {
     assert_eq!(fleet.records(), 0);
 }
 
-/// A renewal has two thirds of this lease to complete, which is longer than any load stalls a thread.
+/// A renewal has two thirds of this lease to complete, which is longer than any load stalls a
+/// thread.
 const RENEWED: LockOptions = PATIENT.expire(Duration::from_secs(3));
 
 fn lease_is_renewed_while_body_blocks(fleet: Fleet) {

@@ -1,4 +1,5 @@
-//! The threads on which a blocking call may wait. In a tokio task it must not, and returns an error.
+//! The threads on which a blocking call may wait. In a tokio task it must not, and returns an
+//! error.
 
 use std::time::Duration;
 

@@ -85,7 +85,8 @@ impl Shop {
         Box::pin(sell(locks.clone(), PATIENT, Arc::clone(self), buyers.to_vec()))
     }
 
-    /// Returns once the groups on the server have this many places left, so the call has been posted.
+    /// Returns once the groups on the server have this many places left, so the call has been
+    /// posted.
     fn post(
         self: &Arc<Self>,
         server: &RedisServer,

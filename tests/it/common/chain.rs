@@ -4,7 +4,8 @@ use std::{error::Error, iter::successors, sync::Arc};
 
 use cache_lock::BackendError;
 
-/// Asserts that the error chain repeats no text, except the `BackendError` that a `LockError`'s message quotes.
+/// Asserts that the error chain repeats no text, except the `BackendError` that a `LockError`'s
+/// message quotes.
 #[track_caller]
 pub(crate) fn assert_no_repeated_message(error: &(dyn Error + 'static)) {
     let chain = successors(Some(error), |&error| error.source());

@@ -1,4 +1,5 @@
-//! Child processes. Each runs an ignored test of this binary, and performs a task on the parent test's server.
+//! Child processes. Each runs an ignored test of this binary, and performs a task on the parent
+//! test's server.
 
 use cache_lock::LockManager;
 use child_process::Child;

@@ -73,8 +73,8 @@ impl Fleet {
         }
     }
 
-    /// The connections that a manager has beside those to a key's server. On a cluster, one leads to the URL's node and one
-    /// may be checking the URL. A quorum has two further servers.
+    /// The connections that a manager has beside those to a key's server. On a cluster, one leads
+    /// to the URL's node and one may be checking the URL. A quorum has two further servers.
     pub(crate) fn other_connections(&self) -> usize {
         if matches!(self, Self::Cluster(_) | Self::Quorum(_)) { 2 } else { 0 }
     }
@@ -98,7 +98,8 @@ pub(crate) fn records(server: &RedisServer) -> usize {
     server.cli(&["EVAL", COUNT, "0"]).parse().expect("it is a number")
 }
 
-/// The most records that any server has. A caller waits only for a majority, so the third server gets time to catch up.
+/// The most records that any server has. A caller waits only for a majority, so the third server
+/// gets time to catch up.
 fn records_of_quorum(servers: &[RedisServer; 3]) -> usize {
     let start = Instant::now();
     loop {
@@ -133,7 +134,8 @@ pub(crate) fn loss(error: &LockError) -> Option<LostReason> {
     }
 }
 
-/// Releases a lock. On a busy machine the reply may take longer than an attempt, and the release then continues in the background.
+/// Releases a lock. On a busy machine the reply may take longer than an attempt, and the release
+/// then continues in the background.
 pub(crate) async fn release(guard: LockGuard) {
     if let Err(error) = guard.release().await {
         assert!(error.is_retryable(), "{error}");
@@ -159,8 +161,9 @@ macro_rules! on_store {
 }
 pub(crate) use on_store;
 
-/// Makes a test of each function, for each store: `async fn(Fleet)`. The functions after `with_requests:` are left out in
-/// memory, where no request is ever in flight. Those after `without_quorum:` need a feature that a quorum lacks.
+/// Makes a test of each function, for each store: `async fn(Fleet)`. The functions after
+/// `with_requests:` are left out in memory, where no request is ever in flight. Those after
+/// `without_quorum:` need a feature that a quorum lacks.
 macro_rules! on_each_store {
     ($($test:ident),+ $(,)? $(; with_requests: $($remote:ident),+ $(,)?)? $(; without_quorum: $($other:ident),+ $(,)?)?) => {
         crate::common::fleet::on_store!(memory: $($test),+ $($(, $other)+)?);

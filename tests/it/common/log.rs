@@ -69,8 +69,8 @@ fn lock() -> MutexGuard<'static, Vec<Record>> {
 
 /// The records of all tests from a point in time on.
 ///
-/// The subscriber is global, since a manager logs on its own thread, where a subscriber of the test's thread does not apply. So a
-/// test identifies its records by key, server or thread.
+/// The subscriber is global, since a manager logs on its own thread, where a subscriber of the
+/// test's thread does not apply. So a test identifies its records by key, server or thread.
 pub(crate) struct Log {
     start: usize,
 }

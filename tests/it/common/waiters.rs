@@ -28,8 +28,8 @@ pub(crate) fn wait_until_clean(server: &RedisServer) {
     wait_until("nothing is left but fences", || crate::common::fleet::records(server) == 0);
 }
 
-/// Asserts that nothing is left but fences once the manager is idle. It suits short leases, which would expire during
-/// [`wait_until_clean`].
+/// Asserts that nothing is left but fences once the manager is idle. It suits short leases, which
+/// would expire during [`wait_until_clean`].
 pub(crate) fn assert_released(locks: &LockManager, server: &RedisServer) {
     wait_until_idle(locks);
     assert_eq!(crate::common::fleet::records(server), 0);

@@ -33,7 +33,8 @@ fn manager_with_long_attempts(url: &str) -> LockManager {
     builder.connect_timeout(Duration::from_secs(60)).connect_lazy(url).expect("it is a URL")
 }
 
-/// Queues the requests while the server is stopped. A manager that has not connected yet sends them as one batch.
+/// Queues the requests while the server is stopped. A manager that has not connected yet sends them
+/// as one batch.
 async fn queue(
     server: &RedisServer,
     locks: &LockManager,
@@ -211,7 +212,8 @@ async fn full_server_releases_and_refuses_acquisitions() {
     let locks = manager_with_long_attempts(&server.url());
     let guards = results(queue(&server, &locks, all_keys()).await).await;
     server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
-    // Releases and acquisitions are queued alternately, so a script that mixed them would write after its first DEL.
+    // Releases and acquisitions are queued alternately, so a script that mixed them would write
+    // after its first DEL.
     server.stop();
     let (mut releases, mut calls) = (Vec::new(), Vec::new());
     for (number, guard) in guards.into_iter().enumerate() {

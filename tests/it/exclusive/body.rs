@@ -1,4 +1,5 @@
-//! The caller gets its body's result. A body starts only with the lock, and ends before the lock is released.
+//! The caller gets its body's result. A body starts only with the lock, and ends before the lock is
+//! released.
 
 use std::{
     pin::pin,
@@ -102,7 +103,8 @@ impl Distant {
         self.body_ran.store(true, Ordering::SeqCst);
     }
 
-    /// Whether a call is still pending when the server has released its lock and the reply is held back. Then lets the call finish.
+    /// Whether a call is still pending when the server has released its lock and the reply is held
+    /// back. Then lets the call finish.
     async fn is_waited_for(&self, call: impl Future<Output = Result<(), LockError>>) -> bool {
         let mut call = pin!(call);
         let mut outcome = None;

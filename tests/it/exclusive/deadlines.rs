@@ -31,7 +31,8 @@ impl Held {
         Self { server, proxy, locks, guard }
     }
 
-    /// Waits for the lock. The proxy goes silent once the manager has learned that the lock is held.
+    /// Waits for the lock. The proxy goes silent once the manager has learned that the lock is
+    /// held.
     async fn silent_while_waiting(&self, timeout: Duration) -> LockError {
         let (locks, options) = (self.locks.clone(), OPTIONS.timeout(timeout));
         let waiter = tokio::spawn(async move { locks.acquire("room", &options).await });

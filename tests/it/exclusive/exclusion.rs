@@ -81,7 +81,8 @@ async fn try_acquire_does_not_wait(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let guard = here.try_acquire("job", &PATIENT).await.expect("no failure").expect("it is free");
     for locks in [&here, &there] {
-        // `try_acquire` ignores the 60 s timeout in the options, or the test's hang guard would fire.
+        // `try_acquire` ignores the 60 s timeout in the options, or the test's hang guard would
+        // fire.
         assert!(locks.try_acquire("job", &PATIENT).await.expect("no failure").is_none());
     }
     assert_eq!(guard.release().await.expect("no failure"), ReleaseOutcome::Released);

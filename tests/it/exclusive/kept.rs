@@ -79,7 +79,8 @@ async fn assert_kept(locks: &LockManager, key: &str) {
     assert!(remaining.is_some_and(|left| HOUR / 2 < left && left <= HOUR), "{key}: {remaining:?}");
 }
 
-/// Two callers wait while the section runs: one in the same process, and one in another, which demands the lock.
+/// Two callers wait while the section runs: one in the same process, and one in another, which
+/// demands the lock.
 async fn waiters_get_lock_when_its_minimum_hold_ends(fleet: Fleet) {
     const TIME: Duration = Duration::from_millis(700);
     let (here, there) = (fleet.manager().await, fleet.manager().await);
@@ -143,7 +144,8 @@ async fn jobs(
     Ok(())
 }
 
-/// The program may exit when the call returns. If the lock were not kept by then, it would be free after its lease.
+/// The program may exit when the call returns. If the lock were not kept by then, it would be free
+/// after its lease.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn call_waits_until_its_lock_is_kept_despite_background_release() {
     let server = RedisServer::start();

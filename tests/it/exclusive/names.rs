@@ -1,5 +1,5 @@
-//! G1 on cloned machines: an idle manager picks a new name when it reconnects, so each clone has its own channel. The tests of
-//! `owner` cover the owner tokens of clones.
+//! G1 on cloned machines: an idle manager picks a new name when it reconnects, so each clone has
+//! its own channel. The tests of `owner` cover the owner tokens of clones.
 
 use std::time::Duration;
 
@@ -60,7 +60,8 @@ async fn idle_manager_has_another_name_after_its_connections_have_ended() {
     let old = wait_for_turn(&server, &locks, &other).await;
     wait_until("the manager listens", || channels(&server).contains(&old));
     wait_until_idle(&locks);
-    // A token that is made before the manager notices the end of its connections would keep the name in use.
+    // A token that is made before the manager notices the end of its connections would keep the
+    // name in use.
     proxy.refuse();
     wait_until("the manager has noticed", || locks.in_hand().connections == 0);
     proxy.pass();

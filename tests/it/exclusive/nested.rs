@@ -98,7 +98,8 @@ async fn lock_of_another_kind_inside_of_body_is_none(fleet: Fleet) {
     let elsewhere = LockManager::in_memory();
     let body = async |_: &LockGuard| {
         assert!(!nested(&here, "other").await);
-        // The other manager does not know the holder, so it sees ordinary contention, as another process would.
+        // The other manager does not know the holder, so it sees ordinary contention, as another
+        // process would.
         assert!(!nested(&there, "job").await);
         assert!(elsewhere.try_acquire("job", &PATIENT).await.expect("no failure").is_some());
     };

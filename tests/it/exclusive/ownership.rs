@@ -102,7 +102,8 @@ async fn extension_has_limits(fleet: Fleet) {
     guard.extend(HOUR).await.expect("within the limits");
 }
 
-/// An operator or another client may overwrite the record while the holder still believes that it has the lock.
+/// An operator or another client may overwrite the record while the holder still believes that it
+/// has the lock.
 #[tokio::test]
 async fn overwritten_record_is_left_alone() {
     guarded(async {

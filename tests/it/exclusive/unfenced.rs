@@ -1,4 +1,5 @@
-//! Locks without a fencing token. They are as safe as fenced locks, and acquiring a free one takes one plain command.
+//! Locks without a fencing token. They are as safe as fenced locks, and acquiring a free one takes
+//! one plain command.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicI64, Ordering},
@@ -112,7 +113,8 @@ async fn free_lock_costs_one_plain_command_and_one_script() {
     assert_eq!(server.cli(&["DBSIZE"]), "0", "no number is kept");
 }
 
-/// The script that joins the list follows the plain command. The next acquisition is a plain command again.
+/// The script that joins the list follows the plain command. The next acquisition is a plain
+/// command again.
 #[tokio::test(flavor = "multi_thread")]
 async fn lock_that_is_taken_is_waited_for_in_list() {
     let server = RedisServer::start();

@@ -161,7 +161,8 @@ async fn fleet_of_both_kinds_takes_turns() {
     }
 }
 
-/// Managers with pushes hand the lock to each other. A waiter without pushes finds it free between them.
+/// Managers with pushes hand the lock to each other. A waiter without pushes finds it free between
+/// them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiter_without_pushes_gets_turns_beside_two_with_them() {
     let server = limited("");
@@ -191,7 +192,8 @@ async fn waiter_with_pushes_gets_turns_beside_one_without_them() {
     callers.iter().for_each(JoinHandle::abort);
 }
 
-/// Whether the owner tokens of a user with these rights announce hand-offs, before and after the manager's first release.
+/// Whether the owner tokens of a user with these rights announce hand-offs, before and after the
+/// manager's first release.
 async fn advertises_pushes(rules: &str) -> [bool; 2] {
     let server = RedisServer::builder().user("app", "word", rules).start();
     let locks = connected(&server).await;
@@ -221,7 +223,8 @@ async fn owner_token_shows_that_holder_cannot_publish() {
     assert_eq!(advertises_pushes(&without_lists()).await, [true, false]);
 }
 
-/// A manager that has already tried to subscribe. A later attempt would reset what it knows about the waiting lists.
+/// A manager that has already tried to subscribe. A later attempt would reset what it knows about
+/// the waiting lists.
 async fn connected(server: &RedisServer) -> LockManager {
     let locks = manager_with_long_attempts(&server.url_of_user("app")).await;
     locks.receives_pushes().await.expect("the server replies");
@@ -280,8 +283,8 @@ async fn waiter_whose_rights_are_given_while_it_waits_gets_its_turn() {
     release(guarded(waiter).await.expect("no panic").expect("its turn")).await;
 }
 
-/// A pass is due while there is no connection, and the connection attempt outlasts the request's timeout. No push notifies the
-/// manager that it is waiting for its own lock.
+/// A pass is due while there is no connection, and the connection attempt outlasts the request's
+/// timeout. No push notifies the manager that it is waiting for its own lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiter_gets_lock_though_its_pass_was_never_sent() {
     let server = limited("");
@@ -341,8 +344,9 @@ fn without_lists() -> String {
     format!("resetchannels {rules} &cl2:* +publish +subscribe")
 }
 
-/// A right is revoked while others wait. No script stops halfway, so the lock is either free or handed off, and never stays taken
-/// until its lease expires. (A release that may not read the lock does nothing.)
+/// A right is revoked while others wait. No script stops halfway, so the lock is either free or
+/// handed off, and never stays taken until its lease expires. (A release that may not read the lock
+/// does nothing.)
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_script_ends_half_done() {
     for taken in [
@@ -375,7 +379,8 @@ async fn no_script_ends_half_done() {
     }
 }
 
-/// A TCP proxy accepts and closes connections while its server restarts, as a server without `HELLO` does.
+/// A TCP proxy accepts and closes connections while its server restarts, as a server without
+/// `HELLO` does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn closed_connections_do_not_downgrade_a_server() {
     use std::sync::{

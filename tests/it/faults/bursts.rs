@@ -1,5 +1,5 @@
-//! Bursts of more requests than a server executes within one attempt, and slow servers. Each caller gets its lock or an error that
-//! names the cause, and sends no unnecessary request.
+//! Bursts of more requests than a server executes within one attempt, and slow servers. Each caller
+//! gets its lock or an error that names the cause, and sends no unnecessary request.
 
 use std::{
     collections::HashSet,
@@ -60,8 +60,8 @@ fn requested_released_forgotten(server: &RedisServer) -> [u64; 3] {
 async fn free_keys_of_burst_cost_one_request_each() {
     const KEYS: usize = 20_000;
     let server = RedisServer::start();
-    // A caller that is not polled within an attempt, or a tenth of its lease, requests its lock again. A busy machine
-    // needs seconds for this burst.
+    // A caller that is not polled within an attempt, or a tenth of its lease, requests its lock
+    // again. A busy machine needs seconds for this burst.
     let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
     let locks = builder.connect(&server.url()).await.expect("it runs");
     // Load the scripts and open a connection.

@@ -81,7 +81,8 @@ async fn restart_without_data_ends_leases_at_once() {
     guarded(other.run("room", &LONG, async |_| ())).await.expect("it is free");
 }
 
-/// Another manager has the lock by the time the holder reconnects. Only the holder's first request after that gets a reply.
+/// Another manager has the lock by the time the holder reconnects. Only the holder's first request
+/// after that gets a reply.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restart_without_data_leaves_two_holders_for_one_trip() {
     let server = RedisServer::start();
@@ -130,7 +131,8 @@ async fn restart_with_data_ends_no_lease() {
     }
 }
 
-/// Callers that all retry for four seconds share their connection attempts, and find the server once it is back.
+/// Callers that all retry for four seconds share their connection attempts, and find the server
+/// once it is back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replica_costs_tens_of_connections() {
     let server = RedisServer::start();
@@ -226,7 +228,8 @@ async fn server_that_is_busy_is_listened_to_later() {
     }
 }
 
-/// A full Redis 8.8 rejects SUBSCRIBE with this error. The retries keep no state for a caller that has gone.
+/// A full Redis 8.8 rejects SUBSCRIBE with this error. The retries keep no state for a caller that
+/// has gone.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn manager_is_idle_while_full_server_refuses_to_subscribe() {
     let server = RedisServer::start();
@@ -391,7 +394,8 @@ async fn proxy_that_runs_only_scripts_is_enough() {
     let waiter = tokio::spawn(async move { waiter.run("room", &LONG, async |_| ()).await });
     assert_eq!(guarded(guard.release()).await.ok(), Some(ReleaseOutcome::Released));
     guarded(waiter).await.expect("no panic").expect("it gets its turn");
-    // The inbox warns from the manager's thread, and is certain to open only once the server has refused a lock.
+    // The inbox warns from the manager's thread, and is certain to open only once the server has
+    // refused a lock.
     server.cli(&["SET", "taken", "rival", "PX", "3600000"]);
     assert!(guarded(locks.try_acquire("taken", &LONG)).await.expect("it runs").is_none());
     wait_until("it warns", || log.count(front.port(), "no push notifications") > 0);

@@ -1,5 +1,5 @@
-//! G6 over an outage that outlasts every request: a token that may hold the lock is released when the
-//! server is back, however long its lease would last.
+//! G6 over an outage that outlasts every request: a token that may hold the lock is released when
+//! the server is back, however long its lease would last.
 
 use std::time::Duration;
 

@@ -67,7 +67,8 @@ async fn extended(guard: &LockGuard) {
     }
 }
 
-/// Releases a lock that is still held. If the reply takes longer than an attempt, the release continues in the background.
+/// Releases a lock that is still held. If the reply takes longer than an attempt, the release
+/// continues in the background.
 async fn released(guard: LockGuard) {
     match guard.release().await {
         Err(error) => assert!(error.is_retryable(), "{error}"),
@@ -124,7 +125,8 @@ async fn cancelled_request_that_arrives_late_is_taken_back_behind_it() {
     cancel_while_held(Duration::from_millis(100), Duration::from_millis(500)).await;
 }
 
-/// The owner token of a request without a reply is retired. Its lock is released, and the retry uses a new token.
+/// The owner token of a request without a reply is retired. Its lock is released, and the retry
+/// uses a new token.
 #[tokio::test(flavor = "multi_thread")]
 async fn request_without_reply_is_taken_back_and_retried() {
     let network = Network::new(Duration::from_millis(500)).await;
@@ -136,7 +138,8 @@ async fn request_without_reply_is_taken_back_and_retried() {
     });
     wait_until("it is granted", || network.record() != "(nil)");
     let first = network.record();
-    // The next request uses the same connection, and is taken back before that connection is abandoned.
+    // The next request uses the same connection, and is taken back before that connection is
+    // abandoned.
     wait_until("the manager reconnects", || proxy.accepted() > 1);
     wait_until("all are taken back", || network.record() == "(nil)");
     proxy.pass();
@@ -180,7 +183,8 @@ async fn release_whose_reply_is_lost_still_releases() {
     }
 }
 
-/// A connection without replies is replaced, and its requests cannot affect those on the new connection.
+/// A connection without replies is replaced, and its requests cannot affect those on the new
+/// connection.
 async fn replace_the_connection(fault: Fault, direction: Direction) {
     let network = Network::new(Duration::from_millis(200)).await;
     let Network { server, proxy, monitor, locks } = &network;
@@ -230,8 +234,8 @@ enum Requested {
     Ticket,
 }
 
-/// A runtime's connection closes when the runtime ends. A request that was already sent may still arrive, even after its take-back
-/// on another connection.
+/// A runtime's connection closes when the runtime ends. A request that was already sent may still
+/// arrive, even after its take-back on another connection.
 fn outlive_runtime(requested: Requested) {
     let runtime = || tokio::runtime::Runtime::new().expect("there are threads");
     let first = runtime();
@@ -355,7 +359,8 @@ async fn adoption_without_reply_is_taken_back_behind_it() {
     give_up_adoption(Duration::from_millis(500), Duration::from_secs(30)).await;
 }
 
-/// The connection closes, so the request is resent. The first request may arrive at any later time, and does no harm.
+/// The connection closes, so the request is resent. The first request may arrive at any later time,
+/// and does no harm.
 #[tokio::test(flavor = "multi_thread")]
 async fn adoption_outlives_its_connection() {
     let network = Network::new(Duration::from_secs(30)).await;
@@ -399,7 +404,8 @@ async fn shutdown_waits_for_adoption() {
     assert!(matches!(error, LockError::ShutDown), "{error}");
 }
 
-/// The server has extended the lease, but the holder does not know that. The lock is released, and no ticket is issued.
+/// The server has extended the lease, but the holder does not know that. The lock is released, and
+/// no ticket is issued.
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_lock_that_server_still_has_makes_no_ticket() {
     let network = Network::new(Duration::from_secs(30)).await;
@@ -415,8 +421,9 @@ async fn lost_lock_that_server_still_has_makes_no_ticket() {
     network.assert_clean().await;
 }
 
-/// A proxy that gives up on a slow server replies with its own error, although the server still executes the request. The outcome
-/// is equally unknown if the reply is not one that the script returns, or cannot be parsed.
+/// A proxy that gives up on a slow server replies with its own error, although the server still
+/// executes the request. The outcome is equally unknown if the reply is not one that the script
+/// returns, or cannot be parsed.
 #[test]
 fn request_with_ambiguous_reply_is_taken_back_and_retried() {
     at_once(
@@ -432,7 +439,8 @@ fn request_with_ambiguous_reply_is_taken_back_and_retried() {
                 let locks = locks.clone();
                 async move { locks.acquire("room", &OPTIONS).await }
             });
-            // After a reply that is no error, the connection is replaced, and the take-back has to wait for the next one.
+            // After a reply that is no error, the connection is replaced, and the take-back has to
+            // wait for the next one.
             let stays_connected = reply.starts_with('-');
             wait_until("it is executed, and taken back if possible", || {
                 assert!(!acquire.is_finished(), "{reply:?} ends the wait");
@@ -451,7 +459,8 @@ fn request_with_ambiguous_reply_is_taken_back_and_retried() {
     );
 }
 
-/// After a proxy has lost a reply, each request on that connection would get the reply of the next one.
+/// After a proxy has lost a reply, each request on that connection would get the reply of the next
+/// one.
 #[tokio::test(flavor = "multi_thread")]
 async fn connection_with_an_impossible_reply_is_replaced() {
     let network = Network::new(Duration::from_secs(30)).await;

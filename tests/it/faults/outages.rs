@@ -1,5 +1,5 @@
-//! A server that is dead, silent, loading, full, a replica, or has lost data. Each caller succeeds or gets an error that names the
-//! cause, and none hangs.
+//! A server that is dead, silent, loading, full, a replica, or has lost data. Each caller succeeds
+//! or gets an error that names the cause, and none hangs.
 
 use std::{
     sync::{
@@ -383,7 +383,8 @@ fn waiters_outlive_refusal_that_passes() {
     });
 }
 
-/// MISCONF means that the last save has failed. The error is transient, so an acquisition waits until it ends.
+/// MISCONF means that the last save has failed. The error is transient, so an acquisition waits
+/// until it ends.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiters_outlive_failed_save() {
     let server = RedisServer::builder().config("save", "3600 1").start();

@@ -35,7 +35,8 @@ async fn wakers_that_panic_end_no_connection() {
     let waker = Waker::from(Arc::new(Panics));
     let mut panicking: Vec<Pin<Box<dyn Future<Output = ()> + Send>>> = Vec::new();
     let mut others = Vec::new();
-    // More callers than the initial limit on requests in flight, with and without a panicking waker.
+    // More callers than the initial limit on requests in flight, with and without a panicking
+    // waker.
     for number in 0..400 {
         let locks = locks.clone();
         let acquiring = async move {

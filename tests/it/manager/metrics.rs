@@ -1,4 +1,5 @@
-//! Metrics: the recorder has the right values after a known sequence, and gauges are right however calls end.
+//! Metrics: the recorder has the right values after a known sequence, and gauges are right however
+//! calls end.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,7 +35,8 @@ fn recorder() -> PrometheusRecorder {
     PrometheusBuilder::new().build_recorder()
 }
 
-/// All nonzero values, by Prometheus name and labels. For a histogram, the value is its sample count.
+/// All nonzero values, by Prometheus name and labels. For a histogram, the value is its sample
+/// count.
 fn numbers(recorder: &PrometheusRecorder) -> BTreeMap<String, f64> {
     let text = recorder.handle().render();
     let samples = text.lines().filter(|line| !line.starts_with('#'));
@@ -42,7 +44,8 @@ fn numbers(recorder: &PrometheusRecorder) -> BTreeMap<String, f64> {
         let (name, number) = line.rsplit_once(' ')?;
         Some((name.replace('"', ""), number.parse().expect("it is a number")))
     });
-    // The gauges of held locks are sampled, so their values depend on the time. The tests of the alerts check them.
+    // The gauges of held locks are sampled, so their values depend on the time. The tests of the
+    // alerts check them.
     let is_counted = |name: &str| {
         !["_seconds_sum", "quantile", "_held", "_oldest"].iter().any(|part| name.contains(part))
     };
@@ -92,7 +95,8 @@ async fn waiters_and_hand_overs_count(fleet: Fleet) {
     let recorder = recorder();
     let _local = set_default_local_recorder(&recorder);
     let locks = fleet.manager().await;
-    // A section ends without a hand-over if it takes long, or if the manager happens to yield the lock.
+    // A section ends without a hand-over if it takes long, or if the manager happens to yield the
+    // lock.
     while locks.stats().handed_over == 0 {
         let guard = locks.acquire_unfenced("job:1", &PATIENT).await.expect("it is free");
         let second = locks.acquire_unfenced("job:1", &PATIENT);

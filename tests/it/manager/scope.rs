@@ -11,7 +11,8 @@ fn manager() -> (LockManager, MemoryStore) {
     (locks.expect("the settings are fine"), store)
 }
 
-/// Acquires a lock with the manager that the attribute would find, and returns the number of locks in each store.
+/// Acquires a lock with the manager that the attribute would find, and returns the number of locks
+/// in each store.
 async fn locks_of(stores: [&MemoryStore; 2]) -> [usize; 2] {
     let guard = private::acquire(private::manager(), "job".into(), &PATIENT).await;
     let _guard = guard.expect("there is a manager, and the lock is free");

@@ -65,7 +65,8 @@ async fn body_that_is_to_finish_does(fleet: Fleet) {
     let locks = fleet.build(LockManager::builder().attempt_timeout(LONG)).await;
     let body = async |lock: &LockGuard| {
         let (reason, ()) = tokio::join!(lock.lost(), async {
-            // The shutdown waits up to one attempt for the body to end, which is longer than this timeout.
+            // The shutdown waits up to one attempt for the body to end, which is longer than this
+            // timeout.
             let shutdown = locks.shutdown();
             assert!(tokio::time::timeout(Duration::from_millis(100), shutdown).await.is_err());
         });
@@ -106,7 +107,8 @@ impl Section {
         wait_until("the section may end", || self.step(lock.is_lost()));
     }
 
-    /// Shuts down the manager under which the section holds `job:1`, and ends the section afterwards.
+    /// Shuts down the manager under which the section holds `job:1`, and ends the section
+    /// afterwards.
     async fn assert_outlasts_shutdown(&self, here: &LockManager, fleet: &Fleet) {
         let there = fleet.manager().await;
         wait_until("the section runs", || self.started.load(Ordering::SeqCst));
@@ -299,7 +301,8 @@ async fn lease_that_is_being_renewed_is_lost_too() {
     .await;
 }
 
-/// A response that arrives after the shutdown is discarded, and the lock that it granted is released.
+/// A response that arrives after the shutdown is discarded, and the lock that it granted is
+/// released.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lock_that_comes_too_late_is_given_back() {
     guarded(async {

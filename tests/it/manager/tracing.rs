@@ -1,4 +1,5 @@
-//! The log: spans that show where time is spent, and events for the faults that an operator must know about.
+//! The log: spans that show where time is spent, and events for the faults that an operator must
+//! know about.
 
 use std::time::Duration;
 

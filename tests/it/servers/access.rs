@@ -1,4 +1,5 @@
-//! Connecting with users, passwords, sockets, databases and protocols, and the errors of wrong settings.
+//! Connecting with users, passwords, sockets, databases and protocols, and the errors of wrong
+//! settings.
 
 use std::time::Duration;
 
@@ -326,7 +327,8 @@ async fn withdrawn_right_loses_no_lock() {
     wait_until("it is released in the background", || server.cli(&["EXISTS", "room:42"]) == "0");
 }
 
-/// Acquiring a free lock with a stale waiting list needs no read of its record, so a denied `GET` leaves no record behind.
+/// Acquiring a free lock with a stale waiting list needs no read of its record, so a denied `GET`
+/// leaves no record behind.
 #[tokio::test(flavor = "multi_thread")]
 async fn withdrawn_right_leaves_no_record_of_refused_lock() {
     let rules = format!("{RULES} +zcard");

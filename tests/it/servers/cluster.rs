@@ -35,7 +35,8 @@ async fn first_try(locks: &LockManager, key: &str) -> LockGuard {
     guard.expect("it is free")
 }
 
-/// A manager whose attempts are long enough for a busy machine, and which does not refresh its map during a test.
+/// A manager whose attempts are long enough for a busy machine, and which does not refresh its map
+/// during a test.
 fn unhurried() -> LockManagerBuilder {
     let builder = LockManager::builder().attempt_timeout(Duration::from_secs(20));
     builder.cluster_refresh(Duration::from_secs(3600))
@@ -49,7 +50,8 @@ async fn release(guard: LockGuard) {
     assert_eq!(guard.release().await.expect("the node replies"), ReleaseOutcome::Released);
 }
 
-/// Releases the only lock of a shard, and waits until a failover to this replica cannot bring it back.
+/// Releases the only lock of a shard, and waits until a failover to this replica cannot bring it
+/// back.
 async fn release_with_replica(guard: LockGuard, replica: &RedisServer) {
     wait_until("the replica has the lock", || records(replica) == 1);
     release(guard).await;

@@ -16,7 +16,8 @@ use crate::common::fleet::{PATIENT, guarded, release};
 
 const EVERYTHING: &str = "~* &* +@all";
 
-/// The password is repeatedly changed and all connections are cut. Each caller gets its lock, and each holder keeps it.
+/// The password is repeatedly changed and all connections are cut. Each caller gets its lock, and
+/// each holder keeps it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rotating_password_costs_no_lock() {
     const ROTATIONS: usize = 20;

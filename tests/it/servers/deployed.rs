@@ -1,4 +1,5 @@
-//! The real HAProxy and twemproxy with the configurations of the manual, and the real Kvrocks. `scripts/test.sh --soak` runs these.
+//! The real HAProxy and twemproxy with the configurations of the manual, and the real Kvrocks.
+//! `scripts/test.sh --soak` runs these.
 
 use std::{env, fs, net::TcpStream, process::Command};
 
@@ -18,7 +19,8 @@ struct Daemon {
 }
 
 impl Daemon {
-    /// The last argument is followed by the configuration's path. Its addresses are replaced with a free port and with `servers`.
+    /// The last argument is followed by the configuration's path. Its addresses are replaced with a
+    /// free port and with `servers`.
     fn start(program: &str, arguments: &[&str], config: &str, servers: &[RedisServer]) -> Self {
         let (dir, port) = (TempDir::new("daemon"), free_port());
         let mut config = config.to_owned();
@@ -81,7 +83,8 @@ async fn second_holders_behind_haproxy(config: &str, old_primary: &str) -> usize
     follow(replica, old);
     let proxy = Daemon::haproxy(config, &servers);
     proxy.wait_for_states(["UP", "DOWN", "DOWN"]);
-    // These are the steps of Sentinel, which has not demoted the old primary yet when the test ends.
+    // These are the steps of Sentinel, which has not demoted the old primary yet when the test
+    // ends.
     old.kill();
     new.cli(&["REPLICAOF", "NO", "ONE"]);
     follow(replica, new);

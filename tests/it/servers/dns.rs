@@ -1,7 +1,7 @@
 //! A server whose name does not resolve for a while.
 //!
-//! The test runs in a child process with its own mount namespace, where names are resolved from the test's hosts file. The
-//! machine's file is not changed.
+//! The test runs in a child process with its own mount namespace, where names are resolved from the
+//! test's hosts file. The machine's file is not changed.
 
 use std::{env, fs, process::Command};
 

@@ -1,4 +1,5 @@
-//! Records that other clients have left under our key names. They are recognised as foreign, and never modified.
+//! Records that other clients have left under our key names. They are recognised as foreign, and
+//! never modified.
 
 use std::time::Duration;
 
@@ -80,7 +81,8 @@ async fn fencing_tokens_keep_every_digit() {
         assert_eq!(server.cli(&["GET", FENCE]), guard.token().to_string());
         guard.release().await.expect("it responds");
     }
-    // These fences are far ahead of any clock, so tokens rise from them one by one, up to the precision of a double.
+    // These fences are far ahead of any clock, so tokens rise from them one by one, up to the
+    // precision of a double.
     for fence in [8_888_888_888_888_888, 9_007_199_254_739_999, (1 << 53) - 3, (1 << 53) - 2_i64] {
         server.cli(&["SET", FENCE, &fence.to_string()]);
         let guard = locks.acquire("room", &ONCE).await.expect("it is free");

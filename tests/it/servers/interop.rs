@@ -25,8 +25,8 @@ async fn start() -> (RedisServer, LockManager) {
     (server, locks)
 }
 
-/// Finds a Python that has redis-py. Only Debian's interpreter sees Debian's module. Without one the test is left out, but not
-/// silently in CI.
+/// Finds a Python that has redis-py. Only Debian's interpreter sees Debian's module. Without one
+/// the test is left out, but not silently in CI.
 fn python() -> Option<&'static str> {
     let has_redis = |python: &&str| {
         let mut import = Command::new(python);
@@ -204,7 +204,8 @@ async fn release_by_token_from_outside_counts() {
     assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::AlreadyExpired));
 }
 
-/// G13. The other version issues fencing tokens for the same key, and hands its locks off to none of our managers.
+/// G13. The other version issues fencing tokens for the same key, and hands its locks off to none
+/// of our managers.
 #[tokio::test(flavor = "multi_thread")]
 async fn holder_of_another_version_is_foreign() {
     const FENCE: &str = "room:{room:42}:fence";

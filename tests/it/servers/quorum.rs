@@ -74,7 +74,8 @@ impl Recorder {
         Self { proxy, scripts }
     }
 
-    /// The first script whose second key has this suffix: `:fence` for a vote, and `:waiting` for a release.
+    /// The first script whose second key has this suffix: `:fence` for a vote, and `:waiting` for a
+    /// release.
     fn first(&self, suffix: &str) -> Option<Vec<String>> {
         let scripts = self.scripts.lock().expect("no panic");
         scripts

@@ -129,7 +129,8 @@ async fn lock_counts_once_replicas_have_it() {
     release(both.acquire("hall", &LONG).await.expect("both respond again")).await;
 }
 
-/// The runtime of a caller may be blocked while its lock is being confirmed: other locks are renewed all the same.
+/// The runtime of a caller may be blocked while its lock is being confirmed: other locks are
+/// renewed all the same.
 #[tokio::test]
 async fn blocked_caller_holds_up_no_confirmation() {
     let redis = ReplicatedRedis::start();
@@ -161,7 +162,8 @@ async fn connect_outwaits_failover() {
     release(locks.acquire("room", &LONG).await.expect("it is free")).await;
 }
 
-/// A sentinel that has missed a failover, two that have not, and an old primary that still takes writes.
+/// A sentinel that has missed a failover, two that have not, and an old primary that still takes
+/// writes.
 struct SplitService {
     old: RedisServer,
     new: RedisServer,

@@ -14,7 +14,8 @@ fn rooms() -> impl Iterator<Item = LockKey> {
     (0..8).map(|room| LockKey::new("room").part(room))
 }
 
-/// Routes each script by the last digit of its first key. The shards are the databases of one server.
+/// Routes each script by the last digit of its first key. The shards are the databases of one
+/// server.
 fn sharding_proxy(server: &RedisServer, accepts_hello: bool) -> Proxy {
     Proxy::with_rule(server.port(), move |command, _| match command {
         [name, ..] if name == "HELLO" && !accepts_hello => Verdict::Refuse("ERR unknown command"),
@@ -93,7 +94,8 @@ async fn locks_work_behind_proxy_that_replies_err_crossslot() {
     let server = RedisServer::start();
     let proxy = Proxy::checking_slots(&server);
     let url = server.url_through(proxy.port());
-    // Unfenced locks share no script before their renewal, so that is the first request to be refused.
+    // Unfenced locks share no script before their renewal, so that is the first request to be
+    // refused.
     let locks = LockManager::connect(&url).await.expect("the server runs");
     let options = PATIENT.expire(Duration::from_secs(3));
     let mut guards = Vec::new();

@@ -38,7 +38,8 @@ fn account(id: usize) -> LockKey {
     LockKey::new("account").part(id)
 }
 
-/// Each pair of accounts is locked in both orders, by callers of two processes. No two sections have a lock in common.
+/// Each pair of accounts is locked in both orders, by callers of two processes. No two sections
+/// have a lock in common.
 async fn callers_with_opposite_orders_take_turns(fleet: Fleet) {
     const ACCOUNTS: usize = 5;
     let held: Arc<[AtomicU32; ACCOUNTS]> = Arc::default();
@@ -219,7 +220,8 @@ async fn set_that_is_granted_during_shutdown_is_given_back() {
         }
         wait_until_idle(&locks);
     };
-    // The driver completes the request, since the caller is not polled. Only the call itself remains.
+    // The driver completes the request, since the caller is not polled. Only the call itself
+    // remains.
     wait_until("the driver has the reply", || locks.in_hand().tasks == 1);
     let mut shutdown = pin!(locks.shutdown());
     assert!(poll_once(shutdown.as_mut()).await.is_none());
@@ -333,7 +335,8 @@ async fn waiter_of_free_lock_follows_set_that_took_it() {
     assert_eq!(fleet.records(), 0);
 }
 
-/// The first release finds a mark that its manager did not know of. From then on the manager receives demands.
+/// The first release finds a mark that its manager did not know of. From then on the manager
+/// receives demands.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn release_of_demanded_set_costs_one_request() {
     let fleet = Fleet::redis();
@@ -405,7 +408,8 @@ async fn each_lock_of_set_gets_token_above_its_fence() {
     }
 }
 
-/// The lock that was waited for has another owner token than those before it, and than those after it.
+/// The lock that was waited for has another owner token than those before it, and than those after
+/// it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_that_waited_releases_each_lock() {
     let fleet = Fleet::redis();

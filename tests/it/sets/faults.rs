@@ -104,7 +104,8 @@ async fn set_that_server_refuses_leaves_no_lock() {
     locks.acquire_all(all(), &PATIENT).await.expect("free").release().await.expect("no failure");
 }
 
-/// The script has taken the first lock when it fails at the second. Without pushes, no demand frees that lock later.
+/// The script has taken the first lock when it fails at the second. Without pushes, no demand frees
+/// that lock later.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_that_fails_in_its_middle_releases_the_locks_before() {
     let server = RedisServer::builder().user("silent", "silent", "resetchannels ~* +@all").start();

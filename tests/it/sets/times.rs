@@ -40,7 +40,8 @@ async fn slow_set(fleet: &Fleet, options: &LockOptions) -> (LockSet, Instant) {
     (set.expect("it gets its turn"), incomplete)
 }
 
-/// Requests that are sent before the second lock is free may count, and so may the allowance for clock drift.
+/// Requests that are sent before the second lock is free may count, and so may the allowance for
+/// clock drift.
 const ALLOWANCE: Duration = Duration::from_millis(500);
 
 async fn hold_at_least_counts_from_completion(fleet: Fleet) {
@@ -68,7 +69,8 @@ async fn max_hold_counts_from_completion(fleet: Fleet) {
     assert!(incomplete.elapsed() + ALLOWANCE >= most, "lost after {:?}", incomplete.elapsed());
 }
 
-/// tokio makes a task yield after a number of calls that need not wait, and the caller may be dropped there.
+/// tokio makes a task yield after a number of calls that need not wait, and the caller may be
+/// dropped there.
 #[tokio::test]
 async fn set_that_is_cancelled_at_its_last_await_keeps_nothing() {
     let fleet = Fleet::memory();

@@ -242,7 +242,8 @@ async fn forced_release_ends_all_shares(fleet: Fleet) {
     let late = read(&there, &PATIENT).await;
     assert!(there.force_release(KEY).await.expect("the store responds").is_some());
     let _other = read(&fleet.manager().await, &PATIENT).await;
-    // A late renewal does not take the share again, and its result reaches all readers of the manager.
+    // A late renewal does not take the share again, and its result reaches all readers of the
+    // manager.
     let error = readers[0].extend(Duration::from_secs(60)).await.expect_err("the share is gone");
     assert!(error.is_lost() && readers[1].is_lost(), "{error}");
     assert_eq!(holders(&here).await, Some((LockKind::Read, 1)));

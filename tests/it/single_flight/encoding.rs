@@ -17,7 +17,8 @@ on_each_store_but_quorum!(
     value_that_json_loses_stays_in_its_process
 );
 
-/// Two processes each request a value three times. Returns the number of computations, and the results.
+/// Two processes each request a value three times. Returns the number of computations, and the
+/// results.
 async fn round_trip<T>(fleet: &Fleet, value: &T) -> (usize, Vec<T>)
 where
     T: Clone + Debug + Send + Sync + 'static,

@@ -276,6 +276,7 @@ async fn many_failures_wake_each_waiter_few_times() {
     let (values, errors) = sorted(&all(calls).await);
     assert_eq!((values.len(), errors.len()), (0, CALLERS));
     let polls = polls.load(Ordering::Relaxed);
-    // There would be half a million polls if each failure woke all waiters. A stalled machine adds a few rounds.
+    // There would be half a million polls if each failure woke all waiters. A stalled machine adds
+    // a few rounds.
     assert!(polls < 50 * CALLERS, "{polls}");
 }

@@ -38,8 +38,8 @@ async fn caller_that_would_wait_for_itself_fails_at_once(fleet: Fleet) {
     let work = Work::that_is_done();
     assert_eq!(call(locks.clone(), LOCAL, work.clone()).await.ok(), Some(1));
 
-    // Another caller of this process waits for the lock that this body holds, and the flight must not
-    // wait for that caller.
+    // Another caller of this process waits for the lock that this body holds, and the flight must
+    // not wait for that caller.
     let body = async |_: &LockGuard| {
         let waiting = tokio::spawn(call(locks.clone(), LOCKED, work.clone()));
         wait_until("it waits", || locks.in_hand().flights == 1);

@@ -108,7 +108,8 @@ async fn record_is_json_with_expiry_of_its_ttl() {
     wait_until("the lock is free", || server.cli(&["EXISTS", "house:room"]) == "0");
 }
 
-/// Checks the counts in docs/single-flight.md. It uses one thread, so that no reply is read before all calls have started.
+/// Checks the counts in docs/single-flight.md. It uses one thread, so that no reply is read before
+/// all calls have started.
 #[tokio::test]
 async fn round_trips_are_those_of_docs() {
     let fleet = Fleet::redis();
@@ -128,8 +129,8 @@ async fn round_trips_are_those_of_docs() {
     assert_eq!(cost(RECORDED.stale(Duration::from_secs(60)), 100).await, (1, 1));
 
     server.cli(&["DEL", "room:{room}:result"]);
-    // One lookup before the lock and one under it. Recording the value and releasing each read the lock, which a plain command
-    // acquired.
+    // One lookup before the lock and one under it. Recording the value and releasing each read the
+    // lock, which a plain command acquired.
     assert_eq!(cost(RECORDED, 100).await, (4, 4));
     assert_eq!(server.calls("set"), 2, "the lock and the record");
 }

@@ -99,7 +99,8 @@ async fn expired_value_is_not_returned(fleet: Fleet) {
     assert!(call(locks.clone(), brief, failing).await.is_err());
 }
 
-/// Another caller records a new value after this one has read the stale value, and before it gets the lock.
+/// Another caller records a new value after this one has read the stale value, and before it gets
+/// the lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_refresh_gets_new_value() {
     let fleet = Fleet::redis();

@@ -1,5 +1,5 @@
-//! A model of the protocol in `docs/internals/protocol.md`, which managers use to wait for a lock and pass it
-//! on.
+//! A model of the protocol in `docs/internals/protocol.md`, which managers use to wait for a lock
+//! and pass it on.
 //!
 //! The checker visits every state that a few managers and waiters can reach with a bounded number
 //! of faults, and reports any state that violates a property.

@@ -28,7 +28,8 @@ pub struct Output {
 }
 
 impl Running {
-    /// Starts `program` with these arguments, and without `REDIS_URL` and `MONGODB_URI` in its environment.
+    /// Starts `program` with these arguments, and without `REDIS_URL` and `MONGODB_URI` in its
+    /// environment.
     #[must_use]
     pub fn start(program: &str, arguments: &[&str]) -> Self {
         let mut command = Command::new(program);

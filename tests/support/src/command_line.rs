@@ -7,8 +7,8 @@ use clap::builder::ValueParser;
 use clap::error::ErrorKind;
 use clap::{Arg, Command};
 
-/// Lists the options of a command and its subcommands that accept the maximum of their numeric type, as `command --option`. Hidden
-/// options are included.
+/// Lists the options of a command and its subcommands that accept the maximum of their numeric
+/// type, as `command --option`. Hidden options are included.
 #[must_use]
 pub fn unbounded_numbers(command: &Command) -> Vec<String> {
     let own = command.get_arguments().filter_map(|argument| {

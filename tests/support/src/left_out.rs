@@ -11,7 +11,8 @@ const ALLOWED_IN_CI: &str = include_str!("../../../.ci/allowed-skips.txt");
 /// `scripts/test.sh`.
 ///
 /// # Panics
-/// When the variable `CI` is set and `.ci/allowed-skips.txt` lacks the reason, and when the report cannot be written.
+/// When the variable `CI` is set and `.ci/allowed-skips.txt` lacks the reason, and when the report
+/// cannot be written.
 pub fn leave_out(reason: &str) {
     let is_ci = env::var_os("CI").is_some_and(|value| !value.is_empty());
     assert!(

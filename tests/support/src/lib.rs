@@ -1,7 +1,8 @@
 //! Real servers and network faults for the tests of this workspace.
 //!
-//! Dropping a server kills it and removes its directory, also when a test panics. If the test process itself is killed, a watcher
-//! process does the same. A failed setup panics, which fails the test.
+//! Dropping a server kills it and removes its directory, also when a test panics. If the test
+//! process itself is killed, a watcher process does the same. A failed setup panics, which fails
+//! the test.
 
 mod command;
 #[cfg(feature = "clap")]

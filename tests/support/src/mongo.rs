@@ -8,12 +8,13 @@ use crate::process::Process;
 use crate::temp_dir::TempDir;
 use crate::wait::wait_until;
 
-/// The script that runs `mongod`, or the stand-in if there is none, and prints the connection string.
+/// The script that runs `mongod`, or the stand-in if there is none, and prints the connection
+/// string.
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/mongodb.sh");
 const INITIATE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/mongodb-initiate.sh");
 
-/// The MongoDB server that the tests of one process share, each with its own database. It is the first available of: the server in
-/// `MONGODB_URI`, a private `mongod`, and the stand-in.
+/// The MongoDB server that the tests of one process share, each with its own database. It is the
+/// first available of: the server in `MONGODB_URI`, a private `mongod`, and the stand-in.
 #[derive(Debug)]
 pub struct MongoServer {
     uri: String,

@@ -5,15 +5,17 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 
 /// A child process that does not outlive this process.
 ///
-/// `Drop` kills the child. If this process is killed and no `Drop` runs, a watcher kills the child instead. The watcher is a shell
-/// that waits for EOF on a pipe whose write end only this process holds.
+/// `Drop` kills the child. If this process is killed and no `Drop` runs, a watcher kills the child
+/// instead. The watcher is a shell that waits for EOF on a pipe whose write end only this process
+/// holds.
 #[derive(Debug)]
 pub struct Process {
     server: Child,
     watcher: Child,
 }
 
-/// The watcher's script. It must outlive the test, so it ignores terminal signals. Child and watcher get their own process groups.
+/// The watcher's script. It must outlive the test, so it ignores terminal signals. Child and
+/// watcher get their own process groups.
 const WATCH: &str = r#"trap '' INT TERM HUP; read -r _; kill -KILL "$1"; rm -rf "$2""#;
 
 impl Process {

@@ -10,7 +10,8 @@ use crate::wait::wait_until;
 
 const TARGETS: &str = "targets.json";
 
-/// A private Prometheus on a free port of 127.0.0.1. It scrapes its targets and evaluates its rules twice a second.
+/// A private Prometheus on a free port of 127.0.0.1. It scrapes its targets and evaluates its rules
+/// twice a second.
 #[derive(Debug)]
 pub struct Prometheus {
     // Declared before `dir`, so that the process is killed before its directory is removed.
@@ -62,7 +63,8 @@ impl Prometheus {
         (Ipv4Addr::LOCALHOST, self.port).into()
     }
 
-    /// The path of the targets file, in the format of `file_sd_configs`. The file does not exist at first.
+    /// The path of the targets file, in the format of `file_sd_configs`. The file does not exist at
+    /// first.
     #[must_use]
     pub fn targets(&self) -> PathBuf {
         self.dir.join(TARGETS)

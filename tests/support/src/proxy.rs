@@ -1,7 +1,7 @@
 //! A TCP proxy that injects faults.
 //!
-//! One thread accepts connections, and one thread forwards each direction of each connection. Bytes pass through the proxy's
-//! [`Layer`], if it has one, and then through the current [`Fault`].
+//! One thread accepts connections, and one thread forwards each direction of each connection. Bytes
+//! pass through the proxy's [`Layer`], if it has one, and then through the current [`Fault`].
 
 mod commands;
 mod connection;
@@ -35,8 +35,9 @@ pub enum Fault {
     /// Forwards at once.
     #[default]
     Pass,
-    /// Silently discards the bytes, and does not even pass on that a side has closed. A connection that has lost bytes stays dead
-    /// in that direction, since TCP never continues after a gap. Later connections are not affected.
+    /// Silently discards the bytes, and does not even pass on that a side has closed. A connection
+    /// that has lost bytes stays dead in that direction, since TCP never continues after a gap.
+    /// Later connections are not affected.
     Swallow,
     /// Buffers the bytes, and forwards them in order once the fault is changed.
     Hold,
@@ -48,8 +49,8 @@ pub enum Fault {
 
 /// A TCP proxy in front of a server on 127.0.0.1, with faults that a test switches on and off.
 ///
-/// The faults apply to both open and future connections. Bytes are counted as they are forwarded. Dropping the proxy
-/// closes its connections.
+/// The faults apply to both open and future connections. Bytes are counted as they are forwarded.
+/// Dropping the proxy closes its connections.
 #[derive(Debug)]
 pub struct Proxy {
     port: u16,
@@ -108,10 +109,11 @@ impl Proxy {
         Self::listen(port, target, None)
     }
 
-    /// Starts a proxy that applies a rule to each Redis command, to imitate a server that supports only some commands.
+    /// Starts a proxy that applies a rule to each Redis command, to imitate a server that supports
+    /// only some commands.
     ///
-    /// The rule receives each command, with its uppercase name first, and whether the connection has sent SUBSCRIBE. It is also
-    /// called with an empty command for each new connection.
+    /// The rule receives each command, with its uppercase name first, and whether the connection
+    /// has sent SUBSCRIBE. It is also called with an empty command for each new connection.
     #[must_use]
     pub fn with_rule(
         target: u16,
@@ -120,8 +122,8 @@ impl Proxy {
         Self::listen(0, target, Some(Layer::Rule(Rule(Box::new(rule)))))
     }
 
-    /// Starts a proxy that adds `latency` in each direction. Any number of bytes can be in flight at once, whereas
-    /// [`Fault::Delay`] forwards one chunk at a time.
+    /// Starts a proxy that adds `latency` in each direction. Any number of bytes can be in flight
+    /// at once, whereas [`Fault::Delay`] forwards one chunk at a time.
     #[must_use]
     pub fn with_latency(target: u16, latency: Duration) -> Self {
         Self::listen(0, target, Some(Layer::Path(Path { latency, bytes_per_second: 0 })))
@@ -195,8 +197,8 @@ impl Proxy {
         self.shared.changed.notify_all();
     }
 
-    /// Ends every [`Fault::Hold`], and closes the client side of each connection. A client sees its connection close while the
-    /// server still receives its last requests.
+    /// Ends every [`Fault::Hold`], and closes the client side of each connection. A client sees its
+    /// connection close while the server still receives its last requests.
     pub fn hang_up(&self) {
         for connection in self.shared.connections().iter() {
             connection.hang_up();

@@ -20,13 +20,15 @@ use crate::resp::{Connection, Reply, Session};
 use crate::temp_dir::TempDir;
 use crate::wait::wait_until;
 
-/// The variable that names another server program, such as valkey-server. `scripts/test-servers.sh` sets it.
+/// The variable that names another server program, such as valkey-server. `scripts/test-servers.sh`
+/// sets it.
 const PROGRAM: &str = "REDIS_SERVER";
 
 /// Whether the data survives [`RedisServer::restart`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Data {
-    /// A running server saves its data first. A server that is down loads what its last process left on disk.
+    /// A running server saves its data first. A server that is down loads what its last process
+    /// left on disk.
     Keep,
     /// The server comes back empty, as one without persistence does.
     Lose,
@@ -73,8 +75,9 @@ impl RedisServer {
         self.port
     }
 
-    /// The `redis://` URL, with the password if there is one. If the variable `REDIS_BEHIND_SENTINEL` is set, this URL and those of
-    /// ACL users are `redis-sentinel://` URLs.
+    /// The `redis://` URL, with the password if there is one. If the variable
+    /// `REDIS_BEHIND_SENTINEL` is set, this URL and those of ACL users are `redis-sentinel://`
+    /// URLs.
     #[must_use]
     pub fn url(&self) -> String {
         let url = self.url_through(self.port);
@@ -84,7 +87,8 @@ impl RedisServer {
         }
     }
 
-    /// The Sentinel URL of a service. `self` is one of its sentinels, and `server` is the URL of one of its servers.
+    /// The Sentinel URL of a service. `self` is one of its sentinels, and `server` is the URL of
+    /// one of its servers.
     #[must_use]
     pub fn sentinel_url(&self, server: &str) -> String {
         let scheme = server.replacen("://", "-sentinel://", 1);
@@ -92,7 +96,8 @@ impl RedisServer {
         format!("{start}:{}/?sentinelServiceName={}", self.port, builder::SERVICE)
     }
 
-    /// [`url`](Self::url) with another port, such as that of a [`Proxy`](crate::Proxy) in front of the server.
+    /// [`url`](Self::url) with another port, such as that of a [`Proxy`](crate::Proxy) in front of
+    /// the server.
     #[must_use]
     pub fn url_through(&self, port: u16) -> String {
         let password = self.password.as_ref().map_or(String::new(), |text| format!(":{text}@"));
@@ -145,8 +150,8 @@ impl RedisServer {
         *self.process() = None;
     }
 
-    /// Freezes the server with SIGSTOP, and waits until it is frozen. Connections stay open and the kernel still accepts new ones,
-    /// but no request gets a reply.
+    /// Freezes the server with SIGSTOP, and waits until it is frozen. Connections stay open and the
+    /// kernel still accepts new ones, but no request gets a reply.
     ///
     /// # Panics
     ///
@@ -194,8 +199,8 @@ impl RedisServer {
             .unwrap_or_else(|log| panic!("redis-server did not restart:\n{log}"));
     }
 
-    /// As [`restart`](Self::restart) with [`Data::Keep`], but the server is still loading its data when this returns. It replies
-    /// `LOADING` until [`finish_loading`](Self::finish_loading).
+    /// As [`restart`](Self::restart) with [`Data::Keep`], but the server is still loading its data
+    /// when this returns. It replies `LOADING` until [`finish_loading`](Self::finish_loading).
     ///
     /// # Panics
     ///
@@ -269,7 +274,8 @@ impl RedisServer {
             .unwrap_or_else(|error| panic!("{command:?} got no reply: {error}"))
     }
 
-    /// As [`command`](Self::command), for a server that may be down or close connections, as it does when it becomes a replica.
+    /// As [`command`](Self::command), for a server that may be down or close connections, as it
+    /// does when it becomes a replica.
     ///
     /// # Errors
     ///
@@ -284,8 +290,8 @@ impl RedisServer {
         Session::new(self.port, self.password.clone())
     }
 
-    /// How often the server has executed a command since its start or `CONFIG RESETSTAT`, by its own statistics. Calls from scripts
-    /// count.
+    /// How often the server has executed a command since its start or `CONFIG RESETSTAT`, by its
+    /// own statistics. Calls from scripts count.
     ///
     /// # Panics
     ///
@@ -352,7 +358,8 @@ impl RedisServer {
         if ended { Err(self.dir.log_tail("out.log")) } else { Ok(()) }
     }
 
-    /// Whether the port is served by the process `pid`, and not by another process that took the port first.
+    /// Whether the port is served by the process `pid`, and not by another process that took the
+    /// port first.
     fn responds(&self, pid: u32) -> bool {
         let Ok(Ok(Reply::Text(info))) = self.try_command(&["INFO", "server"]) else { return false };
         info.lines().any(|line| line == format!("process_id:{pid}"))

@@ -16,7 +16,8 @@ pub enum Reply {
     Array(Vec<Reply>),
 }
 
-/// Formats the reply as redis-cli prints it into a pipe, with one line per element, except that nil is `(nil)`.
+/// Formats the reply as redis-cli prints it into a pipe, with one line per element, except that nil
+/// is `(nil)`.
 impl fmt::Display for Reply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -36,7 +37,8 @@ impl fmt::Display for Reply {
     }
 }
 
-/// A persistent connection, for commands to a server that accepts no new connections. It reconnects after an error.
+/// A persistent connection, for commands to a server that accepts no new connections. It reconnects
+/// after an error.
 #[derive(Debug)]
 pub struct Session {
     port: u16,

@@ -12,7 +12,8 @@ use crate::{
 
 /// The number of round trips. The shortest one gives the best estimate of the clock offset.
 const TRIPS: usize = 5;
-/// Fencing tokens keep rising after a failover if the clocks differ by less than the failover takes.
+/// Fencing tokens keep rising after a failover if the clocks differ by less than the failover
+/// takes.
 const APART: Duration = Duration::from_secs(1);
 
 /// In seconds. This is the length of the shortest lease.
@@ -25,7 +26,8 @@ struct Reading {
     here: Duration,
 }
 
-/// Returns the lower and upper bound of how far the server's clock is ahead of the local clock, in seconds.
+/// Returns the lower and upper bound of how far the server's clock is ahead of the local clock, in
+/// seconds.
 pub(super) async fn check(server: &ServerHandle, report: &mut Report) -> Option<(f64, f64)> {
     let mut shortest: Option<Reading> = None;
     for _ in 0..TRIPS {

@@ -49,7 +49,7 @@ pub(super) enum Problem {
     QuorumServer,
     /// The clocks of the quorum's servers differ by `restart_wait` or more
     QuorumClocks,
-    /// A server of the quorum has replicas
+    /// A server of the quorum has replicas, or is a replica
     QuorumReplicas,
     /// The quorum does not wait after a restart
     RestartWait,

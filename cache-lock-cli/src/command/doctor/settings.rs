@@ -19,8 +19,8 @@ const SLOW: u64 = 100_000;
 /// How many entries of the slow log are read. The server keeps 128 by default.
 const LAST: &str = "128";
 const DAY: Duration = Duration::from_secs(86_400);
-/// The longest acceptable time that a script may run before it can be killed, in milliseconds. The server's default is
-/// 5 s.
+/// The longest acceptable time that a script may run before it can be killed, in milliseconds. The
+/// server's default is 5 s.
 const BUSY: u64 = 10_000;
 
 pub(super) async fn check(server: &ServerHandle, report: &mut Report) {

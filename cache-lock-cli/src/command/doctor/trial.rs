@@ -59,7 +59,8 @@ pub(super) async fn check_quorum(
     try_lock(locks, servers, &LockKey::new(prefix).part(unique()), report).await;
 }
 
-/// Reports the rights that every lock needs and the user lacks. Returns a key of this node, and all that the user lacks.
+/// Reports the rights that every lock needs and the user lacks. Returns a key of this node, and all
+/// that the user lacks.
 pub(super) async fn check_rights(
     locks: &LockManager,
     node: &ServerHandle,
@@ -70,7 +71,8 @@ pub(super) async fn check_rights(
     if report.has(Problem::ReadOnly) {
         return None;
     }
-    // The nodes of a cluster may have different users. A prefix with a hash tag leads to only one of them.
+    // The nodes of a cluster may have different users. A prefix with a hash tag leads to only one
+    // of them.
     let mut keys =
         (0..SEARCHED).map(|number| LockKey::new(prefix).part(format!("{}-{number}", unique())));
     let key = keys.find(|key| node.has(locks.namespace().qualify(key).as_str()))?;
@@ -189,7 +191,8 @@ async fn cycle(locks: &LockManager, key: &LockKey) -> Result<(), LockError> {
     let guard = locks.acquire(key.clone(), &LockOptions::new().timeout(Duration::ZERO)).await?;
     guard.extend(guard.remaining().max(Duration::from_millis(100))).await?;
     guard.release().await?;
-    // This one is a plain `SET`. Redis 6.2 may refuse it for a lack of replicas, and still let a script write.
+    // This one is a plain `SET`. Redis 6.2 may refuse it for a lack of replicas, and still let a
+    // script write.
     let briefly = LockOptions::new().timeout(Duration::from_millis(500));
     locks.acquire_unfenced(key.clone(), &briefly).await?.release().await.map(drop)
 }

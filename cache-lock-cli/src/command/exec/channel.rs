@@ -20,7 +20,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{deadline::Timing, ended::Ended};
 
-/// The first message from `exec`. If the command were passed as arguments, the watchdog would match `pkill -f COMMAND`.
+/// The first message from `exec`. If the command were passed as arguments, the watchdog would match
+/// `pkill -f COMMAND`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Setup {
     pub(super) program: OsString,
@@ -35,14 +36,15 @@ pub(super) struct Setup {
 /// From `exec` to the watchdog.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Order {
-    /// The end of the lease, by [`now`](super::deadline::now). The first such message starts the command.
+    /// The end of the lease, by [`now`](super::deadline::now). The first such message starts the
+    /// command.
     Lease(Duration),
     /// The lock is lost.
     End,
     /// `exec` has received this terminating signal.
     Forward(i32),
-    /// `exec` has received one of the [`FAULTS`](super::signals::FAULTS). The watchdog blocks them, so it could not relay
-    /// one that is sent to its group.
+    /// `exec` has received one of the [`FAULTS`](super::signals::FAULTS). The watchdog blocks them,
+    /// so it could not relay one that is sent to its group.
     Fault(i32),
 }
 
@@ -57,9 +59,11 @@ pub(super) enum Report {
     TooLate,
     /// The command was stopped by this signal.
     Stopped(i32),
-    /// The command has exited after a terminating signal, and its descendants have outlasted the grace period.
+    /// The command has exited after a terminating signal, and its descendants have outlasted the
+    /// grace period.
     Lingering,
-    /// The watchdog has begun to terminate the command, because the lock is lost or about to expire.
+    /// The watchdog has begun to terminate the command, because the lock is lost or about to
+    /// expire.
     Ending,
     /// The lock may be released.
     Ended(Ended),
@@ -81,7 +85,8 @@ impl Channel {
         self.reader.get_ref()
     }
 
-    /// Errors are ignored: `receive` reports a dead peer, and a frozen peer must not block the sender.
+    /// Errors are ignored: `receive` reports a dead peer, and a frozen peer must not block the
+    /// sender.
     pub(super) fn send(&self, message: &impl Serialize) {
         if let Ok(mut line) = serde_json::to_vec(message) {
             line.push(b'\n');
@@ -89,7 +94,8 @@ impl Channel {
         }
     }
 
-    /// The next message, or `None` if the peer is dead. Only a non-blocking socket returns `Pending`.
+    /// The next message, or `None` if the peer is dead. Only a non-blocking socket returns
+    /// `Pending`.
     pub(super) fn receive<T: DeserializeOwned>(&mut self) -> Poll<Option<T>> {
         match self.reader.read_until(b'\n', &mut self.partial_line) {
             Ok(_) => Poll::Ready(serde_json::from_slice(&mem::take(&mut self.partial_line)).ok()),
@@ -106,8 +112,8 @@ impl Channel {
         }
     }
 
-    /// Sends the standard input of `exec`, before any message. The watchdog cannot inherit it, because the watchdog's
-    /// standard input is the socket.
+    /// Sends the standard input of `exec`, before any message. The watchdog cannot inherit it,
+    /// because the watchdog's standard input is the socket.
     pub(super) fn send_stdin(&self) -> io::Result<()> {
         let stdin = io::stdin();
         let descriptors = [stdin.as_fd()];

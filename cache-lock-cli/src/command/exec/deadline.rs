@@ -14,7 +14,8 @@ const CLOCK: ClockId = ClockId::Monotonic;
 /// The time that a busy machine gets to wake the watchdog and to deliver KILL.
 const LONGEST_KILL_MARGIN: Duration = Duration::from_millis(250);
 
-/// The time on a clock that `exec` and the watchdog share. Deadlines are absolute, so a late message cannot extend one.
+/// The time on a clock that `exec` and the watchdog share. Deadlines are absolute, so a late
+/// message cannot extend one.
 pub(super) fn now() -> Duration {
     Duration::try_from(clock_gettime(CLOCK)).unwrap_or_default()
 }
@@ -27,8 +28,8 @@ pub(super) struct Timing {
 }
 
 impl Timing {
-    /// When the command gets TERM unless the lease is renewed. Renewal begins with two thirds of the lease left, so a
-    /// large grace period must not move this time any further forward.
+    /// When the command gets TERM unless the lease is renewed. Renewal begins with two thirds of
+    /// the lease left, so a large grace period must not move this time any further forward.
     pub(super) fn term_at(self, lease_end: Duration) -> Duration {
         self.latest_kill(lease_end).saturating_sub(self.grace.min(self.lease / 6))
     }

@@ -1,7 +1,8 @@
 //! Finds the descendants of this process, whichever process group or session they have moved to.
 //!
-//! On Linux a subreaper adopts the orphans among its descendants, so no process can leave its tree, and `/proc` lists
-//! that tree. On other systems nothing is found, and callers are left with the command's process group.
+//! On Linux a subreaper adopts the orphans among its descendants, so no process can leave its tree,
+//! and `/proc` lists that tree. On other systems nothing is found, and callers are left with the
+//! command's process group.
 
 use std::{fs, io, path::Path, process};
 
@@ -17,7 +18,8 @@ pub(super) fn adopt_orphans() -> io::Result<()> {
     Ok(())
 }
 
-/// Whether descendants can be found. The `/proc` of another PID namespace would name the wrong processes.
+/// Whether descendants can be found. The `/proc` of another PID namespace would name the wrong
+/// processes.
 pub(super) fn are_visible() -> bool {
     let own_entry = process::id().to_string();
     cfg!(target_os = "linux")
@@ -29,8 +31,8 @@ pub(super) fn children() -> Vec<Pid> {
     if are_visible() { children_of(getpid()) } else { Vec::new() }
 }
 
-/// These processes and all their descendants. Parents come first, so that a shell gets a signal before it can react to
-/// the death of its child.
+/// These processes and all their descendants. Parents come first, so that a shell gets a signal
+/// before it can react to the death of its child.
 pub(super) fn trees_of(mut processes: Vec<Pid>) -> Vec<Pid> {
     let mut next = 0;
     while let Some(&process) = processes.get(next) {
@@ -40,11 +42,12 @@ pub(super) fn trees_of(mut processes: Vec<Pid>) -> Vec<Pid> {
     processes
 }
 
-/// Sends KILL to these processes and all their descendants. A process that forks meanwhile may leave a child behind,
-/// so the caller repeats this until it has no children.
+/// Sends KILL to these processes and all their descendants. A process that forks meanwhile may
+/// leave a child behind, so the caller repeats this until it has no children.
 pub(super) fn kill_trees(mut processes: Vec<Pid>) {
     while let Some(process) = processes.pop() {
-        // No fork escapes a signal to a whole group. This fails if the process is not a group leader.
+        // No fork escapes a signal to a whole group. This fails if the process is not a group
+        // leader.
         let _ = killpg(process, Signal::SIGKILL);
         // Kill the process before listing its children, so that it cannot fork more.
         let _ = kill(process, Signal::SIGKILL);

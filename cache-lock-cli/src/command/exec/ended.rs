@@ -30,7 +30,8 @@ impl Ended {
     }
 }
 
-/// Ends this process with SIGINT. A shell aborts a script on Ctrl-C only if the running command dies of that signal.
+/// Ends this process with SIGINT. A shell aborts a script on Ctrl-C only if the running command
+/// dies of that signal.
 fn end_as_interrupted() {
     let is_foreground = Terminal::open().is_some_and(|terminal| terminal.is_with(getpgrp()));
     // The first process of a container cannot kill itself with a signal.

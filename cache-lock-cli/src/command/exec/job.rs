@@ -1,4 +1,5 @@
-//! What `exec` does while its command runs: it reports the lease to the watchdog, forwards signals, and does job control.
+//! What `exec` does while its command runs: it reports the lease to the watchdog, forwards signals,
+//! and does job control.
 
 use std::{io, time::Duration};
 
@@ -81,7 +82,8 @@ impl<'a> Job<'a> {
         }
     }
 
-    /// Sends the end of the lease to the watchdog, and returns the time until the next such message.
+    /// Sends the end of the lease to the watchdog, and returns the time until the next such
+    /// message.
     fn report_lease(&self) -> Duration {
         // The clock is read first, so that a stall in between can only shorten the lease.
         let now = now();
@@ -136,8 +138,8 @@ impl<'a> Job<'a> {
     fn handle_signal(&self, signal: i32) {
         match Signal::try_from(signal) {
             Ok(Signal::SIGCHLD) => self.watchdog.keep_running(),
-            // A stopped command must not resume without its lock. The watchdog continues the command if there is time
-            // to clean up.
+            // A stopped command must not resume without its lock. The watchdog continues the
+            // command if there is time to clean up.
             Ok(Signal::SIGCONT) if self.setup.needs_lock && self.guard.is_lost() => {}
             Ok(Signal::SIGCONT) => self.resume(),
             Ok(named) if TERMINATING.contains(&named) => {
@@ -148,7 +150,8 @@ impl<'a> Job<'a> {
         }
     }
 
-    /// Writes on another thread, as standard error may block while the watchdog waits for the next renewal.
+    /// Writes on another thread, as standard error may block while the watchdog waits for the next
+    /// renewal.
     fn warn(&self, warning: Warning) {
         let json = self.json;
         spawn_blocking(move || warning.report(json));
@@ -167,7 +170,8 @@ impl<'a> Job<'a> {
         send_to_group(self.watchdog.group(), signal as i32);
     }
 
-    /// If the user has stopped the command, stops the whole job, so that the shell gets control back.
+    /// If the user has stopped the command, stops the whole job, so that the shell gets control
+    /// back.
     fn stopped(&self, signal: Signal) {
         // Without a terminal there is no such shell, and the lease is renewed meanwhile.
         let Some(terminal) = &self.terminal else { return };
@@ -206,7 +210,8 @@ impl<'a> Job<'a> {
             .as_ref()
             .is_some_and(|terminal| terminal.take_back(self.watchdog.group()));
         if had_terminal && ended == Some(Ended::by(Signal::SIGINT)) {
-            // Ctrl-C has reached only the command, but is also meant for the script that runs `exec`.
+            // Ctrl-C has reached only the command, but is also meant for the script that runs
+            // `exec`.
             let _ = killpg(getpgrp(), Signal::SIGINT);
         }
     }

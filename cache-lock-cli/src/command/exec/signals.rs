@@ -1,4 +1,5 @@
-//! The signals that reach `cache-lock exec`. They are numbers, since [`Signal`] has no real-time signals.
+//! The signals that reach `cache-lock exec`. They are numbers, since [`Signal`] has no real-time
+//! signals.
 
 use std::{
     fs,
@@ -27,8 +28,9 @@ pub(super) const JOB_CONTROL: [Signal; 3] = [Signal::SIGTSTP, Signal::SIGCONT, S
 /// The signals that a terminal sends to a background job that accesses it.
 pub(super) const BACKGROUND: [Signal; 2] = [Signal::SIGTTIN, Signal::SIGTTOU];
 
-/// The signals that also report a fault of the process itself. A handler would return to the faulting instruction, so they
-/// are blocked instead: a real fault still ends the process, and a signal from another process stays pending.
+/// The signals that also report a fault of the process itself. A handler would return to the
+/// faulting instruction, so they are blocked instead: a real fault still ends the process, and a
+/// signal from another process stays pending.
 pub(super) const FAULTS: [Signal; 6] = [
     Signal::SIGILL,
     Signal::SIGTRAP,
@@ -93,7 +95,8 @@ pub(super) struct Signals {
 }
 
 impl Signals {
-    /// Receives the [`FAULTS`]. The process must have no other thread yet, because only new threads inherit the mask.
+    /// Receives the [`FAULTS`]. The process must have no other thread yet, because only new threads
+    /// inherit the mask.
     pub(super) fn new() -> io::Result<Self> {
         let blocked: SigSet = FAULTS.into_iter().collect();
         blocked.thread_block()?;
@@ -143,8 +146,8 @@ impl Signals {
     }
 }
 
-/// The signals that were ignored when this process started. They stay ignored, also by the command, so that nohup(1)
-/// works.
+/// The signals that were ignored when this process started. They stay ignored, also by the command,
+/// so that nohup(1) works.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ignored(u64);
 

@@ -1,5 +1,5 @@
-//! The controlling terminal. Only its foreground process group can read from it: a shell lends it to a job, and `exec`
-//! lends it to the command.
+//! The controlling terminal. Only its foreground process group can read from it: a shell lends it
+//! to a job, and `exec` lends it to the command.
 
 use std::{
     fs::File,
@@ -47,16 +47,16 @@ impl Terminal {
     }
 }
 
-/// Whether the command gets the terminal before it tries to use it. In a pipeline the last program, such as a pager, is
-/// more likely to need it.
+/// Whether the command gets the terminal before it tries to use it. In a pipeline the last program,
+/// such as a pager, is more likely to need it.
 pub(super) fn is_for_command() -> bool {
     let output = io::stdout().as_fd().try_clone_to_owned().map(File::from);
     let kind = output.and_then(|output| output.metadata()).map(|output| output.file_type());
     io::stdin().is_terminal() && !kind.is_ok_and(|kind| kind.is_fifo())
 }
 
-/// Whether a shell could continue this process. A shell with job control gives each job a process group. Otherwise this
-/// process is in the session leader's group, as in a container.
+/// Whether a shell could continue this process. A shell with job control gives each job a process
+/// group. Otherwise this process is in the session leader's group, as in a container.
 pub(super) fn has_job_control() -> bool {
     getsid(None) != Ok(getpgrp())
 }

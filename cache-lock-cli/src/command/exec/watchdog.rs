@@ -1,14 +1,16 @@
-//! The watchdog: the process between `cache-lock exec` and its command, which ends the command even if `exec` cannot.
+//! The watchdog: the process between `cache-lock exec` and its command, which ends the command even
+//! if `exec` cannot.
 //!
-//! It starts the command, adopts the command's orphans, and so knows when the last descendant is gone. `exec` sends it
-//! the end of the lease after each renewal. When that end comes near, the lock is lost, or `exec` dies, it sends TERM to
-//! all descendants, and KILL before the lease ends.
+//! It starts the command, adopts the command's orphans, and so knows when the last descendant is
+//! gone. `exec` sends it the end of the lease after each renewal. When that end comes near, the
+//! lock is lost, or `exec` dies, it sends TERM to all descendants, and KILL before the lease ends.
 //!
-//! It leads the command's process group, and so sees the signals of the terminal. If the command led the group,
-//! setsid(1) would fork and return at once.
+//! It leads the command's process group, and so sees the signals of the terminal. If the command
+//! led the group, setsid(1) would fork and return at once.
 //!
-//! `PR_SET_PDEATHSIG` would reach the command alone, and none of the processes that it has started. It follows the
-//! thread that has started the command, not the process, and a program with other rights clears it.
+//! `PR_SET_PDEATHSIG` would reach the command alone, and none of the processes that it has started.
+//! It follows the thread that has started the command, not the process, and a program with other
+//! rights clears it.
 
 use std::{
     io,
@@ -97,8 +99,8 @@ fn serve() -> io::Result<()> {
     Ok(())
 }
 
-/// No signal to the group may end or stop the watchdog. It cannot ignore them, as the command would inherit that, and it has to
-/// relay them.
+/// No signal to the group may end or stop the watchdog. It cannot ignore them, as the command would
+/// inherit that, and it has to relay them.
 fn catch_all_signals() -> io::Result<Signals> {
     let (read, write) = UnixStream::pair()?;
     let signals = Signals::with_pipe(read, write, SignalOnly, [Signal::SIGCHLD as i32])?;
@@ -116,15 +118,16 @@ fn catch_all_signals() -> io::Result<Signals> {
 enum State {
     /// If the command exits now, its background processes go on without the lock.
     Running,
-    /// The command has received a terminating signal, so the lock is held until all descendants are gone.
+    /// The command has received a terminating signal, so the lock is held until all descendants are
+    /// gone.
     Interrupted,
-    /// The interrupted command has exited. Descendants that remain get TERM at this time: a shell's background jobs
-    /// ignore INT and QUIT, and would hold the lock for ever.
+    /// The interrupted command has exited. Descendants that remain get TERM at this time: a shell's
+    /// background jobs ignore INT and QUIT, and would hold the lock for ever.
     Draining { term_at: Duration },
     /// Descendants have outlasted the grace period. They get no KILL while the lock is held.
     Lingering,
-    /// The command is being terminated, because the lock is lost or about to expire. A renewal that succeeds now does
-    /// not undo that.
+    /// The command is being terminated, because the lock is lost or about to expire. A renewal that
+    /// succeeds now does not undo that.
     Ending { since: Duration },
 }
 
@@ -144,8 +147,8 @@ struct Watchdog {
 impl Watchdog {
     fn watch(mut self) {
         while self.is_exec_alive || self.setup.needs_lock {
-            // Read the clock before the orders, so that a stall of the watchdog cannot make a renewed lease look
-            // expired.
+            // Read the clock before the orders, so that a stall of the watchdog cannot make a
+            // renewed lease look expired.
             let now = now();
             self.follow_orders(now);
             self.enforce_deadlines(now);
@@ -233,7 +236,8 @@ impl Watchdog {
         self.family.signal_all(signal);
     }
 
-    /// Handles the signals that were sent to the process group. Returns whether there was any signal.
+    /// Handles the signals that were sent to the process group. Returns whether there was any
+    /// signal.
     fn handle_signals(&mut self) -> bool {
         let pending: Vec<_> = self.signals.pending().collect();
         for &signal in &pending {
@@ -245,7 +249,8 @@ impl Watchdog {
                 self.family.relay(signal);
             }
             match named {
-                // These come from the terminal. TERM may be the `kill 0` of a script that exits normally.
+                // These come from the terminal. TERM may be the `kill 0` of a script that exits
+                // normally.
                 Ok(Signal::SIGINT | Signal::SIGQUIT | Signal::SIGHUP) => self.interrupt(),
                 // Ctrl-Z has to return to the shell even if only descendants are left.
                 Ok(Signal::SIGTSTP) if self.family.ended().is_some() => {
@@ -279,7 +284,8 @@ impl Watchdog {
             _ if self.setup.needs_lock => timing.term_at(self.lease_end),
             _ => Duration::MAX,
         };
-        // An overdue KILL is repeated, soon at first, but a process that cannot be killed must not cause a busy loop.
+        // An overdue KILL is repeated, soon at first, but a process that cannot be killed must not
+        // cause a busy loop.
         let timeout = deadline.abs_diff(now()).min(LONGEST_SLEEP);
         let mut sources = vec![PollFd::new(self.signals.get_read().as_fd(), PollFlags::POLLIN)];
         if self.is_exec_alive {

@@ -28,7 +28,8 @@ use super::{
 };
 use crate::server::OUTER_NAMESPACE;
 
-/// The path of this program. On Linux it stays valid if the file is replaced or removed while the program runs.
+/// The path of this program. On Linux it stays valid if the file is replaced or removed while the
+/// program runs.
 const PROGRAM: Option<&str> = if cfg!(target_os = "linux") { Some("/proc/self/exe") } else { None };
 
 /// If the handle is dropped, the watchdog acts as if `exec` had died.
@@ -38,7 +39,8 @@ pub(super) struct WatchdogHandle {
     channel: Channel,
     /// The same socket, registered with tokio.
     readiness: tokio::net::UnixStream,
-    /// Children that predate the command, such as the `tee` of a shell that has replaced itself with `exec`.
+    /// Children that predate the command, such as the `tee` of a shell that has replaced itself
+    /// with `exec`.
     unrelated: Vec<Pid>,
 }
 
@@ -78,7 +80,8 @@ impl WatchdogHandle {
         self.channel.send(order);
     }
 
-    /// The next report, or `None` if the watchdog is dead. No report is lost if the future is dropped.
+    /// The next report, or `None` if the watchdog is dead. No report is lost if the future is
+    /// dropped.
     pub(super) async fn next(&mut self) -> Option<Report> {
         let receive = || match self.channel.receive() {
             Poll::Ready(report) => Ok(report),
@@ -98,8 +101,8 @@ impl WatchdogHandle {
         let _ = self.process.wait();
     }
 
-    /// Kills the processes that a dead watchdog has left, and waits until they are gone. There is no grace period,
-    /// because nothing would end the command if `exec` died next.
+    /// Kills the processes that a dead watchdog has left, and waits until they are gone. There is
+    /// no grace period, because nothing would end the command if `exec` died next.
     pub(super) async fn kill_orphans(&mut self) {
         let _ = killpg(self.group(), Signal::SIGKILL);
         // This process adopts the watchdog's children only once the watchdog can be reaped.

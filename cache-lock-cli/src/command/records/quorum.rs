@@ -45,7 +45,8 @@ pub(crate) fn merge_one(records: Vec<LockRecords>, servers: usize) -> Option<Loc
     Some(lock)
 }
 
-/// Merges the records of `replied` of the `servers`. A lock counts as held if a majority may have the same record.
+/// Merges the records of `replied` of the `servers`. A lock counts as held if a majority may have
+/// the same record.
 pub(crate) fn merge(
     records: impl IntoIterator<Item = LockRecords>,
     replied: usize,

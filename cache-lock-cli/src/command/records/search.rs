@@ -1,7 +1,8 @@
 //! Finds the locks among the keys of a server.
 //!
-//! Each step sends `SCAN`, reads the beginning of each string in one pipeline, and then reads the records of those that look
-//! like locks. A script cannot do the first two: it would have to declare the keys that `SCAN` returns.
+//! Each step sends `SCAN`, reads the beginning of each string in one pipeline, and then reads the
+//! records of those that look like locks. A script cannot do the first two: it would have to
+//! declare the keys that `SCAN` returns.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,8 @@ use crate::{
 
 /// How many keys one step scans.
 const BATCH: u64 = 250;
-/// The longest value that counts as the lock of another library. One byte more of each string is read.
+/// The longest value that counts as the lock of another library. One byte more of each string is
+/// read.
 const LONGEST: usize = 128;
 
 /// A scan of a server's keys.
@@ -158,12 +160,14 @@ fn is_ours(value: &[u8]) -> bool {
     format.strip_prefix(b"cl").is_some_and(is_number)
 }
 
-/// Returns the record names of the lock with this name, or `None` for the name of a fence or a recorded value.
+/// Returns the record names of the lock with this name, or `None` for the name of a fence or a
+/// recorded value.
 fn key_names(namespace: &Namespace, name: &[u8]) -> Option<RecordNames> {
     RecordNames::of(namespace, &namespace.strip(str::from_utf8(name).ok()?)?).ok()
 }
 
-/// Another library's string counts as a lock if it has an expiry, or if a manager has held a lock of the same name.
+/// Another library's string counts as a lock if it has an expiry, or if a manager has held a lock
+/// of the same name.
 fn is_lock(records: &LockRecords, foreign: bool) -> bool {
     records.lease.as_ref().is_some_and(|lease| {
         lease.holder.is_some()

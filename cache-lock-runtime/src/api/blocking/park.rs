@@ -27,7 +27,8 @@ pub(super) fn block_on<F: Future>(future: F) -> F::Output {
 
 struct Parked {
     thread: Thread,
-    /// A log subscriber that parks the thread during a poll consumes the `unpark` token, but not this flag.
+    /// A log subscriber that parks the thread during a poll consumes the `unpark` token, but not
+    /// this flag.
     woken: AtomicBool,
 }
 

@@ -7,9 +7,10 @@ use tokio::{runtime::Handle, task::coop::poll_proceed};
 /// More than a task can have: tokio keeps the budget in a `u8`.
 const BEYOND_BUDGET: usize = 256;
 
-/// tokio reveals this only by panicking, as in `blocking_lock`; `Handle::try_current` and `task::try_id` return the same in a
-/// task and in `spawn_blocking`. But each poll of a task has a budget, and a thread that may block has none. So if the budget can
-/// be exhausted, a task is being polled.
+/// tokio reveals this only by panicking, as in `blocking_lock`; `Handle::try_current` and
+/// `task::try_id` return the same in a task and in `spawn_blocking`. But each poll of a task has a
+/// budget, and a thread that may block has none. So if the budget can be exhausted, a task is being
+/// polled.
 pub(super) fn is_polled() -> bool {
     if Handle::try_current().is_err() {
         return false;

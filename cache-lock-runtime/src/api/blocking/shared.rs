@@ -22,7 +22,8 @@ impl BlockingLockManager {
         self.acquire_share(key.into(), options, Access::READ)
     }
 
-    /// Acquires a read lock without waiting, or returns `None` if a writer holds or waits for the key.
+    /// Acquires a read lock without waiting, or returns `None` if a writer holds or waits for the
+    /// key.
     ///
     /// # Errors
     /// The same as [`acquire_read`](Self::acquire_read), except for [`LockError::Contended`].

@@ -22,8 +22,9 @@ use crate::{
 /// The most locks in a set. A script that acquires more would delay the server's other clients.
 const MAX_LOCKS: usize = 1000;
 
-/// Acquires locks in the order of their keys, so that two callers never wait for each other. One request acquires all free locks
-/// up to the first that is taken. The caller waits for that one like a single lock, and then continues with the rest.
+/// Acquires locks in the order of their keys, so that two callers never wait for each other. One
+/// request acquires all free locks up to the first that is taken. The caller waits for that one
+/// like a single lock, and then continues with the rest.
 pub(crate) async fn acquire_all(
     manager: &Arc<Core>,
     mut keys: Vec<LockKey>,
@@ -78,7 +79,8 @@ pub(crate) async fn acquire_all(
             Err(_) => guards.clear(),
         }
     }
-    // After the last await: a set that its caller never receives must not be kept for `hold_at_least`.
+    // After the last await: a set that its caller never receives must not be kept for
+    // `hold_at_least`.
     guards.iter().for_each(|guard| guard.lease().begin());
     Ok(LockSet { guards })
 }
@@ -91,8 +93,8 @@ fn out_of_time(acquired: usize, locks: usize) -> BackendError {
     BackendError::new(BackendErrorKind::Timeout, message)
 }
 
-/// Makes the times of all leases count from the last grant, and extends the leases that end earlier than the last one. A
-/// set that one request has granted needs neither.
+/// Makes the times of all leases count from the last grant, and extends the leases that end earlier
+/// than the last one. A set that one request has granted needs neither.
 async fn align(manager: &Core, guards: &[LockGuard], give_up: Instant) -> Result<(), BackendError> {
     let leases = guards.iter().map(|guard| guard.lease());
     let Some(last) = leases.clone().max_by_key(|lease| lease.acquired()) else { return Ok(()) };

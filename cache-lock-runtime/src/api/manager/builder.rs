@@ -97,8 +97,8 @@ impl LockManagerBuilder {
 
     /// Sets the lease length, unless a call or attribute overrides it.
     ///
-    /// A crashed holder blocks the key for up to this long. Default: 10 s, or a quorum's `restart_wait` if
-    /// that is shorter. Range: 100 ms to 24 h.
+    /// A crashed holder blocks the key for up to this long. Default: 10 s, or a quorum's
+    /// `restart_wait` if that is shorter. Range: 100 ms to 24 h.
     pub fn expire(mut self, expire: Duration) -> Self {
         self.expire = Some(expire);
         self
@@ -135,9 +135,9 @@ impl LockManagerBuilder {
     /// Sets the options for the lock `prefix` and for all locks below it (`prefix:..`).
     ///
     /// Use it for settings that the program reads at startup. An attribute or a call can override
-    /// each option. The prefix is literal: write `room`, not `room:*` or `room:{id}`. Only the longest
-    /// matching prefix applies; the options of shorter prefixes are
-    /// not merged in. A value that is out of range causes an error when the manager is built.
+    /// each option. The prefix is literal: write `room`, not `room:*` or `room:{id}`. Only the
+    /// longest matching prefix applies; the options of shorter prefixes are not merged in. A value
+    /// that is out of range causes an error when the manager is built.
     ///
     /// ```
     /// use std::{collections::HashMap, time::Duration};
@@ -162,9 +162,9 @@ impl LockManagerBuilder {
     /// the same server.
     ///
     /// With `shop:locks`, the lock `user:7` is stored as `shop:locks:user:7`, and the ACL pattern
-    /// `~shop:locks:*` covers all records. Keys in calls, errors, tickets and metrics do not include
-    /// the namespace. It may have up to 128 printable ASCII characters, but no spaces, braces or
-    /// glob characters. Default: none, which an empty string also selects.
+    /// `~shop:locks:*` covers all records. Keys in calls, errors, tickets and metrics do not
+    /// include the namespace. It may have up to 128 printable ASCII characters, but no spaces,
+    /// braces or glob characters. Default: none, which an empty string also selects.
     ///
     /// **Managers with different namespaces do not exclude each other**, so stop all processes
     /// before you change it.
@@ -269,10 +269,10 @@ impl LockManagerBuilder {
 
     /// Sets how long the server keeps a lock's last fencing token after each fenced acquisition.
     ///
-    /// Each such record takes about 130 bytes, so shorten this if you lock many different keys. Once
-    /// the record has expired, the next token comes from the server's clock alone. Tokens therefore
-    /// keep rising only if that clock is never set back by more than this time, and if a promoted
-    /// replica's clock is not further behind. Default: 24 h. Range: 1 s to 365 days.
+    /// Each such record takes about 130 bytes, so shorten this if you lock many different keys.
+    /// Once the record has expired, the next token comes from the server's clock alone. Tokens
+    /// therefore keep rising only if that clock is never set back by more than this time, and if a
+    /// promoted replica's clock is not further behind. Default: 24 h. Range: 1 s to 365 days.
     #[cfg(feature = "redis")]
     pub fn fence_lifetime(mut self, fence_lifetime: Duration) -> Self {
         self.redis.fence_lifetime = fence_lifetime;
@@ -283,9 +283,9 @@ impl LockManagerBuilder {
     ///
     /// The server may have forgotten its votes, so it has to stay out until they have expired. No
     /// `expire` or extension may therefore be longer, and all processes must use the same value.
-    /// Zero removes both the wait and that limit; use it only in tests, or with `appendfsync always`.
-    /// It has no effect on other stores. Default: the URL's `restart_wait`, or 10 s. Range: 0, or
-    /// 100 ms to 24 h.
+    /// Zero removes both the wait and that limit; use it only in tests, or with
+    /// `appendfsync always`. It has no effect on other stores. Default: the URL's `restart_wait`,
+    /// or 10 s. Range: 0, or 100 ms to 24 h.
     #[cfg(feature = "redis")]
     pub fn restart_wait(mut self, restart_wait: Duration) -> Self {
         self.redis.restart_wait = Some(restart_wait);
@@ -301,10 +301,10 @@ impl LockManagerBuilder {
 
     /// Declares whether the address leads to a proxy that shards keys, like `?sharded=` in a URL.
     ///
-    /// **Set it to `true` if you reach such a proxy through [`connect_to`](Self::connect_to)**, because
-    /// redis-rs drops that parameter. Otherwise a script that names several locks may write them to the
-    /// wrong shard, and a second holder can acquire them. Default: the URL's parameter, or else `true`
-    /// only for a server that refuses `HELLO`.
+    /// **Set it to `true` if you reach such a proxy through [`connect_to`](Self::connect_to)**,
+    /// because redis-rs drops that parameter. Otherwise a script that names several locks may write
+    /// them to the wrong shard, and a second holder can acquire them. Default: the URL's parameter,
+    /// or else `true` only for a server that refuses `HELLO`.
     #[cfg(feature = "redis")]
     pub fn sharded(mut self, sharded: bool) -> Self {
         self.redis.sharded = Some(sharded);

@@ -51,8 +51,8 @@ impl LockManager {
     /// # Errors
     /// The errors of [`acquire`](Self::acquire) that are not [retryable](LockError::is_retryable).
     /// After contention, a lost lock or a transient server failure, the call keeps campaigning.
-    /// After a [`shutdown`](Self::shutdown), the leader gets [`LockError::Lost`] and a candidate gets
-    /// [`LockError::ShutDown`].
+    /// After a [`shutdown`](Self::shutdown), the leader gets [`LockError::Lost`] and a candidate
+    /// gets [`LockError::ShutDown`].
     ///
     /// # Cancel safety
     /// The same as [`run`](Self::run).

@@ -113,8 +113,8 @@ impl LockManager {
         forced.map_err(|error| self.unanswered(key, error))
     }
 
-    /// Sends any command to the server that keeps the locks, for the `cache-lock` command. It may be executed twice,
-    /// and follows a cluster's redirects. `None` without a server.
+    /// Sends any command to the server that keeps the locks, for the `cache-lock` command. It may
+    /// be executed twice, and follows a cluster's redirects. `None` without a server.
     #[cfg(feature = "redis")]
     #[doc(hidden)]
     pub async fn command(&self, command: redis::Cmd) -> Option<Result<redis::Value, BackendError>> {
@@ -125,8 +125,8 @@ impl LockManager {
         Some(store.command(command, self.reply_deadline()).await)
     }
 
-    /// The only server, or all servers of a cluster or quorum, for the `cache-lock` command. If the nodes are not known, returns the URL's
-    /// server and why.
+    /// The only server, or all servers of a cluster or quorum, for the `cache-lock` command. If the
+    /// nodes are not known, returns the URL's server and why.
     #[cfg(feature = "redis")]
     #[doc(hidden)]
     pub async fn servers(&self) -> (Vec<crate::redis::ServerHandle>, Option<BackendError>) {

@@ -15,7 +15,8 @@ impl LockManager {
     ///
     /// Returns the number of sections that were still running after `grace`, which
     /// [`shutdown`](Self::shutdown) then ends. A set or a group counts once, and a nested lock
-    /// counts separately. So does each call that `fleet` has posted to a group. The term of a [leader](Self::lead) is a section too, so stop it first.
+    /// counts separately. So does each call that `fleet` has posted to a group. The term of a
+    /// [leader](Self::lead) is a section too, so stop it first.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -46,11 +47,12 @@ impl LockManager {
     /// Call it before the program exits. Otherwise the last locks stay held until their leases
     /// expire. It cancels running bodies; to let them end first, call [`drain`](Self::drain).
     ///
-    /// Later acquisitions fail with [`ShutDown`](crate::LockError::ShutDown), `local` single flights end, and each
-    /// holder loses its lease with [`LostReason::ShutDown`](crate::LostReason::ShutDown). Holders
-    /// have one attempt (1 s by default) to drop their guards, and then the manager releases the
-    /// remaining locks. The call waits for acquisitions and releases in flight, and for
-    /// MongoDB transactions to end. It returns within three attempts even if the server is unresponsive.
+    /// Later acquisitions fail with [`ShutDown`](crate::LockError::ShutDown), `local` single
+    /// flights end, and each holder loses its lease with
+    /// [`LostReason::ShutDown`](crate::LostReason::ShutDown). Holders have one attempt (1 s by
+    /// default) to drop their guards, and then the manager releases the remaining locks. The call
+    /// waits for acquisitions and releases in flight, and for MongoDB transactions to end. It
+    /// returns within three attempts even if the server is unresponsive.
     ///
     /// A body that cannot be cancelled keeps its lock, with renewal, until it finishes, even after
     /// this call returns. That applies to a body with [`OnLost::Finish`](crate::OnLost::Finish), a
@@ -71,7 +73,8 @@ impl LockManager {
         self.core.flights.close();
         #[cfg(feature = "serde")]
         self.core.fleets.wake_all();
-        // Runs on the driver, since this future may be dropped, and a guard would then be renewed forever.
+        // Runs on the driver, since this future may be dropped, and a guard would then be renewed
+        // forever.
         let core = Arc::clone(&self.core);
         driver.spawn(async move { core.release_stopped().await });
         driver.within(Instant::now() + *attempt_timeout * 3, driver.idle()).await;

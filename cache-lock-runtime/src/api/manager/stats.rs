@@ -8,7 +8,8 @@ pub struct InHand {
     pub keys: usize,
     /// Leases that are held.
     pub leases: usize,
-    /// Single flights, including those whose values are kept, and lists of calls that wait for a group.
+    /// Single flights, including those whose values are kept, and lists of calls that wait for a
+    /// group.
     pub flights: usize,
     /// Tasks of the manager's thread, and acquisitions and releases that are under way.
     pub tasks: usize,

@@ -1,4 +1,5 @@
-//! Leads a group: waits for the lock, runs the body with all parcels, and writes exactly one verdict.
+//! Leads a group: waits for the lock, runs the body with all parcels, and writes exactly one
+//! verdict.
 
 use std::{
     mem,
@@ -127,7 +128,8 @@ where
     verdict.take().await
 }
 
-/// Returns the items of each call. A parcel of another type is left out, and so returned to its member.
+/// Returns the items of each call. A parcel of another type is left out, and so returned to its
+/// member.
 fn decode<I: Json>(parcel: &[u8]) -> Option<Vec<I>> {
     let calls = || json::lines(parcel).map(|line| serde_json::from_slice(line).ok()).collect();
     catch_unwind(AssertUnwindSafe(calls)).ok().flatten()

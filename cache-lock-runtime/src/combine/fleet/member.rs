@@ -58,7 +58,8 @@ impl<I: Send + 'static, B: Send + 'static, R: Send + 'static> Membership<I, B, R
         let (mut expires, mut has_seen_push) = (Instant::now() + GROUP_LIFETIME, false);
         loop {
             let changed = self.watch.changed.notified();
-            // Only the first look after the push reads at once. Otherwise an outage would make this a busy loop.
+            // Only the first look after the push reads at once. Otherwise an outage would make this
+            // a busy loop.
             let is_pushed = self.watch.is_done.load(Ordering::SeqCst)
                 && !mem::replace(&mut has_seen_push, true);
             if !is_pushed && !manager.is_closed() {

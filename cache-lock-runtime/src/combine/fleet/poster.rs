@@ -1,4 +1,5 @@
-//! Posts the calls of one list, with one `join` in flight. The calls that arrive meanwhile form the next parcel.
+//! Posts the calls of one list, with one `join` in flight. The calls that arrive meanwhile form the
+//! next parcel.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -21,7 +22,8 @@ use crate::{
 const REMEMBERED: Duration = Duration::from_millis(500);
 /// After this many requests that have named the wrong group, the calls go local.
 const TRIES: usize = 4;
-/// The longest time for which a leader waits for the lock. It bounds the lifetime of a dead leader's pointer.
+/// The longest time for which a leader waits for the lock. It bounds the lifetime of a dead
+/// leader's pointer.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
 /// The pause after the server has denied a `join`.
 const DENIED_FOR: Duration = Duration::from_secs(10);
@@ -96,7 +98,8 @@ impl<I: Items + Json, B: Send + 'static, R: Results<One: Json>> Poster<I, B, R> 
         (!calls.is_empty()).then_some(calls)
     }
 
-    /// Counts the calls for a drain, and returns to their callers those that it refuses or that have timed out.
+    /// Counts the calls for a drain, and returns to their callers those that it refuses or that
+    /// have timed out.
     fn admit(&self, calls: Vec<Call<I, B, R>>) -> Vec<Call<I, B, R>> {
         let (manager, now) = (&self.shared.manager, Instant::now());
         let admit = |mut call: Call<I, B, R>| {

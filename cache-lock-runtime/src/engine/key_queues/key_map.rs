@@ -1,7 +1,8 @@
 //! The map of the keys that callers hold or wait for.
 //!
-//! Waiters, requests and guards hold on to their key's entry. The map is therefore accessed only when a caller arrives and when a
-//! key becomes idle, and events of different keys do not block each other.
+//! Waiters, requests and guards hold on to their key's entry. The map is therefore accessed only
+//! when a caller arrives and when a key becomes idle, and events of different keys do not block
+//! each other.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -37,7 +38,8 @@ pub(crate) struct KeyEntry {
     pub(super) key: LockKey,
     pub(super) lane: Lane,
     hash: u64,
-    /// The entry has been removed, so the next caller gets a new one. Written under the entry's mutex.
+    /// The entry has been removed, so the next caller gets a new one. Written under the entry's
+    /// mutex.
     gone: AtomicBool,
     state: Mutex<EntryState>,
 }
@@ -105,7 +107,8 @@ impl Hash for HashedKey {
 #[derive(Default)]
 struct Shard {
     entries: HashMap<HashedKey, Arc<KeyEntry>, BuildNumberHasher>,
-    /// The last removed entry, kept for reuse: an uncontended key is inserted and removed with every lock.
+    /// The last removed entry, kept for reuse: an uncontended key is inserted and removed with
+    /// every lock.
     spare: Option<Arc<KeyEntry>>,
 }
 

@@ -13,9 +13,10 @@ use crate::{
 };
 
 impl KeyQueues {
-    /// Requests locks in the order of their keys, up to the first that is taken. Returns a wait for each lock that was
-    /// requested. The waiters must have timed out already, so that each gets its lock or a refusal with the response: a
-    /// caller that waits for one lock must not hold a later one.
+    /// Requests locks in the order of their keys, up to the first that is taken. Returns a wait for
+    /// each lock that was requested. The waiters must have timed out already, so that each gets its
+    /// lock or a refusal with the response: a caller that waits for one lock must not hold a later
+    /// one.
     pub(crate) fn acquire_all(
         self: &Arc<Self>,
         keys: &[LockKey],

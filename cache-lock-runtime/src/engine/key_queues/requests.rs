@@ -106,7 +106,8 @@ impl KeyQueues {
         });
     }
 
-    /// Ends the leases of a token if its record is gone. The extension is too short to change the record.
+    /// Ends the leases of a token if its record is gone. The extension is too short to change the
+    /// record.
     pub(super) fn verify(self: &Arc<Self>, key: &LockKey, token: OwnerToken) {
         let queues = Arc::clone(self);
         let check = [Extension { key: key.clone(), token, expire: Duration::from_millis(1) }];

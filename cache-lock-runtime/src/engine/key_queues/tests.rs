@@ -63,7 +63,8 @@ fn caller_whose_entry_goes_gets_another() {
             acquired.entry
         }
     });
-    // Lets the caller block on the entry's mutex. If it has not got that far, the test proves nothing.
+    // Lets the caller block on the entry's mutex. If it has not got that far, the test proves
+    // nothing.
     thread::sleep(Duration::from_millis(100));
     assert!(gone.remove());
     drop(locked);

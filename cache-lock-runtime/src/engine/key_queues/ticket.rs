@@ -12,7 +12,8 @@ use crate::{
 };
 
 impl KeyQueues {
-    /// `until` is the ticket's expiry. The request that keeps the lock may be executed before this one, later, or never.
+    /// `until` is the ticket's expiry. The request that keeps the lock may be executed before this
+    /// one, later, or never.
     pub(crate) fn take_back_ticket(self: &Arc<Self>, lease: &Lease, until: Instant) {
         let request = ReleaseRequest::new(
             lease.owner.clone(),

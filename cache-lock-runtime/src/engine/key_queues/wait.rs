@@ -1,4 +1,5 @@
-//! The wait for a lock, as a future. It only watches its waiter and the waiter's timeout: the store drives the request.
+//! The wait for a lock, as a future. It only watches its waiter and the waiter's timeout: the store
+//! drives the request.
 
 use std::{
     mem,
@@ -22,8 +23,8 @@ pub(crate) struct Wait<'a> {
     /// `None` once the outcome is known.
     waiter: Option<Arc<Waiter>>,
     sleep: Option<(Sleep<'a>, Instant)>,
-    /// The first poll is pending even if another thread has resolved the waiter by then. A loop of calls to a fast server
-    /// thus leaves its thread to other tasks.
+    /// The first poll is pending even if another thread has resolved the waiter by then. A loop of
+    /// calls to a fast server thus leaves its thread to other tasks.
     must_yield: bool,
 }
 
@@ -61,7 +62,8 @@ impl Future for Wait<'_> {
         let outcome = match polled {
             Poll::Ready(outcome) => outcome,
             Poll::Pending => match poll_deadlines(queues, entry, waiting, sleep, context) {
-                // The waiter may have been handed the lock since the last poll. It has left the queue, so this poll is final.
+                // The waiter may have been handed the lock since the last poll. It has left the
+                // queue, so this poll is final.
                 Poll::Ready(refusal) => match waiting.poll_outcome(context) {
                     Poll::Ready(outcome) => outcome,
                     Poll::Pending => Err(refusal),
@@ -108,7 +110,8 @@ fn poll_deadlines<'a>(
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
         if let Some(waiter) = self.waiter.take() {
-            // Dropping a waker runs the caller's code, so it happens before the key's mutex is taken.
+            // Dropping a waker runs the caller's code, so it happens before the key's mutex is
+            // taken.
             catch_panic(|| drop(waiter.take_waker()));
             self.queues.apply(&self.entry, |machine| machine.leave(&waiter));
         }

@@ -1,10 +1,12 @@
 //! Ends a transaction that was not committed.
 //!
-//! The driver sends no abort during a transaction's first request or its commit, and it hides an abort that fails. So a task
-//! starts a newer transaction in the same session. That ends the old one, and makes the server reject its late requests.
+//! The driver sends no abort during a transaction's first request or its commit, and it hides an
+//! abort that fails. So a task starts a newer transaction in the same session. That ends the old
+//! one, and makes the server reject its late requests.
 //!
-//! The newer transaction reaches only one shard, so on a sharded cluster the task also kills the session. A kill ends whatever
-//! the session is doing, so the session must not return to the driver's pool before the reply.
+//! The newer transaction reaches only one shard, so on a sharded cluster the task also kills the
+//! session. A kill ends whatever the session is doing, so the session must not return to the
+//! driver's pool before the reply.
 
 use std::time::Duration;
 
@@ -108,7 +110,8 @@ impl Cleanup {
             Err(error) => match &*error.kind {
                 // The deployment has no transactions.
                 ErrorKind::Transaction { .. } => false,
-                // The user may read only certain collections, but any user may kill its own session.
+                // The user may read only certain collections, but any user may kill its own
+                // session.
                 ErrorKind::Command(refusal) if refusal.code == UNAUTHORIZED => true,
                 _ => return Err(error),
             },

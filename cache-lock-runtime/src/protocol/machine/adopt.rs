@@ -1,5 +1,5 @@
-//! A lock that was adopted with a ticket. Its tenure is stored apart from the key's phase, so this manager's waiters treat the
-//! adopter like a holder in another process.
+//! A lock that was adopted with a ticket. Its tenure is stored apart from the key's phase, so this
+//! manager's waiters treat the adopter like a holder in another process.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use crate::{
 };
 
 impl Machine<'_> {
-    /// Returns the adopter's lease. It replaces any earlier adopted tenure, which must have been lost.
+    /// Returns the adopter's lease. It replaces any earlier adopted tenure, which must have been
+    /// lost.
     pub(crate) fn adopt(
         &mut self,
         adopter: &Arc<Waiter>,
@@ -24,8 +25,8 @@ impl Machine<'_> {
         self.queue.adopted.insert(Box::new(tenure)).lend(adopter, sent_at, self.env)
     }
 
-    /// Ends an adopted lease and returns its release, or returns `None` if the lease was not adopted.
-    /// `in_time`: the lease was still valid.
+    /// Ends an adopted lease and returns its release, or returns `None` if the lease was not
+    /// adopted. `in_time`: the lease was still valid.
     pub(crate) fn end_adopted(
         &mut self,
         lease: &Arc<Lease>,

@@ -15,7 +15,8 @@ use crate::{
 };
 
 impl Machine<'_> {
-    /// Ends a section. The lock is then kept, retained, handed over, passed or released. `in_time`: the lease was still valid.
+    /// Ends a section. The lock is then kept, retained, handed over, passed or released. `in_time`:
+    /// the lease was still valid.
     pub(crate) fn end_section(&mut self, lease: &Arc<Lease>, in_time: bool) {
         if self.env.lane == Lane::Permit {
             return self.end_permit(lease, in_time);
@@ -50,14 +51,16 @@ impl Machine<'_> {
 
     /// Handles the loss of a lease whose section may still be running.
     pub(crate) fn on_lease_lost(&mut self, lease: &Arc<Lease>) {
-        // Otherwise the share would outlast the other readers' sections, or the permit would count as held.
+        // Otherwise the share would outlast the other readers' sections, or the permit would count
+        // as held.
         if self.env.lane.is_shared() {
             self.end_section(lease, false);
         }
         self.replace_lost_tenure();
     }
 
-    /// Requests the lock again if all leases of the tenure are lost, so that the waiters need not wait for those sections to end.
+    /// Requests the lock again if all leases of the tenure are lost, so that the waiters need not
+    /// wait for those sections to end.
     pub(crate) fn replace_lost_tenure(&mut self) {
         if self.env.lane == Lane::Permit {
             self.request_permits();
@@ -72,7 +75,8 @@ impl Machine<'_> {
         }
     }
 
-    /// Marks a token's tenure as gone from the server, so that it serves no further section. Returns the leases that are lost.
+    /// Marks a token's tenure as gone from the server, so that it serves no further section.
+    /// Returns the leases that are lost.
     pub(crate) fn on_record_gone(&mut self, token: &OwnerToken) -> Vec<Arc<Lease>> {
         if let Some(permit) = self.queue.permits.take(token) {
             return permit.leases().cloned().collect();
@@ -91,7 +95,8 @@ impl Machine<'_> {
         adopted.flat_map(|tenure| tenure.leases()).cloned().collect()
     }
 
-    /// Decides who gets a tenure that is still valid: the next local waiter, the waiting list, or nobody.
+    /// Decides who gets a tenure that is still valid: the next local waiter, the waiting list, or
+    /// nobody.
     pub(super) fn pass_on(&mut self, tenure: Tenure) {
         let now = self.env.now;
         self.refuse_overdue();
@@ -128,7 +133,8 @@ impl Machine<'_> {
     }
 }
 
-/// A lease that its holder has just released is not lost: the end of its section is about to be handled.
+/// A lease that its holder has just released is not lost: the end of its section is about to be
+/// handled.
 fn is_lost(lease: &Lease, now: Instant) -> bool {
     now >= lease.deadline() || matches!(lease.state(), State::Lost(_))
 }

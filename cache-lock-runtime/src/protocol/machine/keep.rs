@@ -1,4 +1,5 @@
-//! A lock that stays taken after its section, for `hold_at_least` or a ticket. This manager's callers must wait too.
+//! A lock that stays taken after its section, for `hold_at_least` or a ticket. This manager's
+//! callers must wait too.
 
 use super::Machine;
 use crate::{
@@ -21,7 +22,8 @@ impl Machine<'_> {
         self.refuse_timed_out(Some(Refusal::BUSY));
     }
 
-    /// Handles the server's confirmation. The waiters request the lock under a new token when its time has passed.
+    /// Handles the server's confirmation. The waiters request the lock under a new token when its
+    /// time has passed.
     pub(super) fn on_kept(&mut self, until: Instant) {
         self.queue.phase = Phase::Idle;
         if let Some(front) = self.queue.waiters.front() {

@@ -1,8 +1,9 @@
 //! Offers that are not taken, because their callers are slow, blocked or parked.
 //!
-//! After an offer's head start, the manager *calls* 1, 2, 4 and so on further waiters: they leave the queue and are woken. The first
-//! that is polled takes the lease over, and the others return to their positions. A waiter that is never polled stays out of the
-//! queue, so it delays no other caller again.
+//! After an offer's head start, the manager *calls* 1, 2, 4 and so on further waiters: they leave
+//! the queue and are woken. The first that is polled takes the lease over, and the others return to
+//! their positions. A waiter that is never polled stays out of the queue, so it delays no other
+//! caller again.
 
 use std::sync::Arc;
 
@@ -23,7 +24,8 @@ impl Machine<'_> {
         }
     }
 
-    /// Gives a waiter that is joining a lease that another waiter has not taken. Returns false if there is none.
+    /// Gives a waiter that is joining a lease that another waiter has not taken. Returns false if
+    /// there is none.
     pub(super) fn take_over(&mut self, waiter: &Arc<Waiter>) -> bool {
         let is_next = waiter.delay.is_some() || self.queue.waiters.is_empty();
         if !is_next || self.env.lane == Lane::Read {
@@ -52,8 +54,9 @@ impl Machine<'_> {
         self.call(count);
     }
 
-    /// A slow caller that no other is known to wait for stays in the queue, and gets a new offer under a new token. In between, the
-    /// lock is yielded, since a manager without pushes cannot know that it is alone.
+    /// A slow caller that no other is known to wait for stays in the queue, and gets a new offer
+    /// under a new token. In between, the lock is yielded, since a manager without pushes cannot
+    /// know that it is alone.
     fn end_offers(&mut self) {
         let (now, others_wait) = (self.env.now, self.others_wait());
         let is_alone = !others_wait && self.queue.waiters.is_empty() && !self.env.is_ending;
@@ -80,7 +83,8 @@ impl Machine<'_> {
         }
     }
 
-    /// Whether another manager is known to wait. A lost demand does not count, since that manager repeats it within a second.
+    /// Whether another manager is known to wait. A lost demand does not count, since that manager
+    /// repeats it within a second.
     pub(super) fn others_wait(&self) -> bool {
         match (&self.queue.phase, self.env.lane) {
             (Phase::Holding(tenure), Lane::Exclusive) => tenure.is_demanded,

@@ -1,8 +1,10 @@
-//! The permits of one manager. Each is a tenure with its own owner token, and all waiters share one acquisition.
+//! The permits of one manager. Each is a tenure with its own owner token, and all waiters share one
+//! acquisition.
 //!
-//! Unlike an exclusive lock, the manager may hold some permits while it waits for more. So the tenures are kept apart from the
-//! phase, which is only ever `Idle`, `Requesting` or `Registered`. A request names a token for each waiter. The server grants as
-//! many as fit, and puts the next token on the waiting list, so the managers get the free permits in turn.
+//! Unlike an exclusive lock, the manager may hold some permits while it waits for more. So the
+//! tenures are kept apart from the phase, which is only ever `Idle`, `Requesting` or `Registered`.
+//! A request names a token for each waiter. The server grants as many as fit, and puts the next
+//! token on the waiting list, so the managers get the free permits in turn.
 
 use std::{iter, mem, sync::Arc, time::Duration};
 
@@ -30,7 +32,8 @@ impl Machine<'_> {
             self.queue.refusal = None;
         }
         self.request_permits();
-        // A yield says nothing about the other permits, so a caller that cannot wait for its end gets a request.
+        // A yield says nothing about the other permits, so a caller that cannot wait for its end
+        // gets a request.
         let yields_until = self.queue.permits.yields_until;
         if self.env.now < yields_until && waiter.wait_deadline <= yields_until {
             self.end_pause();
@@ -42,7 +45,8 @@ impl Machine<'_> {
         let (now, queue) = (self.env.now, &*self.queue);
         let Some(front) = queue.waiters.front() else { return self.stop_waiting() };
         let (expire, due) = (front.settings.expire, queue.permits.yields_until);
-        // A lower limit leaves the waiting token alone. Otherwise callers that disagree would keep losing its position.
+        // A lower limit leaves the waiting token alone. Otherwise callers that disagree would keep
+        // losing its position.
         if matches!(&queue.phase, Phase::Registered(waiting) if waiting.token.permits() < queue.permits.limit)
         {
             self.drop_request();
@@ -61,14 +65,16 @@ impl Machine<'_> {
         }
     }
 
-    /// The tokens that follow the first one in a request: one for each further waiter, with its lease length.
+    /// The tokens that follow the first one in a request: one for each further waiter, with its
+    /// lease length.
     pub(super) fn further_tokens(&self) -> Vec<(OwnerToken, Duration)> {
         let waiters =
             self.queue.waiters.iter().take(self.queue.permits.room().min(PERMITS_PER_REQUEST));
         waiters.skip(1).map(|waiter| (self.new_token(), waiter.settings.expire)).collect()
     }
 
-    /// The server has granted permits to the first `count` tokens. `next` is its response for the token after them.
+    /// The server has granted permits to the first `count` tokens. `next` is its response for the
+    /// token after them.
     pub(super) fn on_permitted(
         &mut self,
         pending: Pending,

@@ -1,4 +1,5 @@
-//! The server's notifications. A push may be lost, late or duplicated, so it can trigger a request but never starts a section.
+//! The server's notifications. A push may be lost, late or duplicated, so it can trigger a request
+//! but never starts a section.
 
 use super::Machine;
 use crate::{
@@ -37,7 +38,8 @@ impl Machine<'_> {
                 let due = self.queue.backoff.in_yield(self.env.now);
                 registered.due = registered.due.min(due);
             }
-            // The pending response may be older than the yield. Waiting for that response is pause enough.
+            // The pending response may be older than the yield. Waiting for that response is pause
+            // enough.
             _ => self.on_grant(token),
         }
     }
@@ -67,15 +69,17 @@ impl Machine<'_> {
                 pending.others = true;
             }
             Phase::Releasing(releasing) if releasing.token == token => {}
-            // The token was granted the lock, but that push was lost. The next request uses this token, so it must not be
-            // released: the server could execute the release after that request, and free the lock under its holder.
+            // The token was granted the lock, but that push was lost. The next request uses this
+            // token, so it must not be released: the server could execute the release after that
+            // request, and free the lock under its holder.
             Phase::Registered(registered) if registered.token == token => {}
             Phase::Keeping(kept, _) if *kept == token => {}
             _ => self.forget(token),
         }
     }
 
-    /// A push reports a forced release. It may concern an earlier grant to the same token, so an extension verifies it.
+    /// A push reports a forced release. It may concern an earlier grant to the same token, so an
+    /// extension verifies it.
     pub(crate) fn on_revoke(&mut self, token: OwnerToken) {
         if let Some(pending) =
             self.queue.phase.pending_mut().filter(|pending| pending.has_token(&token))
@@ -115,8 +119,8 @@ impl Machine<'_> {
         }
     }
 
-    /// Releases a lock that a late request acquired under a retired owner token. That request's lease length is unknown here, so
-    /// the release is retried for the longest lease.
+    /// Releases a lock that a late request acquired under a retired owner token. That request's
+    /// lease length is unknown here, so the release is retried for the longest lease.
     fn forget(&mut self, token: OwnerToken) {
         let expires_by = self.env.now + MAX_EXPIRE;
         self.effects.release = Some(ReleaseRequest::new(token, self.env.attempt, expires_by));

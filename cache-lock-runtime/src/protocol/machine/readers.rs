@@ -1,7 +1,8 @@
 //! The readers of one manager, which share one tenure.
 //!
-//! A reader joins without a request if no writer is known to wait, the share lasts long enough, and the server has replied
-//! recently. Otherwise one extension, the *check*, decides for all readers that arrive meanwhile.
+//! A reader joins without a request if no writer is known to wait, the share lasts long enough, and
+//! the server has replied recently. Otherwise one extension, the *check*, decides for all readers
+//! that arrive meanwhile.
 
 use std::{mem, time::Duration};
 
@@ -24,7 +25,8 @@ use crate::{
 const TRUSTED_FOR: Duration = Duration::from_millis(100);
 
 impl Machine<'_> {
-    /// The server has granted a share. All waiting readers enter together, even if a writer is next.
+    /// The server has granted a share. All waiting readers enter together, even if a writer is
+    /// next.
     pub(super) fn on_share_acquired(&mut self, mut tenure: Tenure) {
         let (expire, requested_at, is_barred) =
             (tenure.expire, tenure.cohort.requested_at, tenure.cohort.others);
@@ -84,7 +86,8 @@ impl Machine<'_> {
         true
     }
 
-    /// The check that was submitted at `submitted` has a result. If the record is gone, [`gone`](Self::on_record_gone) came first.
+    /// The check that was submitted at `submitted` has a result. If the record is gone,
+    /// [`gone`](Self::on_record_gone) came first.
     pub(crate) fn on_check_result(
         &mut self,
         check: &Extension,
@@ -120,8 +123,8 @@ impl Machine<'_> {
         self.refuse_timed_out(Some(Refusal::Backend(error)));
     }
 
-    /// Lends leases to the first waiters for which the share lasts long enough. `requested`: the length that the server has
-    /// just granted, which no further request would improve.
+    /// Lends leases to the first waiters for which the share lasts long enough. `requested`: the
+    /// length that the server has just granted, which no further request would improve.
     fn admit_readers(&mut self, requested: Option<Duration>, acquired: Instant) {
         let now = self.env.now;
         let Phase::Holding(tenure) = &mut self.queue.phase else { return };

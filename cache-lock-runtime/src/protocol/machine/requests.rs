@@ -13,7 +13,8 @@ use crate::{
 };
 
 impl Machine<'_> {
-    /// Sends the request for a waiter that found the queue empty. `old` is a token to release with it.
+    /// Sends the request for a waiter that found the queue empty. `old` is a token to release with
+    /// it.
     pub(super) fn request_first(&mut self, old: Option<OwnerToken>) {
         (self.queue.refusal, self.queue.is_polling) = (None, false);
         if old.is_none() && self.can_use_plain_set() {
@@ -23,7 +24,8 @@ impl Machine<'_> {
         }
     }
 
-    /// Requests the lock under a new token. If there is an `old` token, the same request releases it.
+    /// Requests the lock under a new token. If there is an `old` token, the same request releases
+    /// it.
     pub(super) fn request_under_new_token(&mut self, old: Option<OwnerToken>) {
         match old {
             Some(old) if self.env.lane.is_shared() => {
@@ -37,14 +39,15 @@ impl Machine<'_> {
         }
     }
 
-    /// Whether `SET NX` is enough for the first request. It returns no fencing token and joins no waiting list, so the waiter
-    /// must be unfenced, and have time for a second request.
+    /// Whether `SET NX` is enough for the first request. It returns no fencing token and joins no
+    /// waiting list, so the waiter must be unfenced, and have time for a second request.
     fn can_use_plain_set(&self) -> bool {
         let unfenced = self.queue.waiters.front().is_some_and(|front| !front.settings.fenced);
         unfenced && !self.env.lane.is_shared() && self.queue.waiters.can_wait(self.env.now)
     }
 
-    /// Releases `old` and requests the lock again, in one script. With `yields`, the script leaves the lock free.
+    /// Releases `old` and requests the lock again, in one script. With `yields`, the script leaves
+    /// the lock free.
     pub(super) fn pass(&mut self, old: OwnerToken, yields: bool) {
         let old = ReleaseRequest {
             yields,
@@ -58,7 +61,8 @@ impl Machine<'_> {
         let (now, queue) = (self.env.now, &mut *self.queue);
         let expire = queue.waiters.front().map_or(MIN_EXPIRE, |leader| leader.settings.expire);
         if let RequestKind::Pass(old) = &mut kind {
-            // If the script grants the lock to another manager, the time to claim it depends on this lease length.
+            // If the script grants the lock to another manager, the time to claim it depends on
+            // this lease length.
             (old.expire, old.expires_by) = (expire, queue.expires_by);
         }
         self.effects.acquire = Some(AcquireRequest {
@@ -103,7 +107,8 @@ impl Machine<'_> {
         }
     }
 
-    /// Abandons a request that has not been sent. Releases its token if that token may hold the lock or be on the waiting list.
+    /// Abandons a request that has not been sent. Releases its token if that token may hold the
+    /// lock or be on the waiting list.
     pub(crate) fn drop_request(&mut self) {
         let (token, kind, expire) = match mem::replace(&mut self.queue.phase, Phase::Idle) {
             Phase::Registered(Registered { token, kind, expire, .. })

@@ -20,11 +20,13 @@ use crate::{
     util::clock::Instant,
 };
 
-/// With more permits than this, each request costs the server so much that a manager without pushes polls slowly.
+/// With more permits than this, each request costs the server so much that a manager without pushes
+/// polls slowly.
 const SLOW_POLLING_ABOVE: u16 = 100;
 
 impl Machine<'_> {
-    /// Handles the response to an acquisition. A response for any token but the pending one is ignored.
+    /// Handles the response to an acquisition. A response for any token but the pending one is
+    /// ignored.
     pub(crate) fn on_response(
         &mut self,
         token: &OwnerToken,
@@ -49,7 +51,8 @@ impl Machine<'_> {
         match response {
             Ok(AcquireResponse::Acquired { fencing_tokens, sent_at, others, distance }) => {
                 self.queue.backoff.distance = distance;
-                // A retainable lock is hardly ever free between its sections, so its cohort must still yield.
+                // A retainable lock is hardly ever free between its sections, so its cohort must
+                // still yield.
                 let was_free = pending.would_find_it_free() && !pending.token.is_retainable();
                 let cohort = self.new_cohort(sent_at, others || pending.others, was_free);
                 self.on_acquired(
@@ -63,16 +66,19 @@ impl Machine<'_> {
             Ok(AcquireResponse::Permitted { count, sent_at, others, next }) => {
                 self.on_permitted(pending, count, sent_at, others, next);
             }
-            // The token has ended. No waiter is refused yet, since the rival may not have won either.
+            // The token has ended. No waiter is refused yet, since the rival may not have won
+            // either.
             Ok(AcquireResponse::Taken) if self.env.waiting == Waiting::Polled => {
                 if !self.queue.waiters.is_empty() {
                     self.request_under_new_token(None);
                 }
             }
-            // A plain `SET` has failed, which says nothing about the holder. A script has to follow.
+            // A plain `SET` has failed, which says nothing about the holder. A script has to
+            // follow.
             Ok(AcquireResponse::Taken) => {
                 self.refuse_timed_out(Some(Refusal::BUSY));
-                // The token is not on the waiting list, so there is nothing to clean up if no waiter is left.
+                // The token is not on the waiting list, so there is nothing to clean up if no
+                // waiter is left.
                 if !self.queue.waiters.is_empty() {
                     self.request(pending.token, RequestKind::New);
                 }
@@ -86,7 +92,8 @@ impl Machine<'_> {
                 kept,
                 cause,
             }) => {
-                // The holder may have no section, and only retain the lock. This request has then made it release the lock.
+                // The holder may have no section, and only retain the lock. This request has then
+                // made it release the lock.
                 if retains && !listed && self.retry_after_demand(&pending) {
                     return;
                 }
@@ -102,7 +109,8 @@ impl Machine<'_> {
                         _ => cause,
                     },
                 }));
-                // Polling is useless if the lock is kept until a fixed time, or if its release will send a push.
+                // Polling is useless if the lock is kept until a fixed time, or if its release will
+                // send a push.
                 let due = if kept || listed && hands_over {
                     self.queue.backoff.listed(now, remaining)
                 } else if self.queue.permits.limit > SLOW_POLLING_ABOVE {
@@ -120,7 +128,8 @@ impl Machine<'_> {
                 let due = self.queue.backoff.after_yield(now);
                 self.register(pending, listed, due);
             }
-            // No waiter is refused, even if it does not wait. Otherwise all rivals could give up, and none would run.
+            // No waiter is refused, even if it does not wait. Otherwise all rivals could give up,
+            // and none would run.
             Ok(AcquireResponse::Undecided(error)) => {
                 self.queue.undecided = Some(error);
                 let is_recent = now < self.queue.refused_at + self.env.attempt(pending.expire);
@@ -137,7 +146,8 @@ impl Machine<'_> {
         }
     }
 
-    /// Starts a tenure that the server has granted. The first waiter's hold time counts from `acquired`.
+    /// Starts a tenure that the server has granted. The first waiter's hold time counts from
+    /// `acquired`.
     fn on_acquired(&mut self, tenure: Tenure, acquired: Instant) {
         let now = self.env.now;
         self.queue.backoff.reset();
@@ -166,15 +176,16 @@ impl Machine<'_> {
         self.refuse_timed_out(Some(Refusal::BUSY));
     }
 
-    /// Schedules a retry. A permanent error refuses all waiters, and a transient one only those that have timed out.
+    /// Schedules a retry. A permanent error refuses all waiters, and a transient one only those
+    /// that have timed out.
     fn on_failure(&mut self, pending: Pending, failed: AcquireError) {
         let AcquireError { error, fate } = failed;
         if matches!(pending.kind, RequestKind::Demanded) {
             // The first response said that the lock is taken.
             self.refuse_timed_out(Some(Refusal::BUSY));
         }
-        // The connection may have died long ago although the server is healthy. So retry once on a new connection before any
-        // waiter gets the error.
+        // The connection may have died long ago although the server is healthy. So retry once on a
+        // new connection before any waiter gets the error.
         if fate == Fate::Broken && !pending.repeated && !self.queue.waiters.is_empty() {
             self.request_under_new_token(None);
             if let Some(pending) = self.queue.phase.pending_mut() {
@@ -183,7 +194,8 @@ impl Machine<'_> {
             return;
         }
         let is_transient = error.is_transient();
-        // A caller without a timeout, such as a candidate for leadership, would never report the failure.
+        // A caller without a timeout, such as a candidate for leadership, would never report the
+        // failure.
         let has_no_timeout =
             self.queue.waiters.front().is_some_and(|front| front.response_deadline == Instant::FAR);
         if is_transient
@@ -209,7 +221,8 @@ impl Machine<'_> {
         }
     }
 
-    /// `was_free`: this request found the lock free, so clients that poll have just had their chance.
+    /// `was_free`: this request found the lock free, so clients that poll have just had their
+    /// chance.
     pub(super) fn new_cohort(&self, requested_at: Instant, others: bool, was_free: bool) -> Cohort {
         let Env { may_receive_pushes, yield_times, waiting, .. } = *self.env;
         if waiting == Waiting::Polled {
@@ -231,10 +244,12 @@ impl Machine<'_> {
         Cohort::new(requested_at, others, from)
     }
 
-    /// Handles the response to a release. Returns false if the key has moved on to another token meanwhile.
+    /// Handles the response to a release. Returns false if the key has moved on to another token
+    /// meanwhile.
     pub(crate) fn on_released(&mut self, token: &OwnerToken) -> bool {
         if self.queue.adopted.take_if(|tenure| tenure.token == *token).is_some() {
-            // The lock came by a ticket, outside this queue, so the waiters get no push for its release.
+            // The lock came by a ticket, outside this queue, so the waiters get no push for its
+            // release.
             self.end_pause();
             return true;
         }
@@ -247,7 +262,8 @@ impl Machine<'_> {
                 };
                 true
             }
-            // The request has left the lock taken without a holder, for `hold_at_least` or a ticket.
+            // The request has left the lock taken without a holder, for `hold_at_least` or a
+            // ticket.
             Phase::Keeping(kept, until) if kept == token => {
                 self.on_kept(*until);
                 true

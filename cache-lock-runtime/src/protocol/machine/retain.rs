@@ -1,7 +1,7 @@
 //! Retention: a manager holds an idle lock briefly, since the next caller may be a local one.
 //!
-//! Another manager that requests the lock *demands* it by a push, like the blocking notification of the VMS lock manager
-//! (W. Snaman, D. Thiel, *The VAX/VMS Distributed Lock Manager*, 1987).
+//! Another manager that requests the lock *demands* it by a push, like the blocking notification of
+//! the VMS lock manager (W. Snaman, D. Thiel, *The VAX/VMS Distributed Lock Manager*, 1987).
 
 use std::{mem, sync::Arc, time::Duration};
 
@@ -26,7 +26,8 @@ use crate::{
 const RELEASED_WITHIN: Duration = Duration::from_millis(10);
 
 impl Machine<'_> {
-    /// Whether to retain the lock after this section. Not if another manager waits, or may have waited unnoticed for long.
+    /// Whether to retain the lock after this section. Not if another manager waits, or may have
+    /// waited unnoticed for long.
     pub(super) fn should_retain(&self, tenure: &Tenure, lease: &Lease) -> bool {
         !lease.settings.retain.is_zero()
             && self.env.demandable
@@ -45,7 +46,8 @@ impl Machine<'_> {
         self.effects.lease_event = Some(LeaseEvent::Retained);
     }
 
-    /// Gives the retained tenure to a new waiter if it suits that waiter's settings, and otherwise requests a new one.
+    /// Gives the retained tenure to a new waiter if it suits that waiter's settings, and otherwise
+    /// requests a new one.
     pub(super) fn reuse(&mut self, waiter: &Arc<Waiter>) {
         let Some(tenure) = self.take_retained() else { return };
         if tenure.suits(&waiter.settings, self.env.now) {
@@ -73,19 +75,21 @@ impl Machine<'_> {
         }
     }
 
-    /// Retries once before it refuses callers that do not wait: the first request has demanded the lock, so a manager that only
-    /// retains it is releasing it now. Returns false if a waiter can wait anyway, if the first waiter has no time for a second
-    /// request, or if this was the second request.
+    /// Retries once before it refuses callers that do not wait: the first request has demanded the
+    /// lock, so a manager that only retains it is releasing it now. Returns false if a waiter can
+    /// wait anyway, if the first waiter has no time for a second request, or if this was the second
+    /// request.
     pub(super) fn retry_after_demand(&mut self, pending: &Pending) -> bool {
         let now = self.env.now;
         let Some(sent) = self.env.sent else { return false };
-        // The demand and the release make one round trip of the holder, which may be further from the server. A longer wait
-        // would have `skip_if_locked` wait for a job that is running.
+        // The demand and the release make one round trip of the holder, which may be further from
+        // the server. A longer wait would have `skip_if_locked` wait for a job that is running.
         let trip = now - sent;
         let Some(end) = self.queue.waiters.front().map(|front| front.response_deadline) else {
             return false;
         };
-        // On a slow connection the pause is shorter, so that the second reply still arrives in time.
+        // On a slow connection the pause is shorter, so that the second reply still arrives in
+        // time.
         let due = (now + trip * 2 + RELEASED_WITHIN).min(end - trip * 2).max(now + trip);
         let has_time = due + trip < end;
         // The second request uses a token that is not on the waiting list.
@@ -109,7 +113,8 @@ impl Machine<'_> {
         })
     }
 
-    /// How many fencing tokens to reserve: one for each fenced waiter, or the maximum if later callers may reuse the tenure.
+    /// How many fencing tokens to reserve: one for each fenced waiter, or the maximum if later
+    /// callers may reuse the tenure.
     pub(super) fn tokens_to_reserve(&self) -> u32 {
         let (fenced, largest) = (self.queue.waiters.fenced(), self.env.max_token_range);
         if fenced > 0 && self.leader_retains() {

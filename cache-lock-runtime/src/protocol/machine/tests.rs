@@ -118,7 +118,8 @@ fn busy(listed: bool) -> Result<AcquireResponse, AcquireError> {
     })
 }
 
-/// The last request of a waiter that has timed out does not join the waiting list, but an earlier request has put its token there.
+/// The last request of a waiter that has timed out does not join the waiting list, but an earlier
+/// request has put its token there.
 #[test]
 fn a_listed_token_leaves_the_list_with_the_last_waiter() {
     let mut key = Key::new();
@@ -135,7 +136,8 @@ fn a_listed_token_leaves_the_list_with_the_last_waiter() {
     assert!(key.queue.is_idle());
 }
 
-/// The first waiter has changed when the response arrives, and wants another lease length than was requested.
+/// The first waiter has changed when the response arrives, and wants another lease length than was
+/// requested.
 #[test]
 fn a_lock_that_was_asked_for_does_not_count_as_handed_over() {
     let mut key = Key::new();
@@ -170,7 +172,8 @@ fn a_lock_without_a_number_goes_to_no_waiter_that_needs_one() {
     assert!(second.leave().is_none(), "it was handed the lock");
 }
 
-/// The rival may not have won either, and the late release of the token would undo a new request under it.
+/// The rival may not have won either, and the late release of the token would undo a new request
+/// under it.
 #[cfg(feature = "redis")]
 #[test]
 fn refused_plain_set_on_a_polled_store_ends_the_token_and_refuses_no_waiter() {
@@ -290,8 +293,8 @@ fn many_waiters_that_give_up_together_do_so_in_few_steps() {
     done.recv_timeout(Duration::from_secs(60)).expect("they have left");
 }
 
-/// Waiters that leave from the middle keep the order of the others, and a waiter that leaves twice takes no
-/// other with it.
+/// Waiters that leave from the middle keep the order of the others, and a waiter that leaves twice
+/// takes no other with it.
 #[test]
 fn waiters_that_leave_keep_the_order_of_the_others() {
     let mut queue = WaiterQueue::default();

@@ -13,8 +13,8 @@ use crate::{
 };
 
 impl Machine<'_> {
-    /// Requests the lock once more if the response that found it taken is old. A lock may become free without a push: one
-    /// that was kept, and one whose ticket was adopted.
+    /// Requests the lock once more if the response that found it taken is old. A lock may become
+    /// free without a push: one that was kept, and one whose ticket was adopted.
     pub(crate) fn retry_before_timeout(&mut self, waiter: &Waiter) {
         let is_old = self.queue.refused_at + waiter.slack() < self.env.now;
         if !is_old || !matches!(self.queue.refusal, Some(Refusal::Busy { .. })) {
@@ -34,7 +34,8 @@ impl Machine<'_> {
         }
     }
 
-    /// Removes a waiter that has timed out, and returns its error. Returns `None` if it must first wait for the pending response.
+    /// Removes a waiter that has timed out, and returns its error. Returns `None` if it must first
+    /// wait for the pending response.
     pub(crate) fn give_up(&mut self, waiter: &Arc<Waiter>) -> Option<Refusal> {
         let now = self.env.now;
         let (overdue, is_queued) = match (self.queue.phase.pending(), self.env.sent) {

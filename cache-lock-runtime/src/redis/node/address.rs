@@ -56,8 +56,9 @@ impl Address {
         other
     }
 
-    /// The same settings for a node of a cluster, which the server at `from` has announced. A certificate seldom has IP
-    /// addresses, so that of a node without a name has to match the name in the URL.
+    /// The same settings for a node of a cluster, which the server at `from` has announced. A
+    /// certificate seldom has IP addresses, so that of a node without a name has to match the name
+    /// in the URL.
     pub(crate) fn node(&self, from: &Self, announced: Announced) -> Option<Self> {
         let host = announced.host.or_else(|| from.host().map(str::to_owned))?;
         #[cfg_attr(not(feature = "tls-no-provider"), expect(unused_mut))]
@@ -101,7 +102,8 @@ impl Address {
             ConnectionAddr::TcpTls { .. } => "rediss",
             _ => "redis",
         };
-        // A user without a password is not sent, and is probably a password whose colon was forgotten.
+        // A user without a password is not sent, and is probably a password whose colon was
+        // forgotten.
         let user = settings.username().filter(|_| settings.password().is_some());
         let user = user.map(|user| format!("{user}@")).unwrap_or_default();
         match settings.db() {

@@ -35,8 +35,8 @@ impl Doubling {
 const SHORTEST: Duration = Duration::from_millis(20);
 /// The upper bound of any pause: a server that comes back is found within this time.
 const LONGEST: Duration = Duration::from_millis(500);
-/// The bound while nothing accepts connections. Such attempts put no load on a server, and after a restart without data, holders
-/// learn of their loss sooner.
+/// The bound while nothing accepts connections. Such attempts put no load on a server, and after a
+/// restart without data, holders learn of their loss sooner.
 const LONGEST_IF_UNREACHABLE: Duration = Duration::from_millis(50);
 
 /// After this time without a failure, the pauses start short again.

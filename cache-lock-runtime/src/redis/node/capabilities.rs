@@ -13,10 +13,12 @@ use super::{
 };
 use crate::{redis::wire::call::Rights, types::error::BackendErrorKind, util::log};
 
-/// The key that the probe and a ping name if the server refuses scripts without keys. It is never written.
+/// The key that the probe and a ping name if the server refuses scripts without keys. It is never
+/// written.
 pub(super) const PROBE_KEY: &str = "cache-lock:probe";
 
-/// Changes nothing. Returns why TIME, PUBSUB NUMSUB and GET are refused, or an empty string for each.
+/// Changes nothing. Returns why TIME, PUBSUB NUMSUB and GET are refused, or an empty string for
+/// each.
 const PROBE: &str = "local time, count = redis.pcall('TIME'), redis.pcall('PUBSUB', 'NUMSUB', ARGV[1]) \
                      local get = redis.pcall('GET', KEYS[1] or ARGV[1]) \
                      return {time.err or '', count.err or '', type(get) == 'table' and get.err or ''}";
@@ -26,11 +28,13 @@ pub(crate) struct Capabilities {
     pub(crate) sharding: Sharding,
     /// The server has reported that it lacks RESP3, or the URL selects RESP2.
     pub(super) lacks_resp3: AtomicBool,
-    /// A connection has spoken RESP3, so one that closes at `HELLO` does not show that the command is missing.
+    /// A connection has spoken RESP3, so one that closes at `HELLO` does not show that the command
+    /// is missing.
     pub(super) has_spoken_resp3: AtomicBool,
     /// Some hosts rename EVALSHA, so scripts are sent in full.
     pub(super) lacks_evalsha: AtomicBool,
-    /// The last connection broke after [`PROBE`] was sent: a proxy may refuse a script without keys in that way.
+    /// The last connection broke after [`PROBE`] was sent: a proxy may refuse a script without keys
+    /// in that way.
     pub(super) closed_at_probe: AtomicBool,
     /// The last connection was opened without `HELLO`, since the server closes it at that command.
     pub(super) closes_at_hello: AtomicBool,
@@ -78,11 +82,11 @@ impl Capabilities {
         self.needs_key.load(Relaxed)
     }
 
-    /// Finds out what scripts may do, and whether the server is a cluster. Returns the server's refusal to publish on
-    /// `channel`, if any.
+    /// Finds out what scripts may do, and whether the server is a cluster. Returns the server's
+    /// refusal to publish on `channel`, if any.
     ///
-    /// The script names no key at first, since an ACL may forbid any key and a node may not have its slot. A server that
-    /// requires one costs a second round trip.
+    /// The script names no key at first, since an ACL may forbid any key and a node may not have
+    /// its slot. A server that requires one costs a second round trip.
     pub(super) async fn probe(
         &self,
         connection: &mut Connection,
@@ -90,7 +94,8 @@ impl Capabilities {
         server: &str,
     ) -> Result<Option<RedisError>, RedisError> {
         let runs_script = !self.closed_at_probe.swap(false, Relaxed);
-        // Under RESP3 the handshake has shown the mode, and a plain HELLO would switch Dragonfly to RESP2.
+        // Under RESP3 the handshake has shown the mode, and a plain HELLO would switch Dragonfly to
+        // RESP2.
         let says_hello =
             runs_script && self.sharding.speaks_resp2() && !self.sharding.has_refused_hello();
         connection.send(cmd("PUBLISH").arg(channel).arg("open"));
@@ -167,7 +172,8 @@ fn probe_script(keys: &[&str], channel: &str) -> Cmd {
     cmd("EVAL").arg(PROBE).arg(keys.len()).arg(keys).arg(channel).take()
 }
 
-/// Servers word the error for a missing key differently, so any error without another known meaning counts.
+/// Servers word the error for a missing key differently, so any error without another known meaning
+/// counts.
 fn may_want_key(error: &RedisError) -> bool {
     describe(error.clone()).kind() == BackendErrorKind::Server
 }

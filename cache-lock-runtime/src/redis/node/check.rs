@@ -30,8 +30,9 @@ impl Link {
         Ok(())
     }
 
-    /// Some proxies run no script with several keys. A proxy whose server is down refuses such a script too, and may do it in the
-    /// same way. So a refusal is permanent only if it is repeated after a plain command has reached the server.
+    /// Some proxies run no script with several keys. A proxy whose server is down refuses such a
+    /// script too, and may do it in the same way. So a refusal is permanent only if it is repeated
+    /// after a plain command has reached the server.
     async fn check_proxy(self: &Arc<Self>, give_up: Instant) -> Result<(), BackendError> {
         if self.script_refusal(give_up).await?.is_none() {
             return Ok(());

@@ -88,7 +88,8 @@ impl Connection {
         Poll::Ready(Ok(()))
     }
 
-    /// The next reply or push. `Err` means that the connection is broken: an error reply is a value.
+    /// The next reply or push. `Err` means that the connection is broken: an error reply is a
+    /// value.
     pub(super) fn poll_value(
         &mut self,
         context: &mut Context<'_>,

@@ -119,7 +119,8 @@ fn failed(why: &str) -> BackendError {
     BackendError::new(BackendErrorKind::Credentials, message)
 }
 
-/// Reports rejected credentials. During a password rotation, the server may soon accept them, or the provider may return others.
+/// Reports rejected credentials. During a password rotation, the server may soon accept them, or
+/// the provider may return others.
 pub(super) fn refused(refusal: &BackendError) -> BackendError {
     let message = format!("the server rejected the credentials from the provider: {refusal}");
     BackendError::new(BackendErrorKind::Credentials, message)

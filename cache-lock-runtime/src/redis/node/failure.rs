@@ -16,7 +16,8 @@ pub(crate) enum Failure {
     Refused(BackendError),
     /// The script was aborted, and may have made changes that it has not undone.
     Aborted(BackendError),
-    /// The reply is inconclusive, like that of a proxy whose server is slow. The request may be executed at any later time.
+    /// The reply is inconclusive, like that of a proxy whose server is slow. The request may be
+    /// executed at any later time.
     Unknown(BackendError),
     /// The connection has ended before the reply.
     Closed(BackendError),
@@ -118,8 +119,9 @@ pub(super) fn is_over(error: &RedisError) -> bool {
     matches!(error.kind(), ErrorKind::Io | ErrorKind::Parse)
 }
 
-/// Whether the error is raised before the request is executed, or by one of our scripts after undoing its changes. Any other
-/// error is inconclusive, since a proxy may report anything when its server is slow.
+/// Whether the error is raised before the request is executed, or by one of our scripts after
+/// undoing its changes. Any other error is inconclusive, since a proxy may report anything when its
+/// server is slow.
 fn comes_first(code: &str, detail: &str) -> bool {
     match code {
         // The server checks the connection, the user and its own state before it runs a command.
@@ -127,7 +129,8 @@ fn comes_first(code: &str, detail: &str) -> bool {
         | "MISCONF" | "BUSY" | "NOREPLICAS" | "MASTERDOWN" | "NOSCRIPT" | "NOPROTO" => true,
         // A cluster checks the slot first too.
         "CLUSTERDOWN" | "TRYAGAIN" | "MOVED" | "ASK" | "CROSSSLOT" => true,
-        // Our scripts return it after they have undone their steps; a plain command changes nothing.
+        // Our scripts return it after they have undone their steps; a plain command changes
+        // nothing.
         "WRONGTYPE" | "NOTIME" => true,
         "ERR" => {
             let detail = detail.to_ascii_lowercase();
@@ -137,7 +140,8 @@ fn comes_first(code: &str, detail: &str) -> bool {
     }
 }
 
-/// The prefixes of errors that are raised before the request is executed, and have no code of their own.
+/// The prefixes of errors that are raised before the request is executed, and have no code of their
+/// own.
 const FIRST_WITHOUT_CODE: [&str; 9] = [
     "unknown command",
     "unknown subcommand",
@@ -180,8 +184,9 @@ fn is_aborted(error: &RedisError) -> bool {
 
 const RAISED_BEFORE_7: &str = "Error running script (call to ";
 
-/// Returns the code and message of an error. Before version 7, the server prepends the script location to an error that is raised
-/// before a script's command runs: `@user_script: 50: -READONLY ..`, or
+/// Returns the code and message of an error. Before version 7, the server prepends the script
+/// location to an error that is raised before a script's command runs:
+/// `@user_script: 50: -READONLY ..`, or
 /// `ERR Error running script (call to f_..): @user_script:50: ..` if the error aborts the script.
 fn code_and_detail(error: &RedisError) -> (String, String) {
     let code = error.code().unwrap_or_default();
@@ -314,7 +319,8 @@ fn explain(error: &RedisError) -> BackendError {
     BackendError::new(kind, message)
 }
 
-/// The likely mistake is a missing colon in the URL. The password is then parsed as a user without a password, and is not sent.
+/// The likely mistake is a missing colon in the URL. The password is then parsed as a user without
+/// a password, and is not sent.
 const NO_PASSWORD: &str = "the server requires a password; add it to the URL as \
                            `redis://:PASSWORD@host`, with the colon, or as \
                            `redis://USER:PASSWORD@host`";

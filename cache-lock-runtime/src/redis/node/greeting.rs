@@ -11,8 +11,9 @@ use crate::{
     util::clock::Instant,
 };
 
-/// How long a server may take to send its reason for closing a connection, on top of the network delay. It is short because a
-/// server that has recovered sends nothing, and its clients wait for this whole time.
+/// How long a server may take to send its reason for closing a connection, on top of the network
+/// delay. It is short because a server that has recovered sends nothing, and its clients wait for
+/// this whole time.
 const GREETING: Duration = Duration::from_millis(50);
 /// The network delay is estimated as this multiple of the time that it took to connect.
 const WAYS: u32 = 3;
@@ -31,8 +32,8 @@ pub(super) fn refusal(error: RedisError) -> BackendError {
     }
 }
 
-/// Finds out why a server closes connections. A server that sends its reason at once may close before a client that writes has
-/// read it, so this connection only reads.
+/// Finds out why a server closes connections. A server that sends its reason at once may close
+/// before a client that writes has read it, so this connection only reads.
 pub(super) async fn read_reason(address: &Address) -> Option<BackendError> {
     let ConnectionAddr::Tcp(host, port) = address.info.addr() else { return None };
     let start = Instant::now();

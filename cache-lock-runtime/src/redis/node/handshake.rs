@@ -16,7 +16,8 @@ use crate::types::error::{BackendError, BackendErrorKind};
 pub(crate) enum Dialect {
     Resp3,
     Resp2,
-    /// RESP2 with only a login and a database, for proxies that close the connection at a command they do not know.
+    /// RESP2 with only a login and a database, for proxies that close the connection at a command
+    /// they do not know.
     Minimal,
 }
 
@@ -125,8 +126,8 @@ fn concerns_hello(error: &RedisError) -> bool {
         && !says(error, "max number of clients")
 }
 
-/// Whether a refusal of `HELLO` means that the server has no RESP3. Any other refusal may be temporary, such as that of a login
-/// service that is down.
+/// Whether a refusal of `HELLO` means that the server has no RESP3. Any other refusal may be
+/// temporary, such as that of a login service that is down.
 pub(super) fn lacks_resp3(refusal: &RedisError) -> bool {
     refusal.code() == Some("NOPROTO")
         || ["unknown command", "unsupported", "not support", "hello", "protocol"]

@@ -1,7 +1,7 @@
 //! The connection on which a manager receives pushes.
 //!
-//! It is opened when a push could first be of use, and closed together with the link's connection. Without it, waiters
-//! poll.
+//! It is opened when a push could first be of use, and closed together with the link's connection.
+//! Without it, waiters poll.
 
 use std::{
     convert::Infallible,
@@ -113,7 +113,8 @@ impl Inbox {
         }
     }
 
-    /// Keeps the inbox open until the future is dropped. `dialect` is that of the link's connection.
+    /// Keeps the inbox open until the future is dropped. `dialect` is that of the link's
+    /// connection.
     pub(super) async fn run(
         &self,
         server: &Server,
@@ -182,9 +183,11 @@ impl Inbox {
         loop {
             let message = match connection.next().await {
                 Ok(Value::Push { kind: PushKind::Message, mut data }) => data.pop(),
-                // Kvrocks sends a message as an array, even under RESP3. No reply on this connection ends in a push's text.
+                // Kvrocks sends a message as an array, even under RESP3. No reply on this
+                // connection ends in a push's text.
                 Ok(Value::Array(mut data)) => data.pop(),
-                // Some servers accept no AUTH on a subscribed connection. A new connection logs in first.
+                // Some servers accept no AUTH on a subscribed connection. A new connection logs in
+                // first.
                 Ok(Value::ServerError(_)) | Err(_) => return,
                 Ok(_) => None,
             };
@@ -237,7 +240,8 @@ async fn subscribe(
     Ok((session, listening))
 }
 
-/// Marks the inbox as live for as long as it exists. Pushes may have been missed before, and will be after.
+/// Marks the inbox as live for as long as it exists. Pushes may have been missed before, and will
+/// be after.
 struct Live<'a>(&'a Inbox, &'a Server, Option<Listening>);
 
 impl<'a> Live<'a> {

@@ -1,13 +1,17 @@
 //! The link: the one owner of all requests to a server.
 //!
-//! Requests wait in a [queue](queue), where they may form a [batch](batch), and travel over one connection, a
-//! [pipeline](pipeline) whose replies arrive in order. The work is shared out so that no caller's runtime can hold a request up:
+//! Requests wait in a [queue](queue), where they may form a [batch](batch), and travel over one
+//! connection, a [pipeline](pipeline) whose replies arrive in order. The work is shared out so that
+//! no caller's runtime can hold a request up:
 //!
 //! - **The submitter** writes its own request if the link is nearly idle. A write needs no runtime.
-//! - **The [reader](reader)** task reads replies, completes their requests, and writes what has queued meanwhile.
-//! - **The [supervisor](supervisor)** task connects, and ends requests and connections that are overdue.
+//! - **The [reader](reader)** task reads replies, completes their requests, and writes what has
+//!   queued meanwhile.
+//! - **The [supervisor](supervisor)** task connects, and ends requests and connections that are
+//!   overdue.
 //!
-//! The modules `acquisition`, `release`, `take_back`, `adopt`, `calls` and `redirect` handle each kind of reply.
+//! The modules `acquisition`, `release`, `take_back`, `adopt`, `calls` and `redirect` handle each
+//! kind of reply.
 
 mod acquisition;
 mod adopt;
@@ -51,11 +55,12 @@ use crate::{
     util::{catch_panic::catch_panic, clock::Instant, mutex::Mutex, signal::Signal},
 };
 
-/// With this many locks in flight, a submitter leaves the writing to the reader, which sends many requests at once.
+/// With this many locks in flight, a submitter leaves the writing to the reader, which sends many
+/// requests at once.
 const BUSY: usize = 3;
 
-/// Up to this many locks in flight or queued, the reader may run on the callers' runtime. Beyond that, a reader on its own
-/// thread forms larger batches.
+/// Up to this many locks in flight or queued, the reader may run on the callers' runtime. Beyond
+/// that, a reader on its own thread forms larger batches.
 const CALM: usize = 16;
 
 pub(crate) struct Link {
@@ -76,7 +81,8 @@ pub(crate) struct Link {
     connected: Signal,
 }
 
-/// The state that a submitter needs. It is separate from the pipeline, so that a submitter never waits for a large write.
+/// The state that a submitter needs. It is separate from the pipeline, so that a submitter never
+/// waits for a large write.
 struct State {
     queue: Queue,
     connectivity: Connectivity,
@@ -146,7 +152,8 @@ impl Link {
         self.state.lock().queue.batches
     }
 
-    /// Ends the pauses of the releases that are being retried, since another node has become the primary.
+    /// Ends the pauses of the releases that are being retried, since another node has become the
+    /// primary.
     pub(crate) fn wake_retries(&self) {
         self.connected.notify();
     }
@@ -206,7 +213,8 @@ impl Link {
         }
     }
 
-    /// Writes from the current thread, and leaves to the reader what the socket does not take at once.
+    /// Writes from the current thread, and leaves to the reader what the socket does not take at
+    /// once.
     fn write_now(self: &Arc<Self>) {
         if self.write(&mut Context::from_waker(Waker::noop())).is_pending() {
             let reader = self.state.lock().hosting.reader.take();
@@ -222,7 +230,8 @@ impl Link {
         };
         let (mut finished, batch) = (Vec::new(), self.largest_batch());
         let mut state = self.state.lock();
-        // The socket may still be registered with a runtime that has ended. The next reader writes once it has moved it.
+        // The socket may still be registered with a runtime that has ended. The next reader writes
+        // once it has moved it.
         if !state.hosting.is_settled() {
             return Poll::Ready(());
         }
@@ -294,7 +303,8 @@ impl Link {
         self.complete(requests.into_iter().filter_map(unsent).collect());
     }
 
-    /// The supervisor sleeps until the alarm even if its request completed long ago, so most requests do not wake it.
+    /// The supervisor sleeps until the alarm even if its request completed long ago, so most
+    /// requests do not wake it.
     fn set_alarm(&self, state: &mut State, due: Instant) {
         if due < state.alarm {
             state.alarm = due;

@@ -1,4 +1,5 @@
-//! The request of a health check. It is a script, because the user of the locks need not have the right to send `PING`.
+//! The request of a health check. It is a script, because the user of the locks need not have the
+//! right to send `PING`.
 
 use std::sync::Arc;
 

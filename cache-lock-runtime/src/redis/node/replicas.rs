@@ -1,8 +1,9 @@
 //! Confirms that replicas have a grant or an extension.
 //!
-//! `WAIT` holds up everything behind it on its connection, so a task on the driver uses a connection of its own. It extends
-//! the leases once more before the `WAIT`: that shows that the server whose replicas are counted has the locks, even if
-//! another server granted them before a failover. One `WAIT` serves all leases that have queued by then.
+//! `WAIT` holds up everything behind it on its connection, so a task on the driver uses a
+//! connection of its own. It extends the leases once more before the `WAIT`: that shows that the
+//! server whose replicas are counted has the locks, even if another server granted them before a
+//! failover. One `WAIT` serves all leases that have queued by then.
 
 use std::{
     iter,
@@ -198,7 +199,8 @@ impl Confirmer {
             let message = "the server is no longer the primary";
             return Err(BackendError::new(BackendErrorKind::Unavailable, message));
         }
-        // After an error the connection is dropped, since it may have unread replies or lead to a server without replicas.
+        // After an error the connection is dropped, since it may have unread replies or lead to a
+        // server without replicas.
         self.open = Some(open);
         Ok(confirmed)
     }

@@ -158,8 +158,9 @@ impl Server {
         self.connections.load(Relaxed)
     }
 
-    /// Opens a connection. If that takes longer than one request may, a second attempt starts beside the first, since one
-    /// connection that hangs says nothing about the next. The first result counts.
+    /// Opens a connection. If that takes longer than one request may, a second attempt starts
+    /// beside the first, since one connection that hangs says nothing about the next. The first
+    /// result counts.
     pub(crate) async fn connect(&self) -> Result<Session, BackendError> {
         let end = Instant::now() + self.settings.connect_timeout;
         let mut attempts = FuturesUnordered::new();
@@ -227,7 +228,8 @@ impl Server {
         }
     }
 
-    /// Logs in and probes the server. A proxy may close the connection at the probe, so each retry sends less.
+    /// Logs in and probes the server. A proxy may close the connection at the probe, so each retry
+    /// sends less.
     async fn connect_to(&self, address: &Address) -> Result<Session, BackendError> {
         let Capabilities { closed_at_probe, closes_at_hello, .. } = &self.capabilities;
         let mut lacks_hello = closes_at_hello.load(Relaxed);
@@ -235,11 +237,13 @@ impl Server {
             let mut session = self.log_in(address, Names::Send).await?;
             let channel = self.tokens.channel();
             match self.capabilities.probe(&mut session.connection, &channel, self.name()).await {
-                // Before a login, the server replies to a long command with a protocol error that does not say this.
+                // Before a login, the server replies to a long command with a protocol error that
+                // does not say this.
                 Ok(Some(refusal)) if refusal.code() == Some("NOAUTH") => {
                     return Err(describe(refusal));
                 }
-                // The server may have been restarting when it closed the connections at `HELLO`. Now it is known to run.
+                // The server may have been restarting when it closed the connections at `HELLO`.
+                // Now it is known to run.
                 Ok(_) if session.dialect == Dialect::Minimal && !lacks_hello => lacks_hello = true,
                 Ok(refusal) => {
                     // A busy server says nothing about rights.

@@ -6,8 +6,9 @@ use super::credentials::CredentialsProvider;
 #[cfg(feature = "tls-no-provider")]
 use super::tls_config::TlsConfig;
 
-/// The kernel ends a connection on which nothing was acknowledged for this many attempts. What the server did
-/// acknowledge, it executes in order or not at all. So no request can be in flight for longer.
+/// The kernel ends a connection on which nothing was acknowledged for this many attempts. What the
+/// server did acknowledge, it executes in order or not at all. So no request can be in flight for
+/// longer.
 const ATTEMPTS_IN_FLIGHT: u32 = 10;
 
 #[derive(Clone, Debug)]

@@ -76,8 +76,9 @@ impl Socket {
         Ok(Self(Arc::new(Mutex::new(stream))))
     }
 
-    /// Registers the socket with the current runtime instead of the one before. It needs no file descriptor, so a process
-    /// that has run out of them keeps its connection. A failure closes the socket.
+    /// Registers the socket with the current runtime instead of the one before. It needs no file
+    /// descriptor, so a process that has run out of them keeps its connection. A failure closes the
+    /// socket.
     pub(super) fn move_here(&self) -> io::Result<()> {
         let mut stream = self.0.lock();
         *stream = match mem::replace(&mut *stream, Stream::Closed) {
@@ -89,7 +90,8 @@ impl Socket {
         Ok(())
     }
 
-    /// Duplicates the file descriptor. The socket can move by way of the duplicate, and stays where it was after a failure.
+    /// Duplicates the file descriptor. The socket can move by way of the duplicate, and stays where
+    /// it was after a failure.
     pub(super) fn duplicate(&self) -> io::Result<Duplicate> {
         match &*self.0.lock() {
             Stream::Tcp(tcp) => Ok(Duplicate::Tcp(SockRef::from(tcp).try_clone()?.into())),

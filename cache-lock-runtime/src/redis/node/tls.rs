@@ -63,7 +63,8 @@ impl Connector {
     }
 }
 
-/// The process's provider if it has one. None is installed here: that choice belongs to the program.
+/// The process's provider if it has one. None is installed here: that choice belongs to the
+/// program.
 fn provider() -> Result<Arc<CryptoProvider>, BackendError> {
     let provider = CryptoProvider::get_default().cloned();
     #[cfg(feature = "tls")]

@@ -60,8 +60,8 @@ impl TlsConfig {
     }
 }
 
-/// An editor may put a byte order mark before a file, and a bundle may consist of several such files. The parser would skip each
-/// certificate that follows one.
+/// An editor may put a byte order mark before a file, and a bundle may consist of several such
+/// files. The parser would skip each certificate that follows one.
 fn without_bom(pem: Vec<u8>) -> Vec<u8> {
     String::from_utf8_lossy(&pem).replace('\u{feff}', "").into_bytes()
 }

@@ -1,7 +1,8 @@
 //! Checks each new connection to a server of a quorum.
 //!
-//! A restarted server may have forgotten its votes. A restart also ends all connections, so refusing new ones keeps the server out
-//! until those votes have expired. This applies to renewals and repairs too: a repair could overwrite a vote that a rival still counts.
+//! A restarted server may have forgotten its votes. A restart also ends all connections, so
+//! refusing new ones keeps the server out until those votes have expired. This applies to renewals
+//! and repairs too: a repair could overwrite a vote that a rival still counts.
 
 use std::{sync::Arc, time::Duration};
 
@@ -93,7 +94,8 @@ impl Register {
         self.servers.lock()[server].round_trip
     }
 
-    /// The estimate falls at once and rises slowly, since most long round trips come from a busy machine.
+    /// The estimate falls at once and rises slowly, since most long round trips come from a busy
+    /// machine.
     pub(super) fn note_reply(&self, server: usize, sent_at: Instant) {
         let (now, server) = (Instant::now(), &mut self.servers.lock()[server]);
         let (last, sample) = (server.round_trip, now - sent_at);

@@ -1,24 +1,27 @@
 //! The acquisitions whose attempt has not started.
 //!
-//! An attempt has a deadline, and its task shares the driver with renewals. If a burst started all its attempts at once, they would
-//! time out in the links' queues and be retried, and that work would starve both the burst and the held leases. So only a limited
-//! number of attempts run. The rest wait here, where they have no deadline and can be withdrawn.
+//! An attempt has a deadline, and its task shares the driver with renewals. If a burst started all
+//! its attempts at once, they would time out in the links' queues and be retried, and that work
+//! would starve both the burst and the held leases. So only a limited number of attempts run. The
+//! rest wait here, where they have no deadline and can be withdrawn.
 //!
-//! Polls come last and have a lower limit, so that waiters for many keys leave room for the callers of free ones.
+//! Polls come last and have a lower limit, so that waiters for many keys leave room for the callers
+//! of free ones.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use super::Quorum;
 use crate::{protocol::messages::RequestKind, store::Acquisition, telemetry::metrics::Counted};
 
-/// How many attempts may run at once. It is fixed because the driver's CPU is the bottleneck, which a link's adaptive limit
-/// does not measure.
+/// How many attempts may run at once. It is fixed because the driver's CPU is the bottleneck, which
+/// a link's adaptive limit does not measure.
 const LIMIT: usize = 512;
 
 /// An acquisition, and its share of the gauge of queued requests.
 type Queued = (Arc<dyn Acquisition>, Counted);
 
-/// This many polls may always run at once. One more may for each such part of a round trip, up to half of the limit.
+/// This many polls may always run at once. One more may for each such part of a round trip, up to
+/// half of the limit.
 const POLLS: (usize, Duration) = (8, Duration::from_micros(250));
 
 #[derive(Default)]
@@ -100,8 +103,8 @@ impl Quorum {
     }
 }
 
-/// Starts the next attempt when it is dropped, also after a panic. When the driver ends, all acquisitions have been withdrawn, so
-/// it empties the backlog.
+/// Starts the next attempt when it is dropped, also after a panic. When the driver ends, all
+/// acquisitions have been withdrawn, so it empties the backlog.
 struct Attempt(Arc<Quorum>, Arc<dyn Acquisition>);
 
 impl Drop for Attempt {

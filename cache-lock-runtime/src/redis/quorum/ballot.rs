@@ -69,7 +69,8 @@ impl Seat {
     }
 }
 
-/// The ballots of the owner tokens that hold a lock. A key has several while a lost lease overlaps with its successor.
+/// The ballots of the owner tokens that hold a lock. A key has several while a lost lease overlaps
+/// with its successor.
 #[derive(Default)]
 pub(super) struct Ballots(Mutex<HashMap<LockKey, Holders>>);
 

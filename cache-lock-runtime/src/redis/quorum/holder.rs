@@ -26,9 +26,11 @@ const REPAIR: Duration = Duration::from_millis(50);
 const ROUNDS: usize = 5;
 
 impl Quorum {
-    /// Deletes a holder's record, and returns a fencing token between the holder's and the next one's.
+    /// Deletes a holder's record, and returns a fencing token between the holder's and the next
+    /// one's.
     ///
-    /// A renewal that sees only some of the deletions repairs them, so they are repeated until a round finds no record.
+    /// A renewal that sees only some of the deletions repairs them, so they are repeated until a
+    /// round finds no record.
     pub(super) async fn force_release(
         &self,
         key: &LockKey,

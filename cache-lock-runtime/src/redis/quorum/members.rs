@@ -32,7 +32,8 @@ use crate::{
     util::{clock::Instant, log, mutex::Mutex},
 };
 
-/// A server that has owed a reply for this long, beyond two of its round trips, gets no further vote while a majority responds. That bounds its backlog.
+/// A server that has owed a reply for this long, beyond two of its round trips, gets no further
+/// vote while a majority responds. That bounds its backlog.
 pub(super) const STALLED: Duration = Duration::from_millis(100);
 
 /// One item for each server, or for some of them.
@@ -109,14 +110,15 @@ impl Members {
         each[self.majority() - 1]
     }
 
-    /// Whether a vote may be a plain `SET`. A restricted user might be unable to release such a vote,
-    /// and the rights are unknown until the servers have replied.
+    /// Whether a vote may be a plain `SET`. A restricted user might be unable to release such a
+    /// vote, and the rights are unknown until the servers have replied.
     pub(super) fn may_set(&self) -> bool {
         !self.round_trip().is_zero()
             && self.links.iter().all(|link| !link.server.capabilities.rights().is_restricted)
     }
 
-    /// Logs that a server refuses votes, once until it has granted one again. No call fails, so an operator would not notice.
+    /// Logs that a server refuses votes, once until it has granted one again. No call fails, so an
+    /// operator would not notice.
     pub(super) fn note_refusal(&self, server: usize, refusal: Option<&BackendError>) {
         let has_warned = self.is_refusing[server].swap(refusal.is_some(), Ordering::Relaxed);
         if let Some(error) = refusal.filter(|_| !has_warned) {
@@ -137,7 +139,8 @@ impl Members {
         (responsive, others)
     }
 
-    /// The servers that get the next vote at once: those that respond if they are a majority, and otherwise all.
+    /// The servers that get the next vote at once: those that respond if they are a majority, and
+    /// otherwise all.
     pub(super) fn to_ask(&self, now: Instant) -> PerServer<usize> {
         let (responsive, others) = self.survey(now);
         if responsive.len() < self.majority() {
@@ -153,7 +156,8 @@ impl Members {
         error.at("server", self.links[server].server.name())
     }
 
-    /// One error for the failures of several servers. It is permanent only if the permanent ones alone prevent a majority.
+    /// One error for the failures of several servers. It is permanent only if the permanent ones
+    /// alone prevent a majority.
     pub(super) fn summarize(&self, errors: Vec<BackendError>) -> BackendError {
         let is_permanent =
             self.is_blocking(errors.iter().filter(|error| !error.is_transient()).count());
@@ -165,7 +169,8 @@ impl Members {
         no_majority(kind, self.len(), &cause)
     }
 
-    /// Connects to all servers. A majority must be usable, and the URL must name independent servers.
+    /// Connects to all servers. A majority must be usable, and the URL must name independent
+    /// servers.
     pub(super) async fn connect(
         &self,
         driver: &Driver,

@@ -1,4 +1,5 @@
-//! Logs when a server drops out of the quorum and when it returns. No call fails then, so an operator would not notice.
+//! Logs when a server drops out of the quorum and when it returns. No call fails then, so an
+//! operator would not notice.
 
 use std::time::Duration;
 

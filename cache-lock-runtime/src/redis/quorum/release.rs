@@ -1,5 +1,5 @@
-//! The end of an owner token: a release on each server that may have its record, followed by a take-back where a request is still
-//! unanswered. The caller waits only for a majority.
+//! The end of an owner token: a release on each server that may have its record, followed by a
+//! take-back where a request is still unanswered. The caller waits only for a majority.
 
 use std::{mem, sync::Arc};
 
@@ -109,14 +109,16 @@ struct Outcomes {
 }
 
 impl Outcomes {
-    /// How many servers are as the request wants them. A kept lock needs records, and a released one needs their absence.
+    /// How many servers are as the request wants them. A kept lock needs records, and a released
+    /// one needs their absence.
     fn done(&self, request: &ReleaseRequest) -> usize {
         self.released + self.unknown + if request.keeps.is_some() { 0 } else { self.without_record }
     }
 
     fn outcome(&self, request: &ReleaseRequest, majority: usize) -> Option<ReleaseOutcome> {
         let has_replies = self.released + self.unknown + self.without_record > 0;
-        // The servers' records expire at different times, so another holder may have a majority while a minority still has one.
+        // The servers' records expire at different times, so another holder may have a majority
+        // while a minority still has one.
         let was_held = request.in_time || self.released + self.unknown >= majority;
         match (was_held && self.done(request) >= majority, self.released, self.unknown) {
             (true, 1.., _) => Some(ReleaseOutcome::Released),
@@ -173,7 +175,8 @@ impl Release for ServerRelease {
 }
 
 impl Ending {
-    /// Records one server's news, and notifies the caller once a majority is done or cannot be reached.
+    /// Records one server's news, and notifies the caller once a majority is done or cannot be
+    /// reached.
     fn update(&self, change: impl FnOnce(&mut Outcomes)) {
         let mut outcomes = self.outcomes.lock();
         change(&mut outcomes);
@@ -198,8 +201,8 @@ impl Ending {
 }
 
 impl ServerRelease {
-    /// Undoes the votes and repairs that the server may execute after the release. It comes after the release, since it would
-    /// otherwise delete a record that is to be kept.
+    /// Undoes the votes and repairs that the server may execute after the release. It comes after
+    /// the release, since it would otherwise delete a record that is to be kept.
     fn take_back(&self, mut seat: Seat, was_released: bool) {
         seat.may_hold = false;
         seat.collect();
@@ -211,7 +214,8 @@ impl ServerRelease {
             for request in mem::take(&mut seat.open) {
                 seat.note(&request.exchange().await);
             }
-            // A vote that was resent with its script's text may have been executed after the release.
+            // A vote that was resent with its script's text may have been executed after the
+            // release.
             let overtaken = (seat.may_hold && !was_released).then_some(Order::Executed);
             if let Some(order) = seat.unanswered.or(overtaken) {
                 let release = ReleaseRequest { keeps: None, ..ending.request.clone() };

@@ -1,7 +1,8 @@
 //! Extends leases on a majority, and repairs the records that a minority lacks.
 //!
-//! A server lacks a record if it was down, was restarted, or had a rival's vote at the time. Without a repair, the lock would be lost
-//! with the next server that fails. A repaired record counts from the next renewal on.
+//! A server lacks a record if it was down, was restarted, or had a rival's vote at the time.
+//! Without a repair, the lock would be lost with the next server that fails. A repaired record
+//! counts from the next renewal on.
 
 use std::time::Duration;
 
@@ -101,7 +102,8 @@ impl Quorum {
     fn repair_or_end(&self, lease: &Extension, count: &mut Count) {
         let Extension { key, token, expire } = lease;
         if self.outcome(count) == Extended::Gone {
-            // The holder sends no release for a lease that is gone, but a minority may still have its record.
+            // The holder sends no release for a lease that is gone, but a minority may still have
+            // its record.
             return self
                 .end(key, &ReleaseRequest::new(token.clone(), *expire, Instant::now() + *expire));
         }

@@ -21,7 +21,8 @@ use crate::{
     util::clock::Instant,
 };
 
-/// Once a majority has replied without a decision, the other servers have this long beyond two of their round trips.
+/// Once a majority has replied without a decision, the other servers have this long beyond two of
+/// their round trips.
 const STRAGGLERS: Duration = Duration::from_millis(50);
 
 pub(super) struct Round<'a> {
@@ -39,7 +40,8 @@ pub(super) struct Round<'a> {
 pub(super) struct Tally {
     /// The servers that have granted the lock, or that a poll has found free.
     pub(super) granted: PerServer<usize>,
-    /// The greatest ends of their blocks of fencing tokens, and the earliest time at which one of their votes was sent.
+    /// The greatest ends of their blocks of fencing tokens, and the earliest time at which one of
+    /// their votes was sent.
     pub(super) grant: Option<(TokenRange, Instant)>,
     pub(super) rivals: Vec<Rival>,
     pub(super) errors: Vec<BackendError>,
@@ -94,7 +96,8 @@ impl Tally {
     }
 
     /// Whether this caller has the server with the lowest ID among those that have replied. All
-    /// rivals agree on the IDs, however their URLs name and order the servers, so that breaks a tie.
+    /// rivals agree on the IDs, however their URLs name and order the servers, so that breaks a
+    /// tie.
     pub(super) fn wins_tie(&self, register: &Register) -> bool {
         let first = self.granted.iter().map(|server| register.run_id(*server)).min();
         first.is_some_and(|first| {
@@ -104,7 +107,8 @@ impl Tally {
 }
 
 impl Quorum {
-    /// Sends the call at most once to each server, and collects replies until they decide the round.
+    /// Sends the call at most once to each server, and collects replies until they decide the
+    /// round.
     pub(super) async fn run(&self, round: Round<'_>, tally: &mut Tally, ballot: &mut Ballot) {
         let Round { call, first, fall_back, give_up, old } = round;
         let (members, majority, now) = (&self.members, self.members.majority(), Instant::now());

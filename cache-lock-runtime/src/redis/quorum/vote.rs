@@ -50,12 +50,14 @@ impl Quorum {
                     return Ok(AcquireResponse::Free { listed: false });
                 }
             }
-            // The token has won, but its lease expired before the response. It must not be used again.
+            // The token has won, but its lease expired before the response. It must not be used
+            // again.
             RequestKind::Again => {
                 self.end(key, &ended());
                 return Ok(split());
             }
-            // A vote would occupy a server that lacks the holder's record, so that the holder could not repair it.
+            // A vote would occupy a server that lacks the holder's record, so that the holder could
+            // not repair it.
             _ if request.is_poll => {
                 let (call, mut tally) = (Call::look(key), Tally::default());
                 self.run(self.round(request, &call), &mut tally, &mut self.ballot()).await;
@@ -126,8 +128,8 @@ impl Quorum {
         tally
     }
 
-    /// When a round falls back on the servers that it has left out, and when it ends. It ends shortly before its caller gives up,
-    /// so that the caller gets an error that names a server.
+    /// When a round falls back on the servers that it has left out, and when it ends. It ends
+    /// shortly before its caller gives up, so that the caller gets an error that names a server.
     fn deadlines(&self, request: &AcquireRequest, now: Instant) -> (Instant, Instant) {
         let timeout = attempt(self.settings.attempt, request.expire);
         (now + STALLED.min(timeout / 4), now + (timeout - timeout / 10))
@@ -161,8 +163,8 @@ impl Quorum {
         }
     }
 
-    /// Raises the fences of a majority above the holder's tokens. The next holder's majority includes one of these servers, so its
-    /// tokens are higher whatever the clocks say.
+    /// Raises the fences of a majority above the holder's tokens. The next holder's majority
+    /// includes one of these servers, so its tokens are higher whatever the clocks say.
     async fn raise(
         &self,
         request: &AcquireRequest,

@@ -1,7 +1,8 @@
 //! Requests the slot map from seeds and nodes, over connections that carry no locks.
 //!
-//! The seeds decide which cluster is ours. The map itself comes from a vote of that cluster's nodes, because `CLUSTER SLOTS` has
-//! no epoch, and a node that is cut off from the cluster bus reports an old map.
+//! The seeds decide which cluster is ours. The map itself comes from a vote of that cluster's
+//! nodes, because `CLUSTER SLOTS` has no epoch, and a node that is cut off from the cluster bus
+//! reports an old map.
 
 use std::{mem, time::Duration};
 
@@ -74,8 +75,8 @@ impl From<BackendError> for NoTopology {
     }
 }
 
-/// The topology of the URL's cluster. That is `ours` if any seed belongs to it, and otherwise the cluster of most seeds.
-/// `on_disagreement` is called if seeds belong to different clusters.
+/// The topology of the URL's cluster. That is `ours` if any seed belongs to it, and otherwise the
+/// cluster of most seeds. `on_disagreement` is called if seeds belong to different clusters.
 pub(super) async fn of_seeds(
     server: &Server,
     seeds: &[Address],
@@ -104,7 +105,8 @@ pub(super) async fn of_seeds(
             }
             Ok(Some((position, Ok((_, report))))) => {
                 reports.push((position, report));
-                // A new manager waits only briefly for the other seeds, but a change of cluster waits for all.
+                // A new manager waits only briefly for the other seeds, but a change of cluster
+                // waits for all.
                 deadline = deadline.or(ours.is_none().then(|| Instant::now() + STAGGER));
             }
             Ok(Some((_, Err(error)))) if ours.is_some() && error.is_busy() => busy = Some(error),
@@ -141,7 +143,8 @@ pub(super) struct Voters {
 impl Voters {
     /// The map that most of three nodes of our cluster report. `None` if no node of it replies.
     ///
-    /// `expects_change`: a request has failed or was redirected. Otherwise one node suffices to confirm `ours`.
+    /// `expects_change`: a request has failed or was redirected. Otherwise one node suffices to
+    /// confirm `ours`.
     pub(super) async fn vote(
         &mut self,
         server: &Server,
@@ -192,7 +195,8 @@ impl Voters {
         most_common(&reports, Topology::has_same_owners).map(|(topology, _)| topology)
     }
 
-    /// The open connections, then the known nodes and the seeds, and last the node whose failure is the reason.
+    /// The open connections, then the known nodes and the seeds, and last the node whose failure is
+    /// the reason.
     fn candidates(
         &mut self,
         seeds: &[Address],
@@ -214,7 +218,8 @@ impl Voters {
         candidates
     }
 
-    /// Makes other nodes vote next time, in case these agree only because they are cut off together.
+    /// Makes other nodes vote next time, in case these agree only because they are cut off
+    /// together.
     pub(super) fn replace(&mut self) {
         if self.sessions.len() > 1 {
             self.sessions.clear();

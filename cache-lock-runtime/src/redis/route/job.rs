@@ -1,4 +1,5 @@
-//! Work that one task repeats on demand. All requests that arrive before a run begins share that run.
+//! Work that one task repeats on demand. All requests that arrive before a run begins share that
+//! run.
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 

@@ -1,7 +1,8 @@
 //! The links of a manager, and which one is in charge of a key.
 //!
-//! All requests go to the URL's server until it turns out to be a cluster. From then on two tasks [refresh](refresh) the slot
-//! map. A slot without a known owner goes to the URL's server, which redirects it.
+//! All requests go to the URL's server until it turns out to be a cluster. From then on two tasks
+//! [refresh](refresh) the slot map. A slot without a known owner goes to the URL's server, which
+//! redirects it.
 
 mod refresh;
 mod router;
@@ -112,8 +113,8 @@ impl Nodes {
         }
     }
 
-    /// New links to each primary and each replica, or else the link to the only server. If some nodes are not known, also
-    /// returns why.
+    /// New links to each primary and each replica, or else the link to the only server. If some
+    /// nodes are not known, also returns why.
     pub(crate) async fn all(
         self: &Arc<Self>,
         give_up: Instant,
@@ -162,7 +163,8 @@ impl Nodes {
         topology.clone().ok_or_else(|| failure.clone().unwrap_or_else(silent))
     }
 
-    /// Waits until a job has served the requests so far, or until a refresh has made that unnecessary.
+    /// Waits until a job has served the requests so far, or until a refresh has made that
+    /// unnecessary.
     async fn wait_for(&self, job: &Job, give_up: Instant, is_unnecessary: impl Fn() -> bool) {
         let requests = job.requests();
         loop {

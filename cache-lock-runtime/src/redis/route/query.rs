@@ -1,8 +1,9 @@
 //! The parameters in the query of a URL.
 //!
-//! Other clients read parameters that this one does not. To ignore a request for TLS would send the password in clear
-//! text, and to ignore a database would put the locks where those clients do not look. So both are refused. They are not
-//! honoured either: an earlier release with the same URL would stay in database 0.
+//! Other clients read parameters that this one does not. To ignore a request for TLS would send the
+//! password in clear text, and to ignore a database would put the locks where those clients do not
+//! look. So both are refused. They are not honoured either: an earlier release with the same URL
+//! would stay in database 0.
 
 use redis::{ConnectionAddr, ConnectionInfo};
 
@@ -46,8 +47,9 @@ impl Query {
         self.get("sharded").map(read).transpose().map_err(invalid)
     }
 
-    /// The names of the parameters that have no effect, for the log; `None` if there are none. A typo or an unescaped `&` turns a
-    /// secret into a name, so a name is left out if it follows a secret, has no value, or is no identifier.
+    /// The names of the parameters that have no effect, for the log; `None` if there are none. A
+    /// typo or an unescaped `&` turns a secret into a name, so a name is left out if it follows a
+    /// secret, has no value, or is no identifier.
     pub(super) fn ignored(&self, info: &ConnectionInfo) -> Option<String> {
         let is_unix = matches!(info.addr(), ConnectionAddr::Unix(_));
         let (mut names, mut follows_secret) = (Vec::new(), false);
@@ -67,8 +69,8 @@ impl Query {
     }
 }
 
-/// Fails with advice if a parameter requests TLS or a database that the connection would not have. With
-/// `builder_selects_database`, the URL's database is ignored.
+/// Fails with advice if a parameter requests TLS or a database that the connection would not have.
+/// With `builder_selects_database`, the URL's database is ignored.
 pub(super) fn check(
     url: &str,
     info: &ConnectionInfo,

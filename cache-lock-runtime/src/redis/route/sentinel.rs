@@ -1,9 +1,9 @@
 //! Finds the primary of a service through its sentinels.
 //!
-//! A task for each sentinel subscribes to its failovers, and also polls it. If sentinels disagree, the highest configuration
-//! epoch counts, because one that is cut off still names the old primary. For the same reason a sentinel's last reply counts
-//! for a while after it has gone, unless that primary is unusable and a live majority names another. A new manager waits for
-//! a majority.
+//! A task for each sentinel subscribes to its failovers, and also polls it. If sentinels disagree,
+//! the highest configuration epoch counts, because one that is cut off still names the old primary.
+//! For the same reason a sentinel's last reply counts for a while after it has gone, unless that
+//! primary is unusable and a live majority names another. A new manager waits for a majority.
 
 use std::{
     collections::HashMap,
@@ -45,8 +45,8 @@ use crate::{
 const POLL: Duration = Duration::from_secs(1);
 /// The longest pause before a sentinel is tried again.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long a sentinel's last reply counts after the sentinel has gone. It is limited because epochs restart when an operator
-/// reconfigures all sentinels.
+/// How long a sentinel's last reply counts after the sentinel has gone. It is limited because
+/// epochs restart when an operator reconfigures all sentinels.
 const MEMORY: Duration = Duration::from_secs(60);
 
 /// What a sentinel publishes after a failover.
@@ -61,7 +61,8 @@ pub(crate) struct Sentinels {
     /// The state of each sentinel, in the order of `sentinels`.
     reports: watch::Sender<Vec<Report>>,
     begun: AtomicBool,
-    /// Until when connection attempts wait for a majority. It counts from the first response that names a primary.
+    /// Until when connection attempts wait for a majority. It counts from the first response that
+    /// names a primary.
     majority_deadline: OnceLock<Instant>,
     warned_of_minority: AtomicBool,
 }
@@ -115,8 +116,9 @@ impl Sentinels {
         format!("{}?sentinelServiceName={}", first.replacen("://", "-sentinel://", 1), self.service)
     }
 
-    /// Waits until a sentinel names a primary, or until all have failed. Then it waits for a majority while other sentinels
-    /// may still respond, for a fifth of the connect timeout at most.
+    /// Waits until a sentinel names a primary, or until all have failed. Then it waits for a
+    /// majority while other sentinels may still respond, for a fifth of the connect timeout at
+    /// most.
     async fn find_primary(self: &Arc<Self>) -> Result<Address, BackendError> {
         if !self.begun.swap(true, Ordering::Relaxed) {
             // The tasks end with the driver.
@@ -315,7 +317,8 @@ impl Failover for Arc<Sentinels> {
     }
 }
 
-/// Chooses the primary from all reports. Returns an error if all sentinels have failed, and `None` if one may still report.
+/// Chooses the primary from all reports. Returns an error if all sentinels have failed, and `None`
+/// if one may still report.
 fn outcome(all: &[Report]) -> Option<Result<Address, BackendError>> {
     // If no sentinel is reachable, use the last report, however old: the primary may still be up.
     let last = || latest(all.iter().filter_map(|report| Some(&report.named.as_ref()?.0)));
@@ -329,8 +332,9 @@ fn outcome(all: &[Report]) -> Option<Result<Address, BackendError>> {
     telling.map(|&error| Err(error.clone()))
 }
 
-/// Forgets the reports of unreachable sentinels, if most sentinels are live and agree on another primary. The live ones have a
-/// lower epoch after `SENTINEL REMOVE` and `MONITOR`. Returns whether anything was forgotten.
+/// Forgets the reports of unreachable sentinels, if most sentinels are live and agree on another
+/// primary. The live ones have a lower epoch after `SENTINEL REMOVE` and `MONITOR`. Returns whether
+/// anything was forgotten.
 fn forget_outvoted(all: &mut [Report]) -> bool {
     let live = || all.iter().filter(|report| report.failure.is_none()).filter_map(Report::primary);
     let Some(of_live) = latest(live()).map(|named| named.address.clone()) else { return false };
@@ -349,7 +353,8 @@ fn has_majority(all: &[Report]) -> bool {
     2 * all.iter().filter(|report| report.named.is_some()).count() > all.len()
 }
 
-/// Returns the report with the highest epoch. The first one wins a tie, so that clients do not switch back and forth.
+/// Returns the report with the highest epoch. The first one wins a tie, so that clients do not
+/// switch back and forth.
 fn latest<'a>(named: impl Iterator<Item = &'a NamedPrimary>) -> Option<&'a NamedPrimary> {
     named.reduce(|latest, next| if next.epoch > latest.epoch { next } else { latest })
 }

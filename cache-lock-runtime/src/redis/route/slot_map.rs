@@ -25,9 +25,11 @@ pub(super) type NewLink<'a> = &'a dyn Fn(Address, Arc<dyn Failover>) -> Arc<Link
 
 #[derive(Default)]
 pub(super) struct SlotMap {
-    /// The nodes that own or import slots, with gaps where nodes were retired. A link without requests opens no connection.
+    /// The nodes that own or import slots, with gaps where nodes were retired. A link without
+    /// requests opens no connection.
     primaries: Vec<Option<(Arc<Role>, Arc<Link>)>>,
-    /// For each slot, the position of its owner in `primaries`. Empty until the first owner is known.
+    /// For each slot, the position of its owner in `primaries`. Empty until the first owner is
+    /// known.
     owners: Vec<Option<u16>>,
 }
 
@@ -66,8 +68,8 @@ impl SlotMap {
         Arc::clone(link)
     }
 
-    /// Applies a change, and retires the nodes that lose all of their slots by it. Their replies no longer count, since a primary
-    /// that was paused may resume as if it had not been replaced.
+    /// Applies a change, and retires the nodes that lose all of their slots by it. Their replies no
+    /// longer count, since a primary that was paused may resume as if it had not been replaced.
     pub(super) fn change<R>(&mut self, change: impl FnOnce(&mut Self) -> R) -> (R, Retired) {
         let before = self.has_slots();
         let result = change(self);

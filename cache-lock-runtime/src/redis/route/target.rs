@@ -1,4 +1,5 @@
-//! How the user names the servers: by a URL, by the URLs of a quorum, or by the connection settings of redis-rs.
+//! How the user names the servers: by a URL, by the URLs of a quorum, or by the connection settings
+//! of redis-rs.
 
 use redis::{ConnectionAddr, ConnectionInfo, ProtocolVersion};
 
@@ -59,7 +60,8 @@ impl Target<'_> {
                            `LockManagerBuilder::tls`, which needs the feature `tls`";
             return Err(BackendError::new(BackendErrorKind::Configuration, message));
         }
-        // RESP2 is the default of redis-rs, so it is no sign that the server lacks RESP3. The handshake finds that out.
+        // RESP2 is the default of redis-rs, so it is no sign that the server lacks RESP3. The
+        // handshake finds that out.
         let mut redis = info.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
         if let Some(database) = settings.database {
             redis = redis.set_db(database.into());

@@ -46,8 +46,9 @@ impl Topology {
         topology
     }
 
-    /// A cluster has no ID of its own, so two reports are of one cluster if they share half of the shorter list of node IDs.
-    /// One ID would not do, since a node that is removed from a cluster may join another under the same ID.
+    /// A cluster has no ID of its own, so two reports are of one cluster if they share half of the
+    /// shorter list of node IDs. One ID would not do, since a node that is removed from a cluster
+    /// may join another under the same ID.
     pub(super) fn is_same_cluster(&self, other: &Self) -> bool {
         let shared = self.node_ids.intersection(&other.node_ids).count();
         2 * shared >= self.node_ids.len().min(other.node_ids.len())

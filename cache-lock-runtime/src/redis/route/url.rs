@@ -80,7 +80,8 @@ pub(crate) fn parse(url: &str, settings: &RedisSettings) -> Result<Parsed, Backe
     Ok(Parsed { endpoint, sentinels: None, seeds: Vec::new() })
 }
 
-/// Without the whitespace and quotes that a .env file leaves around it, and with its scheme in lower case.
+/// Without the whitespace and quotes that a .env file leaves around it, and with its scheme in
+/// lower case.
 pub(super) fn normalized(url: &str) -> String {
     let url = url.trim();
     let url = ['"', '\'']
@@ -182,8 +183,8 @@ pub(super) const ONE_NODE: &str = "each `node` must be one `host:port`";
 const PARAMETERS: &str = "it has an unknown parameter; the parameters are `sentinelServiceName`, \
                           `node`, `sentinelUsername`, `sentinelPassword`, `sentinelTls` and `protocol`";
 
-/// The service of a URL whose host and `node`s are sentinels. Their own credentials are in the query; those before
-/// the host are for the servers.
+/// The service of a URL whose host and `node`s are sentinels. Their own credentials are in the
+/// query; those before the host are for the servers.
 fn behind_sentinels(
     written: &str,
     url: &str,
@@ -257,7 +258,8 @@ pub(super) fn node(text: &str, default_port: u16) -> Option<(String, u16)> {
         None if host.contains(':') => return None,
         None => host,
     };
-    // Earlier releases accept such a name, and their other servers work. It may be a part of a password, and is not shown.
+    // Earlier releases accept such a name, and their other servers work. It may be a part of a
+    // password, and is not shown.
     if let Some(character) = host.chars().find(|c| "/?#@&=;\"'$".contains(*c) || c.is_whitespace())
     {
         log::warn!(
@@ -268,7 +270,8 @@ pub(super) fn node(text: &str, default_port: u16) -> Option<(String, u16)> {
     (!host.is_empty()).then(|| (host.to_owned(), port))
 }
 
-/// Detects a user or password with an unescaped delimiter. The rest of it would be parsed as another part of the URL, and shown.
+/// Detects a user or password with an unescaped delimiter. The rest of it would be parsed as
+/// another part of the URL, and shown.
 pub(super) fn unescaped(url: &str) -> Option<&'static str> {
     // Neither character belongs in a host or a port.
     let address = url.split_once("://").map_or(url, |(_, rest)| rest);
@@ -310,8 +313,8 @@ pub(super) fn unescaped(url: &str) -> Option<&'static str> {
     path.contains('@').then_some("a `/` in a user or password is written `%2F`")
 }
 
-/// The error for an invalid URL. If the URL may contain a password, only its scheme is shown, since the password could be
-/// anywhere.
+/// The error for an invalid URL. If the URL may contain a password, only its scheme is shown, since
+/// the password could be anywhere.
 pub(super) fn unreadable(url: &str, why: &str) -> BackendError {
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
     // Without an `@` what follows a colon is a port, or else a password that lacks its `@`.

@@ -26,17 +26,20 @@ pub(crate) struct Rights {
     pub(crate) counts: bool,
     /// Read a record, without which no lock can be released.
     pub(crate) reads: bool,
-    /// The server might allow a plain `SET` and then deny the release. A script is denied before it takes the lock.
+    /// The server might allow a plain `SET` and then deny the release. A script is denied before it
+    /// takes the lock.
     pub(crate) is_restricted: bool,
 }
 
-/// How long an unclaimed grant lasts, in case its manager is paused. The scripts have the same constant.
+/// How long an unclaimed grant lasts, in case its manager is paused. The scripts have the same
+/// constant.
 const CLAIM: Duration = Duration::from_millis(500);
 
 /// Most commands have no more arguments and bytes than this, and need no second allocation.
 const CAPACITY: (usize, usize) = (16, 320);
 
-/// The largest value that a read returns before its size is known. Such a read counts as a quarter of this in flight.
+/// The largest value that a read returns before its size is known. Such a read counts as a quarter
+/// of this in flight.
 #[cfg(feature = "serde")]
 const SMALL_VALUE: usize = 16 * 1024;
 
@@ -90,7 +93,8 @@ impl Call {
         str::from_utf8(self.args().nth(self.first_key?)?).ok()
     }
 
-    /// Like `first_key`, but an empty key for a script without keys. `None` for a command that is meant for one particular node.
+    /// Like `first_key`, but an empty key for a script without keys. `None` for a command that is
+    /// meant for one particular node.
     pub(crate) fn routing_key(&self) -> Option<&str> {
         self.first_key.map(|_| self.first_key().unwrap_or_default())
     }
@@ -99,8 +103,9 @@ impl Call {
         self.lists > 0
     }
 
-    /// Names each lock in place of its waiting list. While a slot migrates, a node refuses a script unless it has all of the
-    /// keys, and a list seldom exists. The waiters then fall back on their timers.
+    /// Names each lock in place of its waiting list. While a slot migrates, a node refuses a script
+    /// unless it has all of the keys, and a list seldom exists. The waiters then fall back on their
+    /// timers.
     pub(crate) fn without_lists(self) -> Self {
         let mut arguments: Vec<_> = self.args().collect();
         if let Some(first) = self.first_key {
@@ -122,9 +127,9 @@ impl Call {
         self
     }
 
-    /// A request for a lock. `joins`: its token joins the waiting list if the lock is taken. A user without the
-    /// right to read the record could not release it, so the script reads it first, as for a token on the
-    /// list.
+    /// A request for a lock. `joins`: its token joins the waiting list if the lock is taken. A user
+    /// without the right to read the record could not release it, so the script reads it first, as
+    /// for a token on the list.
     pub(crate) fn acquire(
         request: &AcquireRequest,
         joins: bool,
@@ -299,7 +304,8 @@ impl Call {
         call
     }
 
-    /// Releases the locks whose records are unmarked. That needs no waiting list, whose names would double the keys.
+    /// Releases the locks whose records are unmarked. That needs no waiting list, whose names would
+    /// double the keys.
     pub(crate) fn release_unmarked(requests: &[(&LockKey, &ReleaseRequest)]) -> Self {
         let tokens = distinct_tokens(requests);
         let mut call = Self::new(&script::RELEASE_UNMARKED, requests.len());
@@ -375,7 +381,8 @@ impl Call {
         call.of_value(text.len())
     }
 
-    /// Reads a single flight's value. Unless its `size` is known, a large value is not returned, and the reply is its size.
+    /// Reads a single flight's value. Unless its `size` is known, a large value is not returned,
+    /// and the reply is its size.
     #[cfg(feature = "serde")]
     pub(crate) fn recorded(name: &ValueName, size: Option<usize>) -> Self {
         let mut call = Self::new(&script::RECORDED, 1);
@@ -395,7 +402,8 @@ impl Call {
         }
     }
 
-    /// Returns the `EVAL` form of the call, which also caches the script on the server. `None` for a plain command.
+    /// Returns the `EVAL` form of the call, which also caches the script on the server. `None` for
+    /// a plain command.
     pub(crate) fn in_full(&self) -> Option<Cmd> {
         let mut in_full = redis::cmd("EVAL");
         in_full.arg(self.script?.source);
@@ -422,7 +430,8 @@ pub(crate) fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-/// How long the next manager has to claim this release's grant. 0 for a yield, which makes no grant.
+/// How long the next manager has to claim this release's grant. 0 for a yield, which makes no
+/// grant.
 fn claim(release: &ReleaseRequest) -> u64 {
     milliseconds(if release.yields { Duration::ZERO } else { release.expire.min(CLAIM) })
 }

@@ -63,7 +63,8 @@ impl Redirect {
     }
 }
 
-/// With `cluster-allow-reads-when-down`, a node starts a script and refuses its writes, without the code `CLUSTERDOWN`.
+/// With `cluster-allow-reads-when-down`, a node starts a script and refuses its writes, without the
+/// code `CLUSTERDOWN`.
 pub(crate) fn is_down_in_script(detail: &str) -> bool {
     detail.contains("while the cluster is down")
 }

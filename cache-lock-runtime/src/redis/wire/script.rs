@@ -19,8 +19,8 @@ macro_rules! scripts {
                 include_str!("lua/codes.lua"),
                 $(include_str!(concat!("lua/", stringify!($part), ".lua"))),+
             );
-            // Only the hash is used: `redis::Script` handles NOSCRIPT with SCRIPT LOAD and another EVALSHA, which fails again if
-            // the scripts are flushed in between.
+            // Only the hash is used: `redis::Script` handles NOSCRIPT with SCRIPT LOAD and another
+            // EVALSHA, which fails again if the scripts are flushed in between.
             LuaScript { source, hash: Script::new(source).get_hash().to_owned() }
         });
     )+};

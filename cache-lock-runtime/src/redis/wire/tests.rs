@@ -1,5 +1,5 @@
-//! A batch is equivalent to its requests sent one after another. Two databases of a real server start out equal; one gets the
-//! batches and the other the single requests.
+//! A batch is equivalent to its requests sent one after another. Two databases of a real server
+//! start out equal; one gets the batches and the other the single requests.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -59,7 +59,8 @@ impl Database {
     }
 }
 
-/// The commands that give a lock's records a random state. `usual` leaves out waiting lists, which take a batch off its fast path.
+/// The commands that give a lock's records a random state. `usual` leaves out waiting lists, which
+/// take a batch off its fast path.
 fn random_records(key: &LockKey, holder: &str, usual: bool, random: &mut Rng) -> redis::Pipeline {
     let (lock, fence, list) =
         (key.as_str(), key.fence_key().to_string(), key.waiting_key().to_string());

@@ -118,10 +118,12 @@ impl ReplayedManager {
         result
     }
 
-    /// Adds a waiter. In the model, it may arrive after the running section's lease has expired but before the manager notices. A
-    /// real waiter would notice the expiry, so here it arrives just before.
+    /// Adds a waiter. In the model, it may arrive after the running section's lease has expired but
+    /// before the manager notices. A real waiter would notice the expiry, so here it arrives just
+    /// before.
     ///
-    /// In the model, any remainder of a retained lease suits the waiter, so here the waiter requests exactly that length.
+    /// In the model, any remainder of a retained lease suits the waiter, so here the waiter
+    /// requests exactly that length.
     pub(super) fn arrive(&mut self, expire: Duration, fenced: bool, keeps: bool) {
         let expire = match self.queue.seen() {
             Seen::Retaining { valid_until, left, .. }
@@ -145,8 +147,8 @@ impl ReplayedManager {
         self.at(now, |machine| machine.join(&waiter));
     }
 
-    /// Leaves a release that waits for a connection to the store. The model always does so: without a connection its manager is
-    /// idle, and a waiter's first request is a plain command.
+    /// Leaves a release that waits for a connection to the store. The model always does so: without
+    /// a connection its manager is idle, and a waiter's first request is a plain command.
     pub(super) fn leave_release_to_store(&mut self) {
         if let Seen::Releasing(token) = self.queue.seen() {
             self.at(self.now, |machine| machine.on_released(&token));
@@ -166,7 +168,8 @@ impl ReplayedManager {
                 machine.leave(&waiter);
             }
         });
-        // Without a connection, the model knows that nothing was sent. The machine learns it when the connection attempt fails.
+        // Without a connection, the model knows that nothing was sent. The machine learns it when
+        // the connection attempt fails.
         if !connected && self.waiters.is_empty() && self.unsent.is_some() {
             self.refused();
         }
@@ -223,7 +226,8 @@ impl ReplayedManager {
         Ok(())
     }
 
-    /// Ends the pause or the retention. A pause is slightly longer than in the model, so that waiters do not retry in step.
+    /// Ends the pause or the retention. A pause is slightly longer than in the model, so that
+    /// waiters do not retry in step.
     pub(super) fn on_timer(&mut self) {
         if let Seen::Registered { due, .. }
         | Seen::Yielded(due)
@@ -262,7 +266,8 @@ impl ReplayedManager {
     pub(super) fn on_response(&mut self, flight: &OpenRequest) -> Result<(), String> {
         let OpenRequest { store_request, value, .. } = flight;
         let value = value.as_ref().ok_or("not carried out yet")?;
-        // The model subtracts a whole tick from a lease for drift. An earlier send time has the same effect here.
+        // The model subtracts a whole tick from a lease for drift. An earlier send time has the
+        // same effect here.
         let sent_at = match store_request {
             StoreRequest::Acquire { request: AcquireRequest { expire, .. }, .. }
             | StoreRequest::OfSet(AcquireRequest { expire, .. }) => {
@@ -300,7 +305,8 @@ impl ReplayedManager {
         self.at(self.now, |machine| {
             machine.on_response(token, Ok(reply));
         });
-        // A manager on the waiting list retries when the holder's lease expires, and not much sooner or later.
+        // A manager on the waiting list retries when the holder's lease expires, and not much
+        // sooner or later.
         if let (Some(remaining), Seen::Registered { due, .. }) = (reported, self.queue.seen()) {
             let pause = remaining.min(TICK * 2);
             let wait = due - self.now;
@@ -311,8 +317,8 @@ impl ReplayedManager {
         Ok(())
     }
 
-    /// Applies an extension like the renewer, with one difference: if another section has followed under the same tenure, the
-    /// renewer gives that section a shorter validity.
+    /// Applies an extension like the renewer, with one difference: if another section has followed
+    /// under the same tenure, the renewer gives that section a shorter validity.
     fn extended(&mut self, token: &OwnerToken, sent_at: Instant, expire: Duration) {
         let Some(lease) = self.section.as_ref().filter(|lease| lease.owner == *token) else {
             return;
@@ -320,13 +326,14 @@ impl ReplayedManager {
         if lease.is_valid(self.now) {
             lease.on_extended(self.now, sent_at, expire);
         } else {
-            // Applying it now would mark the expired lease as lost, which is a separate step in the model.
+            // Applying it now would mark the expired lease as lost, which is a separate step in the
+            // model.
             self.extended_late = Some((sent_at, expire));
         }
     }
 
-    /// Handles a missing record like the renewer. If no caller waits, this ends the section. Like the guard, it sends no release
-    /// for a record that is known to be gone.
+    /// Handles a missing record like the renewer. If no caller waits, this ends the section. Like
+    /// the guard, it sends no release for a record that is known to be gone.
     fn gone(&mut self, token: &OwnerToken) {
         let Some(lease) = self.at(self.now, |machine| machine.on_record_gone(token)).pop() else {
             return;
@@ -345,7 +352,8 @@ impl ReplayedManager {
         });
     }
 
-    /// Cuts the connection. The first `timed_out` of its unexecuted requests still reach the server.
+    /// Cuts the connection. The first `timed_out` of its unexecuted requests still reach the
+    /// server.
     pub(super) fn cut(&mut self, timed_out: usize) {
         let open = std::mem::take(&mut self.flights).into_iter();
         self.timed_out.extend(open.filter(|flight| flight.value.is_none()).take(timed_out));
@@ -361,8 +369,9 @@ impl ReplayedManager {
         self.at(self.now, |machine| machine.on_missed_pushes());
     }
 
-    /// Opens a new connection, on which the model repeats its request. An unsent request goes out unchanged if it `suits`.
-    /// Otherwise it fails for lack of a connection, and is retried after a pause.
+    /// Opens a new connection, on which the model repeats its request. An unsent request goes out
+    /// unchanged if it `suits`. Otherwise it fails for lack of a connection, and is retried after a
+    /// pause.
     pub(super) fn reconnected(&mut self, suits: impl FnOnce(&AcquireRequest) -> bool) {
         self.at(self.now, |machine| machine.on_missed_pushes());
         match self.unsent.take() {

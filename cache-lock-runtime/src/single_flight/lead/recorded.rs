@@ -92,7 +92,8 @@ where
         }
     }
 
-    /// Recomputes a stale value, unless another caller is already doing so. All other callers get the stale value.
+    /// Recomputes a stale value, unless another caller is already doing so. All other callers get
+    /// the stale value.
     pub(super) async fn refresh<E>(
         &self,
         record: &ValueRecord<T>,

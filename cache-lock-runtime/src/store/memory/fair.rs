@@ -1,4 +1,5 @@
-//! The order of fair requests. This store sends no grants, so a free lock is refused while an older waiter still polls for it.
+//! The order of fair requests. This store sends no grants, so a free lock is refused while an older
+//! waiter still polls for it.
 
 use std::{collections::HashMap, time::Duration};
 

@@ -1,4 +1,5 @@
-//! Simulated faults of the in-memory store, for users' tests: an unreachable server and a lost lock.
+//! Simulated faults of the in-memory store, for users' tests: an unreachable server and a lost
+//! lock.
 
 use std::{
     collections::BTreeSet,

@@ -95,7 +95,8 @@ impl Shares {
         if has_readers { Contention::Readers } else { Contention::PermitHolders }
     }
 
-    /// Refuses a writer. One that waits bars new shares, and counts as listed, so that it lifts its bar when it gives up.
+    /// Refuses a writer. One that waits bars new shares, and counts as listed, so that it lifts its
+    /// bar when it gives up.
     pub(super) fn refuse_writer(
         &mut self,
         request: &AcquireRequest,

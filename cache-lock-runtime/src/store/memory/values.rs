@@ -13,7 +13,8 @@ use crate::{
     util::clock::Instant,
 };
 
-/// The values of single flights. Each read removes the expired values, which is enough because a read precedes every write.
+/// The values of single flights. Each read removes the expired values, which is enough because a
+/// read precedes every write.
 #[derive(Default)]
 pub(super) struct Values {
     by_name: HashMap<ValueName, (Instant, Arc<str>)>,
@@ -48,7 +49,8 @@ impl MemoryStore {
         held
     }
 
-    /// Returns the number of recorded values that have not been removed yet. For this project's tests.
+    /// Returns the number of recorded values that have not been removed yet. For this project's
+    /// tests.
     #[doc(hidden)]
     #[must_use]
     pub fn results(&self) -> usize {

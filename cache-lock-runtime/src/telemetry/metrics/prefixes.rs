@@ -8,7 +8,8 @@ use std::{
     },
 };
 
-/// The number of prefixes per manager that get their own label value. All further ones share [`OTHER`].
+/// The number of prefixes per manager that get their own label value. All further ones share
+/// [`OTHER`].
 const MOST: usize = 100;
 const OTHER: &str = "other";
 
@@ -19,8 +20,8 @@ const PLACES: usize = 256;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Prefix(usize);
 
-/// A value for each prefix. It is read for each lock, so a look-up takes no lock and allocates nothing. Prefixes are
-/// added and never removed.
+/// A value for each prefix. It is read for each lock, so a look-up takes no lock and allocates
+/// nothing. Prefixes are added and never removed.
 pub(super) struct Prefixes<T> {
     /// A hash table with linear probing. The last slot is for [`OTHER`].
     places: Box<[OnceLock<Known<T>>]>,
@@ -40,7 +41,8 @@ impl<T> Prefixes<T> {
         self.places[prefix.0].get().map(|(_, value)| value)
     }
 
-    /// Returns the slot of a prefix. If the prefix is new and there is room, `value` creates its value.
+    /// Returns the slot of a prefix. If the prefix is new and there is room, `value` creates its
+    /// value.
     pub(super) fn place(&self, name: &str, value: impl Fn(&str) -> T) -> Prefix {
         let mut place = hash(name);
         loop {

@@ -1,4 +1,5 @@
-//! The metrics and their names. Handles are created once, so that a lock needs no lookup in the recorder.
+//! The metrics and their names. Handles are created once, so that a lock needs no lookup in the
+//! recorder.
 //!
 //! A recorder is user code. If it panics, only that measurement is lost.
 
@@ -22,7 +23,8 @@ pub(crate) struct LockMetrics {
     prefixes: Prefixes<Option<PrefixMetrics>>,
 }
 
-/// The metrics of one prefix. All are registered with the first lock, so that the first loss shows as an increase.
+/// The metrics of one prefix. All are registered with the first lock, so that the first loss shows
+/// as an increase.
 struct PrefixMetrics {
     acquired: Counter,
     contended: Counter,
@@ -70,7 +72,8 @@ impl LockMetrics {
         });
     }
 
-    /// A caller that does not wait counts as skipped: it expects to find the lock taken, like a job that runs elsewhere.
+    /// A caller that does not wait counts as skipped: it expects to find the lock taken, like a job
+    /// that runs elsewhere.
     pub(crate) fn contended(&self, prefix: Prefix, timeout: Duration) {
         self.record(prefix, |metrics| {
             let counter = if timeout.is_zero() { &metrics.skipped } else { &metrics.contended };
@@ -86,7 +89,8 @@ impl LockMetrics {
         self.record(prefix, |metrics| metrics.failed_requests.increment(1));
     }
 
-    /// Changes the number of held locks, to which all managers add, and sets the age of the oldest if it is given.
+    /// Changes the number of held locks, to which all managers add, and sets the age of the oldest
+    /// if it is given.
     pub(crate) fn holders(&self, prefix: Prefix, change: f64, oldest: Option<Duration>) {
         self.record(prefix, |metrics| {
             metrics.holders.increment(change);
@@ -216,7 +220,8 @@ impl ConnectionMetrics {
     }
 }
 
-/// Adds to a gauge until it is dropped, so the gauge stays correct after an error, a cancellation or a shutdown.
+/// Adds to a gauge until it is dropped, so the gauge stays correct after an error, a cancellation
+/// or a shutdown.
 pub(crate) struct Counted(Option<Gauge>, u32);
 
 impl Counted {

@@ -138,7 +138,8 @@ pub enum BackendErrorKind {
     Credentials,
     /// The Redis key of the lock, or of its fencing token, holds unrelated data.
     ForeignRecord,
-    /// The URL or the TLS settings are invalid, the URL points to an unsupported server, or a quorum lacks the feature.
+    /// The URL or the TLS settings are invalid, the URL points to an unsupported server, or a
+    /// quorum lacks the feature.
     Configuration,
     /// The process was forked after the manager had started, so the manager's thread exists only in
     /// the parent.

@@ -259,7 +259,8 @@ pub(crate) mod tests {
         ]
     }
 
-    /// The texts of an error's chain, without the `BackendError` that the sentence of a `LockError` quotes.
+    /// The texts of an error's chain, without the `BackendError` that the sentence of a `LockError`
+    /// quotes.
     #[track_caller]
     pub(crate) fn says_nothing_twice(error: &dyn Error) -> Vec<String> {
         let causes = std::iter::successors(error.source(), |&error| error.source());

@@ -1,9 +1,10 @@
 //! The length of a key's prefix, which is stored in front of the key's text.
 //!
-//! Metrics and the check of the lock order need that length. As a field, it would make a key half as large again, and a
-//! `LockError` larger than its documented size.
+//! Metrics and the check of the lock order need that length. As a field, it would make a key half
+//! as large again, and a `LockError` larger than its documented size.
 
-/// The length plus one, as two ASCII characters of seven bits each. Zero means that the key came as one string.
+/// The length plus one, as two ASCII characters of seven bits each. Zero means that the key came as
+/// one string.
 #[derive(Clone, Copy)]
 pub(super) struct Header([u8; Self::LEN]);
 

@@ -1,4 +1,5 @@
-//! Runs each race on a lease's state in every interleaving, with loom's atomics in place of those of `std`.
+//! Runs each race on a lease's state in every interleaving, with loom's atomics in place of those
+//! of `std`.
 
 use loom::{
     cell::UnsafeCell,

@@ -6,8 +6,8 @@
 //!  +-----drain----> Draining --release or lose--> Lost(ShutDown)
 //! ```
 //!
-//! The holder, the renewer and a shutdown change the state from different threads. It is one atomic byte, so exactly one of them
-//! ends the lease. `loom_tests.rs` checks these races.
+//! The holder, the renewer and a shutdown change the state from different threads. It is one atomic
+//! byte, so exactly one of them ends the lease. `loom_tests.rs` checks these races.
 
 use super::{
     LostReason,
@@ -17,7 +17,8 @@ use super::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
     Held,
-    /// The manager shuts down. The holder sees the lease as lost, but the lock is held and renewed until the holder lets go.
+    /// The manager shuts down. The holder sees the lease as lost, but the lock is held and renewed
+    /// until the holder lets go.
     Draining,
     Lost(LostReason),
     Released,
@@ -50,8 +51,8 @@ const STATES: [State; 7] = [
     State::Lost(LostReason::ShutDown),
 ];
 
-/// Set while a body runs that cannot be stopped. It shares the state's byte, so either a body sees the shutdown, or the shutdown
-/// sees the body.
+/// Set while a body runs that cannot be stopped. It shares the state's byte, so either a body sees
+/// the shutdown, or the shutdown sees the body.
 const BUSY: u8 = 0x80;
 
 #[derive(Debug)]

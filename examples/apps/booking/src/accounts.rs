@@ -11,12 +11,13 @@ use crate::limits::Login;
 /// The number of networks that are known to an account. The oldest is forgotten first.
 const MOST_NETWORKS: usize = 8;
 
-/// Registers a guest account. With an idempotency key, a repeated request returns the account that it created before.
+/// Registers a guest account. With an idempotency key, a repeated request returns the account that
+/// it created before.
 ///
 /// # Errors
-/// [`ApiError::TooMany`]; [`ApiError::Conflict`] if the email address is taken (which reveals that the account exists, so
-/// registrations are rate-limited); [`ApiError::KeyReused`] if the key was used with another password; [`ApiError::Unavailable`],
-/// [`ApiError::OutcomeOpen`].
+/// [`ApiError::TooMany`]; [`ApiError::Conflict`] if the email address is taken (which reveals that
+/// the account exists, so registrations are rate-limited); [`ApiError::KeyReused`] if the key was
+/// used with another password; [`ApiError::Unavailable`], [`ApiError::OutcomeOpen`].
 ///
 /// # Cancel safety
 /// A dropped call may have created the account.
@@ -44,8 +45,8 @@ pub async fn register(
     }
 }
 
-/// Returns the existing account if the same request created it: with the same key, from which the id is derived, and with the same
-/// email address and password.
+/// Returns the existing account if the same request created it: with the same key, from which the
+/// id is derived, and with the same email address and password.
 async fn opened_before(
     state: &AppState,
     address: IpAddr,
@@ -84,8 +85,8 @@ async fn is_right(
 
 /// Logs in, and returns a token.
 ///
-/// An unknown account and a wrong password get the same response and take the same work: each spelling of the password is hashed
-/// once.
+/// An unknown account and a wrong password get the same response and take the same work: each
+/// spelling of the password is hashed once.
 ///
 /// # Errors
 /// [`ApiError::TooMany`]; [`ApiError::WrongCredentials`]; [`ApiError::Unavailable`].
@@ -119,8 +120,8 @@ pub async fn login(
     })
 }
 
-/// Records that a user has logged in from a network. Of two concurrent logins only one may be recorded, and the next login from the
-/// other network corrects that.
+/// Records that a user has logged in from a network. Of two concurrent logins only one may be
+/// recorded, and the next login from the other network corrects that.
 async fn remember(state: &AppState, user: &User, mark: NetworkMark) {
     let mut networks = user.networks.clone();
     networks.push(mark);

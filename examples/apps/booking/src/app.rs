@@ -35,7 +35,8 @@ pub struct Settings {
     pub token_lifetime: Duration,
     /// How often logins and registrations may be tried.
     pub rates: Rates,
-    /// Whether the service is behind a trusted proxy, whose `X-Forwarded-For` gives the client's address.
+    /// Whether the service is behind a trusted proxy, whose `X-Forwarded-For` gives the client's
+    /// address.
     pub trust_proxy: bool,
     /// How long a request's body may take.
     pub body_timeout: Duration,
@@ -160,7 +161,8 @@ impl AppState {
 #[derive(Debug, Clone, Copy)]
 pub struct Peer(pub IpAddr);
 
-/// Marks a request that came on a reserve connection of a full server. It may only query health and metrics.
+/// Marks a request that came on a reserve connection of a full server. It may only query health and
+/// metrics.
 #[derive(Debug, Clone, Copy)]
 pub struct Reserved;
 

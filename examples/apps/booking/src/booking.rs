@@ -16,21 +16,23 @@ use crate::metrics::{self, Outcome};
 use crate::repository::{Repository, RepositoryError};
 use crate::turns::Turns;
 
-/// How long a booking waits for another of the same slot before it fails with 423. Users perceive this as immediate.
+/// How long a booking waits for another of the same slot before it fails with 423. Users perceive
+/// this as immediate.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// How long a crashed replica keeps a slot from being booked.
 const LEASE: Duration = Duration::from_secs(5);
 
-/// The limit on concurrent bookings in a replica. More would add no throughput, and slow all of them until their lock waits time
-/// out. The rest queue here for a limited time.
+/// The limit on concurrent bookings in a replica. More would add no throughput, and slow all of
+/// them until their lock waits time out. The rest queue here for a limited time.
 const AT_ONCE: usize = 128;
 const LONGEST_QUEUE: Duration = Duration::from_secs(2);
 
 /// Books slots, cancels bookings, and deletes slots.
 #[derive(Debug)]
 pub struct Bookings {
-    /// One booking per user in this replica. The user's lock does that for the fleet, but each of its waiters would occupy a place.
+    /// One booking per user in this replica. The user's lock does that for the fleet, but each of
+    /// its waiters would occupy a place.
     turns: Turns<UserId>,
     places: Semaphore,
     repository: Arc<dyn Repository>,
@@ -92,8 +94,9 @@ impl Bookings {
     /// Books a slot for a user. The call is idempotent.
     ///
     /// # Errors
-    /// [`ApiError::Locked`] if another user is booking this slot, [`ApiError::Busy`] if this user is
-    /// booking another, [`ApiError::NotFound`], [`ApiError::Conflict`], [`ApiError::Unavailable`], [`ApiError::OutcomeOpen`].
+    /// [`ApiError::Locked`] if another user is booking this slot, [`ApiError::Busy`] if this user
+    /// is booking another, [`ApiError::NotFound`], [`ApiError::Conflict`],
+    /// [`ApiError::Unavailable`], [`ApiError::OutcomeOpen`].
     ///
     /// # Cancel safety
     /// A dropped call may have booked the slot. It leaves no lock behind.
@@ -134,8 +137,8 @@ impl Bookings {
     /// It needs no lock: the booking is in a single document, so a conditional write is enough.
     ///
     /// # Errors
-    /// [`ApiError::Forbidden`] if another user has it, [`ApiError::NotFound`] if it is free or there is
-    /// no such slot, [`ApiError::Conflict`] if it has begun; [`ApiError::Unavailable`],
+    /// [`ApiError::Forbidden`] if another user has it, [`ApiError::NotFound`] if it is free or
+    /// there is no such slot, [`ApiError::Conflict`] if it has begun; [`ApiError::Unavailable`],
     /// [`ApiError::OutcomeOpen`].
     ///
     /// # Cancel safety
@@ -167,8 +170,8 @@ impl Bookings {
     /// Deletes a slot that is not booked. Only a booking's owner can cancel it.
     ///
     /// # Errors
-    /// [`ApiError::Locked`] if a user is booking the slot, [`ApiError::Conflict`] if it is booked or has begun,
-    /// [`ApiError::NotFound`], [`ApiError::Unavailable`], [`ApiError::OutcomeOpen`].
+    /// [`ApiError::Locked`] if a user is booking the slot, [`ApiError::Conflict`] if it is booked
+    /// or has begun, [`ApiError::NotFound`], [`ApiError::Unavailable`], [`ApiError::OutcomeOpen`].
     ///
     /// # Cancel safety
     /// A dropped call may have deleted the slot. It leaves no lock behind.
@@ -179,15 +182,16 @@ impl Bookings {
         Ok(())
     }
 
-    /// The critical section. It runs under the slot's lock, but is safe even if the lock is lost, because every write is fenced.
+    /// The critical section. It runs under the slot's lock, but is safe even if the lock is lost,
+    /// because every write is fenced.
     async fn book_under_fence(
         &self,
         lock: &LockGuard,
         id: SlotId,
         user: UserId,
     ) -> Result<Booked, BookingError> {
-        // The first write raises the slot's fence. From then on no older holder can write, so it is safe to decide on the slot that
-        // it returns.
+        // The first write raises the slot's fence. From then on no older holder can write, so it is
+        // safe to decide on the slot that it returns.
         let claimed = self.repository.claim_slot(lock, id).await?;
         let slot = claimed.ok_or(BookingError::NotFound)?;
         if slot.is_booked_by(user) {
@@ -210,8 +214,9 @@ impl Bookings {
     }
 }
 
-/// Writes a booking under the locks of its caller, and keeps them until the write has ended. Otherwise a user who disconnects
-/// during the write could book again before it is counted, and so exceed the daily limit.
+/// Writes a booking under the locks of its caller, and keeps them until the write has ended.
+/// Otherwise a user who disconnects during the write could book again before it is counted, and so
+/// exceed the daily limit.
 #[cache_lock(prefix = "booking:slot", key = "{slot.id}", reentrant, on_drop = "finish", bind = lock, with = locks)]
 async fn store_booking(
     locks: LockManager,
@@ -229,11 +234,12 @@ async fn store_booking(
     Ok(slot)
 }
 
-/// Serializes the bookings of a user, because the daily limit spans several slots: two concurrent requests could both count the
-/// bookings and find room for one more.
+/// Serializes the bookings of a user, because the daily limit spans several slots: two concurrent
+/// requests could both count the bookings and find room for one more.
 ///
-/// The slot's lock is always acquired inside the user's, never the other way round, so bookings cannot deadlock. The user's lock is
-/// not fenced: if it is lost, a user may exceed the limit by a slot. The slot itself is fenced.
+/// The slot's lock is always acquired inside the user's, never the other way round, so bookings
+/// cannot deadlock. The user's lock is not fenced: if it is lost, a user may exceed the limit by a
+/// slot. The slot itself is fenced.
 #[cache_lock(
     prefix = "booking:user",
     key = "{user}",
@@ -273,8 +279,8 @@ async fn book_slot(
     bookings.book_under_fence(lock, slot, user).await
 }
 
-/// Uses the same lock as a booking. Otherwise a slot could be deleted while its user pays for it, between the reads and the write
-/// of [`book_slot`].
+/// Uses the same lock as a booking. Otherwise a slot could be deleted while its user pays for it,
+/// between the reads and the write of [`book_slot`].
 #[cache_lock(
     prefix = "booking:slot",
     key = "{slot}",

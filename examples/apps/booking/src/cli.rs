@@ -26,8 +26,8 @@ pub struct Options {
     #[arg(long)]
     pub dev: bool,
 
-    /// Where to listen: an address or a name, and a port; port 0 takes a free one. The first line of
-    /// output says where.
+    /// Where to listen: an address or a name, and a port; port 0 takes a free one. The first line
+    /// of output says where.
     #[arg(long, default_value = "127.0.0.1:8080", value_name = "HOST:PORT")]
     pub listen: String,
 
@@ -55,12 +55,13 @@ pub struct Options {
     #[arg(long)]
     pub trust_proxy: bool,
 
-    /// The most connections at once, capped by the available file descriptors. Further connections may query health and metrics,
-    /// and get a 503 for anything else.
+    /// The most connections at once, capped by the available file descriptors. Further connections
+    /// may query health and metrics, and get a 503 for anything else.
     #[arg(long, default_value_t = 16_000, value_parser = clap::value_parser!(u32).range(1..))]
     pub connections: u32,
 
-    /// How many seconds a client has to send the head of a request; also the timeout of an idle connection.
+    /// How many seconds a client has to send the head of a request; also the timeout of an idle
+    /// connection.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=600))]
     pub head_seconds: u64,
 
@@ -132,7 +133,8 @@ pub struct StormOptions {
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u16).range(..=3600))]
     pub seconds: u16,
 
-    /// Where to write the addresses of the replicas, for `file_sd_configs` of a Prometheus that is to watch.
+    /// Where to write the addresses of the replicas, for `file_sd_configs` of a Prometheus that is
+    /// to watch.
     #[arg(long, value_name = "FILE.json")]
     pub targets: Option<PathBuf>,
 }

@@ -33,7 +33,8 @@ impl ClientAddress {
     }
 }
 
-/// The last address of the last `X-Forwarded-For` header, which the proxy added. The client controls all earlier ones.
+/// The last address of the last `X-Forwarded-For` header, which the proxy added. The client
+/// controls all earlier ones.
 fn forwarded(headers: &HeaderMap) -> Option<IpAddr> {
     let last = headers.get_all("x-forwarded-for").iter().next_back()?.as_bytes();
     let own = last.rsplit(|byte| *byte == b',').next()?;
@@ -48,7 +49,8 @@ fn entry(text: &str) -> Option<IpAddr> {
     bare.parse().ok().or_else(with_port)
 }
 
-/// The network of an address: an IPv4 address itself, or the /64 of an IPv6 address, which a single subscriber owns.
+/// The network of an address: an IPv4 address itself, or the /64 of an IPv6 address, which a single
+/// subscriber owns.
 #[must_use]
 pub fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {

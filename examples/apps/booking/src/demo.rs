@@ -19,7 +19,8 @@ the password of each is: correct horse battery
 
 const TITLES: [&str; 6] = ["Yoga", "Physiotherapy", "Massage", "Piano", "Tandem jump", "Eye test"];
 
-/// Adds three users, and slots for the rest of the day of `now` and the next two days, unless they exist.
+/// Adds three users, and slots for the rest of the day of `now` and the next two days, unless they
+/// exist.
 ///
 /// # Errors
 /// Those of the repository.

@@ -1,4 +1,5 @@
-//! The metrics of locks under their names of release af5cf83, for dashboards and alerts that still use them.
+//! The metrics of locks under their names of release af5cf83, for dashboards and alerts that still
+//! use them.
 //!
 //! The library's `cache_lock_*` metrics replace them.
 

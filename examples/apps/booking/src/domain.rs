@@ -21,7 +21,8 @@ pub(crate) use self::slot::rfc3339;
 pub use self::slot::{Booking, NewSlot, Slot, SlotId, Title, Window};
 pub use self::user::{Role, User, UserId};
 
-/// Why a field of a request was rejected. The message describes valid input, and never echoes what was sent.
+/// Why a field of a request was rejected. The message describes valid input, and never echoes what
+/// was sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FieldError {
     /// The field's name in the request.

@@ -316,7 +316,8 @@ impl ApiError {
     }
 }
 
-/// Rounds up to whole seconds, and to at least one, since `Retry-After: 0` would invite a retry storm.
+/// Rounds up to whole seconds, and to at least one, since `Retry-After: 0` would invite a retry
+/// storm.
 fn seconds(wait: Duration) -> u64 {
     (wait.as_secs() + u64::from(wait.subsec_nanos() > 0)).max(1)
 }
@@ -355,8 +356,8 @@ impl IntoResponse for ApiError {
 }
 
 impl From<RepositoryError> for ApiError {
-    /// For operations that are safe to retry. If a write that matters may have happened, the caller returns
-    /// [`OutcomeOpen`](Self::OutcomeOpen) instead.
+    /// For operations that are safe to retry. If a write that matters may have happened, the caller
+    /// returns [`OutcomeOpen`](Self::OutcomeOpen) instead.
     fn from(error: RepositoryError) -> Self {
         match &error {
             RepositoryError::Fence(_) => Self::Locked,

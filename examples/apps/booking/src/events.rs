@@ -1,8 +1,9 @@
 //! Publishes the slots of a day whenever they change, for the page's live list.
 //!
-//! A replica publishes its own bookings at once. To see those of other replicas, it polls the database for each page of a day that
-//! a browser shows:
-//! - the first pages of the next two weeks once a second, however many readers there are, since there are only 14;
+//! A replica publishes its own bookings at once. To see those of other replicas, it polls the
+//! database for each page of a day that a browser shows:
+//! - the first pages of the next two weeks once a second, however many readers there are, since
+//!   there are only 14;
 //! - any other page once a second too, or less often if many such pages are watched;
 //! - never for a past day, or a day beyond `--horizon-days`.
 
@@ -27,7 +28,8 @@ use crate::repository::{Repository, RepositoryError, SlotQuery};
 /// How often the database is polled for the changes of other replicas.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// The number of days, starting today, whose first page is polled every `PERIOD` regardless of the load.
+/// The number of days, starting today, whose first page is polled every `PERIOD` regardless of the
+/// load.
 const NEAR_DAYS: i64 = 14;
 
 /// The interval between the queries for all other pages together: at most 50 a second.
@@ -95,8 +97,8 @@ impl Days {
     /// Subscribes a client at `address` to the current slots of a page and their changes.
     ///
     /// # Errors
-    /// [`ApiError::Unavailable`] when the database fails or the service shuts down; [`ApiError::TooMany`] when the address has too
-    /// many streams.
+    /// [`ApiError::Unavailable`] when the database fails or the service shuts down;
+    /// [`ApiError::TooMany`] when the address has too many streams.
     ///
     /// # Cancel safety
     /// Nothing is left behind.
@@ -215,7 +217,8 @@ impl DayWatch {
         Self { receiver, ended: ended.clone(), _watched: watched, _place: place }
     }
 
-    /// Returns the current slots on the first call, and afterwards waits for a change. Returns `None` at shutdown.
+    /// Returns the current slots on the first call, and afterwards waits for a change. Returns
+    /// `None` at shutdown.
     ///
     /// # Cancel safety
     /// A dropped call loses no update.

@@ -1,8 +1,8 @@
 //! An HTTP service that books slots, guarded by `cache-lock`.
 //!
-//! Start with [`booking`], which has the critical section and its errors. The rest is what a service needs around it: an API
-//! ([`api`]) over a [`repository`], users and their tokens ([`auth`], [`accounts`]), rate limits, metrics, and a server with
-//! graceful shutdown.
+//! Start with [`booking`], which has the critical section and its errors. The rest is what a
+//! service needs around it: an API ([`api`]) over a [`repository`], users and their tokens
+//! ([`auth`], [`accounts`]), rate limits, metrics, and a server with graceful shutdown.
 
 pub mod accounts;
 pub mod api;

@@ -1,8 +1,9 @@
 //! Rate limits for logins and registrations.
 //!
-//! **Which logins count.** Only failed ones, after the password comparison, so that correct logins do not block each other. The
-//! budgets are checked just before a comparison, and the service runs one comparison per core at a time. A budget can therefore be
-//! overdrawn by the number of cores, and later logins wait until it has refilled. A client that disconnects before its response has
+//! **Which logins count.** Only failed ones, after the password comparison, so that correct logins
+//! do not block each other. The budgets are checked just before a comparison, and the service runs
+//! one comparison per core at a time. A budget can therefore be overdrawn by the number of cores,
+//! and later logins wait until it has refilled. A client that disconnects before its response has
 //! learned nothing, and is not counted.
 //!
 //! **The budgets.** Guessing comes in three forms, and each has a budget of failures:
@@ -11,18 +12,19 @@
 //!   [`Rates::failures_by_address`];
 //! - many passwords for one account from many networks: [`Rates::failures_by_account`].
 //!
-//! **The third budget must not lock the owner out.** A stranger with enough addresses could keep it exhausted, and the owner's
-//! logins would fail. Accepting a correct password regardless would defeat the budget, since a stranger's correct guess would pass
-//! too. What distinguishes the owner is the networks from which the owner has registered or logged in before. Such a network is
-//! *known* to the account ([`User::networks`]), and its logins count only against the first budget. So only a client in that
-//! network can use it for guessing, at the rate of that budget. During an attack, an owner on a new network has to wait or use a
-//! known one.
+//! **The third budget must not lock the owner out.** A stranger with enough addresses could keep it
+//! exhausted, and the owner's logins would fail. Accepting a correct password regardless would
+//! defeat the budget, since a stranger's correct guess would pass too. What distinguishes the owner
+//! is the networks from which the owner has registered or logged in before. Such a network is
+//! *known* to the account ([`User::networks`]), and its logins count only against the first budget.
+//! So only a client in that network can use it for guessing, at the rate of that budget. During an
+//! attack, an owner on a new network has to wait or use a known one.
 //!
-//! **CPU time.** Each comparison takes tens of milliseconds of a core, so [`Rates::logins`] limits all logins of a network,
-//! successful or not.
+//! **CPU time.** Each comparison takes tens of milliseconds of a core, so [`Rates::logins`] limits
+//! all logins of a network, successful or not.
 //!
-//! The counts are kept in each replica's memory: `n` replicas give an attacker `n` times as many attempts, which is still few. The
-//! known networks are stored in the database.
+//! The counts are kept in each replica's memory: `n` replicas give an attacker `n` times as many
+//! attempts, which is still few. The known networks are stored in the database.
 //!
 //! [`User::networks`]: crate::domain::User::networks
 
@@ -174,7 +176,8 @@ impl Limits {
         self.register.take(&network(address), Instant::now()).map_err(ApiError::TooMany)
     }
 
-    /// Removes the keys whose budgets are full. Call it periodically, or the tables grow without bound.
+    /// Removes the keys whose budgets are full. Call it periodically, or the tables grow without
+    /// bound.
     pub fn prune(&self) {
         let now = Instant::now();
         self.failures_by_address.prune(now);

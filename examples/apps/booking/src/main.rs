@@ -33,8 +33,8 @@ const LINES: usize = 10_000;
 
 /// Logs to standard error, as JSON lines or as text. Both formats escape client input.
 ///
-/// A separate thread writes the log, so that a slow or failed reader affects no request. The guard flushes the last lines when it
-/// is dropped.
+/// A separate thread writes the log, so that a slow or failed reader affects no request. The guard
+/// flushes the last lines when it is dropped.
 fn log(options: &Options) -> WorkerGuard {
     let level = if options.no_access_log { Level::WARN } else { Level::INFO };
     let (writer, guard) =

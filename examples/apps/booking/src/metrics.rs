@@ -24,7 +24,8 @@ pub enum Outcome {
     Refused,
     /// 423.
     Locked,
-    /// 503 because this replica is overloaded. The remedy is another replica, and the servers are not at fault.
+    /// 503 because this replica is overloaded. The remedy is another replica, and the servers are
+    /// not at fault.
     Overloaded,
     /// Any other 503.
     Failed,
@@ -32,7 +33,8 @@ pub enum Outcome {
     Cancelled,
 }
 
-/// Installs the process's metrics recorder. Anything created earlier, such as a lock manager, is not counted.
+/// Installs the process's metrics recorder. Anything created earlier, such as a lock manager, is
+/// not counted.
 ///
 /// # Errors
 /// When a recorder is already installed.
@@ -51,7 +53,8 @@ pub fn record() -> Result<PrometheusHandle, BuildError> {
     Ok(recorded)
 }
 
-/// Counts a request. `route` is the route's pattern, so that clients cannot create new label values.
+/// Counts a request. `route` is the route's pattern, so that clients cannot create new label
+/// values.
 pub fn request(method: &'static str, route: &str, status: u16, took: Duration) {
     let route = || route.to_owned();
     let status = status.to_string();

@@ -1,5 +1,5 @@
-//! The middleware around every route: size and time limits, headers, the access log, and the conversion of the framework's errors
-//! into the service's own.
+//! The middleware around every route: size and time limits, headers, the access log, and the
+//! conversion of the framework's errors into the service's own.
 
 use std::any::Any;
 use std::time::Instant;
@@ -31,8 +31,8 @@ const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// The paths that are served even when the connection limit is reached.
 const ALWAYS_SERVED: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
 
-/// Rejects requests that can be refused without reading their body: those to a full service, and those with two `Host` headers,
-/// which a proxy and a server might interpret differently.
+/// Rejects requests that can be refused without reading their body: those to a full service, and
+/// those with two `Host` headers, which a proxy and a server might interpret differently.
 pub async fn admit(mut request: Request, next: Next) -> Response {
     if request.headers().get_all(header::HOST).iter().count() > 1 {
         return ApiError::Malformed("A request has at most one `Host`.".into()).into_response();
@@ -48,7 +48,8 @@ pub async fn admit(mut request: Request, next: Next) -> Response {
     next.run(request).await
 }
 
-/// Reads the whole body first, within the size and time limits, so that no handler waits for a client.
+/// Reads the whole body first, within the size and time limits, so that no handler waits for a
+/// client.
 pub async fn bound(State(state): State<AppState>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
     // Reject a body that is declared too large without waiting for it.
@@ -106,8 +107,8 @@ pub async fn secure(request: Request, next: Next) -> Response {
     response
 }
 
-/// Assigns a request ID, records the metrics, and writes the access log. The only client input in the log is the method and the
-/// escaped path: no query and no headers.
+/// Assigns a request ID, records the metrics, and writes the access log. The only client input in
+/// the log is the method and the escaped path: no query and no headers.
 pub async fn observe(State(state): State<AppState>, request: Request, next: Next) -> Response {
     let began = Instant::now();
     let id = Uuid::now_v7().to_string();

@@ -1,4 +1,5 @@
-//! The API's description, generated from the code: OpenAPI 3.1 at `/openapi.json`, and a self-contained page at `/docs`.
+//! The API's description, generated from the code: OpenAPI 3.1 at `/openapi.json`, and a
+//! self-contained page at `/docs`.
 
 mod page;
 
@@ -38,7 +39,8 @@ pub fn routes(mut api: OpenApi) -> Router<AppState> {
         .route("/docs.css", get(async move || (style, page::STYLE)))
 }
 
-/// Marks each request body's schema as having no additional properties, since the service rejects them.
+/// Marks each request body's schema as having no additional properties, since the service rejects
+/// them.
 fn close_bodies(api: &mut Value) {
     let operations = api["paths"].as_object().into_iter().flat_map(|paths| paths.values());
     let bodies: Vec<String> = operations

@@ -1,10 +1,12 @@
 //! The web interface.
 //!
-//! It is rendered on the server, and links and forms are enough to use it. A form's response redirects to a page that shows the
-//! result, so reloading repeats nothing. A small script keeps the list of slots live (`events`).
+//! It is rendered on the server, and links and forms are enough to use it. A form's response
+//! redirects to a page that shows the result, so reloading repeats nothing. A small script keeps
+//! the list of slots live (`events`).
 //!
-//! A session is the API's token in a cookie that scripts cannot read. Another site could make a browser send that cookie, so every
-//! change needs a form from one of our pages, with a token for that session (`csrf`).
+//! A session is the API's token in a cookie that scripts cannot read. Another site could make a
+//! browser send that cookie, so every change needs a form from one of our pages, with a token for
+//! that session (`csrf`).
 
 mod accounts;
 mod assets;
@@ -44,7 +46,8 @@ pub fn routes() -> Router<AppState> {
         .route("/page/organise/{day}", get(organise::day))
         .route("/page/slots/new", get(new_slots::empty).post(new_slots::create))
         .route("/page/slots/{id}", get(slots::show))
-        // A browser stays at these URLs after a refusal, and its user may request them again with GET.
+        // A browser stays at these URLs after a refusal, and its user may request them again with
+        // GET.
         .route("/page/slots/{id}/book", get(slots::show).post(slots::book))
         .route("/page/slots/{id}/cancel", get(slots::show).post(slots::cancel))
         .route("/page/slots/{id}/delete", get(slots::show).post(slots::delete))

@@ -9,7 +9,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
-/// A running `booking` process. It is killed when this value is dropped, and exits if this process is killed.
+/// A running `booking` process. It is killed when this value is dropped, and exits if this process
+/// is killed.
 #[derive(Debug)]
 pub struct Replica {
     process: Child,

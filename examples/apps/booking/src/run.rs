@@ -103,7 +103,8 @@ pub async fn serve(options: &Options) -> Result<(), Error> {
 /// Waits until standard input ends, as a pipe does when the process at its other end is gone.
 async fn stdin_ended() {
     let (end, ended) = oneshot::channel::<()>();
-    // Use a plain thread, since the runtime would wait for a blocking task, and so for the end of the input, at shutdown.
+    // Use a plain thread, since the runtime would wait for a blocking task, and so for the end of
+    // the input, at shutdown.
     std::thread::spawn(move || {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         drop(end);
@@ -142,8 +143,8 @@ pub async fn create_organiser(options: &Options, email: &str) -> Result<(), Erro
     }
 }
 
-/// Connects to the repository and the lock store in `options`. A configured server that cannot be used is an error: nothing falls
-/// back to memory.
+/// Connects to the repository and the lock store in `options`. A configured server that cannot be
+/// used is an error: nothing falls back to memory.
 pub(crate) async fn connect(
     options: &Options,
 ) -> Result<(Arc<dyn Repository>, LockManager), Error> {

@@ -7,7 +7,8 @@ use crate::error::{ApiError, Write};
 /// Creates the slots of a series, and returns them in order. With a key, no slot is created twice.
 ///
 /// # Errors
-/// [`ApiError::Invalid`]; [`ApiError::OutcomeOpen`] if all, some or none of them may have been created.
+/// [`ApiError::Invalid`]; [`ApiError::OutcomeOpen`] if all, some or none of them may have been
+/// created.
 ///
 /// # Cancel safety
 /// A dropped call may have created some of the slots.

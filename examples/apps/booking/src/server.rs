@@ -62,8 +62,8 @@ pub async fn serve(
     let mut prune_timer = tokio::time::interval(Duration::from_secs(60));
     loop {
         tokio::select! {
-            // Poll `end` before the first connection, so that its signal handler is installed. Otherwise a SIGTERM could kill the
-            // process in the middle of a request.
+            // Poll `end` before the first connection, so that its signal handler is installed.
+            // Otherwise a SIGTERM could kill the process in the middle of a request.
             biased;
             () = &mut end => break,
             _ = prune_timer.tick() => {
@@ -97,8 +97,8 @@ async fn accept(listener: &TcpListener, places: &Places) -> (TcpStream, Place) {
         let reserve = places.ready().await;
         match listener.accept().await {
             Ok((stream, _)) => return (stream, places.take(reserve)),
-            // The client has disconnected, or the process is out of file descriptors. Neither is fatal, but the second would recur
-            // at once, so pause.
+            // The client has disconnected, or the process is out of file descriptors. Neither is
+            // fatal, but the second would recur at once, so pause.
             Err(error) => {
                 tracing::warn!(%error, "a connection was not accepted");
                 tokio::time::sleep(Duration::from_millis(100)).await;

@@ -1,7 +1,8 @@
 //! Many clients at once on few slots, over HTTP, against several replicas; then an audit.
 //!
-//! First comes the race, in which many clients book each slot at the same moment. Then, for `--seconds`, each client lists, books
-//! and cancels at random. In the end, every slot must belong only to the client whose booking was confirmed last.
+//! First comes the race, in which many clients book each slot at the same moment. Then, for
+//! `--seconds`, each client lists, books and cancels at random. In the end, every slot must belong
+//! only to the client whose booking was confirmed last.
 
 mod audit;
 mod clients;
@@ -121,7 +122,8 @@ async fn run_storm(
 }
 
 async fn replica(options: &Options, database: &str, secret: &str) -> Result<Replica, Error> {
-    // Pass the URLs in the environment: they may contain passwords, and any local user can list arguments.
+    // Pass the URLs in the environment: they may contain passwords, and any local user can list
+    // arguments.
     let mut variables = vec![("BOOKING_JWT_SECRET", secret)];
     let urls = [("REDIS_URL", options.servers.redis()), ("MONGODB_URI", options.servers.mongodb())];
     for (name, url) in urls {

@@ -9,8 +9,9 @@ use tokio::sync::Semaphore;
 
 /// One request of each key at a time in this replica.
 ///
-/// Requests queue for shared resources, such as places and cores. A user or network with many requests would occupy that queue many
-/// times over, so all but its first request wait here before they join it.
+/// Requests queue for shared resources, such as places and cores. A user or network with many
+/// requests would occupy that queue many times over, so all but its first request wait here before
+/// they join it.
 #[derive(Debug)]
 pub(crate) struct Turns<K: Hash + Eq>(Mutex<HashMap<K, Arc<Semaphore>>>);
 
@@ -61,7 +62,8 @@ impl<K: Hash + Eq> Drop for Turn<'_, K> {
         if self.begun {
             line.add_permits(1);
         }
-        // References are cloned under this same mutex, so the last request can remove the queue without another joining meanwhile.
+        // References are cloned under this same mutex, so the last request can remove the queue
+        // without another joining meanwhile.
         drop(line);
         if lines.get(&self.key).is_some_and(|line| Arc::strong_count(line) == 1) {
             lines.remove(&self.key);

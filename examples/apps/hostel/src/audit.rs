@@ -1,4 +1,5 @@
-//! Checks the database and the provider's books against the invariants that hold while no call is running.
+//! Checks the database and the provider's books against the invariants that hold while no call is
+//! running.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -85,7 +86,8 @@ impl Snapshot {
         audit
     }
 
-    /// A room's occupants must be exactly the students that point at it, and must not exceed its capacity.
+    /// A room's occupants must be exactly the students that point at it, and must not exceed its
+    /// capacity.
     fn check_rooms(&self, audit: &mut Audit) {
         let mut pointing: HashMap<u32, BTreeSet<&str>> = HashMap::new();
         for student in &self.students {

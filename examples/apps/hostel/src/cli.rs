@@ -37,8 +37,8 @@ pub struct Options {
     #[arg(long, default_value_t = 8, allow_negative_numbers = true, value_parser = clap::value_parser!(u32).range(0..=10_000))]
     pub capacity: u32,
 
-    /// How much goes wrong, from 0 to 1: payments that fail or time out, students who are missing or
-    /// vanish, calls that are dropped half way, students who call from two places at once.
+    /// How much goes wrong, from 0 to 1: payments that fail or time out, students who are missing
+    /// or vanish, calls that are dropped half way, students who call from two places at once.
     #[arg(long, default_value_t = 0.0, allow_negative_numbers = true, value_parser = parse_share)]
     pub chaos: f64,
 
@@ -46,7 +46,8 @@ pub struct Options {
     #[arg(long, value_name = "TIME", default_value = "2ms", value_parser = duration)]
     pub payment_time: Duration,
 
-    /// Seed for the students' choices and the faults. The order in which students arrive still varies.
+    /// Seed for the students' choices and the faults. The order in which students arrive still
+    /// varies.
     #[arg(long, default_value_t = 1, allow_negative_numbers = true)]
     pub seed: u64,
 
@@ -58,7 +59,8 @@ pub struct Options {
     #[arg(long, value_name = "TIME", value_parser = parse_pause)]
     pub kill_every: Option<Duration>,
 
-    /// Consecutive runs, each with its own hostel and seed. Stops at the first run that fails the audit.
+    /// Consecutive runs, each with its own hostel and seed. Stops at the first run that fails the
+    /// audit.
     #[arg(long, default_value_t = 1, allow_negative_numbers = true, value_parser = clap::value_parser!(u32).range(1..))]
     pub runs: u32,
 
@@ -66,8 +68,8 @@ pub struct Options {
     #[arg(long, global = true)]
     pub json: bool,
 
-    /// Uses this MongoDB database and leaves it in place. What an earlier run left in it is recovered
-    /// first. Without it each run has a database of its own, which is dropped in the end.
+    /// Uses this MongoDB database and leaves it in place. What an earlier run left in it is
+    /// recovered first. Without it each run has a database of its own, which is dropped in the end.
     #[arg(long, value_name = "NAME", global = true, value_parser = parse_name)]
     pub database: Option<String>,
 

@@ -5,8 +5,8 @@ use cache_lock::LockError;
 use crate::provider::ProviderError;
 use crate::store::StoreError;
 
-/// Why a reservation, a move or a cancellation failed. Unless [`leaves_open`](Self::leaves_open) is true, no bed has changed hands
-/// and any payment is refunded.
+/// Why a reservation, a move or a cancellation failed. Unless [`leaves_open`](Self::leaves_open) is
+/// true, no bed has changed hands and any payment is refunded.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum HostelError {
@@ -46,8 +46,8 @@ pub enum HostelError {
 }
 
 impl HostelError {
-    /// Whether the call's outcome is unknown. The call may have taken full effect. The next holder or
-    /// [`recover`](crate::hostel::Hostel::recover) settles anything that it left half done.
+    /// Whether the call's outcome is unknown. The call may have taken full effect. The next holder
+    /// or [`recover`](crate::hostel::Hostel::recover) settles anything that it left half done.
     #[must_use]
     pub fn leaves_open(&self) -> bool {
         match self {

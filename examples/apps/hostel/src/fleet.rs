@@ -113,7 +113,8 @@ async fn keep_alive(
         }
         fleet.begun_again += left.len() as u64;
         for visit in left.values_mut() {
-            // The killed process may have made calls for this student, and their responses are lost.
+            // The killed process may have made calls for this student, and their responses are
+            // lost.
             visit.alone = false;
         }
         job.fault_seed = job.plan.rng(job.fault_seed).random();

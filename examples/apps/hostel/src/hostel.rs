@@ -1,11 +1,13 @@
 //! Reserving a bed, cancelling it, and moving to another room.
 //!
-//! Three documents and the books of another service must change together, and no transaction spans them. So one document is the
-//! source of truth: **the student's document records the student's bed and the payment for that bed**. The room and the payment are
-//! brought into line with it, and until then the payment is *open*. The next holder of the student's lock settles open payments
+//! Three documents and the books of another service must change together, and no transaction spans
+//! them. So one document is the source of truth: **the student's document records the student's bed
+//! and the payment for that bed**. The room and the payment are brought into line with it, and
+//! until then the payment is *open*. The next holder of the student's lock settles open payments
 //! ([`settle`](Hostel::settle)), and a successful call ends in the same way.
 //!
-//! The annotated functions are in `hostel/calls.rs` and `hostel/beds.rs`. This file has the steps that they share.
+//! The annotated functions are in `hostel/calls.rs` and `hostel/beds.rs`. This file has the steps
+//! that they share.
 
 mod beds;
 mod calls;
@@ -36,7 +38,8 @@ pub struct Hostel<S, P> {
     pub store: S,
     /// Where payments are made.
     pub provider: P,
-    /// If set, each call reports its steps here and waits for permission to continue. Used by tests and to inject crashes.
+    /// If set, each call reports its steps here and waits for permission to continue. Used by tests
+    /// and to inject crashes.
     pub steps: Option<mpsc::UnboundedSender<Reached>>,
 }
 
@@ -70,8 +73,8 @@ pub enum Step {
     Confirmed,
     /// The room has the student among its occupants.
     BedTaken,
-    /// The student's document records the bed: **this is the commit point**. An interrupted call is undone before this step, and
-    /// completed after it.
+    /// The student's document records the bed: **this is the commit point**. An interrupted call is
+    /// undone before this step, and completed after it.
     Assigned,
     /// The bed is removed from the student's document: the commit point of a cancellation.
     Unassigned,
@@ -92,12 +95,13 @@ pub struct Receipt {
     pub room: u32,
     /// What it costs, in cents.
     pub price: i64,
-    /// Whether all steps are done. The student has the bed either way. If false, the next holder or a recovery still has to capture
-    /// the payment or free the previous bed.
+    /// Whether all steps are done. The student has the bed either way. If false, the next holder or
+    /// a recovery still has to capture the payment or free the previous bed.
     pub settled: bool,
 }
 
-/// Calls wait for each other rather than fail. A killed process blocks a student or a room until its lease expires.
+/// Calls wait for each other rather than fail. A killed process blocks a student or a room until
+/// its lease expires.
 pub(crate) const LOCK_OPTIONS: LockOptions =
     LockOptions::new().timeout(Duration::from_secs(10)).expire(Duration::from_secs(2));
 
@@ -109,8 +113,9 @@ pub(crate) struct Hold<'a> {
 }
 
 impl<S: Store, P: Provider> Hostel<S, P> {
-    /// Raises the student's fence, which shuts out older holders, and settles the payments that they left open. This must be a
-    /// holder's first write. Returns `None` if there is no such student.
+    /// Raises the student's fence, which shuts out older holders, and settles the payments that
+    /// they left open. This must be a holder's first write. Returns `None` if there is no such
+    /// student.
     pub(crate) async fn begin(&self, hold: &Hold<'_>) -> Result<Option<Student>> {
         let found = self.store.claim_student(hold.lock, hold.student).await?;
         self.reached(hold, Step::Claimed).await;
@@ -118,8 +123,9 @@ impl<S: Store, P: Provider> Hostel<S, P> {
         Ok(found)
     }
 
-    /// Returns the result of an earlier call with the same key, if there was one. After [`begin`](Self::begin) the student has no
-    /// open payment, so each payment is either for the current bed or refunded.
+    /// Returns the result of an earlier call with the same key, if there was one. After
+    /// [`begin`](Self::begin) the student has no open payment, so each payment is either for the
+    /// current bed or refunded.
     async fn replay(
         &self,
         hold: &Hold<'_>,
@@ -147,7 +153,8 @@ impl<S: Store, P: Provider> Hostel<S, P> {
         key: &str,
         old: Option<Bed<'_>>,
     ) -> Result<Receipt> {
-        // Reject a full room before charging. This check is only a shortcut: the one under the room's lock decides.
+        // Reject a full room before charging. This check is only a shortcut: the one under the
+        // room's lock decides.
         let price = match self.store.room(room).await? {
             None => return Err(HostelError::NoSuchRoom(room)),
             Some(found) if found.is_full() => return Err(HostelError::RoomFull(room)),
@@ -171,7 +178,8 @@ impl<S: Store, P: Provider> Hostel<S, P> {
         self.reached(hold, Step::Requested).await;
 
         let taken = self.pay_and_take(hold, &payment).await;
-        // Success, failure and recovery after a crash all end with this same step. A payment that cannot be settled now stays open.
+        // Success, failure and recovery after a crash all end with this same step. A payment that
+        // cannot be settled now stays open.
         let settled = self.settle_open(hold).await.is_ok();
         taken.map(|()| Receipt { room, price, settled })
     }
@@ -192,7 +200,8 @@ impl<S: Store, P: Provider> Hostel<S, P> {
         Ok(())
     }
 
-    /// Reopens the payment of the bed that the student is leaving, so that it is settled even if this call dies.
+    /// Reopens the payment of the bed that the student is leaving, so that it is settled even if
+    /// this call dies.
     async fn reopen(&self, hold: &Hold<'_>, key: &str) -> Result<()> {
         if let Some(payment) = self.store.claim_payment(hold.lock, key).await? {
             self.store.set_payment(hold.lock, key, payment.state, true).await?;

@@ -1,8 +1,9 @@
 //! Beds in rooms, reserved and paid for, guarded by `cache-lock`.
 //!
-//! Start with [`hostel`]. Its reservations, moves and cancellations change several documents and the books of a payment provider,
-//! with fenced writes under the locks of the student and the room. [`settle`] completes or undoes the calls that a crash
-//! interrupted. The other modules simulate students ([`visits`]), check the outcome ([`audit`]) and report it ([`report`]).
+//! Start with [`hostel`]. Its reservations, moves and cancellations change several documents and
+//! the books of a payment provider, with fenced writes under the locks of the student and the room.
+//! [`settle`] completes or undoes the calls that a crash interrupted. The other modules simulate
+//! students ([`visits`]), check the outcome ([`audit`]) and report it ([`report`]).
 //!
 //! ```
 //! use cache_lock::LockManager;

@@ -11,7 +11,8 @@ pub struct Room {
     pub capacity: u32,
     /// What a bed costs, in cents.
     pub price: i64,
-    /// The students who have a bed here. This is a set of names rather than a count, so that adding and removing are idempotent.
+    /// The students who have a bed here. This is a set of names rather than a count, so that adding
+    /// and removing are idempotent.
     pub occupants: Vec<String>,
     /// The fencing token of the last holder of this room's lock.
     pub fence: i64,
@@ -31,8 +32,8 @@ impl Room {
     }
 }
 
-/// A document of the collection `students`. It is the source of truth for a student's bed and its payment, and rooms and payments
-/// are brought into line with it.
+/// A document of the collection `students`. It is the source of truth for a student's bed and its
+/// payment, and rooms and payments are brought into line with it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Student {
     /// The student's name, unique.
@@ -69,7 +70,8 @@ pub struct Bed<'a> {
     pub payment: &'a str,
 }
 
-/// A document of the collection `payments`. It is inserted before the provider is called, so every charge has a record.
+/// A document of the collection `payments`. It is inserted before the provider is called, so every
+/// charge has a record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Payment {
     /// The idempotency key, which the caller chooses and the provider uses too.
@@ -83,8 +85,8 @@ pub struct Payment {
     pub price: i64,
     /// The payment's progress.
     pub state: PaymentState,
-    /// Whether work may be left: the state, the room and the provider may disagree with the student's document. The next holder of
-    /// the student's lock settles an open payment.
+    /// Whether work may be left: the state, the room and the provider may disagree with the
+    /// student's document. The next holder of the student's lock settles an open payment.
     pub open: bool,
     /// The fencing token of the last holder of the student's lock that wrote this payment.
     pub fence: i64,

@@ -1,7 +1,8 @@
 //! The payment provider: another service, with books of its own.
 //!
-//! It works like a hotel's card terminal: an amount is *authorised* (held on the card), then *captured* (paid) or *refunded*
-//! (released, or paid back). Each payment has an idempotency key, so a call whose response was lost can be retried.
+//! It works like a hotel's card terminal: an amount is *authorised* (held on the card), then
+//! *captured* (paid) or *refunded* (released, or paid back). Each payment has an idempotency key,
+//! so a call whose response was lost can be retried.
 
 use std::future::Future;
 
@@ -73,8 +74,8 @@ pub trait Provider: Clone + Send + Sync + 'static {
 
     /// Releases an authorised amount, or pays back a captured one.
     ///
-    /// Refunding an unknown key closes that key, so a delayed authorisation is rejected. Otherwise the caller could not be sure
-    /// that nothing will be charged.
+    /// Refunding an unknown key closes that key, so a delayed authorisation is rejected. Otherwise
+    /// the caller could not be sure that nothing will be charged.
     fn refund(&self, key: &str) -> impl Future<Output = Result<()>> + Send;
 
     /// Reads all entries of the books.

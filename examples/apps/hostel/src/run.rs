@@ -144,7 +144,8 @@ impl Runs {
         .await
     }
 
-    /// Rejects an empty database, which would pass the audit but is not the one that the user meant.
+    /// Rejects an empty database, which would pass the audit but is not the one that the user
+    /// meant.
     async fn expect_hostel(&self, store: &impl Store) -> Result<(), Error> {
         if store.rooms().await?.is_empty() {
             let name = self.database(1);
@@ -282,8 +283,8 @@ impl Runs {
     }
 }
 
-/// Drops the database. After an aborted run it repeats the drop until the database stays gone, since a late write from a killed
-/// process would recreate it.
+/// Drops the database. After an aborted run it repeats the drop until the database stays gone,
+/// since a late write from a killed process would recreate it.
 async fn drop_permanently(database: &Database, is_finished: bool) -> mongodb::error::Result<()> {
     loop {
         database.drop().await?;
@@ -305,7 +306,8 @@ struct Raced {
     wall: Duration,
 }
 
-/// Repeats the recovery until all students are settled, at most `PASSES` times. Provider timeouts can make a pass fail.
+/// Repeats the recovery until all students are settled, at most `PASSES` times. Provider timeouts
+/// can make a pass fail.
 async fn recover_all<S: Store, P: Provider>(hostel: &Hostel<S, P>) -> Result<Recovery, Error> {
     let mut settled = Settled::default();
     let mut pass = 1;
@@ -319,7 +321,8 @@ async fn recover_all<S: Store, P: Provider>(hostel: &Hostel<S, P>) -> Result<Rec
     }
 }
 
-/// Describes the responses that contradict the final state. Only students with a single visit are checked.
+/// Describes the responses that contradict the final state. Only students with a single visit are
+/// checked.
 fn contradicted_responses(snapshot: &Snapshot, responses: &[Response]) -> Vec<String> {
     let rooms: HashMap<&str, Option<u32>> =
         snapshot.students.iter().map(|student| (student.id.as_str(), student.room)).collect();
@@ -344,7 +347,8 @@ fn contradicted_responses(snapshot: &Snapshot, responses: &[Response]) -> Vec<St
     broken
 }
 
-/// The price of a bed in cents. Prices differ by room, so that the totals show which beds were paid for.
+/// The price of a bed in cents. Prices differ by room, so that the totals show which beds were paid
+/// for.
 fn price(room: u32) -> i64 {
     900 + 50 * i64::from(room % 7)
 }

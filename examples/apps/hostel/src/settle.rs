@@ -11,7 +11,8 @@ use crate::model::{Payment, PaymentState, Student};
 use crate::provider::{Provider, ProviderError};
 use crate::store::Store;
 
-/// The number of students that a recovery settles concurrently, since each may wait for a dead holder's lock.
+/// The number of students that a recovery settles concurrently, since each may wait for a dead
+/// holder's lock.
 const AT_ONCE: usize = 64;
 
 /// The maximum number of tries for a provider call that times out.
@@ -43,14 +44,16 @@ impl std::ops::AddAssign for Settled {
 }
 
 impl<S: Store, P: Provider> Hostel<S, P> {
-    /// Settles what a crash left: every payment that is open now ends captured with a bed, or refunded
-    /// without one.
+    /// Settles what a crash left: every payment that is open now ends captured with a bed, or
+    /// refunded without one.
     ///
-    /// Calls and other recoveries may run meanwhile: each student is settled under its lock. If a call, or
-    /// a process that has died, holds the lock, the recovery waits for it, ten seconds at most.
+    /// Calls and other recoveries may run meanwhile: each student is settled under its lock. If a
+    /// call, or a process that has died, holds the lock, the recovery waits for it, ten seconds at
+    /// most.
     ///
     /// # Errors
-    /// When the open payments cannot be read. Students that cannot be settled are listed in [`Recovery::left`].
+    /// When the open payments cannot be read. Students that cannot be settled are listed in
+    /// [`Recovery::left`].
     ///
     /// # Cancel safety
     /// It can be dropped and called again.
@@ -104,7 +107,8 @@ impl<S: Store, P: Provider> Hostel<S, P> {
         }
         let student = self.store.confirm_student(hold.lock, hold.student).await?;
         for payment in open {
-            // An earlier holder may still be running. Raising the payment's fence rejects its further writes.
+            // An earlier holder may still be running. Raising the payment's fence rejects its
+            // further writes.
             let claimed = self.store.claim_payment(hold.lock, &payment.key).await?;
             let Some(payment) = claimed else { continue };
             match self.settle_payment(hold, student.as_ref(), &payment).await? {
@@ -129,8 +133,8 @@ impl<S: Store, P: Provider> Hostel<S, P> {
             self.reached(hold, Step::Captured).await;
             PaymentState::Captured
         } else {
-            // A holder marks its payment as authorised before it takes a bed. Without that mark there is no bed to free, and the
-            // fence now rejects a late mark.
+            // A holder marks its payment as authorised before it takes a bed. Without that mark
+            // there is no bed to free, and the fence now rejects a late mark.
             if payment.state != PaymentState::Requested {
                 self.free_bed(hold, payment.room).await?;
                 self.reached(hold, Step::BedFreed).await;

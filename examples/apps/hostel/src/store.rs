@@ -1,7 +1,7 @@
 //! The hostel's document operations, on MongoDB or in memory.
 //!
-//! Each operation is atomic on one document only. Those with a `lock` parameter are fenced writes: they fail with
-//! [`StoreError::Fence`] if a newer holder has written the document.
+//! Each operation is atomic on one document only. Those with a `lock` parameter are fenced writes:
+//! they fail with [`StoreError::Fence`] if a newer holder has written the document.
 
 use std::future::Future;
 
@@ -65,7 +65,8 @@ pub trait Store: Clone + Send + Sync + 'static {
         id: &str,
     ) -> impl Future<Output = Result<Option<Student>>> + Send;
 
-    /// Reads a student that this holder has claimed. Returns `None` if the student is missing, or has enrolled again since.
+    /// Reads a student that this holder has claimed. Returns `None` if the student is missing, or
+    /// has enrolled again since.
     fn confirm_student(
         &self,
         lock: &LockGuard,
@@ -95,8 +96,8 @@ pub trait Store: Clone + Send + Sync + 'static {
         student: &str,
     ) -> impl Future<Output = Result<()>> + Send;
 
-    /// Sets or clears the bed of a student that this holder has claimed. Returns `false` in the cases where
-    /// [`confirm_student`](Self::confirm_student) returns `None`.
+    /// Sets or clears the bed of a student that this holder has claimed. Returns `false` in the
+    /// cases where [`confirm_student`](Self::confirm_student) returns `None`.
     fn assign(
         &self,
         lock: &LockGuard,

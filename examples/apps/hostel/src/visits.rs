@@ -61,7 +61,8 @@ pub struct Visit {
     pub number: u32,
     /// The student's name.
     pub student: String,
-    /// No other visit acts or has acted for this student, so the responses must match the final state.
+    /// No other visit acts or has acted for this student, so the responses must match the final
+    /// state.
     pub alone: bool,
 }
 
@@ -245,7 +246,8 @@ impl<'a, S: Store, P: Provider> Call<'a, S, P> {
         }
     }
 
-    /// Picks a room and a payment key deterministically, so that a visit that restarts after a kill repeats the same call.
+    /// Picks a room and a payment key deterministically, so that a visit that restarts after a kill
+    /// repeats the same call.
     fn choose(&self, attempt: u32) -> (u32, String) {
         let Visit { number, student, .. } = self.visit;
         let mut rng = self.plan.rng(1 << 32 | u64::from(*number));
@@ -253,7 +255,8 @@ impl<'a, S: Store, P: Provider> Call<'a, S, P> {
         (rng.random_range(1..=self.plan.rooms), format!("{student}-{number}-{attempt}"))
     }
 
-    /// Makes a call. With chaos it may drop the call half way, as a server does when its client disconnects.
+    /// Makes a call. With chaos it may drop the call half way, as a server does when its client
+    /// disconnects.
     async fn or_drop<T>(&mut self, call: impl Future<Output = T>) -> Option<T> {
         let is_dropped = self.rng.random::<f64>() < self.plan.chaos / 2.0;
         let polls = self.rng.random_range(1..=POLLS);

@@ -50,7 +50,8 @@ pub async fn work() -> Result<(), Error> {
         provider: FaultyProvider::new(provider, job.plan.faults(), job.fault_seed),
         steps: job.crash_after.map(crash_after),
     };
-    // Visits need not wait for the recovery: each call settles the open payments of its own student.
+    // Visits need not wait for the recovery: each call settles the open payments of its own
+    // student.
     let recovering = async {
         let Settled { captured, refunded } = hostel.recover().await?.settled;
         child_process::report(&Message::Recovered { captured, refunded })?;
@@ -73,7 +74,8 @@ pub async fn work() -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns a channel for the steps of calls, whose receiver aborts the process when a call reports `step`.
+/// Returns a channel for the steps of calls, whose receiver aborts the process when a call reports
+/// `step`.
 fn crash_after(step: Step) -> mpsc::UnboundedSender<Reached> {
     let (steps, mut reached) = mpsc::unbounded_channel::<Reached>();
     tokio::spawn(async move {

@@ -1,4 +1,5 @@
-//! Audits a sale by counting the stored items and orders, rather than trusting the buyers' responses.
+//! Audits a sale by counting the stored items and orders, rather than trusting the buyers'
+//! responses.
 
 use std::collections::{HashMap, HashSet};
 
@@ -20,7 +21,8 @@ pub struct Audit {
 }
 
 impl Audit {
-    /// Reads the items and orders, and compares them with the initial stock and the buyers' responses.
+    /// Reads the items and orders, and compares them with the initial stock and the buyers'
+    /// responses.
     ///
     /// # Errors
     /// When the inventory cannot be read.

@@ -87,8 +87,9 @@ impl From<Result<Purchase, PurchaseError>> for Outcome {
     }
 }
 
-/// Spawns the buyers, starts the sale when `start_signal` completes, and returns when the last buyer has been served. `start_signal` is first
-/// polled once all buyers are spawned and the stalled buyer, if any, is asleep in its critical section.
+/// Spawns the buyers, starts the sale when `start_signal` completes, and returns when the last
+/// buyer has been served. `start_signal` is first polled once all buyers are spawned and the
+/// stalled buyer, if any, is asleep in its critical section.
 ///
 /// # Errors
 /// Returns the error of `start_signal`, in which case the sale does not start.

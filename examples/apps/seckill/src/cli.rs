@@ -54,7 +54,8 @@ pub struct Options {
     #[arg(long, default_value = "0ms", value_parser = duration)]
     pub spread: Duration,
 
-    /// One buyer freezes for longer than its lease, then writes. Applies to the modes that take a lock.
+    /// One buyer freezes for longer than its lease, then writes. Applies to the modes that take a
+    /// lock.
     #[arg(long)]
     pub stall: bool,
 

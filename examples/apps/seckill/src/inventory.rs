@@ -1,7 +1,7 @@
 //! The document operations of a sale, on MongoDB or in memory.
 //!
-//! Each operation is one database request, and is atomic only per document. The caller must make a sequence of operations safe,
-//! which is what this example demonstrates.
+//! Each operation is one database request, and is atomic only per document. The caller must make a
+//! sequence of operations safe, which is what this example demonstrates.
 
 use std::collections::HashSet;
 use std::future::Future;
@@ -35,8 +35,8 @@ pub enum InventoryError {
 }
 
 impl InventoryError {
-    /// A short, stable description of the error. The driver's own message lists the whole topology, and its labels in arbitrary
-    /// order.
+    /// A short, stable description of the error. The driver's own message lists the whole topology,
+    /// and its labels in arbitrary order.
     pub(crate) fn reason(&self) -> String {
         match self {
             #[cfg(feature = "mongodb")]

@@ -1,8 +1,9 @@
 //! A flash sale over MongoDB, guarded by `cache-lock`: many buyers at once, few pieces.
 //!
-//! Start with [`shop`]. It makes the same purchase without a lock, under a lock, under a lock with fenced writes, as one
-//! conditional update, and for a whole group of buyers from one process or from all. The other modules run buyers against it
-//! ([`buyers`]), count what was sold ([`audit`]) and report the result ([`report`]).
+//! Start with [`shop`]. It makes the same purchase without a lock, under a lock, under a lock with
+//! fenced writes, as one conditional update, and for a whole group of buyers from one process or
+//! from all. The other modules run buyers against it ([`buyers`]), count what was sold ([`audit`])
+//! and report the result ([`report`]).
 
 pub mod audit;
 pub mod buyers;

@@ -61,7 +61,8 @@ fn draw(header: &str, report: &Report) -> String {
     plot::svg(title, &modes)
 }
 
-/// Checks that `path` is writable without truncating it, so an earlier plot survives until the new one is ready.
+/// Checks that `path` is writable without truncating it, so an earlier plot survives until the new
+/// one is ready.
 fn check_writable(path: &Path) -> io::Result<()> {
     match File::create_new(path) {
         Ok(_) => fs::remove_file(path),

@@ -123,7 +123,8 @@ fn strip(out: &mut String, axis: &Axis, mode: &Strip<'_>, top: f64) {
 fn marks(out: &mut String, axis: &Axis, waits: &Waits, top: f64, base: f64) {
     let waits = [("p50", 0.5), ("p95", 0.95), ("p99", 0.99)]
         .map(|(label, quantile)| (label, waits.quantile_us(quantile)));
-    // Keep the labels inside the plot, and stagger the heights of the markers so that none crosses another's label.
+    // Keep the labels inside the plot, and stagger the heights of the markers so that none crosses
+    // another's label.
     let to_the_left = axis.x(waits[2].1 as f64) > WIDTH / 2.0;
     let (anchor, shift, heights) = if to_the_left {
         ("end", -3.0, [30.0, 20.0, 10.0])
@@ -170,7 +171,8 @@ impl Axis {
             10_f64.powf(f64::from(self.low) + f64::from(bin) / f64::from(BINS_PER_DECADE))
         };
         let mut bins: Vec<u64> = (0..=count).map(|bin| bound(bin).round() as u64).collect();
-        // The lowest bin includes waits of zero. Rounding to whole microseconds makes some bounds equal.
+        // The lowest bin includes waits of zero. Rounding to whole microseconds makes some bounds
+        // equal.
         bins[0] = 0;
         bins.dedup();
         bins

@@ -121,13 +121,14 @@ impl ModeReport {
         self.audit.oversold == 0 && self.audit.lost == 0
     }
 
-    /// Whether the mode is expected to oversell or lose orders. Nothing is safe without mutual exclusion, and a lock without
-    /// fencing is not safe once its lease has expired.
+    /// Whether the mode is expected to oversell or lose orders. Nothing is safe without mutual
+    /// exclusion, and a lock without fencing is not safe once its lease has expired.
     fn damage_is_expected(&self) -> bool {
         self.mode == Mode::Naive || (self.mode == Mode::Lock && self.stall.is_some())
     }
 
-    /// The buyers' errors with their counts, most frequent first. Omits the refusal that `--stall` provokes.
+    /// The buyers' errors with their counts, most frequent first. Omits the refusal that `--stall`
+    /// provokes.
     fn unexpected_errors(&self) -> Vec<(&str, usize)> {
         let expected = |reason: &str| {
             usize::from(matches!(&self.stall, Some(Stall::Refused(refusal)) if refusal == reason))
@@ -464,7 +465,8 @@ impl Report {
     }
 }
 
-/// Formats a table with columns as wide as their widest cell. Names are aligned left, and numbers right.
+/// Formats a table with columns as wide as their widest cell. Names are aligned left, and numbers
+/// right.
 fn aligned<const N: usize>(rows: &[[String; N]]) -> String {
     let width = |column: usize| {
         rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default()

@@ -36,7 +36,8 @@ pub enum PurchaseError {
 }
 
 impl PurchaseError {
-    /// Describes the error without the buyer and the elapsed time, so that equal failures can be counted together.
+    /// Describes the error without the buyer and the elapsed time, so that equal failures can be
+    /// counted together.
     #[must_use]
     pub fn reason(&self) -> String {
         match self {
@@ -134,8 +135,8 @@ impl<I: Inventory> Shop<I> {
         })
     }
 
-    /// Raises the fence, reads the item and completes its pending orders. The fence must be raised first, or a stale holder could
-    /// still write between this holder's read and its write.
+    /// Raises the fence, reads the item and completes its pending orders. The fence must be raised
+    /// first, or a stale holder could still write between this holder's read and its write.
     async fn claim_and_settle(&self, lock: &LockGuard, id: &str) -> Result<Item, InventoryError> {
         let item = self.inventory.claim(lock, id).await?;
         self.reached(Step::Claim);
@@ -146,8 +147,9 @@ impl<I: Inventory> Shop<I> {
         Ok(item)
     }
 
-    /// Inserts a pending order, and only then clears it from its item. Both steps may run twice, under different holders, and need
-    /// no fence: the order's `_id` is unique, and only this order is cleared.
+    /// Inserts a pending order, and only then clears it from its item. Both steps may run twice,
+    /// under different holders, and need no fence: the order's `_id` is unique, and only this order
+    /// is cleared.
     async fn complete(&self, order: &Order) -> Result<(), InventoryError> {
         self.inventory.insert_order(order).await?;
         self.reached(Step::OrderInsert);
@@ -156,7 +158,8 @@ impl<I: Inventory> Shop<I> {
         Ok(())
     }
 
-    /// Like `complete`, for a group. Any of its orders identifies the group, since no order is sold twice.
+    /// Like `complete`, for a group. Any of its orders identifies the group, since no order is sold
+    /// twice.
     async fn complete_group(&self, orders: &[Order]) -> Result<(), InventoryError> {
         let Some(first) = orders.first() else { return Ok(()) };
         self.inventory.insert_orders(orders).await?;

@@ -35,7 +35,8 @@ pub(crate) enum Message {
     Served(LockCounts),
 }
 
-/// Starts a worker and waits until its buyers are ready. Any message from the parent then starts the sale.
+/// Starts a worker and waits until its buyers are ready. Any message from the parent then starts
+/// the sale.
 pub(crate) async fn start(job: Job) -> Result<Child<Message>, Error> {
     let mut worker = Child::start(&["--worker"], &job)?;
     match worker.next().await? {
@@ -44,8 +45,8 @@ pub(crate) async fn start(job: Job) -> Result<Child<Message>, Error> {
     }
 }
 
-/// Forwards the buyers' responses until the worker exits, and returns its lock counts. If the worker is killed, its remaining
-/// buyers get no response and the counts are `None`.
+/// Forwards the buyers' responses until the worker exits, and returns its lock counts. If the
+/// worker is killed, its remaining buyers get no response and the counts are `None`.
 pub(crate) async fn finish(
     mut worker: Child<Message>,
     responses: mpsc::UnboundedSender<Response>,
@@ -90,7 +91,8 @@ pub async fn work() -> Result<(), Error> {
     };
     tokio::try_join!(serving, reporting)?;
     let counts = LockCounts::between(before, locks.stats());
-    // In the mode `fleet`, other workers may still be waiting for the results of a group that this one led.
+    // In the mode `fleet`, other workers may still be waiting for the results of a group that this
+    // one led.
     locks.drain(Duration::from_secs(20)).await;
     Ok(child_process::report(&Message::Served(counts))?)
 }

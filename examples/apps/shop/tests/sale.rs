@@ -211,7 +211,8 @@ impl Clients {
         send(&address, 1, body).await
     }
 
-    /// Places orders, each after some requests that disconnect. Returns the quantities of the confirmed orders.
+    /// Places orders, each after some requests that disconnect. Returns the quantities of the
+    /// confirmed orders.
     async fn buy(self: Arc<Self>, client: u32) -> Vec<(String, i64)> {
         let mut confirmed = Vec::new();
         for number in (0..).take_while(|_| !self.has_ended.load(SeqCst)) {

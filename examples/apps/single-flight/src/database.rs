@@ -1,7 +1,8 @@
-//! The fleet's data, in MongoDB or in memory: the schema, the migration attempts, the opened pools and the tasks' bookings.
+//! The fleet's data, in MongoDB or in memory: the schema, the migration attempts, the opened pools
+//! and the tasks' bookings.
 //!
-//! Each operation is either one request that is atomic on one document, or idempotent. The caller must ensure that operations run
-//! in the right order and in the right process.
+//! Each operation is either one request that is atomic on one document, or idempotent. The caller
+//! must ensure that operations run in the right order and in the right process.
 
 use std::future::Future;
 
@@ -98,7 +99,8 @@ pub trait Pool: Clone + Send + Sync + 'static {
     /// Records the outcome of an attempt.
     fn end(&self, attempt: i64, outcome: Outcome) -> impl Future<Output = Result<()>> + Send;
 
-    /// Atomically raises the schema's fence to `token` and reads the version. Returns `None` if `token` is stale.
+    /// Atomically raises the schema's fence to `token` and reads the version. Returns `None` if
+    /// `token` is stale.
     fn claim(&self, token: i64) -> impl Future<Output = Result<Option<i32>>> + Send;
 
     /// Applies the migration step that leads to `version`. The step is idempotent.
@@ -107,6 +109,7 @@ pub trait Pool: Clone + Send + Sync + 'static {
     /// Records that the schema has `version`. Returns false, without writing, if `token` is stale.
     fn advance(&self, token: i64, version: i32) -> impl Future<Output = Result<bool>> + Send;
 
-    /// Writes the booking of `task` under the schema version that the task knows. This is a task's actual work.
+    /// Writes the booking of `task` under the schema version that the task knows. This is a task's
+    /// actual work.
     fn book(&self, task: u32, version: i32) -> impl Future<Output = Result<()>> + Send;
 }

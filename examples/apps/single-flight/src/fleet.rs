@@ -37,7 +37,8 @@ struct Servers {
     database: MongoDatabase,
 }
 
-/// The task outcomes of each process, in process order. `None` stands for a process that was killed.
+/// The task outcomes of each process, in process order. `None` stands for a process that was
+/// killed.
 pub(crate) type ByProcess = Vec<Option<Vec<Served>>>;
 
 impl Fleet {
@@ -134,7 +135,8 @@ impl Fleet {
         Faults { failures, hang: kill, step: self.options.step_time() }
     }
 
-    /// Simulates each process with its own manager. The managers share one lock store and one database.
+    /// Simulates each process with its own manager. The managers share one lock store and one
+    /// database.
     async fn in_this_process(
         &self,
         database: &LocalDatabase,
@@ -179,7 +181,8 @@ impl Fleet {
             // If the worker has died, it just reports no results.
             let _ = worker.send(&());
         }
-        // An error must not abort the other workers, since a late write of a killed worker would recreate the dropped database.
+        // An error must not abort the other workers, since a late write of a killed worker would
+        // recreate the dropped database.
         let running = workers
             .into_iter()
             .map(|worker| async { Ok::<_, Error>(worker::finish(worker).await) });

@@ -1,8 +1,8 @@
-//! The startup of a fleet. Every task needs a connection pool, which each process must open once, and a schema, which the whole
-//! fleet must migrate once.
+//! The startup of a fleet. Every task needs a connection pool, which each process must open once,
+//! and a schema, which the whole fleet must migrate once.
 //!
-//! Start with [`startup`]. The other modules start tasks and processes ([`tasks`], [`fleet`], [`worker`]), read the result from the
-//! database ([`database`]) and report it ([`report`]).
+//! Start with [`startup`]. The other modules start tasks and processes ([`tasks`], [`fleet`],
+//! [`worker`]), read the result from the database ([`database`]) and report it ([`report`]).
 
 pub mod cli;
 pub mod database;

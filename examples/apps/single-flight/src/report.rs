@@ -228,8 +228,8 @@ mod tests {
         Served { wait_us: 1000, errors, ok: true }
     }
 
-    /// Returns the failed checks after applying `change` to a correct run: two processes with one task each, the first of which
-    /// fails once.
+    /// Returns the failed checks after applying `change` to a correct run: two processes with one
+    /// task each, the first of which fails once.
     fn wrong(change: impl FnOnce(&mut ByProcess, &mut Tally), arguments: &[&str]) -> Vec<String> {
         let arguments =
             ["single-flight", "--processes=2", "--tasks=1", "--failures=1"].iter().chain(arguments);

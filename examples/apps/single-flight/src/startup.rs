@@ -1,6 +1,7 @@
 //! The first step of every task, which is what this example shows.
 //!
-//! No process has a special role: each task requests what it needs, and passes the code that creates it.
+//! No process has a special role: each task requests what it needs, and passes the code that
+//! creates it.
 
 use std::time::Duration;
 
@@ -15,8 +16,8 @@ use crate::database::{Database, DatabaseError, Outcome, Pool, TARGET};
 const POOL: SingleFlight<Local> =
     SingleFlight::new().local().keep(Duration::MAX).lock(LOCK_OPTIONS);
 
-/// One process migrates, and the others read the recorded result. So would a process that starts up to a minute later, though this
-/// example has none.
+/// One process migrates, and the others read the recorded result. So would a process that starts up
+/// to a minute later, though this example has none.
 const SCHEMA: SingleFlight<Recorded> =
     SingleFlight::new().record(Duration::from_secs(60)).lock(LOCK_OPTIONS);
 
@@ -111,8 +112,9 @@ impl<D: Database> Process<D> {
         schema.map_err(|error| error.into_inner())
     }
 
-    /// Migrates the schema. This runs in one process at a time, but a process that was paused beyond its lease may still write.
-    /// Each write is therefore fenced, and each step is idempotent.
+    /// Migrates the schema. This runs in one process at a time, but a process that was paused
+    /// beyond its lease may still write. Each write is therefore fenced, and each step is
+    /// idempotent.
     async fn migrate(&self, pool: &D::Pool, token: FencingToken) -> Result<Schema, StartError> {
         let token = token.as_i64();
         let attempt = pool.begin(self.number, token).await?;

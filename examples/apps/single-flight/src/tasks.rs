@@ -39,7 +39,8 @@ pub async fn run<D: Database>(process: &Process<D>, tasks: Range<u32>) -> Vec<Se
     running.join_all().await
 }
 
-/// Runs a task, and retries if its own attempt fails, as it would after an error from any other service.
+/// Runs a task, and retries if its own attempt fails, as it would after an error from any other
+/// service.
 async fn serve<D: Database>(process: &Process<D>, task: u32) -> (Vec<StartError>, bool) {
     let mut errors = Vec::new();
     for _ in 0..TRIES {

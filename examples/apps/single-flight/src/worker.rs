@@ -34,7 +34,8 @@ pub(crate) enum Message {
     Served(Vec<Served>),
 }
 
-/// Starts a worker and waits until it is connected. Any message from the parent then starts its tasks.
+/// Starts a worker and waits until it is connected. Any message from the parent then starts its
+/// tasks.
 pub(crate) async fn start(job: Job) -> Result<Child<Message>, Error> {
     let mut worker = Child::start(&["--worker"], &job)?;
     match worker.next().await? {
@@ -43,7 +44,8 @@ pub(crate) async fn start(job: Job) -> Result<Child<Message>, Error> {
     }
 }
 
-/// Waits for the worker to exit, and kills it if it reports a half-done migration. Returns `None` if it was killed.
+/// Waits for the worker to exit, and kills it if it reports a half-done migration. Returns `None`
+/// if it was killed.
 pub(crate) async fn finish(mut worker: Child<Message>) -> Result<Option<Vec<Served>>, Error> {
     let mut served = None;
     while let Some(message) = worker.next().await? {

@@ -1,4 +1,5 @@
-//! Loads a dump into the servers of a test. The tests of several examples include this file by its path.
+//! Loads a dump into the servers of a test. The tests of several examples include this file by its
+//! path.
 
 use std::fs;
 
@@ -12,7 +13,8 @@ pub(crate) const RELEASES: [&str; 3] = ["af5cf83", "07581bf", "7eca1ca"];
 
 /// The data that a released example stored, restored to test servers.
 pub(crate) struct Restored {
-    /// Holds the dumped fences, so fencing tokens continue from the stored ones regardless of this machine's clock.
+    /// Holds the dumped fences, so fencing tokens continue from the stored ones regardless of this
+    /// machine's clock.
     pub(crate) redis: RedisServer,
     /// A database that no other test uses.
     pub(crate) database: Database,

@@ -26,7 +26,8 @@ pub struct Servers {
 }
 
 impl Servers {
-    /// The Redis URL. An empty value counts as unset, so that a shell can clear the variable for a single command.
+    /// The Redis URL. An empty value counts as unset, so that a shell can clear the variable for a
+    /// single command.
     #[must_use]
     pub fn redis(&self) -> Option<&ServerUrl> {
         self.redis.as_ref().filter(|url| !url.is_empty())
@@ -79,13 +80,14 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     if duration > LONGEST { Err(format!("the maximum is {LONGEST:?}")) } else { Ok(duration) }
 }
 
-/// Writes to standard output and ignores errors. If the reader closes the pipe early, the exit code still reports the result.
+/// Writes to standard output and ignores errors. If the reader closes the pipe early, the exit code
+/// still reports the result.
 pub fn print(text: &str) {
     let _ = io::stdout().write_all(text.as_bytes());
 }
 
-/// Returns a command's exit code: 0 for `Ok(true)` and 1 for `Ok(false)`. An error is printed and gives 2, or the shell's code for
-/// the signal that caused it.
+/// Returns a command's exit code: 0 for `Ok(true)` and 1 for `Ok(false)`. An error is printed and
+/// gives 2, or the shell's code for the signal that caused it.
 pub fn end(command: &str, outcome: Result<bool, impl Error>) -> ExitCode {
     let error = match outcome {
         Ok(ok) => return ExitCode::from(u8::from(!ok)),

@@ -1,4 +1,5 @@
-//! Code that the examples share: server connections and URLs, the steps of a run, signal handling, and command-line helpers.
+//! Code that the examples share: server connections and URLs, the steps of a run, signal handling,
+//! and command-line helpers.
 
 mod command;
 #[cfg(feature = "mongodb")]

@@ -29,8 +29,8 @@ impl Mongo {
 
     /// The database `name`, read from the primary and written to the majority.
     ///
-    /// A lock orders its holders, not the replicas: a read from a secondary, or a write that is rolled back, defeats the lock.
-    /// These settings therefore override the URL's.
+    /// A lock orders its holders, not the replicas: a read from a secondary, or a write that is
+    /// rolled back, defeats the lock. These settings therefore override the URL's.
     #[must_use]
     pub fn database(&self, name: &str) -> Database {
         let options = DatabaseOptions::builder()
@@ -50,7 +50,8 @@ impl Mongo {
     }
 }
 
-/// A short, stable description of `error`. The driver's own message lists the whole topology, and its labels in arbitrary order.
+/// A short, stable description of `error`. The driver's own message lists the whole topology, and
+/// its labels in arbitrary order.
 #[must_use]
 pub fn reason(error: &mongodb::error::Error) -> String {
     match error.kind.as_ref() {
@@ -90,7 +91,8 @@ async fn connect(url: &str) -> mongodb::error::Result<Mongo> {
     // The server is reachable, so later requests may wait long enough for a failover.
     options.server_selection_timeout = None;
     let client = Client::with_options(options.clone())?;
-    // The drop of the last clone spawns a task, which panics in the driver if the runtime is just ending.
+    // The drop of the last clone spawns a task, which panics in the driver if the runtime is just
+    // ending.
     std::mem::forget(client.clone());
     Ok(Mongo { options, client, version: version(&build_info) })
 }

@@ -10,16 +10,17 @@ use crate::url::ServerUrl;
 /// The names of the commands that count.
 pub type Counted = &'static [&'static str];
 
-/// Script calls. The server counts a command that a script calls together with the same command from a client, so plain commands
-/// cannot be attributed.
+/// Script calls. The server counts a command that a script calls together with the same command
+/// from a client, so plain commands cannot be attributed.
 pub const SCRIPTS: Counted = &["eval", "evalsha"];
 
-/// The commands that `cache-lock` sends, apart from connection setup. Scripts acquire, pass, extend and release locks, and a
-/// process that has to wait subscribes to its channel. The count includes the one EVAL with which each new connection probes what
-/// scripts may do.
+/// The commands that `cache-lock` sends, apart from connection setup. Scripts acquire, pass, extend
+/// and release locks, and a process that has to wait subscribes to its channel. The count includes
+/// the one EVAL with which each new connection probes what scripts may do.
 pub const SENT_FOR_LOCKS: Counted = &["eval", "evalsha", "subscribe"];
 
-/// Reads the server's statistics. They include other clients' commands, so they are exact only on a private server.
+/// Reads the server's statistics. They include other clients' commands, so they are exact only on a
+/// private server.
 #[derive(Debug, Clone)]
 pub struct RedisStats {
     connection: MultiplexedConnection,
@@ -27,7 +28,8 @@ pub struct RedisStats {
 }
 
 impl RedisStats {
-    /// Returns `None` if the server denies this user its statistics, or is a cluster. The run then omits them.
+    /// Returns `None` if the server denies this user its statistics, or is a cluster. The run then
+    /// omits them.
     pub async fn connect(url: &ServerUrl, counted: Counted) -> Option<Self> {
         let client = redis::Client::open(url.secret()).ok()?;
         // INFO is not urgent and competes with the run for the server, so allow it a long timeout.

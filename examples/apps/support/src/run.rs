@@ -1,4 +1,5 @@
-//! The steps that the examples' runs share: running workers concurrently, stopping on a signal, and cleaning up.
+//! The steps that the examples' runs share: running workers concurrently, stopping on a signal, and
+//! cleaning up.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -28,7 +28,8 @@ pub async fn locks_on(url: &ServerUrl) -> Result<LockManager, Unusable> {
         {
             return Err(Unusable(format!("Redis cannot be used: {source}")));
         }
-        // The outer error names the server too. Use only its source, and show the URL as the user wrote it.
+        // The outer error names the server too. Use only its source, and show the URL as the user
+        // wrote it.
         Ok(Err(LockError::Connect { source, .. })) => source.to_string(),
         Ok(Err(error)) => error.to_string(),
         Err(_) => timeout_message(),

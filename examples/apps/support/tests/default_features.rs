@@ -2,7 +2,8 @@
 
 use std::process::Command;
 
-/// Queries Cargo, since a test binary has the unified features of all packages that were built with it.
+/// Queries Cargo, since a test binary has the unified features of all packages that were built with
+/// it.
 #[test]
 fn each_example_has_the_driver_and_its_dns_resolver_by_default() {
     for example in ["booking", "hostel", "seckill", "single-flight"] {

@@ -1,4 +1,5 @@
-//! The rules about keeping callers out: between faults, each refusal and each lost lease needs a reason.
+//! The rules about keeping callers out: between faults, each refusal and each lost lease needs a
+//! reason.
 
 use super::{
     liveness::lag,
@@ -26,7 +27,8 @@ pub(super) fn calm_refusals(history: &History) -> impl Iterator<Item = &Refused>
 
 pub(super) fn check_refusals(history: &History, found: &mut Vec<Violation>) {
     for Refused { process, key, called, returned, .. } in calm_refusals(history) {
-        // From its call on, a section counts as an earlier waiter. One that has ended during a long wait explains nothing.
+        // From its call on, a section counts as an earlier waiter. One that has ended during a long
+        // wait explains nothing.
         let explains = |section: &&Section| {
             section.key == *key
                 && section.called <= *returned
@@ -53,7 +55,8 @@ pub(super) fn check_refusals(history: &History, found: &mut Vec<Violation>) {
 pub(super) fn calm_sections(history: &History) -> impl Iterator<Item = &Section> {
     history.sections.iter().filter(|section| {
         let Some(end) = section.end.filter(|_| section.is_renewed) else { return false };
-        // The delays of any process stand for those of the server and the proxies, which report none.
+        // The delays of any process stand for those of the server and the proxies, which report
+        // none.
         let lag = || lag(history.lags.values().flatten(), end.saturating_sub(section.expire), end);
         let needs_renewal = section.lost || end - section.begin > section.expire / 3;
         needs_renewal && history.is_quiet(section.called, end) && lag() < section.expire / 4

@@ -1,7 +1,7 @@
 //! Whether a run has put each rule to the test.
 //!
-//! A sample is an event at which a faulty library would have violated the rule. A run without violations says nothing about
-//! a rule that has too few samples.
+//! A sample is an event at which a faulty library would have violated the rule. A run without
+//! violations says nothing about a rule that has too few samples.
 
 use serde::Serialize;
 
@@ -115,7 +115,8 @@ fn samples(rule: Rule, history: &History, successions: &[[&Section; 2]], run: Ru
             let refused = history.refused.iter().filter(|refused| refused.bound > 0);
             refused.count() + sections(&|section| section.bound > 0)
         }
-        // Had the waiter missed the release, it would have waited for long enough, and no fault would have excused that.
+        // Had the waiter missed the release, it would have waited for long enough, and no fault
+        // would have excused that.
         Rule::FreeLockMissed => pairs(&|earlier, next| {
             let (free, late) = (earlier.gone_by(), earlier.gone_by() + LATENESS);
             !matches!(next.key.group, Group::Long | Group::Pair)

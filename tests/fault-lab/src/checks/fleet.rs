@@ -1,4 +1,5 @@
-//! The rules about the items of fleet groups. No fault excuses a violation, not even a loss of data.
+//! The rules about the items of fleet groups. No fault excuses a violation, not even a loss of
+//! data.
 
 use std::collections::HashMap;
 

@@ -11,18 +11,22 @@ use crate::{
     wire::{Ending, Kind},
 };
 
-/// How late a call may return on a busy machine, in addition to the time for which its process was not scheduled.
+/// How late a call may return on a busy machine, in addition to the time for which its process was
+/// not scheduled.
 pub(super) const LATENESS: u64 = millis(1_500);
-/// Nine of ten waiters in other processes begin within this time after the end of a section. A waiter that gets no push retries
-/// after up to a second.
+/// Nine of ten waiters in other processes begin within this time after the end of a section. A
+/// waiter that gets no push retries after up to a second.
 const HAND_OVER: u64 = millis(150);
-/// The minimum number of hand-offs to judge. With fewer, a few late ones would already be one in ten.
+/// The minimum number of hand-offs to judge. With fewer, a few late ones would already be one in
+/// ten.
 pub(super) const HAND_OVERS: usize = 40;
-/// The minimum number of sections that a slow runtime begins on its own key. The first may begin without a wait.
+/// The minimum number of sections that a slow runtime begins on its own key. The first may begin
+/// without a wait.
 const PROGRESS: usize = 3;
 /// The throughput after the faults may be lower than before by at most this factor.
 const RECOVERED: u64 = 10;
-/// In a mixed fleet, the two commits' section counts on the hot keys must differ by less than this factor.
+/// In a mixed fleet, the two commits' section counts on the hot keys must differ by less than this
+/// factor.
 const SHARE: usize = 20;
 
 pub(super) fn check_callers(history: &History, found: &mut Vec<Violation>) {
@@ -82,8 +86,8 @@ pub(super) fn check_waits(history: &History, found: &mut Vec<Violation>) {
     let refused =
         refused.map(|refused| (refused.process, refused.key, refused.called, refused.returned));
     for (process, key, called, returned) in granted.chain(refused) {
-        // A killed process may have left a one-minute lease that the history does not show. One lock of a pair is held while its
-        // caller waits for the other.
+        // A killed process may have left a one-minute lease that the history does not show. One
+        // lock of a pair is held while its caller waits for the other.
         if returned <= called + LATENESS || matches!(key.group, Group::Long | Group::Pair) {
             continue;
         }
@@ -124,7 +128,8 @@ fn is_missed(history: &History, free: u64, until: u64) -> bool {
     until > calm + LATENESS + lag(history.lags.values().flatten(), calm, until)
 }
 
-/// The usual hand-off is by a push. A timer makes up for a lost push, so a single hand-off shows nothing.
+/// The usual hand-off is by a push. A timer makes up for a lost push, so a single hand-off shows
+/// nothing.
 pub(super) fn check_hand_overs(history: &History, found: &mut Vec<Violation>) {
     for HandOvers { group, count, most } in hand_overs(history) {
         if !history.is_quorum && count >= HAND_OVERS && most > HAND_OVER {
@@ -147,8 +152,8 @@ pub(crate) struct HandOvers {
     pub(crate) most: u64,
 }
 
-/// The groups are judged apart. Only the slow keys go through all kinds of sections and both commits of a mixed fleet, and
-/// the relay keys would outnumber them.
+/// The groups are judged apart. Only the slow keys go through all kinds of sections and both
+/// commits of a mixed fleet, and the relay keys would outnumber them.
 pub(crate) fn hand_overs(history: &History) -> [HandOvers; 2] {
     let successions = history.successions();
     [Group::Slow, Group::Relay].map(|group| {
@@ -176,7 +181,8 @@ fn slow_runtimes(history: &History) -> impl Iterator<Item = (u16, &Span)> {
     })
 }
 
-/// The slow runtimes that had time to make progress: there was no other fault, and the process was mostly scheduled.
+/// The slow runtimes that had time to make progress: there was no other fault, and the process was
+/// mostly scheduled.
 pub(super) fn undisturbed_slow_runtimes(history: &History) -> impl Iterator<Item = (u16, &Span)> {
     slow_runtimes(history).filter(|(process, Span { from, until, .. })| {
         let faults = history.faults.iter().filter(|span| span.disturbs(*from, *until)).count();
@@ -231,7 +237,8 @@ pub(crate) fn check_recovery(history: &History, lockers: u16) -> Vec<Violation> 
     found
 }
 
-/// Counts the sections on the hot keys: first those of the current workers, then those of the other commit.
+/// Counts the sections on the hot keys: first those of the current workers, then those of the other
+/// commit.
 pub(crate) fn shares(history: &History, schedule: &Schedule) -> [usize; 2] {
     let mut shares = [0; 2];
     for section in &history.sections {

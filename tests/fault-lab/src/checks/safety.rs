@@ -51,7 +51,8 @@ fn check_overlaps(history: &History, of_key: &[&Section], found: &mut Vec<Violat
             continue;
         }
         active.retain(|earlier| earlier.relies_until() > section.begin);
-        // Readers may overlap, and so may the holders of the permits. Of these, the one that ends first is in excess.
+        // Readers may overlap, and so may the holders of the permits. Of these, the one that ends
+        // first is in excess.
         let (mut alike, mut others): (Vec<_>, Vec<_>) = active
             .iter()
             .copied()
@@ -80,8 +81,8 @@ fn check_overlaps(history: &History, of_key: &[&Section], found: &mut Vec<Violat
     }
 }
 
-/// The first instant from `from` to `until` that no data loss excuses. Leases granted before a loss have expired one lease length
-/// after it.
+/// The first instant from `from` to `until` that no data loss excuses. Leases granted before a loss
+/// have expired one lease length after it.
 fn not_excused(losses: &[Loss], from: u64, until: u64, expire: u64) -> Option<u64> {
     let mut at = from;
     while let Some(loss) = losses.iter().find(|loss| is_excused(loss, at, expire)) {
@@ -134,7 +135,8 @@ fn check_tokens(history: &History, of_key: &[&Section], found: &mut Vec<Violatio
     }
 }
 
-/// After a data loss, fencing tokens continue from the server's wall clock, which may have been set back.
+/// After a data loss, fencing tokens continue from the server's wall clock, which may have been set
+/// back.
 fn clock_is_behind(history: &History, loss: &Loss, earlier: &Section, section: &Section) -> bool {
     let wall = i64::try_from(section.begin / 1_000).unwrap_or(i64::MAX) + history.wall;
     let between = earlier.called <= loss.until && loss.from <= section.begin;
@@ -147,11 +149,13 @@ pub(super) fn check_updates(history: &History, found: &mut Vec<Violation>) {
         if !(writer.closed && other.closed) {
             continue;
         }
-        // A write that was in flight when its section was cancelled may arrive during the next section.
+        // A write that was in flight when its section was cancelled may arrive during the next
+        // section.
         let apart = other.end.is_some_and(|end| end <= writer.begin)
             || writer.end.is_some_and(|end| end <= other.begin);
         let expire = writer.expire.max(other.expire);
-        // The later section may run for a long time before it writes, so its start time is what counts.
+        // The later section may run for a long time before it writes, so its start time is what
+        // counts.
         let both = writer.begin.max(other.begin);
         let excused = apart || history.losses.iter().any(|loss| is_excused(loss, both, expire));
         if !lost.fenced && excused {

@@ -1,4 +1,5 @@
-//! The rules about changes of a cluster's topology: strangers get no record, and first tries succeed.
+//! The rules about changes of a cluster's topology: strangers get no record, and first tries
+//! succeed.
 
 use super::{
     liveness::lag,
@@ -21,8 +22,8 @@ pub(super) fn check_strangers(history: &History, found: &mut Vec<Violation>) {
     }
 }
 
-/// The tries that had time to load the slot map. A request waits for it for half of its attempt, and the process was scheduled
-/// for at least half of that time.
+/// The tries that had time to load the slot map. A request waits for it for half of its attempt,
+/// and the process was scheduled for at least half of that time.
 pub(super) fn undisturbed_tries(history: &History) -> impl Iterator<Item = &FirstTry> {
     history.first_tries.iter().filter(|FirstTry { process, called, returned, .. }| {
         let lags = history.lags.get(process).into_iter().flatten();

@@ -1,4 +1,5 @@
-//! The idle period around a change of the topology: the workers go idle, the cluster changes, and they make their first tries.
+//! The idle period around a change of the topology: the workers go idle, the cluster changes, and
+//! they make their first tries.
 
 use std::time::Duration;
 

@@ -163,7 +163,8 @@ fn around(outcome: &Outcome, violation: &Violation, text: &mut String) {
         }
     }
     for ticket in &history.abandoned {
-        // An abandoned ticket would explain a wait for a free lock, which is reported a lease later.
+        // An abandoned ticket would explain a wait for a free lock, which is reported a lease
+        // later.
         let is_recent = (from.saturating_sub(millis(2_000))..=until).contains(&ticket.called);
         if is_recent && violation.key == Some(ticket.key) {
             lines.push((ticket.called, format!("process {} abandoned a ticket", ticket.process)));

@@ -1,6 +1,7 @@
 //! The changes of a cluster's topology in a schedule.
 //!
-//! They have fixed times and a fixed order, so that a run of 30 s has a scale-out, a scale-in and a reused address.
+//! They have fixed times and a fixed order, so that a run of 30 s has a scale-out, a scale-in and a
+//! reused address.
 
 use rand::{Rng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
@@ -41,7 +42,8 @@ pub(crate) enum Successor {
     OtherCluster,
 }
 
-/// Topology changes are drawn last, so that a seed gives the same other faults with and without them.
+/// Topology changes are drawn last, so that a seed gives the same other faults with and without
+/// them.
 pub(super) fn add_changes(faults: &mut Vec<Planned>, last: u64, random: &mut ChaCha8Rng) {
     let cycles = (LEAD_IN..last).step_by(CYCLE as usize);
     let times = cycles.flat_map(|cycle| TIMES.map(|time| cycle + time)).filter(|at| *at < last);

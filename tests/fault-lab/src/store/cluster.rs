@@ -40,7 +40,8 @@ pub(super) const ENTRY: StoreEntry = StoreEntry {
 
 /// A replica may lag by this much when it is promoted, since it may have been stopped.
 const LAG: u64 = 2_000;
-/// The minimum time between two failovers. Overlaps are excused around each, so most of a run must be free of them.
+/// The minimum time between two failovers. Overlaps are excused around each, so most of a run must
+/// be free of them.
 const REST: u64 = 30_000;
 
 /// The shards at the start.
@@ -48,7 +49,8 @@ const SHARDS: usize = 3;
 const REPLICAS: usize = 2;
 
 fn node_settings() -> RedisBuilder {
-    // Long enough that the cluster never fails over by itself, which would be a data loss that the lab does not know of.
+    // Long enough that the cluster never fails over by itself, which would be a data loss that the
+    // lab does not know of.
     RedisServer::builder().config("cluster-node-timeout", "4000")
 }
 

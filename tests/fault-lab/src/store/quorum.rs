@@ -1,4 +1,5 @@
-//! A quorum of independent servers whose clocks differ, and a proxy between each process and each server.
+//! A quorum of independent servers whose clocks differ, and a proxy between each process and each
+//! server.
 //!
 //! No fault here counts as a data loss, so nothing excuses an overlap or a falling token.
 
@@ -53,7 +54,8 @@ const RESTART_WAIT: &str = "3s";
 const SKEW: [i64; 5] = [1_400, -1_400, 0, 700, -300];
 
 struct Quorum {
-    // Declared before the clocks, so that the servers are killed before the clocks that they read are dropped.
+    // Declared before the clocks, so that the servers are killed before the clocks that they read
+    // are dropped.
     servers: Vec<RedisServer>,
     /// For each process, one for each server.
     proxies: Vec<Vec<Proxy>>,
@@ -143,7 +145,8 @@ impl Backend for Quorum {
 
     fn end(&mut self, fault: Fault) -> Option<Loss> {
         match fault {
-            // The schedule shortens a fault before a quiet period, but the server stays out for all of its wait.
+            // The schedule shortens a fault before a quiet period, but the server stays out for all
+            // of its wait.
             Fault::RestartNode { node } => {
                 let server = self.index(node);
                 self.restarting[server] -= 1;

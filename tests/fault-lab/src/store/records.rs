@@ -23,7 +23,8 @@ const GROUP_LIFETIME: i64 = 5_000;
 /// Runs a command on the server. Returns `None` if there is no reply.
 pub(super) type Control<'a> = dyn FnMut(&[&str]) -> Option<Reply> + 'a;
 
-/// The records that idle managers have left although they had time to remove them. `promoted` is when a replica was last promoted.
+/// The records that idle managers have left although they had time to remove them. `promoted` is
+/// when a replica was last promoted.
 pub(super) fn left(control: &mut Control<'_>, promoted: u64, dead: &HashSet<u32>) -> Vec<String> {
     let until = Instant::now() + CLEAN;
     loop {
@@ -59,7 +60,8 @@ fn left_now(control: &mut Control<'_>, promoted: u64, dead: &HashSet<u32>) -> Ve
             Some(Reply::Integer(ttl)) => ttl,
             _ => 0,
         };
-        // The promoted replica may have missed the release. The record then stays until its lease expires.
+        // The promoted replica may have missed the release. The record then stays until its lease
+        // expires.
         let granted =
             clock::now().saturating_sub(millis(LONG_LEASE.saturating_sub(ttl.unsigned_abs())));
         let jump = millis(FURTHEST_JUMP.unsigned_abs() + 1_000);
@@ -75,9 +77,11 @@ fn left_now(control: &mut Control<'_>, promoted: u64, dead: &HashSet<u32>) -> Ve
     left
 }
 
-/// Describes a pointer or the record of a fleet group, unless that record has its verdict and is about to expire.
+/// Describes a pointer or the record of a fleet group, unless that record has its verdict and is
+/// about to expire.
 ///
-/// A dead leader is no excuse. Its pointer lasts for at most 3 s and its group for 5 s, and a run ends with 5 s without faults.
+/// A dead leader is no excuse. Its pointer lasts for at most 3 s and its group for 5 s, and a run
+/// ends with 5 s without faults.
 fn left_of_fleet(control: &mut Control<'_>, key: &str) -> Option<String> {
     let (what, may_stay) = match key.rsplit_once('.')?.1 {
         "open:result" => ("points to a group", false),
@@ -96,7 +100,8 @@ fn left_of_fleet(control: &mut Control<'_>, key: &str) -> Option<String> {
     }
 }
 
-/// The ID of the process that created an owner token: `cl2:<host>.<process>.<manager>:<random>`, or `foreign:<process>:<random>`.
+/// The ID of the process that created an owner token: `cl2:<host>.<process>.<manager>:<random>`, or
+/// `foreign:<process>:<random>`.
 fn process_of(token: &str) -> Option<u32> {
     let (holder, _) = token.rsplit_once(':')?;
     let number = match holder.strip_prefix("foreign:") {

@@ -41,7 +41,8 @@ pub(super) const ENTRY: StoreEntry = StoreEntry {
         Kind::ProcessClock,
         Kind::Cut,
         Kind::Refuse,
-        // Listed twice to be drawn twice as often: a delay must coincide with a lease that is not renewed.
+        // Listed twice to be drawn twice as often: a delay must coincide with a lease that is not
+        // renewed.
         Kind::Delay,
         Kind::Delay,
         Kind::Hold,
@@ -60,7 +61,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const LAG: Duration = Duration::from_millis(200);
 
 struct Redis {
-    // Declared before the clock, so that the server is killed before the clock that it reads is dropped.
+    // Declared before the clock, so that the server is killed before the clock that it reads is
+    // dropped.
     server: RedisServer,
     session: Session,
     proxies: Vec<Proxy>,
@@ -93,7 +95,8 @@ impl Redis {
         Self { session: server.session(), server, proxies, clock, promoted: 0 }
     }
 
-    /// Runs one of the lab's own commands, even while the server is busy. A command that the server rejects is skipped.
+    /// Runs one of the lab's own commands, even while the server is busy. A command that the server
+    /// rejects is skipped.
     fn control(&mut self, parts: &[&str]) -> Option<Reply> {
         let until = Instant::now() + TIMEOUT;
         while Instant::now() < until {
@@ -173,8 +176,8 @@ impl Redis {
     fn run_busy_script(&self, time: Duration) {
         let (mut session, mut killer) = (self.server.session(), self.server.session());
         thread::spawn(move || {
-            // The script ends by itself in case it cannot be killed. Its limit is CPU time, which takes far longer on a busy
-            // machine.
+            // The script ends by itself in case it cannot be killed. Its limit is CPU time, which
+            // takes far longer on a busy machine.
             let spin = "local from = os.clock() while os.clock() - from < 1 do end";
             let _ = session.command(&["EVAL", spin, "0"]);
         });

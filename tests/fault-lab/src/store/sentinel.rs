@@ -50,8 +50,8 @@ impl Sentinel {
     fn start() -> Self {
         let redis = ReplicatedRedis::start();
         for sentinel in redis.sentinels() {
-            // Otherwise `CLIENT KILL`, which also disconnects the sentinels, would make them fail over by themselves. That would be
-            // a data loss that the lab does not know of.
+            // Otherwise `CLIENT KILL`, which also disconnects the sentinels, would make them fail
+            // over by themselves. That would be a data loss that the lab does not know of.
             sentinel.cli(&["SENTINEL", "SET", "main", "down-after-milliseconds", "3000"]);
         }
         Self { redis, moved: 0 }
@@ -80,7 +80,8 @@ impl Sentinel {
                 old.cont();
             }
         }
-        // Until it is demoted, the old primary may grant locks to a process that has not heard of the failover.
+        // Until it is demoted, the old primary may grant locks to a process that has not heard of
+        // the failover.
         let until = Instant::now() + TIMEOUT;
         while !is_replica(old) && Instant::now() < until {
             sleep(Duration::from_millis(20));
@@ -106,7 +107,8 @@ impl Backend for Sentinel {
             Fault::FailOver { cause } => return self.fail_over(cause),
             Fault::FlushScripts => drop(self.control(&["SCRIPT", "FLUSH"])),
             Fault::KillClients => drop(self.control(&["CLIENT", "KILL", "TYPE", "normal"])),
-            // Only writes are paused, so the sentinels still get replies. Otherwise they would fail over, unknown to the lab.
+            // Only writes are paused, so the sentinels still get replies. Otherwise they would fail
+            // over, unknown to the lab.
             Fault::Pause { .. } => {
                 self.control(&["CLIENT", "PAUSE", &planned.lasts.to_string(), "WRITE"]);
             }

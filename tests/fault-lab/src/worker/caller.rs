@@ -26,7 +26,8 @@ use crate::{
 
 /// How long the value of a flight is recorded.
 const TTL: Duration = Duration::from_millis(400);
-/// The lease on the key of a slow runtime. It limits an offer, so it is many times the runtime's delay.
+/// The lease on the key of a slow runtime. It limits an offer, so it is many times the runtime's
+/// delay.
 const OWN_LEASE: Duration = Duration::from_secs(3);
 
 /// The stage of a process's work.
@@ -76,7 +77,8 @@ impl Caller {
                     None => std::future::pending().await,
                 }
             };
-            // A pause or the end cancels all waits, so that the checks see what a cancellation leaves behind.
+            // A pause or the end cancels all waits, so that the checks see what a cancellation
+            // leaves behind.
             tokio::select! {
                 () = self.execute(plan, &mut random) => {}
                 () = cancelled => {}
@@ -90,7 +92,8 @@ impl Caller {
                 _ if plan.key.group == Group::Wide && plan.timeout.is_zero() => {
                     sleep(Duration::from_millis(20)).await;
                 }
-                // With these pauses most waiters are alone, so no other waiter's request makes up for a lost push.
+                // With these pauses most waiters are alone, so no other waiter's request makes up
+                // for a lost push.
                 _ if matches!(plan.key.group, Group::Relay | Group::Parked) => {
                     sleep(Duration::from_millis(random.random_range(300..2_000))).await;
                 }
@@ -169,7 +172,8 @@ impl Caller {
                 match self.locks.acquire(key, &options).await {
                     Ok(guard) => {
                         let token = Some(guard.token().as_i64());
-                        // Occasionally a holder writes after it has lost its lock, like a request that is still in flight.
+                        // Occasionally a holder writes after it has lost its lock, like a request
+                        // that is still in flight.
                         let reckless = random.random_bool(0.2);
                         let adopted = plan.kind == Kind::Adopted;
                         let first = if adopted { Kind::Guard } else { plan.kind };
@@ -262,7 +266,8 @@ impl Caller {
         tokio::task::spawn_blocking(section).await.unwrap_or(Ok(()))
     }
 
-    /// Acquires two locks at once, each with its own section. `releases`: whether to call `release` instead of dropping the set.
+    /// Acquires two locks at once, each with its own section. `releases`: whether to call `release`
+    /// instead of dropping the set.
     async fn lock_both(&self, other: u32, options: LockOptions, plan: Plan, releases: bool) {
         let called = clock::now();
         let plans = [plan.key, Key { number: other, ..plan.key }].map(|key| Plan { key, ..plan });
@@ -294,7 +299,8 @@ impl Caller {
                 called,
                 begin: clock::now(),
                 bound: 0,
-                // The guard is not accessible here. Its request was sent after `called`, so this is a lower bound.
+                // The guard is not accessible here. Its request was sent after `called`, so this is
+                // a lower bound.
                 valid_until: called + nanos(plan.expire - plan.expire / 100) - clock::millis(2),
                 kept_until: 0,
                 expire: nanos(plan.expire),

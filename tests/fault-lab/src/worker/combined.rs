@@ -1,4 +1,5 @@
-//! Calls of a function with `combine`. A group is one section, and each call checks whether its items were processed.
+//! Calls of a function with `combine`. A group is one section, and each call checks whether its
+//! items were processed.
 
 use std::sync::{Arc, OnceLock};
 

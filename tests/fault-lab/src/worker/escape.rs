@@ -1,8 +1,10 @@
-//! Reentrant calls that escape: the outer body polls them, and then spawns or returns them unfinished.
+//! Reentrant calls that escape: the outer body polls them, and then spawns or returns them
+//! unfinished.
 //!
-//! A started body with `on_lost = "finish"` keeps the lock, so it is an ordinary section. Any other body may be dropped long
-//! after the release, so each of its polls is a section of its own. The rule on overlaps judges both. Since an overlap needs
-//! another holder, each call also reports whether its body was polled when it must not be.
+//! A started body with `on_lost = "finish"` keeps the lock, so it is an ordinary section. Any other
+//! body may be dropped long after the release, so each of its polls is a section of its own. The
+//! rule on overlaps judges both. Since an overlap needs another holder, each call also reports
+//! whether its body was polled when it must not be.
 
 use std::{
     future::poll_fn,
@@ -49,7 +51,8 @@ impl Drop for SetOnDrop<'_> {
 }
 
 impl Caller {
-    /// Two inner calls escape together: the first has started its body, and the second waits for its turn.
+    /// Two inner calls escape together: the first has started its body, and the second waits for
+    /// its turn.
     pub(super) async fn escape(
         &self,
         key: LockKey,
@@ -103,7 +106,8 @@ impl Caller {
         plan: Plan,
         outer: Arc<Outer>,
     ) {
-        // Read before each poll of the call. A poll that is under way when the outer call ends has begun in time.
+        // Read before each poll of the call. A poll that is under way when the outer call ends has
+        // begun in time.
         let is_late = AtomicBool::new(false);
         let called = clock::now();
         // Returns whether it has run too late.

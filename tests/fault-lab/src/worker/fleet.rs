@@ -1,6 +1,7 @@
 //! Calls of a function with `fleet`. A group is one section.
 //!
-//! An item may run in any process, so the body and the caller each report what they have seen, and the judge compares the reports.
+//! An item may run in any process, so the body and the caller each report what they have seen, and
+//! the judge compares the reports.
 
 use std::{
     fmt,
@@ -120,7 +121,8 @@ impl Call {
         let ending = match results {
             Ok(receipts) => Ending::Results(receipts),
             Err(Error::Lock(error)) if !error.may_have_taken_effect() => {
-                // The bound has other exceptions than that of an ordinary call, so it is part of the call's own report.
+                // The bound has other exceptions than that of an ordinary call, so it is part of
+                // the call's own report.
                 caller.refused(plan, called, 0, &error);
                 Ending::Refused { bound: bound(called, plan), had_timeout: !plan.timeout.is_zero() }
             }
@@ -130,7 +132,8 @@ impl Call {
         caller.link.send(&Report::FleetCall(call));
     }
 
-    /// The body of a group. It reports its items first, so that they count even if the process is killed.
+    /// The body of a group. It reports its items first, so that they count even if the process is
+    /// killed.
     async fn process(&self, guard: &LockGuard, items: Vec<Id>) -> Result<Vec<Receipt>, Error> {
         let Self { ref caller, plan, called, body_fails, .. } = *self;
         let id = caller.next_id();

@@ -1,6 +1,8 @@
-//! A worker's idle periods: managers that miss a change of the topology, and their first tries after it.
+//! A worker's idle periods: managers that miss a change of the topology, and their first tries
+//! after it.
 //!
-//! These are not the callers' managers, whose attempts are so short that a busy machine fails some of them.
+//! These are not the callers' managers, whose attempts are so short that a busy machine fails some
+//! of them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -36,7 +38,8 @@ pub(super) struct IdlePeriods {
 impl IdlePeriods {
     /// Follows the judge's orders until the work has finished.
     pub(super) async fn follow(self, mut orders: mpsc::UnboundedReceiver<Order>) {
-        // This manager lives as long as the process, so it also misses the faults between the changes.
+        // This manager lives as long as the process, so it also misses the faults between the
+        // changes.
         let mut used = None;
         while let Some(Order::Idle { step, tags, pauses_callers }) = self.next(&mut orders).await {
             if pauses_callers {

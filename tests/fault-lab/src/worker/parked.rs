@@ -9,7 +9,8 @@ use super::{plan::Plan, section::Caller};
 const PARKED: usize = 100;
 
 impl Caller {
-    /// Queues waiters for the plan's key behind a holder that leaves at once. They stay parked until the result is dropped.
+    /// Queues waiters for the plan's key behind a holder that leaves at once. They stay parked
+    /// until the result is dropped.
     pub(super) async fn park(&self, plan: Plan) -> impl Send {
         let key = LockKey::new(plan.key.group.name()).part(plan.key.number);
         let options = LockOptions::new().timeout(plan.timeout * 10).expire(plan.expire);

@@ -14,7 +14,8 @@ use crate::{
 
 /// The keys are split into this many shares, and each process mostly uses its own share.
 const SHARES: u32 = 4;
-/// The number of relay keys that use `hold_at_least`. Other keys with that option are seldom requested again in time.
+/// The number of relay keys that use `hold_at_least`. Other keys with that option are seldom
+/// requested again in time.
 const KEPT_RELAYS: u32 = 2;
 
 /// One acquisition, as drawn.
@@ -86,7 +87,8 @@ impl Plan {
             if is_quorum && (plan.key.group == Group::Long || !plan.kind.works_on_quorum()) {
                 continue;
             }
-            // The few hot keys would bound the number of sections, but fleet groups span processes only on a contended key.
+            // The few hot keys would bound the number of sections, but fleet groups span processes
+            // only on a contended key.
             let is_rare = plan.key.group == Group::Hot && plan.kind != Kind::Fleet;
             if kind.is_none_or(|kind| plan.kind == *kind && (!is_rare || random.random_bool(0.1))) {
                 return plan;
@@ -113,7 +115,8 @@ impl Plan {
         let ms = Duration::from_millis;
         let expire = match group {
             Group::Long => ms(LONG_LEASE),
-            // The allowance for clock drift is a fraction of the lease, so it is visible with the longer lease.
+            // The allowance for clock drift is a fraction of the lease, so it is visible with the
+            // longer lease.
             Group::Slow => ms(if number == 0 { 2_000 } else { 800 }),
             _ => ms([600, 1_000, 1_500][random.random_range(0..3)]),
         };
@@ -136,7 +139,8 @@ impl Plan {
             20..200 => ms(1),
             _ => Duration::ZERO,
         };
-        // Half of the cancellations come in the first millisecond, when the request is often in flight.
+        // Half of the cancellations come in the first millisecond, when the request is often in
+        // flight.
         let latest = if random.random() { 300 } else { 20_000 };
         let cancel =
             random.random_bool(0.1).then(|| Duration::from_micros(random.random_range(0..latest)));

@@ -1,4 +1,5 @@
-//! What a caller does under a lock: it reports the section, watches the lease and updates the registers.
+//! What a caller does under a lock: it reports the section, watches the lease and updates the
+//! registers.
 
 use std::{sync::Arc, time::Duration};
 
@@ -58,7 +59,8 @@ impl Caller {
                 called + nanos(plan.hold_at_least)
             },
             expire: nanos(plan.expire),
-            // A group may have the options of another call, and an escaped call ends with its caller.
+            // A group may have the options of another call, and an escaped call ends with its
+            // caller.
             is_renewed: plan.renew && !plan.kind.is_group() && plan.kind != Kind::Escaped,
         });
         let Some(read) = Running::read(response.await) else { return };
@@ -89,8 +91,8 @@ pub(super) fn bound(called: u64, plan: Plan) -> u64 {
     called + nanos(plan.timeout) + nanos(attempts * ATTEMPT.min(plan.expire / 2))
 }
 
-/// The end of the validity. The clock is read before the guard, so the result is never too late. Returns zero if the lease is lost,
-/// in which case the earlier claims stand.
+/// The end of the validity. The clock is read before the guard, so the result is never too late.
+/// Returns zero if the lease is lost, in which case the earlier claims stand.
 pub(super) fn valid_until(remaining: impl Fn() -> Duration) -> u64 {
     let now = clock::now();
     match nanos(remaining()) {

@@ -1,7 +1,7 @@
 //! A slow runtime, which polls a woken task only after a delay.
 //!
-//! A wrapper around each caller's task adds the delay. Tasks that hog the threads would not do: tokio lets some woken tasks
-//! overtake them, and a single early poll looks like progress.
+//! A wrapper around each caller's task adds the delay. Tasks that hog the threads would not do:
+//! tokio lets some woken tasks overtake them, and a single early poll looks like progress.
 
 use std::{
     future::poll_fn,

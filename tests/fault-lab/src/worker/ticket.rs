@@ -1,6 +1,7 @@
 //! Tickets: a second section continues under the same lock, or the ticket is abandoned.
 //!
-//! A ticket that a caller has received is always adopted. So a ticket's record that stays in the store is the library's fault.
+//! A ticket that a caller has received is always adopted. So a ticket's record that stays in the
+//! store is the library's fault.
 
 use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
 
@@ -21,7 +22,8 @@ const CANCELLED: f64 = 0.2;
 const RETRY: Duration = Duration::from_millis(50);
 
 impl Caller {
-    /// A caller that is cancelled while it holds a ticket would leave the lock taken, so the transfer runs in its own task.
+    /// A caller that is cancelled while it holds a ticket would leave the lock taken, so the
+    /// transfer runs in its own task.
     pub(super) async fn transfer(
         &self,
         guard: LockGuard,
@@ -66,7 +68,8 @@ impl Caller {
     }
 }
 
-/// With `cancel`, the call is polled once and dropped after that time, so before or after its reply arrives.
+/// With `cancel`, the call is polled once and dropped after that time, so before or after its reply
+/// arrives.
 async fn into_ticket(
     guard: LockGuard,
     cancel: Option<Duration>,

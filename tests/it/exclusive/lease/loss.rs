@@ -27,7 +27,8 @@ on_each_store!(
 /// Longer than the shortest lease.
 const TOO_LONG: Duration = Duration::from_millis(200);
 
-/// A lease long enough for a body to start even if its core is blocked for a second. `LONGER` outlasts it.
+/// A lease long enough for a body to start even if its core is blocked for a second. `LONGER`
+/// outlasts it.
 const BEGINS: LockOptions = PATIENT.expire(Duration::from_secs(2)).renew(false);
 const LONGER: Duration = Duration::from_millis(2100);
 
@@ -118,7 +119,8 @@ async fn held_lease_is_not_lost(fleet: Fleet) {
     assert!(guard.remaining() < LONG_LEASE, "the holder's lease ends before the server's");
 }
 
-/// Local waiters send no requests while their manager holds the lock. They must not have to wait for the guard's drop.
+/// Local waiters send no requests while their manager holds the lock. They must not have to wait
+/// for the guard's drop.
 async fn lost_lease_passes_on_while_its_guard_lives(fleet: Fleet) {
     let locks = fleet.manager().await;
     let late = locks.acquire("job", &SHORT_LEASE).await.expect("it is free");

@@ -40,7 +40,8 @@ async fn bound_of_one_lease_is_one_lease(fleet: Fleet) {
     }
 }
 
-/// The record on the server outlasts `max_hold` by at most the latency of the request that extended it.
+/// The record on the server outlasts `max_hold` by at most the latency of the request that extended
+/// it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn record_ends_at_bound() {
     const EXPIRE_LONG: Duration = Duration::from_secs(9);

@@ -63,7 +63,8 @@ async fn server_may_restart_with_its_data() {
     .await;
 }
 
-/// A server that has lost its data reports that the lock is gone, so the holder need not wait for its lease to expire.
+/// A server that has lost its data reports that the lock is gone, so the holder need not wait for
+/// its lease to expire.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn server_that_lost_its_data_is_noticed() {
     guarded(async {
@@ -105,7 +106,8 @@ async fn dead_server_costs_lease_at_its_end() {
     .await;
 }
 
-/// The wait for the loss ends although nothing else runs on the waiter's runtime, and its timers are never driven.
+/// The wait for the loss ends although nothing else runs on the waiter's runtime, and its timers
+/// are never driven.
 #[tokio::test]
 async fn loss_is_noticed_on_runtime_without_timers() {
     let server = RedisServer::start();

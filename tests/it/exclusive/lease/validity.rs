@@ -52,7 +52,8 @@ async fn replies_slower_than_lease_grant_nothing() {
     .await;
 }
 
-/// The reply arrives in time, but the caller's thread is blocked until the lease has expired. Another thread serves the connection.
+/// The reply arrives in time, but the caller's thread is blocked until the lease has expired.
+/// Another thread serves the connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn reply_that_is_read_too_late_grants_nothing() {
     guarded(async {

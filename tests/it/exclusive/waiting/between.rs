@@ -18,7 +18,8 @@ use crate::common::{
     monitor::{Call, Monitor},
 };
 
-/// A manager with short attempts, since the take-back of a request on a broken connection runs for ten attempts in the background.
+/// A manager with short attempts, since the take-back of a request on a broken connection runs for
+/// ten attempts in the background.
 async fn manager(server: &RedisServer) -> LockManager {
     let builder = LockManager::builder().attempt_timeout(SECOND / 5);
     builder.connect(&server.url()).await.expect("the server runs")
@@ -96,7 +97,8 @@ async fn managers_take_turns_in_order_of_their_coming() {
     assert_eq!(expired(&server), 0);
 }
 
-/// A manager has one entry on the list for all of its callers, and one connection for any number of keys.
+/// A manager has one entry on the list for all of its callers, and one connection for any number of
+/// keys.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn manager_is_listed_once_for_key() {
     let server = RedisServer::start();
@@ -135,7 +137,8 @@ async fn manager_is_listed_once_for_key() {
     wait_until_idle(&locks);
 }
 
-/// The ACL rules of a user without `PUBSUB NUMSUB`, which distinguishes a live manager from a pattern subscriber.
+/// The ACL rules of a user without `PUBSUB NUMSUB`, which distinguishes a live manager from a
+/// pattern subscriber.
 const RULES: &str = "resetchannels ~room ~room:* +evalsha +eval +set +get +pttl +pexpire +del +time \
                      &cl2:* +subscribe +publish +zcard +zadd +zscore +zrange +zrem";
 
@@ -365,7 +368,8 @@ async fn grant_lost_with_its_connection_is_found_again() {
     assert!(expired(&server) < ROUNDS / 2, "the claims were waited for");
 }
 
-/// On Redis 8.8 the clock stands still during a script, so a second fencing token would be ahead of it.
+/// On Redis 8.8 the clock stands still during a script, so a second fencing token would be ahead of
+/// it.
 #[tokio::test]
 async fn free_lock_beside_waiting_list_reserves_one_fencing_token() {
     let server = RedisServer::start();
@@ -394,7 +398,8 @@ async fn forged_push_begins_no_section() {
         let push = format!("{what} {token} room");
         wait_until("the inbox gets it", || server.cli(&["PUBLISH", inbox(&token), &push]) == "1");
     }
-    // The manager reads its pushes in order, and the last one makes it claim. The request after that shows that it still waits.
+    // The manager reads its pushes in order, and the last one makes it claim. The request after
+    // that shows that it still waits.
     wait_until("it requests the lock twice", || monitor.calls(&server).len() >= 2);
     assert!(!waiter.is_finished());
     assert_eq!(locks.stats().acquired, 0);
@@ -402,7 +407,8 @@ async fn forged_push_begins_no_section() {
     release(guarded(waiter).await.expect("no panic")).await;
 }
 
-/// The record looks as if it was acquired for one waiter, which a waiter with a shorter lease has since replaced.
+/// The record looks as if it was acquired for one waiter, which a waiter with a shorter lease has
+/// since replaced.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn claim_shortens_a_lease_to_that_of_its_waiter() {
     const GIVE: &str = "redis.call('DEL', KEYS[2]) redis.call('SET', KEYS[1], ARGV[1], 'KEEPTTL')";

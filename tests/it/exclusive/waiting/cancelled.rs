@@ -111,7 +111,8 @@ async fn waiter_cancelled_at_any_poll_of_hand_over_leaves_nothing(fleet: Fleet) 
                     if polled == polls { Poll::Ready(None) } else { Poll::Pending }
                 }
             });
-            // The waiter behind may get the lock first, and then holds up this one because it is not polled.
+            // The waiter behind may get the lock first, and then holds up this one because it is
+            // not polled.
             let acquired = tokio::time::timeout(Duration::from_millis(50), acquired).await;
             drop(waiting);
             let done = !matches!(acquired, Ok(None));

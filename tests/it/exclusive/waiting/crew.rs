@@ -209,7 +209,8 @@ async fn section(locks: &LockManager, log: &Appender, work: Work, report: &mut R
     }
 }
 
-/// The number of sections in a log, each with a line `begin TOKEN PROCESS` and a line `end TOKEN PROCESS`.
+/// The number of sections in a log, each with a line `begin TOKEN PROCESS` and a line
+/// `end TOKEN PROCESS`.
 ///
 /// # Panics
 /// If two sections overlap, or the tokens do not rise.

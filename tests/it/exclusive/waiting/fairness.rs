@@ -1,7 +1,8 @@
-//! Processes that want one lock all the time take turns, and have it for about the same number of sections.
+//! Processes that want one lock all the time take turns, and have it for about the same number of
+//! sections.
 //!
-//! A busy machine may keep a process from one of its turns. So the tests judge many turns, by a rule that neither a few
-//! missed turns can break nor a few lucky ones satisfy.
+//! A busy machine may keep a process from one of its turns. So the tests judge many turns, by a
+//! rule that neither a few missed turns can break nor a few lucky ones satisfy.
 
 use std::{
     collections::HashMap,
@@ -18,7 +19,8 @@ use super::{
 };
 use crate::common::fleet::guarded;
 
-/// The most sections of a cohort while another manager waits: the first, and one for each hand-over.
+/// The most sections of a cohort while another manager waits: the first, and one for each
+/// hand-over.
 const COHORT: usize = 1 + 128;
 const TURNS_OF_EACH: usize = 200;
 
@@ -28,7 +30,8 @@ fn holders(log: &str) -> Vec<&str> {
     lines.filter_map(|line| line.strip_prefix("end ")?.split(' ').nth(1)).collect()
 }
 
-/// The consecutive sections of one process. A process that overstays its cohort has several turns in a row.
+/// The consecutive sections of one process. A process that overstays its cohort has several turns
+/// in a row.
 fn turns<'a>(holders: &'a [&str]) -> Vec<&'a [&'a str]> {
     holders.chunk_by(PartialEq::eq).flat_map(|run| run.chunks(COHORT)).collect()
 }
@@ -76,17 +79,19 @@ fn four_processes_take_turns_and_have_their_shares() {
     assert_fair(4);
 }
 
-/// The lead at which the test decides. If four turns in five go one way, the other way wins once in a million runs.
+/// The lead at which the test decides. If four turns in five go one way, the other way wins once in
+/// a million runs.
 const LEAD: i32 = 10;
 
-/// The number of one-section turns minus the number of longer turns. The last turn is ignored, since it may be incomplete.
+/// The number of one-section turns minus the number of longer turns. The last turn is ignored,
+/// since it may be incomplete.
 fn lead(holders: &[usize]) -> i32 {
     let turns = holders.chunk_by(PartialEq::eq).rev().skip(1);
     turns.map(|turn| if turn.len() == 1 { 1 } else { -1 }).sum()
 }
 
-/// Two managers of one caller each want the lock again as soon as they have released it. The sections are so long that a
-/// manager that has waited yields after each.
+/// Two managers of one caller each want the lock again as soon as they have released it. The
+/// sections are so long that a manager that has waited yields after each.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn caller_that_comes_again_at_once_leaves_turns_to_others() {
     let server = RedisServer::start();

@@ -1,4 +1,5 @@
-//! Holders and waiters that are not managers. They use a plain `SET key token NX PX`, as other libraries do.
+//! Holders and waiters that are not managers. They use a plain `SET key token NX PX`, as other
+//! libraries do.
 
 use std::{
     sync::{
@@ -85,7 +86,8 @@ fn hammer(
         .collect()
 }
 
-/// A polling client gets the lock while `managers` managers with `each` callers each contend for it.
+/// A polling client gets the lock while `managers` managers with `each` callers each contend for
+/// it.
 async fn a_poller_gets_its_turn(managers: usize, each: usize) {
     let server = RedisServer::start();
     let (ended, sections) = (Arc::default(), Arc::default());

@@ -161,8 +161,8 @@ async fn fencing_tokens_keep_rising_after_data_loss() {
     }
 }
 
-/// Callers with incompatible leases each need a request. Each request reserves a fencing token for every waiter, so the tokens
-/// advance far faster than the clock.
+/// Callers with incompatible leases each need a request. Each request reserves a fencing token for
+/// every waiter, so the tokens advance far faster than the clock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blocks_that_are_reserved_faster_than_time_goes_by() {
     let server = RedisServer::start();

@@ -37,13 +37,15 @@ async fn each_gets_lease_that_it_requests(fleet: Fleet) {
         line.spawn(async move { (expire, renew, waiting.await) });
     }
     drop(guard);
-    // Join in the order of the grants: a waiter that a busy core does not poll in time is queued again.
+    // Join in the order of the grants: a waiter that a busy core does not poll in time is queued
+    // again.
     while let Some(waited) = guarded(line.join_next()).await {
         let (expire, renew, acquired) = waited.expect("no panic");
         let guard = acquired.expect("it gets its turn");
         let remaining = guard.remaining();
         let ratio = remaining.as_secs_f64() / expire.as_secs_f64();
-        // A core may be blocked for a second before this check, and a short lease may have expired by then.
+        // A core may be blocked for a second before this check, and a short lease may have expired
+        // by then.
         let least = match (renew, expire < 10 * SECOND) {
             (_, true) => -1.0,
             (true, false) => 0.4,
@@ -52,7 +54,8 @@ async fn each_gets_lease_that_it_requests(fleet: Fleet) {
         assert!(ratio > least, "{remaining:?} of {expire:?}, renew {renew}");
         assert!(ratio <= 1.0, "{remaining:?} of {expire:?}");
         if let Some(server) = fleet.server() {
-            // The record is about as long as this holder's lease, which bounds the wait of others if the holder dies now.
+            // The record is about as long as this holder's lease, which bounds the wait of others
+            // if the holder dies now.
             let left: f64 = server.cli(&["PTTL", "room"]).parse().expect("a number");
             assert!(left / 1000.0 <= expire.as_secs_f64() * 1.02 + 0.01, "{left} of {expire:?}");
         }

@@ -54,7 +54,8 @@ async fn slow_caller_alone_gets_its_lock_with_most_of_its_lease(fleet: Fleet) {
     tokio::join!(call("renewed", options), call("unrenewed", options.renew(false)));
 }
 
-/// The caller is polled only when the test says so. Growing turns would soon outlast the other manager's timeout.
+/// The caller is polled only when the test says so. Growing turns would soon outlast the other
+/// manager's timeout.
 async fn rarely_polled_caller_keeps_no_other_manager_out(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
     let mut rare = acquiring(&here, LONG.timeout(Duration::MAX));

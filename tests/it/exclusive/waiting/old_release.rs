@@ -1,4 +1,5 @@
-//! G13: the waiting list is shared with processes of release 07581bf, whose entries the tests write.
+//! G13: the waiting list is shared with processes of release 07581bf, whose entries the tests
+//! write.
 
 use std::{io::Write, net::TcpStream};
 
@@ -11,7 +12,8 @@ use crate::common::{
 };
 
 const WAITING: &str = "room:{room}:waiting";
-/// The score by which a waiter of 07581bf requests a lease of 600 s and one fencing token from a holder of that release.
+/// The score by which a waiter of 07581bf requests a lease of 600 s and one fencing token from a
+/// holder of that release.
 const LEASE_SCORE: &str = "-6000000001";
 
 /// A holder of 07581bf would give the lease in a negative score to whichever token is first.
@@ -29,7 +31,8 @@ async fn waiter_inherits_no_negative_score() {
     waiter.abort();
 }
 
-/// A token of 07581bf may have a `g` after its digits. Its manager subscribes to its inbox all the same.
+/// A token of 07581bf may have a `g` after its digits. Its manager subscribes to its inbox all the
+/// same.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn old_waiter_gets_its_grant_in_its_inbox() {
     let server = RedisServer::start();

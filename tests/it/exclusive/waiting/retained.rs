@@ -1,4 +1,5 @@
-//! Leases that are retained after their sections. The tests that need a retention to last are in the runtime's `api/tests.rs`.
+//! Leases that are retained after their sections. The tests that need a retention to last are in
+//! the runtime's `api/tests.rs`.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ pub(super) async fn manager(server: &RedisServer) -> LockManager {
     LockManager::connect(&server.url()).await.expect("the server runs")
 }
 
-/// Makes a manager retain the lock. A manager retains only once its inbox is open, and only soon after a request to the server.
+/// Makes a manager retain the lock. A manager retains only once its inbox is open, and only soon
+/// after a request to the server.
 pub(super) async fn retain(locks: &LockManager) {
     let before = locks.stats().retained;
     while locks.stats().retained == before {
@@ -54,7 +56,8 @@ async fn refused_command_of_a_demanded_release_leaves_no_holder_without_record()
     }
 }
 
-/// The holder's round trip is more than twice the caller's. Both are long, so that a busy machine changes little.
+/// The holder's round trip is more than twice the caller's. Both are long, so that a busy machine
+/// changes little.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn caller_that_does_not_wait_gets_the_idle_lock_of_a_distant_holder() {
     const TRIP: Duration = Duration::from_millis(1500);

@@ -1,4 +1,5 @@
-//! G5: a caller that was granted the lock, or requests it, and is not polled, stops no other caller.
+//! G5: a caller that was granted the lock, or requests it, and is not polled, stops no other
+//! caller.
 
 use std::{
     sync::{
@@ -209,7 +210,8 @@ async fn lease_of_unpolled_waiter_is_not_extended() {
     comes_back(unpolled, &locks).await;
 }
 
-/// With an attempt timeout of a minute, no caller waits that long for a request on a stalled connection.
+/// With an attempt timeout of a minute, no caller waits that long for a request on a stalled
+/// connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blocked_thread_stops_no_caller_of_slow_server() {
     let server = RedisServer::start();
@@ -235,8 +237,8 @@ async fn blocked_thread_stops_no_caller_of_slow_server() {
     thread.join().expect("no panic");
 }
 
-/// The manager's thread passes a grant on, whether the waiter is left unpolled or dropped. The test makes the grant itself,
-/// without an expiry, so that only the manager can free the lock.
+/// The manager's thread passes a grant on, whether the waiter is left unpolled or dropped. The test
+/// makes the grant itself, without an expiry, so that only the manager can free the lock.
 #[tokio::test]
 async fn blocked_runtime_lets_no_grant_run_out() {
     let fleet = Fleet::redis();

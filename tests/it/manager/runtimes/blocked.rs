@@ -23,7 +23,8 @@ on_each_store_outside_of_tokio!(
     paused_test_waits_for_its_whole_timeout,
 );
 
-/// A renewal has two thirds of this lease to complete, which is longer than any load stalls a thread.
+/// A renewal has two thirds of this lease to complete, which is longer than any load stalls a
+/// thread.
 const EXPIRE: Duration = Duration::from_secs(9);
 const RENEWED: LockOptions = PATIENT.expire(EXPIRE);
 const HOUR: Duration = Duration::from_secs(3600);

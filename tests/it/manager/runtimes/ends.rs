@@ -86,7 +86,8 @@ thread_local! {
     static KEPT: RefCell<Option<LockGuard>> = const { RefCell::new(None) };
 }
 
-/// When a thread's locals are dropped, other locals may be gone already. A panic there would abort the process.
+/// When a thread's locals are dropped, other locals may be gone already. A panic there would abort
+/// the process.
 fn drop_in_thread_that_ends_frees_lock(fleet: Fleet) {
     let locks = manager(&fleet);
     let own = locks.clone();

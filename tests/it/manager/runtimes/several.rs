@@ -1,4 +1,5 @@
-//! A manager serves any number of runtimes, in sequence or concurrently, and callers without a runtime.
+//! A manager serves any number of runtimes, in sequence or concurrently, and callers without a
+//! runtime.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},

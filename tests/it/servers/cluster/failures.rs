@@ -82,7 +82,8 @@ async fn only_shard_is_followed_to_its_new_primary() {
     cycle(&locks, &keys).await;
 }
 
-/// A primary that was stopped executes the request that is waiting for it, before it learns that it was replaced.
+/// A primary that was stopped executes the request that is waiting for it, before it learns that it
+/// was replaced.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn grant_of_a_replaced_primary_does_not_count() {
     let cluster = Cluster::with(3, 2, quick_to_fail_over);
@@ -101,7 +102,8 @@ async fn grant_of_a_replaced_primary_does_not_count() {
     assert!(!matches!(second, Ok(Some(_))), "{second:?}");
 }
 
-/// An idle manager picks a new name when it reconnects, which would orphan its subscriptions on the other nodes.
+/// An idle manager picks a new name when it reconnects, which would orphan its subscriptions on the
+/// other nodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn grants_on_one_node_outlast_a_reconnect_to_another() {
     let cluster = Cluster::start();

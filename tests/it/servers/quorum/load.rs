@@ -12,7 +12,8 @@ use crate::common::{
     waiters::{wait_until_clean, wait_until_idle},
 };
 
-/// Locks and releases a key of its own. Every second caller is unfenced, and votes with a plain `SET` if it can wait.
+/// Locks and releases a key of its own. Every second caller is unfenced, and votes with a plain
+/// `SET` if it can wait.
 async fn call(locks: LockManager, number: usize, options: LockOptions) -> Result<(), LockError> {
     let key = LockKey::new("burst").part(number);
     if number.is_multiple_of(2) {

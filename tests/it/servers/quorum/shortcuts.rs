@@ -1,4 +1,5 @@
-//! The counterexamples of the model's shortcuts, on real servers. Each shortcut admits two holders or a falling fencing token.
+//! The counterexamples of the model's shortcuts, on real servers. Each shortcut admits two holders
+//! or a falling fencing token.
 
 use std::time::Duration;
 

@@ -81,7 +81,8 @@ impl Shared {
                 return;
             }
             let Some(chunk) = chunk else { break };
-            // Count before forwarding, so that a test that sees the effect of the bytes also sees their count.
+            // Count before forwarding, so that a test that sees the effect of the bytes also sees
+            // their count.
             self.bytes(direction).fetch_add(chunk.len() as u64, Ordering::SeqCst);
             if direction == Direction::Requests {
                 self.commands.fetch_add(counter.count(&chunk), Ordering::SeqCst);
@@ -105,7 +106,8 @@ impl Shared {
         self.changed.notify_all();
     }
 
-    /// Waits as long as the fault requires. Returns false if the bytes that were read must be discarded.
+    /// Waits as long as the fault requires. Returns false if the bytes that were read must be
+    /// discarded.
     fn may_forward(&self, connection: &Connection, direction: Direction) -> bool {
         let mut faults = self.faults();
         loop {

@@ -1,4 +1,5 @@
-//! Proxies that imitate servers which the tests cannot start. Each has only the differences that its comment lists.
+//! Proxies that imitate servers which the tests cannot start. Each has only the differences that
+//! its comment lists.
 
 use super::{Proxy, Verdict};
 use crate::RedisServer;
@@ -73,7 +74,8 @@ fn tag(key: &str) -> &str {
     key.split_once('{').and_then(|(_, rest)| rest.split_once('}')).map_or(key, |(tag, _)| tag)
 }
 
-/// Passes each command of a script through `body`, a Lua function of `(name, ...)` in which `real` is the server's `redis`.
+/// Passes each command of a script through `body`, a Lua function of `(name, ...)` in which `real`
+/// is the server's `redis`.
 fn intercept_calls(command: &[String], body: &str) -> Verdict {
     match command.first().map(String::as_str) {
         // This makes the client send the script's text, which the next arm can wrap.

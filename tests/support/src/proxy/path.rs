@@ -13,7 +13,8 @@ pub(super) struct Path {
 }
 
 impl Path {
-    /// Yields each chunk at its time of arrival. A separate thread reads ahead, so that any number of chunks can be in flight.
+    /// Yields each chunk at its time of arrival. A separate thread reads ahead, so that any number
+    /// of chunks can be in flight.
     pub(super) fn delay<'scope>(
         self,
         scope: &'scope Scope<'scope, '_>,

@@ -35,7 +35,8 @@ impl Rule {
         false
     }
 
-    /// Yields the command to forward for each of the client's commands, until the client or the rule closes the connection.
+    /// Yields the command to forward for each of the client's commands, until the client or the
+    /// rule closes the connection.
     pub(super) fn commands(&self, mut client: &TcpStream) -> impl Iterator<Item = Vec<u8>> {
         let mut reader = BufReader::new(client);
         let mut subscribed = false;

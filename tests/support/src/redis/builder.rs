@@ -12,7 +12,8 @@ pub(super) const CONFIG: &str = "redis.conf";
 /// The subdirectory in which the server persists its data.
 pub(super) const DATA: &str = "data";
 
-/// If this variable is set, each server gets a sentinel and its URLs name that sentinel, so any test can run behind Sentinel.
+/// If this variable is set, each server gets a sentinel and its URLs name that sentinel, so any
+/// test can run behind Sentinel.
 const BEHIND_SENTINEL: &str = "REDIS_BEHIND_SENTINEL";
 /// The name by which sentinels know their primary.
 pub(super) const SERVICE: &str = "main";
@@ -34,7 +35,8 @@ pub struct RedisBuilder {
 }
 
 impl RedisBuilder {
-    /// Adds a line to redis.conf, such as `("maxmemory", "10mb")`. These lines come last, so they override the defaults.
+    /// Adds a line to redis.conf, such as `("maxmemory", "10mb")`. These lines come last, so they
+    /// override the defaults.
     pub fn config(mut self, name: &str, value: &str) -> Self {
         let _ = writeln!(self.config, "{name} {value}");
         self
@@ -76,8 +78,8 @@ impl RedisBuilder {
         self.config("replicaof", &format!("127.0.0.1 {}", primary.port))
     }
 
-    /// Makes the server a sentinel of `primary`. It fails over when `quorum` sentinels have had no reply from the primary for 1.5
-    /// s. With [`tls`](Self::tls) it reports the primary's TLS port.
+    /// Makes the server a sentinel of `primary`. It fails over when `quorum` sentinels have had no
+    /// reply from the primary for 1.5 s. With [`tls`](Self::tls) it reports the primary's TLS port.
     pub fn sentinel_of(mut self, primary: &RedisServer, quorum: usize) -> Self {
         self.is_sentinel = true;
         let mut port = primary.port;
@@ -89,8 +91,8 @@ impl RedisBuilder {
         let monitored = format!("monitor {SERVICE} 127.0.0.1 {port} {quorum}");
         self = self
             .config("sentinel", &monitored)
-            // A sentinel may send its first PING to a new primary a second after the switch. With a limit of 1000 ms it would then
-            // consider that primary down, and fail over again.
+            // A sentinel may send its first PING to a new primary a second after the switch. With a
+            // limit of 1000 ms it would then consider that primary down, and fail over again.
             .config("sentinel", &format!("down-after-milliseconds {SERVICE} 1500"))
             .config("sentinel", &format!("failover-timeout {SERVICE} 5000"));
         match &primary.password {

@@ -27,7 +27,8 @@ impl RedisServer {
     }
 }
 
-/// A Redis Cluster on 127.0.0.1. Its methods panic if the cluster does not reach the requested state within a minute.
+/// A Redis Cluster on 127.0.0.1. Its methods panic if the cluster does not reach the requested
+/// state within a minute.
 #[derive(Debug)]
 pub struct Cluster {
     /// The initial primaries, followed by their replicas.
@@ -54,7 +55,8 @@ impl Cluster {
         Self::with(3, 0, RedisServer::builder)
     }
 
-    /// Starts a cluster with `replicas` replicas per primary and custom node settings. A failover waits for `cluster-node-timeout`.
+    /// Starts a cluster with `replicas` replicas per primary and custom node settings. A failover
+    /// waits for `cluster-node-timeout`.
     #[must_use]
     pub fn with(primaries: usize, replicas: usize, node: impl Fn() -> RedisBuilder) -> Self {
         let cluster = Self::launch(primaries, replicas, node);
@@ -62,8 +64,9 @@ impl Cluster {
         cluster
     }
 
-    /// Like [`start`](Self::start), for a process that needs many clusters. A new node refuses requests for 2 s, so this call
-    /// launches further clusters for the calls that follow. Each is used once.
+    /// Like [`start`](Self::start), for a process that needs many clusters. A new node refuses
+    /// requests for 2 s, so this call launches further clusters for the calls that follow. Each is
+    /// used once.
     ///
     /// # Panics
     /// As [`RedisServer::start`].
@@ -168,7 +171,8 @@ impl Cluster {
         self.primaries().into_iter().map(key_on).collect()
     }
 
-    /// Waits until the running nodes agree on the slots, each slot's primary runs, and each replica follows its primary.
+    /// Waits until the running nodes agree on the slots, each slot's primary runs, and each replica
+    /// follows its primary.
     pub fn wait_until_settled(&self) {
         wait_until("the cluster has settled", || {
             let map = self.map();

@@ -3,7 +3,8 @@ use std::net::{Shutdown, TcpStream};
 
 use super::RedisServer;
 
-/// A client that subscribes to every channel, as monitoring tools do. It reads all messages until it is dropped.
+/// A client that subscribes to every channel, as monitoring tools do. It reads all messages until
+/// it is dropped.
 #[derive(Debug)]
 pub struct PatternSubscriber {
     stream: TcpStream,

@@ -79,7 +79,8 @@ impl ReplicatedRedis {
     /// When the failover does not happen.
     pub fn fail_over(&self) {
         let before = self.primary().port();
-        // The sentinel refuses while the previous failover is in progress, or while no replica is eligible.
+        // The sentinel refuses while the previous failover is in progress, or while no replica is
+        // eligible.
         wait_until("a failover begins", || {
             self.sentinels[0].command(&["SENTINEL", "FAILOVER", SERVICE]).is_ok()
         });

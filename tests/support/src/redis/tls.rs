@@ -4,7 +4,8 @@ use std::process::Command;
 /// The CA's certificate in the server's directory.
 pub(super) const CA_CERTIFICATE: &str = "ca.crt";
 
-/// Generates a CA and a server certificate signed by it. Clients reject a self-signed certificate that is its own CA.
+/// Generates a CA and a server certificate signed by it. Clients reject a self-signed certificate
+/// that is its own CA.
 const GENERATE: &str = r#"
 set -e
 new_key="-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes"

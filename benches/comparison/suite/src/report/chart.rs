@@ -29,7 +29,8 @@ const PANEL_GAP: i32 = 16;
 const ROW_HEIGHT: i32 = 26;
 /// The room for the value beside the longest bar.
 const VALUE_WIDTH: i32 = 70;
-/// An estimate for the legend and the labels. The viewer chooses the font, so text cannot be measured.
+/// An estimate for the legend and the labels. The viewer chooses the font, so text cannot be
+/// measured.
 const CHARACTER_WIDTH: i32 = 7;
 
 /// An entry of the legend.

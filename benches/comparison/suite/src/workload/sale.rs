@@ -64,7 +64,8 @@ impl Setup {
             }
             None => {
                 let load = Load::Arrivals { per_second: 3000.0 / f64::from(processes) };
-                // With `combine`, each process has a turn about every 3 s, and the run needs several.
+                // With `combine`, each process has a turn about every 3 s, and the run needs
+                // several.
                 Part { load, layout, delay: Duration::from_millis(35), duration: duration * 4 }
             }
         };

@@ -34,7 +34,8 @@ impl Family {
         !self.has_children && (cfg!(target_os = "linux") || is_alone_in_group())
     }
 
-    /// Reaps the children that have exited. Returns the signal that has stopped the command, if one has.
+    /// Reaps the children that have exited. Returns the signal that has stopped the command, if one
+    /// has.
     pub(super) fn reap(&mut self) -> Option<i32> {
         let mut stopped = None;
         loop {
@@ -56,14 +57,15 @@ impl Family {
         }
     }
 
-    /// Sends a signal once to each process and to the watchdog. Then it continues them, as a stopped process would not
-    /// act on the signal.
+    /// Sends a signal once to each process and to the watchdog. Then it continues them, as a
+    /// stopped process would not act on the signal.
     pub(super) fn signal_all(&self, signal: Signal) {
         let processes = descendants::trees_of(descendants::children());
         let own_group = getpgrp();
         let leaders: HashSet<_> = processes.iter().copied().chain([own_group]).collect();
         for signal in [signal, Signal::SIGCONT] {
-            // Signal whole groups where possible, since that also reaches a child that is just being forked.
+            // Signal whole groups where possible, since that also reaches a child that is just
+            // being forked.
             let _ = killpg(own_group, signal);
             for &process in &processes {
                 let _ = killpg(process, signal);
@@ -74,7 +76,8 @@ impl Family {
         }
     }
 
-    /// Passes a signal on to a command that has moved to a process group of its own, as timeout(1) does.
+    /// Passes a signal on to a command that has moved to a process group of its own, as timeout(1)
+    /// does.
     pub(super) fn relay(&self, signal: i32) {
         if self.ended.is_none() {
             send_to_group(self.command, signal);
@@ -93,8 +96,8 @@ impl Family {
     }
 }
 
-/// A process has to leave its group for a moment to see whether the group has other members. That may fail once `exec`
-/// is dead.
+/// A process has to leave its group for a moment to see whether the group has other members. That
+/// may fail once `exec` is dead.
 fn is_alone_in_group() -> bool {
     let (this, group) = (Pid::from_raw(0), getpgrp());
     let has_left = getpgid(Some(getppid())).is_ok_and(|parents| setpgid(this, parents).is_ok());

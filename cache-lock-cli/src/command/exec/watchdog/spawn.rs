@@ -35,7 +35,8 @@ fn find(program: &OsStr) -> Option<PathBuf> {
         .find(|file| file.is_file() && access(file, AccessFlags::X_OK).is_ok())
 }
 
-/// The test that shells use. A binary for another machine fails with the same error as a script, and must not run as one.
+/// The test that shells use. A binary for another machine fails with the same error as a script,
+/// and must not run as one.
 fn is_text(file: &Path) -> bool {
     let mut start = Vec::new();
     let read = File::open(file).and_then(|file| file.take(128).read_to_end(&mut start));

@@ -28,12 +28,13 @@ impl LockManagerBuilder {
         self.connect_checked(Target::Url(url)).await
     }
 
-    /// Like [`connect`](Self::connect), with the address, credentials and database of a redis-rs 1.x
-    /// client.
+    /// Like [`connect`](Self::connect), with the address, credentials and database of a redis-rs
+    /// 1.x client.
     ///
     /// The manager opens its own connections, and prefers RESP3 whatever the client uses. It cannot
     /// read the client's certificates, so pass those to `LockManagerBuilder::tls`. The client also
-    /// drops the parameters of its URL, so **behind a sharding proxy, call [`sharded`](Self::sharded)**.
+    /// drops the parameters of its URL, so **behind a sharding proxy, call
+    /// [`sharded`](Self::sharded)**.
     ///
     /// ```no_run
     /// # async fn main_(client: redis::Client) -> Result<(), cache_lock::LockError> {
@@ -55,7 +56,8 @@ impl LockManagerBuilder {
         self.connect_checked(Target::Info(server)).await
     }
 
-    /// Builds a manager that locks on a majority of independent servers (Redlock), and connects to them.
+    /// Builds a manager that locks on a majority of independent servers (Redlock), and connects to
+    /// them.
     ///
     /// Each URL may have its own credentials. If all have the same, you can also pass
     /// `redis-quorum://a?node=b&node=c` to [`connect`](Self::connect). A quorum has only exclusive

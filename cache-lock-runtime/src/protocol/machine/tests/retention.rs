@@ -53,7 +53,8 @@ fn caller_reuses_a_retained_lease() {
     assert!(key.effects.acquire.is_none() && second.take_handed().is_some());
 }
 
-/// A lock that is found free is not yielded otherwise. Between two sections this one is hardly ever free.
+/// A lock that is found free is not yielded otherwise. Between two sections this one is hardly ever
+/// free.
 #[test]
 fn lease_that_is_reused_again_and_again_is_yielded() {
     let (mut key, token) = retaining();
@@ -105,8 +106,8 @@ fn holder_that_may_retain_the_lock_is_asked_twice() {
     assert!(key.queue.is_idle() && key.effects.release.is_none(), "its token is on no list");
 }
 
-/// The pause between the two requests of a caller that does not wait, and whose time ends after a second. `None` if it
-/// is refused at once.
+/// The pause between the two requests of a caller that does not wait, and whose time ends after a
+/// second. `None` if it is refused at once.
 fn pause_after_demand(trip: Duration) -> Option<Duration> {
     let mut key = Key::new();
     let once = Waiter::new(waiter(Duration::ZERO).settings, START, START + EXPIRE / 10);

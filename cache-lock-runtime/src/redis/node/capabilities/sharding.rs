@@ -1,7 +1,8 @@
 //! Which locks one script may name together.
 //!
-//! A cluster refuses a script whose keys lie in different slots. A sharding proxy is worse: it routes the script by its
-//! first key, so the other locks are written to the wrong server, and a second holder gets them on the right one.
+//! A cluster refuses a script whose keys lie in different slots. A sharding proxy is worse: it
+//! routes the script by its first key, so the other locks are written to the wrong server, and a
+//! second holder gets them on the right one.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -93,7 +94,8 @@ impl Sharding {
         if self.may_be_proxy() || self.has_slots() { 1 } else { BATCH }
     }
 
-    /// Whether one script may name all of these locks. A proxy may ignore hash tags, so there they do not help.
+    /// Whether one script may name all of these locks. A proxy may ignore hash tags, so there they
+    /// do not help.
     pub(crate) fn allows<'a>(&self, keys: impl Iterator<Item = &'a LockKey>) -> bool {
         if self.may_be_proxy() {
             return false;

@@ -47,14 +47,15 @@ impl Link {
         self.submit(Request::Acquire(acquisitions.iter().cloned().collect(), form));
     }
 
-    /// Whether one script may name all of these locks. A user who may not read the records acquires them one by one.
+    /// Whether one script may name all of these locks. A user who may not read the records acquires
+    /// them one by one.
     pub(crate) fn supports_set<'a>(&self, keys: impl Iterator<Item = &'a LockKey>) -> bool {
         let capabilities = &self.server.capabilities;
         capabilities.rights().reads && capabilities.sharding.allows(keys)
     }
 
-    /// `None` for a set if the first connection has shown a cluster or a proxy. Its locks then count as taken, and the caller
-    /// requests them one by one.
+    /// `None` for a set if the first connection has shown a cluster or a proxy. Its locks then
+    /// count as taken, and the caller requests them one by one.
     pub(super) fn encode_acquire(&self, all: &Acquisitions, form: AcquireForm) -> Option<Call> {
         let requests = all.iter().map(|one| one.request());
         let (first, lifetime) = (all[0].request(), self.server.settings.fence_lifetime);
@@ -110,14 +111,16 @@ impl Link {
         if form != AcquireForm::Batch || self.replicas.is_none() {
             return self.settle(responses, sent_at, connection);
         }
-        // The replicas confirm each lock of a batch on its own, and a caller without a lock does not wait for them.
+        // The replicas confirm each lock of a batch on its own, and a caller without a lock does
+        // not wait for them.
         let (granted, rest): (Responses, _) =
             responses.into_iter().partition(|(_, response)| is_grant(response));
         granted.into_iter().for_each(|one| self.settle(smallvec![one], sent_at, connection));
         self.complete_acquisitions(rest, sent_at, connection);
     }
 
-    /// Ends a connection whose reply may belong to another request, since all later replies would be mismatched too.
+    /// Ends a connection whose reply may belong to another request, since all later replies would
+    /// be mismatched too.
     fn out_of_step(self: &Arc<Self>, value: &Value, connection: u64) -> Failure {
         let error = unexpected(value);
         self.break_off(connection, error.clone());
@@ -147,7 +150,8 @@ impl Link {
         Ok(response)
     }
 
-    /// Completes the acquisitions of one request, once enough replicas have the locks that it granted.
+    /// Completes the acquisitions of one request, once enough replicas have the locks that it
+    /// granted.
     fn settle(self: &Arc<Self>, mut responses: Responses, sent_at: Instant, connection: u64) {
         if self.replicas.is_none() || !responses.iter().any(|(_, response)| is_grant(response)) {
             return self.complete_acquisitions(responses, sent_at, connection);
@@ -185,7 +189,8 @@ impl Link {
             }
             Err(error) => error,
         };
-        // The process may end as soon as the caller has the error. If this release fails, the take-back repeats it.
+        // The process may end as soon as the caller has the error. If this release fails, the
+        // take-back repeats it.
         let release = |Extension { key, token, expire }| {
             (key, ReleaseRequest::new(token, expire, sent_at + expire))
         };

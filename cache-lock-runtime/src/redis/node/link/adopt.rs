@@ -57,13 +57,15 @@ impl Link {
             }
             value => return Err(unexpected(&value)),
         };
-        // An earlier attempt that arrives late does no harm: it finds the adopter's record, or that the ticket is invalid.
+        // An earlier attempt that arrives late does no harm: it finds the adopter's record, or that
+        // the ticket is invalid.
         doubt.order = None;
         Ok(adopted)
     }
 }
 
-/// An adoption whose caller has not seen the result. Dropping it takes back what the adoption may have acquired.
+/// An adoption whose caller has not seen the result. Dropping it takes back what the adoption may
+/// have acquired.
 struct Doubt<'a> {
     link: &'a Arc<Link>,
     adoption: &'a Adoption,
@@ -85,7 +87,8 @@ impl Drop for Doubt<'_> {
             [(key.clone(), ReleaseRequest::new(token.clone(), *expire, Instant::now() + *expire))];
         let order = self.order;
         match self.in_flight.take().filter(|submitted| !submitted.withdraw()) {
-            // The link reports on every request, and the report says whether the take-back can follow it.
+            // The link reports on every request, and the report says whether the take-back can
+            // follow it.
             Some(submitted) => {
                 let waiting = Arc::clone(link);
                 link.driver.spawn(async move {

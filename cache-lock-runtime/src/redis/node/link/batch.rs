@@ -1,8 +1,9 @@
 //! Which queued requests share a script.
 //!
-//! The link never waits to fill a batch: it joins what has queued while earlier requests were in flight. A batch has the same
-//! effect as its requests would have one after another. Acquisitions and releases are never mixed, because a full server lets
-//! a script go on writing after its first `DEL`.
+//! The link never waits to fill a batch: it joins what has queued while earlier requests were in
+//! flight. A batch has the same effect as its requests would have one after another. Acquisitions
+//! and releases are never mixed, because a full server lets a script go on writing after its first
+//! `DEL`.
 
 use std::time::Duration;
 
@@ -16,14 +17,15 @@ use crate::{
     types::{error::BackendErrorKind, key::LockKey, kind::Lane},
 };
 
-/// The most requests in a batch. A script should not hold the server for more than about a millisecond.
+/// The most requests in a batch. A script should not hold the server for more than about a
+/// millisecond.
 const LARGEST: usize = 128;
 
 /// What the requests of a batch have in common.
 #[derive(PartialEq, Eq)]
 pub(super) enum Shape {
-    /// A first request for an exclusive lock that needs a script. A plain `SET` is cheap enough alone, and a fair request
-    /// has an age of its own.
+    /// A first request for an exclusive lock that needs a script. A plain `SET` is cheap enough
+    /// alone, and a fair request has an age of its own.
     Acquisition { expire: Duration, block: u32, waits: bool, may_join: bool },
     /// No other manager is known to wait, and the release neither yields nor keeps the lock.
     Release,
@@ -92,8 +94,8 @@ impl Link {
         }
     }
 
-    /// Whether a script was refused only because it names these keys together: an ACL may forbid one of them, or they lie in
-    /// different slots.
+    /// Whether a script was refused only because it names these keys together: an ACL may forbid
+    /// one of them, or they lie in different slots.
     pub(super) fn refuses_together<'a>(
         &self,
         failure: &Failure,

@@ -61,8 +61,8 @@ pub(super) struct Retries {
 }
 
 impl Retries {
-    /// A closed connection is replaced once, since the server may have restarted while it was idle. A connection to a
-    /// replica is replaced until `give_up`.
+    /// A closed connection is replaced once, since the server may have restarted while it was idle.
+    /// A connection to a replica is replaced until `give_up`.
     pub(super) fn allow(&mut self, failure: Failure, give_up: Instant) -> Result<(), BackendError> {
         let error = match failure {
             Failure::Closed(_) | Failure::Unknown(_) if !self.is_repeated => {
@@ -175,7 +175,8 @@ impl Link {
             let Exchange { reply, sent_at, .. } = self.wait_for(&submitted, overdue).await;
             match reply {
                 Ok(value) => break (sent_at, value, submitted.0.ask_target.lock().take()),
-                // A lease counts from the time that its request was sent, so a late reply is still valid.
+                // A lease counts from the time that its request was sent, so a late reply is still
+                // valid.
                 Err(Failure::Overdue(error)) => {
                     on_overdue(&error);
                     let lost = give_up.min(sent_at + self.server.settings.longest_flight());
@@ -199,8 +200,8 @@ impl Link {
         Ok((sent_at, self.confirm(leases, extended, ask_target, sent_at, give_up).await?))
     }
 
-    /// Waits until enough replicas have the leases that the server has extended. `ask_target` is the node that did so after an
-    /// `ASK`.
+    /// Waits until enough replicas have the leases that the server has extended. `ask_target` is
+    /// the node that did so after an `ASK`.
     pub(super) async fn confirm(
         self: &Arc<Self>,
         leases: &[Extension],

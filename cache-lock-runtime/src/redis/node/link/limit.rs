@@ -1,11 +1,13 @@
 //! The limit on the locks in flight over one connection.
 //!
-//! A server executes requests one at a time. Beyond the few that keep it busy, each further request only waits there, where
-//! it delays renewals, uses up its timeout and cannot be withdrawn. A distant server needs more requests to stay busy. So
-//! once in each round trip, the limit doubles if requests hardly waited, and halves if they waited long.
+//! A server executes requests one at a time. Beyond the few that keep it busy, each further request
+//! only waits there, where it delays renewals, uses up its timeout and cannot be withdrawn. A
+//! distant server needs more requests to stay busy. So once in each round trip, the limit doubles
+//! if requests hardly waited, and halves if they waited long.
 //!
-//! The wait is a request's time beyond the round trip. The round trip can rise, so each request that finds the connection
-//! empty measures it again. If requests seem to wait long even at the lowest limit, the connection is drained for that.
+//! The wait is a request's time beyond the round trip. The round trip can rise, so each request
+//! that finds the connection empty measures it again. If requests seem to wait long even at the
+//! lowest limit, the connection is drained for that.
 
 use std::time::Duration;
 
@@ -58,7 +60,8 @@ impl Limit {
         let (waited, acceptable) = (trip - self.shortest_trip, self.shortest_trip.max(ACCEPTABLE));
         let is_long = waited > acceptable * 2;
         if sent_at >= self.changed_at {
-            // Renewals ignore the limit, and may keep the connection from ever being empty. Their replies end the drain.
+            // Renewals ignore the limit, and may keep the connection from ever being empty. Their
+            // replies end the drain.
             self.is_draining = is_long && self.locks == LOWEST && !self.is_draining;
         }
         if is_long {
@@ -86,8 +89,9 @@ mod tests {
 
     use super::*;
 
-    /// Sends 200,000 requests to a simulated server. The first 1,000 have a round trip of `first_trip`. Returns the share of
-    /// the time that the server was busy, and the longest wait at the server in the second half.
+    /// Sends 200,000 requests to a simulated server. The first 1,000 have a round trip of
+    /// `first_trip`. Returns the share of the time that the server was busy, and the longest wait
+    /// at the server in the second half.
     fn simulate_change(first_trip: Duration, trip: Duration, work: Duration) -> (f64, Duration) {
         const REQUESTS: u32 = 200_000;
         let (mut limit, mut in_flight) = (Limit::new(), VecDeque::new());

@@ -1,4 +1,5 @@
-//! A connection and the requests that are in flight over it. Replies arrive in the order of the requests.
+//! A connection and the requests that are in flight over it. Replies arrive in the order of the
+//! requests.
 
 use std::{
     collections::VecDeque,
@@ -31,14 +32,16 @@ use crate::{
     util::clock::Instant,
 };
 
-/// A connection is retired after this many overdue requests in a row, if it has also been silent for a whole attempt.
-/// Nothing else ends a connection whose other side has silently gone.
+/// A connection is retired after this many overdue requests in a row, if it has also been silent
+/// for a whole attempt. Nothing else ends a connection whose other side has silently gone.
 const OVERDUE_IN_A_ROW: u32 = 2;
 
-/// The longest time for which a reply may wait for a caller's runtime. Short leases get a fifth of their timeout.
+/// The longest time for which a reply may wait for a caller's runtime. Short leases get a fifth of
+/// their timeout.
 const LONGEST_STALL: Duration = Duration::from_millis(100);
 
-/// No further value of a single flight is sent or requested while this many bytes of them are in flight, since renewals wait behind them.
+/// No further value of a single flight is sent or requested while this many bytes of them are in
+/// flight, since renewals wait behind them.
 const BULK_BYTES: usize = 256 * 1024;
 
 /// A connection without a reply for this long may lead to a server that has been replaced.
@@ -197,7 +200,8 @@ impl Pipeline {
         if detour.is_asking {
             self.send_asking(server, sent_at);
         }
-        // A restarted server knows no script, and a holder should learn of its loss in one round trip.
+        // A restarted server knows no script, and a holder should learn of its loss in one round
+        // trip.
         let may_be_unknown = !self.has_replied && request.priority() == Priority::Urgent;
         // A refusal of the script's hash would use up the `ASKING`.
         let in_full =
@@ -301,7 +305,8 @@ impl Pipeline {
         self.load -= sent.weight;
         self.bulk_bytes -= sent.call.bulk_bytes;
         let reply = reply.inspect_err(|error| server.capabilities.sharding.note_error(error));
-        // A request that was reported as overdue may have been taken back, so it follows no redirect.
+        // A request that was reported as overdue may have been taken back, so it follows no
+        // redirect.
         let redirect = reply.as_ref().err().filter(|_| !sent.is_overdue).and_then(Redirect::of);
         let redirect = redirect.map(Box::new);
         let reply = reply.map_err(Failure::from);
@@ -330,14 +335,16 @@ impl Pipeline {
         self.end = Some(End::Broken(error));
     }
 
-    /// When the next request is overdue or, while the connection is lent, when its host has been quiet for too long. A blocked
-    /// host would not notice that the server has closed the connection.
+    /// When the next request is overdue or, while the connection is lent, when its host has been
+    /// quiet for too long. A blocked host would not notice that the server has closed the
+    /// connection.
     pub(super) fn next_due(&self, is_lent: bool) -> Instant {
         let quiet = if is_lent { self.last_reply + LONGEST_STALL } else { Instant::FAR };
         self.in_flight.iter().map(|sent| sent.due(is_lent)).fold(quiet, Instant::min)
     }
 
-    /// Takes out the requests that are overdue. A call stays in flight as well, since its late reply may be of use.
+    /// Takes out the requests that are overdue. A call stays in flight as well, since its late
+    /// reply may be of use.
     pub(super) fn take_overdue(&mut self, now: Instant) -> Vec<Finished> {
         let mut finished = Vec::new();
         for sent in self.in_flight.iter_mut().filter(|sent| sent.due(false) <= now) {
@@ -355,8 +362,8 @@ impl Pipeline {
         finished
     }
 
-    /// Takes out all acquisitions before the connection is given up, so that their take-backs can still follow them. The
-    /// server may be executing requests although its replies do not arrive.
+    /// Takes out all acquisitions before the connection is given up, so that their take-backs can
+    /// still follow them. The server may be executing requests although its replies do not arrive.
     pub(super) fn take_acquisitions(&mut self) -> Vec<Finished> {
         let take = |sent: &mut Sent| {
             let request = sent.request.take_if(|request| request.is_acquisition())?;

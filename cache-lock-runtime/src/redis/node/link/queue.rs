@@ -40,8 +40,8 @@ impl Queued {
         Self { detour, shape: None, ..Self::new(request, server) }
     }
 
-    /// When the request fails if there is still no connection. That is shortly before its caller gives up, so that the caller
-    /// learns why. It counts from the first call.
+    /// When the request fails if there is still no connection. That is shortly before its caller
+    /// gives up, so that the caller learns why. It counts from the first call.
     pub(super) fn connect_by(&mut self, now: Instant, server: &Server) -> Instant {
         *self
             .connect_by
@@ -68,7 +68,8 @@ impl Queue {
         self.by_priority[queued.request.priority() as usize].push_back(queued);
     }
 
-    /// Returns the next request of at least the `lowest` priority, joined with all of its shape among the first `largest_batch` requests.
+    /// Returns the next request of at least the `lowest` priority, joined with all of its shape
+    /// among the first `largest_batch` requests.
     pub(super) fn pop(&mut self, lowest: Priority, largest_batch: usize) -> Option<Queued> {
         let queue =
             self.by_priority[..=lowest as usize].iter_mut().find(|queue| !queue.is_empty())?;

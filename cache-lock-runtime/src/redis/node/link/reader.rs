@@ -1,9 +1,10 @@
 //! The task that reads replies, and the runtime that hosts it.
 //!
-//! The reader normally runs on the driver. For a few callers, the hop from the driver to their threads would cost
-//! a third of a round trip, so the link *lends* the socket to their runtime. It is the same connection, so requests
-//! stay in order. The link recalls the socket when another thread submits a request, when the link gets busy, when the
-//! runtime ends, and when no reply has been read for a while, since the runtime may be blocked. A move loses no request.
+//! The reader normally runs on the driver. For a few callers, the hop from the driver to their
+//! threads would cost a third of a round trip, so the link *lends* the socket to their runtime. It
+//! is the same connection, so requests stay in order. The link recalls the socket when another
+//! thread submits a request, when the link gets busy, when the runtime ends, and when no reply has
+//! been read for a while, since the runtime may be blocked. A move loses no request.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -22,7 +23,8 @@ use crate::{
     util::catch_panic::catch_panic,
 };
 
-/// The socket is lent after this many requests in a row came from one runtime and found the link calm.
+/// The socket is lent after this many requests in a row came from one runtime and found the link
+/// calm.
 const STREAK: u32 = 8;
 
 #[derive(Default)]
@@ -115,8 +117,8 @@ struct Reader {
 }
 
 impl Reader {
-    /// Registers a duplicate of the socket with a caller's runtime. No mutex is held meanwhile, since a runtime without I/O
-    /// panics, which runs the program's panic hook.
+    /// Registers a duplicate of the socket with a caller's runtime. No mutex is held meanwhile,
+    /// since a runtime without I/O panics, which runs the program's panic hook.
     fn register(link: &Link, runtime: Id) -> Option<Registered> {
         let duplicate =
             link.pipeline.lock().as_ref()?.session.connection.socket().duplicate().ok()?;

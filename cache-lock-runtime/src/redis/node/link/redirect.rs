@@ -1,8 +1,9 @@
-//! Requests that a node of a cluster does not execute, because their slot is elsewhere or migrating, or the node is down.
+//! Requests that a node of a cluster does not execute, because their slot is elsewhere or
+//! migrating, or the node is down.
 //!
-//! Such a request goes on under the same token. An acquisition never follows `ASK`: the slot's other records may still be on
-//! the old node. No `ASK` is remembered, since it holds for one key only. If no redirect names another node, the request waits
-//! for one load of the slot map.
+//! Such a request goes on under the same token. An acquisition never follows `ASK`: the slot's
+//! other records may still be on the old node. No `ASK` is remembered, since it holds for one key
+//! only. If no redirect names another node, the request waits for one load of the slot map.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -37,7 +38,8 @@ pub(crate) trait Router: Send + Sync {
         slot: Option<usize>,
     ) -> Option<Arc<Link>>;
 
-    /// Fails if a link's new connection must not carry locks, since its address now leads to another server.
+    /// Fails if a link's new connection must not carry locks, since its address now leads to
+    /// another server.
     fn admit<'a>(
         self: Arc<Self>,
         link: &'a Link,
@@ -54,7 +56,8 @@ pub(crate) trait Router: Send + Sync {
     /// This server fails in a way that a failover may follow.
     fn suspect(self: Arc<Self>, server: &Address);
 
-    /// Waits for the load that [`suspect`](Self::suspect) has requested, or until `link` is no longer in charge of `key`.
+    /// Waits for the load that [`suspect`](Self::suspect) has requested, or until `link` is no
+    /// longer in charge of `key`.
     fn reloaded<'a>(
         self: Arc<Self>,
         link: &'a Link,
@@ -116,7 +119,8 @@ impl Link {
                 self.explain_migration(&mut finished);
                 None
             }
-            // Redis 6.2 replies so even if only the waiting list is missing, so the lock may still be here.
+            // Redis 6.2 replies so even if only the waiting list is missing, so the lock may still
+            // be here.
             Redirect::Ask { .. } if !before.is_migrating && names_lists(&finished.request) => {
                 detour.is_migrating = true;
                 Some(Arc::clone(self))
@@ -153,8 +157,8 @@ impl Link {
         None
     }
 
-    /// Sends a request that was not executed to the present owner of its slot. If that is still this node, the request waits
-    /// for a new slot map, once and for half of its timeout at most.
+    /// Sends a request that was not executed to the present owner of its slot. If that is still
+    /// this node, the request waits for a new slot map, once and for half of its timeout at most.
     fn reroute(self: &Arc<Self>, router: Arc<dyn Router>, finished: Finished) -> Option<Finished> {
         let (here, before) = (&self.server.endpoint.address, finished.detour);
         let Some(key) = finished.request.routing_key().filter(|_| before.hops < Detour::LONGEST)

@@ -31,7 +31,8 @@ use crate::{
 };
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
-/// The pauses between attempts. They grow long, since a lease may last for a day, and the server may be gone for as long.
+/// The pauses between attempts. They grow long, since a lease may last for a day, and the server
+/// may be gone for as long.
 pub(super) const PAUSES: Doubling = Doubling::new(FIRST_PAUSE, Duration::from_secs(4));
 
 /// A lease or a wait that has ended.
@@ -96,7 +97,8 @@ impl Link {
         let (rest, done): (Vec<_>, Vec<_>) =
             iter::zip(releases, unhandled).partition(|(_, is_left)| *is_left);
         if !rest.is_empty() {
-            // From now on a demand announces a waiter before the release, which saves this second request.
+            // From now on a demand announces a waiter before the release, which saves this second
+            // request.
             self.watch();
             let rest = rest.into_iter().map(|(release, _)| release).collect();
             self.submit(Request::Release(rest, ReleaseForm::Full));
@@ -169,7 +171,8 @@ impl Link {
                 outcomes => return outcomes,
             }
         }
-        // The keys may be in several slots or on both sides of a migration, or an ACL may forbid one of them.
+        // The keys may be in several slots or on both sides of a migration, or an ACL may forbid
+        // one of them.
         let each = join_all(ended.iter().map(|one| send(slice::from_ref(one)))).await;
         Ok(each.into_iter().collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect())
     }
@@ -205,7 +208,8 @@ impl Link {
     pub(super) async fn pause(&self, pauses: &mut Doubling, until: Instant) {
         let now = Instant::now();
         let end = (now + pauses.next()).min(until);
-        // A server that accepts connections but executes nothing must not be retried without a pause.
+        // A server that accepts connections but executes nothing must not be retried without a
+        // pause.
         self.driver.sleep_until((now + FIRST_PAUSE).min(end)).await;
         self.driver.within(end, self.connected.notified()).await;
     }

@@ -31,7 +31,8 @@ pub(super) enum Request {
 pub(crate) enum Priority {
     /// Renewals and take-backs. They ignore the limit on requests in flight.
     Urgent,
-    /// Releases, passes and claims, for which other callers wait. A retry from the waiting list may turn out to be a claim.
+    /// Releases, passes and claims, for which other callers wait. A retry from the waiting list may
+    /// turn out to be a claim.
     Release,
     Acquisition,
     /// The values of single flights. They wait while many bytes are in flight.
@@ -90,7 +91,8 @@ pub(super) struct PendingCall {
 pub(crate) struct Exchange {
     pub(crate) reply: Result<Value, Failure>,
     pub(crate) sent_at: Instant,
-    /// The number of the connection, which is unique in the process, or 0 if the request was not sent.
+    /// The number of the connection, which is unique in the process, or 0 if the request was not
+    /// sent.
     pub(super) connection: u64,
 }
 
@@ -108,7 +110,8 @@ impl Request {
         }
     }
 
-    /// Whether it may be sent again after it was reported as overdue. An acquisition's take-back may have been executed by then.
+    /// Whether it may be sent again after it was reported as overdue. An acquisition's take-back
+    /// may have been executed by then.
     pub(super) fn may_be_repeated_late(&self) -> bool {
         // An adoption is a call.
         !self.is_acquisition() && self.priority() != Priority::Acquisition

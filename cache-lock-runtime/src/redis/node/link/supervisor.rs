@@ -1,4 +1,5 @@
-//! The task that connects a link, and ends overdue requests and dead connections. It runs on the driver.
+//! The task that connects a link, and ends overdue requests and dead connections. It runs on the
+//! driver.
 
 use std::{
     convert::Infallible,
@@ -128,8 +129,9 @@ impl Link {
         BackendError::new(BackendErrorKind::Unreachable, message)
     }
 
-    /// After a pause, the node of an open connection may have gone silent and been replaced. If the request that was just sent
-    /// gets no reply soon, the slot map shows that while its caller still has time.
+    /// After a pause, the node of an open connection may have gone silent and been replaced. If the
+    /// request that was just sent gets no reply soon, the slot map shows that while its caller
+    /// still has time.
     pub(super) fn watch_first_reply(self: &Arc<Self>) {
         let is_cluster = self.router().is_some_and(|router| router.is_cluster());
         let Some(runtime) = self.driver.handle().filter(|_| is_cluster) else { return };
@@ -149,7 +151,8 @@ impl Link {
         SLOW.min(self.server.settings.attempt / 4)
     }
 
-    /// Makes the link reconnect on its own until then, so that holders learn soon whether the server has lost their leases.
+    /// Makes the link reconnect on its own until then, so that holders learn soon whether the
+    /// server has lost their leases.
     pub(crate) fn keep_trying_until(self: &Arc<Self>, until: Instant) {
         let mut state = self.state.lock();
         state.connectivity.wanted_until = state.connectivity.wanted_until.max(until);
@@ -232,7 +235,8 @@ impl Supervisor {
         Ok(session)
     }
 
-    /// A silent node of a cluster may have been replaced, which the slot map shows while the requests still have time.
+    /// A silent node of a cluster may have been replaced, which the slot map shows while the
+    /// requests still have time.
     async fn report_slowness(&self) -> Infallible {
         let link = &self.0;
         loop {
@@ -283,7 +287,8 @@ impl Supervisor {
         wait.is_zero() || timeout(wait, link.changed.notified()).await.is_err()
     }
 
-    /// Uses a connection until it ends. Returns an error if the server is of no use, so that the next attempt should wait.
+    /// Uses a connection until it ends. Returns an error if the server is of no use, so that the
+    /// next attempt should wait.
     async fn serve(&self, session: Session, was_broken: bool) -> Option<BackendError> {
         static NUMBERS: AtomicU64 = AtomicU64::new(1);
         let (link, number) = (&self.0, NUMBERS.fetch_add(1, Relaxed));
@@ -365,7 +370,8 @@ impl Supervisor {
         let Some(pipeline) = &mut *slot else { return true };
         let mut state = link.state.lock();
         if state.hosting.is_lent() && pipeline.next_due(true) <= now {
-            // The reply may be waiting in the socket, so nothing is overdue before the driver has looked.
+            // The reply may be waiting in the socket, so nothing is overdue before the driver has
+            // looked.
             let reader = state.hosting.recall();
             state.alarm = now + SEARCH_PAUSE;
             drop((state, slot));
@@ -405,7 +411,8 @@ impl Supervisor {
 }
 
 impl Drop for Supervisor {
-    /// The driver has stopped, or the link was retired. Requests refer to the engine, which refers to the link, so none may stay behind.
+    /// The driver has stopped, or the link was retired. Requests refer to the engine, which refers
+    /// to the link, so none may stay behind.
     fn drop(&mut self) {
         let (pipeline, error) = (self.disconnect(), self.0.why_closed());
         self.refuse_all(error.clone(), Phase::Closed);

@@ -1,8 +1,9 @@
 //! Undoes an acquisition whose reply was lost or is late.
 //!
-//! The server may have executed the request, or may do so at any later time. Its tokens are therefore never used again, and
-//! the link releases them. On the same connection the release is executed after the request, so it is sure to find what the
-//! request acquired. Otherwise the release is repeated for as long as the request could still arrive.
+//! The server may have executed the request, or may do so at any later time. Its tokens are
+//! therefore never used again, and the link releases them. On the same connection the release is
+//! executed after the request, so it is sure to find what the request acquired. Otherwise the
+//! release is repeated for as long as the request could still arrive.
 
 use std::sync::Arc;
 
@@ -54,7 +55,8 @@ impl Order {
 }
 
 impl Link {
-    /// Queues one request for all tokens before it returns, so the next request for these keys follows it.
+    /// Queues one request for all tokens before it returns, so the next request for these keys
+    /// follows it.
     pub(crate) fn take_back(self: &Arc<Self>, mut tokens: Vec<Ended>, order: Order, proof: Proof) {
         let (settings, now) = (&self.server.settings, Instant::now());
         let Some(expire) = tokens.iter().map(|(_, release)| release.expire).max() else { return };

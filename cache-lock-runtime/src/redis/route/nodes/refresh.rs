@@ -1,8 +1,10 @@
-//! The two tasks that keep the slot map current. They run on the driver, and a silent seed does not delay the second one.
+//! The two tasks that keep the slot map current. They run on the driver, and a silent seed does not
+//! delay the second one.
 //!
-//! - **The URL check** connects to a seed, periodically and whenever a connection to a node closes. If no seed belongs to our
-//!   cluster any more, the manager follows the URL.
-//! - **The map load** has our cluster's nodes vote on the map: after a redirect, while a node fails, and when a seed disagrees.
+//! - **The URL check** connects to a seed, periodically and whenever a connection to a node closes.
+//!   If no seed belongs to our cluster any more, the manager follows the URL.
+//! - **The map load** has our cluster's nodes vote on the map: after a redirect, while a node
+//!   fails, and when a seed disagrees.
 
 use std::{
     mem, slice,
@@ -30,7 +32,8 @@ use crate::{
 const PAUSE: Duration = Duration::from_millis(250);
 /// The least time between two runs after the server has refused the command.
 const PAUSE_IF_DENIED: Duration = Duration::from_secs(10);
-/// While a node fails, other nodes vote after this many loads, and again whenever the count has doubled.
+/// While a node fails, other nodes vote after this many loads, and again whenever the count has
+/// doubled.
 const FIRST_REPLACEMENT: u32 = 4;
 /// The voters' connections are closed after this time without a load.
 const KEPT_OPEN: Duration = Duration::from_secs(2);
@@ -168,7 +171,8 @@ impl Nodes {
             }
             // The seed may be out of date, so the nodes decide.
             (Some(ours), Ok(report)) if !ours.has_same_owners(&report) => self.map_load.request(),
-            // The replicas may have changed. The owners may have too, if a load has ended meanwhile.
+            // The replicas may have changed. The owners may have too, if a load has ended
+            // meanwhile.
             (Some(_), Ok(report)) => {
                 let topology = &mut self.refresh.lock().topology;
                 if let Some(ours) = topology.as_mut().filter(|ours| ours.has_same_owners(&report)) {
@@ -255,9 +259,9 @@ impl Nodes {
         let mut refresh = self.refresh.lock();
         let mut map = self.map.lock();
         let was_empty = map.is_empty();
-        // A cluster of one shard may be behind a tunnel or proxy, where its announced address is unreachable. So the URL's
-        // address is used until a redirect, or until its server misses a failover. It is used again if the announced address
-        // fails.
+        // A cluster of one shard may be behind a tunnel or proxy, where its announced address is
+        // unreachable. So the URL's address is used until a redirect, or until its server misses a
+        // failover. It is used again if the announced address fails.
         let only = topology.only_primary.as_ref().filter(|_| self.seeds.len() <= 1);
         let has_failed = refresh.suspect().is_some_and(|node| node.is_same(&topology.primaries[0]));
         let uses_url = only.is_some_and(|only| {

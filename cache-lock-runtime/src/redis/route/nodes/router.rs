@@ -26,7 +26,8 @@ const RECENT: Duration = Duration::from_secs(1);
 const URL_CHECK_WAIT: Duration = Duration::from_millis(250);
 
 impl Nodes {
-    /// Makes a reconnecting link wait for a recent check of the URL, just as a single server's link would resolve its name again.
+    /// Makes a reconnecting link wait for a recent check of the URL, just as a single server's link
+    /// would resolve its name again.
     async fn recheck_url(self: &Arc<Self>, link: &Link) {
         let (now, checked_at) = (Instant::now(), self.refresh.lock().url_checked_at);
         if checked_at.is_none_or(|checked| checked + RECENT < now) {

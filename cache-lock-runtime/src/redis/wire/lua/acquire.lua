@@ -1,6 +1,6 @@
 
--- Acquires the lock if it is free or already belongs to the owner token, and reserves fencing tokens. Otherwise the owner token
--- may join the waiting list.
+-- Acquires the lock if it is free or already belongs to the owner token, and reserves fencing
+-- tokens. Otherwise the owner token may join the waiting list.
 --
 -- KEYS[1]  the lock: a plain string, as SET key token NX PX leaves it
 -- KEYS[2]  the fence: the highest fencing token of this lock so far

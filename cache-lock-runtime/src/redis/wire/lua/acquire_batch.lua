@@ -1,5 +1,6 @@
 
--- Executes the first requests of several callers, each as acquire.lua does. They differ only in their keys and tokens.
+-- Executes the first requests of several callers, each as acquire.lua does. They differ only in
+-- their keys and tokens.
 --
 -- KEYS  the locks, then their fences, then their waiting lists
 -- ARGV  the owner token for each lock, then ARGV[2] to ARGV[4] of acquire.lua

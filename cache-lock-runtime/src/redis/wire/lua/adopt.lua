@@ -8,7 +8,8 @@
 -- ARGV[2]  how long the lease lasts, in milliseconds
 -- ARGV[3]  the record that keeps the lock
 --
--- Returns a fencing token, or 0 if the ticket has expired or was used. A retry after a lost reply gets another fencing token.
+-- Returns a fencing token, or 0 if the ticket has expired or was used. A retry after a lost reply
+-- gets another fencing token.
 
 local record, expire = redis.call('GET', KEYS[1]), tonumber(ARGV[2])
 if record == ARGV[1] or record == ARGV[1] .. '+' then
@@ -21,7 +22,8 @@ local fencing_token = reserve(KEYS[2], 1)
 if type(fencing_token) == 'table' then
   return fencing_token
 end
--- Managers that waited for the previous holder are still on the list. The mark makes the release grant them the lock.
+-- Managers that waited for the previous holder are still on the list. The mark makes the release
+-- grant them the lock.
 local others = redis.pcall('ZCARD', KEYS[3])
 local mark = type(others) == 'number' and others > 0 and '+' or ''
 local set_reply = redis.pcall('SET', KEYS[1], ARGV[1] .. mark, 'PX', expire)

@@ -10,8 +10,8 @@
 
 local replies = {}
 
--- Extends the consecutive shares of one lock, from position `first` on, with one read and one write. Returns an error if the
--- server refuses.
+-- Extends the consecutive shares of one lock, from position `first` on, with one read and one
+-- write. Returns an error if the server refuses.
 local function extend_shares(lock, shares, first)
   local tokens = {}
   while KEYS[first + #tokens] == lock do

@@ -19,10 +19,11 @@ end
 
 -- Reserves a range of fencing tokens. The scripts that acquire include this file.
 --
--- A fencing token is a time in microseconds on the server's clock. A range ends at the present and extends into the past, down to
--- the fence, so no token is ever ahead of the clock. If the server loses its data, the clock is still above all earlier
--- tokens. A promoted replica may have an old fence, which is why each acquisition reads the clock instead of incrementing
--- the fence. Without a fence, any past time may have been used, so the range is a single token.
+-- A fencing token is a time in microseconds on the server's clock. A range ends at the present and
+-- extends into the past, down to the fence, so no token is ever ahead of the clock. If the server
+-- loses its data, the clock is still above all earlier tokens. A promoted replica may have an old
+-- fence, which is why each acquisition reads the clock instead of incrementing the fence. Without a
+-- fence, any past time may have been used, so the range is a single token.
 --
 -- The fence expires `lifetime` after the time that it holds, and from then on the clock alone keeps
 -- the tokens rising. If the key holds a string that is not a fencing token, that string is

@@ -1,11 +1,13 @@
 -- Grants the lock to the next manager. The scripts that release include this file.
 --
--- Reserves the lock for `claim` milliseconds for the first token on the list whose manager is subscribed, or else frees it. A dead
--- manager is not subscribed, so its token is removed. A user who may not publish cannot detect dead managers. The list
--- then stays as it is, and its managers retry by their timers.
+-- Reserves the lock for `claim` milliseconds for the first token on the list whose manager is
+-- subscribed, or else frees it. A dead manager is not subscribed, so its token is removed. A user
+-- who may not publish cannot detect dead managers. The list then stays as it is, and its managers
+-- retry by their timers.
 --
--- A `claim` of 0 yields: the lock is left free for other libraries and for managers without pushes, which are not on the list.
--- The first manager on the list is notified, keeps its position, and retries after a pause.
+-- A `claim` of 0 yields: the lock is left free for other libraries and for managers without pushes,
+-- which are not on the list. The first manager on the list is notified, keeps its position, and
+-- retries after a pause.
 --
 -- `joins` is true if the caller is about to join the list. See `notify` for `no_numsub`.
 --

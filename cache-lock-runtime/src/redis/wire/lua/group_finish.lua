@@ -1,5 +1,5 @@
--- Writes the verdict of a group, even if its record is gone, and notifies each member's manager once. A parcel without an outcome
--- is returned to its member.
+-- Writes the verdict of a group, even if its record is gone, and notifies each member's manager
+-- once. A parcel without an outcome is returned to its member.
 --
 -- KEYS[1]  the group
 -- ARGV[1]  the push

@@ -10,7 +10,8 @@
 -- ARGV[5]  the milliseconds until the parcel's deadline
 -- ARGV[6]  the parcel's JSON
 --
--- Returns MEMBER or LEADER. If it has done nothing, it returns the ID of the open group, or an empty string.
+-- Returns MEMBER or LEADER. If it has done nothing, it returns the ID of the open group, or an
+-- empty string.
 
 local pointer, named, new = KEYS[1], KEYS[2], KEYS[3]
 -- These reads also check the rights that the group's later requests need.

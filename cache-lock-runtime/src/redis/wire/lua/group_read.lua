@@ -1,4 +1,5 @@
--- Returns the remaining milliseconds of a group's record. If the group has a verdict, the outcomes of the parcels follow.
+-- Returns the remaining milliseconds of a group's record. If the group has a verdict, the outcomes
+-- of the parcels follow.
 --
 -- KEYS[1]  the group
 -- ARGV     the IDs of up to 1,000 parcels

@@ -1,5 +1,5 @@
--- Ends a lease but leaves the lock taken for some time. The record gets a value that no manager owns, so all scripts and waiters
--- treat it as a foreign holder's.
+-- Ends a lease but leaves the lock taken for some time. The record gets a value that no manager
+-- owns, so all scripts and waiters treat it as a foreign holder's.
 --
 -- KEYS[1]  the lock
 -- KEYS[2]  the waiting list

@@ -1,7 +1,8 @@
 
--- Releases one owner token and requests the lock under another. The first manager on the waiting list gets the lock, or the
--- requester if the list is empty or its fair request is older than all on the list. The old token is retired in every case, so a
--- pass that is executed late finds a mismatch and releases nothing.
+-- Releases one owner token and requests the lock under another. The first manager on the waiting
+-- list gets the lock, or the requester if the list is empty or its fair request is older than all
+-- on the list. The old token is retired in every case, so a pass that is executed late finds a
+-- mismatch and releases nothing.
 --
 -- KEYS and ARGV[1] to ARGV[4] as in acquire.lua
 -- ARGV[5]  the old owner token

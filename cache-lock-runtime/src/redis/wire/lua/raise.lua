@@ -1,5 +1,6 @@
--- Raises the fence of a quorum lock to the highest fencing token that any server has reserved for its holder. The holder still has
--- the record, so the next holder's vote on this server finds the raised fence.
+-- Raises the fence of a quorum lock to the highest fencing token that any server has reserved for
+-- its holder. The holder still has the record, so the next holder's vote on this server finds the
+-- raised fence.
 --
 -- KEYS[1]  the lock
 -- KEYS[2]  the fence

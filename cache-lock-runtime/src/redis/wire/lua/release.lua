@@ -1,6 +1,6 @@
 
--- Ends a lease or a wait. If the owner token holds the lock, the first manager on the waiting list gets it. Otherwise the token
--- leaves the list.
+-- Ends a lease or a wait. If the owner token holds the lock, the first manager on the waiting list
+-- gets it. Otherwise the token leaves the list.
 --
 -- KEYS[1]  the lock
 -- KEYS[2]  the waiting list

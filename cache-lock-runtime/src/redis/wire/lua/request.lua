@@ -8,8 +8,8 @@
 -- the token from the waiting list if it is `listed`, and marks the record if other managers wait
 -- and it is not `marked` yet.
 --
--- Returns {ACQUIRED, highest fencing token or nil, count of fencing tokens, other waiters or LIST_DENIED}. Returns just
--- the fencing token if one was requested and no other manager waits.
+-- Returns {ACQUIRED, highest fencing token or nil, count of fencing tokens, other waiters or
+-- LIST_DENIED}. Returns just the fencing token if one was requested and no other manager waits.
 local function take(lock, fence, list, token, range_size, listed, marked)
   local high, count = false, 0
   if range_size ~= '0' then

@@ -1,6 +1,7 @@
 
--- Takes a share of the lock for a reader, or permits for as many of the owner tokens as fit. The first token may also claim a
--- share that was granted. The first token that gets none joins the waiting list.
+-- Takes a share of the lock for a reader, or permits for as many of the owner tokens as fit. The
+-- first token may also claim a share that was granted. The first token that gets none joins the
+-- waiting list.
 --
 -- KEYS[1]  the lock
 -- KEYS[2]  the waiting list

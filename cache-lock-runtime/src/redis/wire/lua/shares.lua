@@ -92,7 +92,8 @@ local function read_shares(lock, record)
     return removed
   end
 
-  -- Adds several shares in one pass. `time_of` returns a token's milliseconds, by which `tokens` must be sorted.
+  -- Adds several shares in one pass. `time_of` returns a token's milliseconds, by which `tokens`
+  -- must be sorted.
   function shares.add_all(tokens, time_of)
     local parts, from, last = {}, 1, last_end()
     for _, token in ipairs(tokens) do

@@ -9,8 +9,8 @@
 -- ARGV[2]  how long the lease lasts, in milliseconds
 -- ARGV[3]  how many fencing tokens to reserve, 0 if none are wanted
 --
--- Returns {ACQUIRED, highest fencing token or nil, count of fencing tokens, 0}, or {BUSY, remaining milliseconds, the start of the
--- rival's record, 0}.
+-- Returns {ACQUIRED, highest fencing token or nil, count of fencing tokens, 0}, or {BUSY, remaining
+-- milliseconds, the start of the rival's record, 0}.
 
 if not redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then
   local rival = redis.pcall('GET', KEYS[1])

@@ -11,8 +11,9 @@ local arrived
 -- A fair request instead sets the token's score to the time of arrival. It does so on every
 -- request, since the oldest waiter may have left.
 --
--- Negative scores are reset to 0. Release 07581bf encodes a lease in a negative score, and its holder gives that lease to
--- the first token without a claim. The token behind would inherit such a score, and get a lease that it never requested.
+-- Negative scores are reset to 0. Release 07581bf encodes a lease in a negative score, and its
+-- holder gives that lease to the first token without a claim. The token behind would inherit such a
+-- score, and get a lease that it never requested.
 --
 -- Returns 1, or 0 if the user or the server does not permit waiting, in which case the manager
 -- polls.

@@ -6,8 +6,8 @@ use serde_json::{Map, Value};
 use crate::domain::{FieldError, FieldErrors};
 use crate::error::ApiError;
 
-/// The fields of a JSON object, which must all be strings. Any other value, such as an object with a database operator, is rejected
-/// here.
+/// The fields of a JSON object, which must all be strings. Any other value, such as an object with
+/// a database operator, is rejected here.
 #[derive(Debug)]
 pub(super) struct Fields {
     object: Map<String, Value>,

@@ -205,7 +205,8 @@ fn query(mut parameters: HashMap<String, String>) -> Result<SlotQuery, ApiError>
     Ok(SlotQuery { day, after, limit: limit.unwrap_or(DEFAULT_LIMIT), ..SlotQuery::default() })
 }
 
-/// A cursor for a slot's position. The next page starts after it, even if the slot has been deleted meanwhile.
+/// A cursor for a slot's position. The next page starts after it, even if the slot has been deleted
+/// meanwhile.
 fn cursor(slot: &Slot) -> String {
     format!("{}_{}", slot.starts.unix_timestamp(), slot.id)
 }

@@ -8,8 +8,9 @@ use argon2::{Algorithm, Argon2, Block, Params, PasswordHash, Version};
 
 /// Hashes passwords with argon2id at OWASP's recommended minimum: 19 MiB and two passes.
 ///
-/// A hash needs a buffer of 19 MiB. glibc does not reuse freed ones, since their blocks are aligned to 64 bytes: 90 consecutive
-/// logins left 900 MB behind. So buffers are pooled, and the pool grows to the peak number of concurrent hashes.
+/// A hash needs a buffer of 19 MiB. glibc does not reuse freed ones, since their blocks are aligned
+/// to 64 bytes: 90 consecutive logins left 900 MB behind. So buffers are pooled, and the pool grows
+/// to the peak number of concurrent hashes.
 #[derive(Debug, Default)]
 pub(super) struct Hasher {
     idle: Mutex<Vec<Vec<Block>>>,

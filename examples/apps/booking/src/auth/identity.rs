@@ -6,10 +6,12 @@ use crate::app::AppState;
 use crate::domain::{Role, UserId};
 use crate::error::ApiError;
 
-/// The user of a valid token. A handler with this argument responds with 401 to a request without one.
+/// The user of a valid token. A handler with this argument responds with 401 to a request without
+/// one.
 ///
-/// The token is read only from `Authorization: Bearer`, never from a cookie: a browser sends cookies automatically, which would let
-/// other sites make requests as its user. The page authenticates separately, and verifies the same tokens
+/// The token is read only from `Authorization: Bearer`, never from a cookie: a browser sends
+/// cookies automatically, which would let other sites make requests as its user. The page
+/// authenticates separately, and verifies the same tokens
 /// ([`Tokens::verify`](super::Tokens::verify)).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Identity {
@@ -34,7 +36,8 @@ impl Identity {
     }
 }
 
-/// The organiser of a valid token. A handler with this argument responds with 403 to all other users.
+/// The organiser of a valid token. A handler with this argument responds with 403 to all other
+/// users.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Organiser(pub Identity);
 

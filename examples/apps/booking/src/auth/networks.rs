@@ -23,7 +23,8 @@ impl Networks {
         Hmac::new_from_slice(secret.as_bytes()).map(Self)
     }
 
-    /// The mark of an address's network for this user. Users in the same network get different marks.
+    /// The mark of an address's network for this user. Users in the same network get different
+    /// marks.
     #[must_use]
     pub fn mark(&self, user: UserId, address: IpAddr) -> NetworkMark {
         let octets = match network(address) {

@@ -15,17 +15,18 @@ use crate::turns::{self, Turns};
 /// A request that has waited this long for a turn fails with [`HashError::Busy`].
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The limit on concurrent hashes, regardless of the number of cores, since each retains a 19 MiB buffer.
+/// The limit on concurrent hashes, regardless of the number of cores, since each retains a 19 MiB
+/// buffer.
 const MOST_AT_ONCE: usize = 16;
 
 /// Hashes passwords on tokio's blocking threads.
 ///
-/// A hash deliberately takes tens of milliseconds of CPU, so at most one runs per core: a flood of logins must not exhaust memory
-/// or starve other requests.
+/// A hash deliberately takes tens of milliseconds of CPU, so at most one runs per core: a flood of
+/// logins must not exhaust memory or starve other requests.
 ///
-/// Passwords queue in two lanes, and only the head of each lane waits for a turn. The lanes therefore alternate while both are
-/// busy, and a flood in one leaves half of the cores to the other. Each network has at most one place in a lane, however many
-/// passwords it sends.
+/// Passwords queue in two lanes, and only the head of each lane waits for a turn. The lanes
+/// therefore alternate while both are busy, and a flood in one leaves half of the cores to the
+/// other. Each network has at most one place in a lane, however many passwords it sends.
 #[derive(Debug, Clone)]
 pub struct Passwords {
     turns: Arc<Semaphore>,
@@ -113,7 +114,8 @@ impl Passwords {
         tokio::time::timeout(QUEUE_TIMEOUT, turn).await.ok().flatten().ok_or(HashError::Busy)
     }
 
-    /// Hashes a password for storage, in PHC format with its salt and parameters. The call queues in [`Lane::Strangers`].
+    /// Hashes a password for storage, in PHC format with its salt and parameters. The call queues
+    /// in [`Lane::Strangers`].
     ///
     /// # Errors
     /// Those of [`turn`](Self::turn); [`HashError::Hash`], in theory.
@@ -128,7 +130,8 @@ impl Passwords {
 }
 
 impl Turn<'_> {
-    /// Whether one of the password's spellings matches `hash`. Without a hash it takes just as long, and returns false.
+    /// Whether one of the password's spellings matches `hash`. Without a hash it takes just as
+    /// long, and returns false.
     ///
     /// # Errors
     /// [`HashError::Hash`] if `hash` is malformed.
@@ -156,7 +159,8 @@ impl Turn<'_> {
         work: impl FnOnce(&Hasher) -> Result<T, password_hash::Error> + Send + 'static,
     ) -> Result<T, HashError> {
         let Self { passwords, network: _network, permit } = self;
-        // The thread owns the permit, so the turn lasts until the work ends, even if the caller is dropped.
+        // The thread owns the permit, so the turn lasts until the work ends, even if the caller is
+        // dropped.
         let hasher = passwords.hasher.clone();
         let work = move || {
             let _permit = permit;

@@ -4,7 +4,8 @@ use rand::RngCore;
 
 /// The minimum length in bytes, which is the output size of the HMAC's hash.
 const SHORTEST: usize = 32;
-/// The minimum number of distinct bytes. Even 32 random hexadecimal digits pass, except in three of a million cases.
+/// The minimum number of distinct bytes. Even 32 random hexadecimal digits pass, except in three of
+/// a million cases.
 const FEWEST_DIFFERENT: usize = 9;
 /// Words that are common in the secrets of examples and tutorials.
 const EXAMPLES: [&str; 9] = [
@@ -79,7 +80,8 @@ impl Secret {
         (consecutive * 2 > self.0.len()).then_some(WeakSecret::Consecutive)
     }
 
-    /// Generates a secret for this process only, so its tokens become invalid when the process exits.
+    /// Generates a secret for this process only, so its tokens become invalid when the process
+    /// exits.
     #[must_use]
     pub fn random() -> Self {
         let mut bytes = vec![0; SHORTEST];

@@ -40,8 +40,8 @@ pub struct Token {
 #[error("the token is not valid")]
 pub struct InvalidToken;
 
-/// The claims of a token. They include the role, so that no request has to look it up. A revoked role therefore lasts until the
-/// token expires.
+/// The claims of a token. They include the role, so that no request has to look it up. A revoked
+/// role therefore lasts until the token expires.
 #[derive(Serialize, Deserialize)]
 struct Claims {
     sub: UserId,
@@ -101,7 +101,8 @@ impl Tokens {
     /// Verifies a token and returns its user.
     ///
     /// # Errors
-    /// [`InvalidToken`] if the token was not made by [`issue`](Self::issue) with the same secret, or has expired.
+    /// [`InvalidToken`] if the token was not made by [`issue`](Self::issue) with the same secret,
+    /// or has expired.
     pub fn verify(&self, token: &str) -> Result<Identity, InvalidToken> {
         if token.len() > LONGEST {
             return Err(InvalidToken);

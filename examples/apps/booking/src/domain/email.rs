@@ -23,7 +23,8 @@ impl Email {
         if text.len() > LONGEST {
             return wrong("must have at most 254 characters");
         }
-        // Accept only ASCII, since lookalike letters of other alphabets would make different accounts.
+        // Accept only ASCII, since lookalike letters of other alphabets would make different
+        // accounts.
         let Some((local, domain)) = text.split_once('@') else {
             return wrong("must be an address such as ann@example.org");
         };

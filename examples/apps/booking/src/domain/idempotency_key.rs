@@ -6,14 +6,16 @@ use super::{Email, NewSlot, SlotId, UserId};
 /// The `Idempotency-Key` with which a client makes a request safe to retry, as described in
 /// draft-ietf-httpapi-idempotency-key-header.
 ///
-/// The id of the created resource is derived from the key, so the database's unique ids prevent duplicates. There is no table of
-/// keys to store, bound or share between replicas, and no moment at which a key is recorded without its result.
+/// The id of the created resource is derived from the key, so the database's unique ids prevent
+/// duplicates. There is no table of keys to store, bound or share between replicas, and no moment
+/// at which a key is recorded without its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IdempotencyKey(Vec<u8>);
 
 impl IdempotencyKey {
-    /// Reads the header's value, in quotation marks (as the draft has it) or without them (as many clients send it). Both are
-    /// the same key. Any bytes will do, since the key is only hashed. Returns `None` if the value is empty.
+    /// Reads the header's value, in quotation marks (as the draft has it) or without them (as many
+    /// clients send it). Both are the same key. Any bytes will do, since the key is only hashed.
+    /// Returns `None` if the value is empty.
     #[must_use]
     pub fn parse(value: impl AsRef<[u8]>) -> Option<Self> {
         let value = value.as_ref().trim_ascii();
@@ -27,8 +29,9 @@ impl IdempotencyKey {
         SlotId(self.id("slot", creator.0.as_bytes()))
     }
 
-    /// The id of a slot in the series that `creator` creates with this key. It also depends on the slot's contents, since a user
-    /// who goes back, edits the form and resubmits it wants different slots.
+    /// The id of a slot in the series that `creator` creates with this key. It also depends on the
+    /// slot's contents, since a user who goes back, edits the form and resubmits it wants different
+    /// slots.
     #[must_use]
     pub fn slot_of_series(&self, creator: UserId, slot: &NewSlot) -> SlotId {
         let times = [slot.starts, slot.ends].map(|time| time.unix_timestamp().to_be_bytes());
@@ -44,11 +47,13 @@ impl IdempotencyKey {
         UserId(self.id("user", email.as_str().as_bytes()))
     }
 
-    /// Derives a version 8 UUID. One owner's key cannot produce another owner's id without matching 122 bits of SHA-256.
+    /// Derives a version 8 UUID. One owner's key cannot produce another owner's id without matching
+    /// 122 bits of SHA-256.
     fn id(&self, kind: &str, owner: &[u8]) -> Uuid {
         let mut hash = Sha256::new();
         for part in [kind.as_bytes(), owner, &self.0] {
-            // Prefix each part with its length, so that different lists of parts never have the same bytes.
+            // Prefix each part with its length, so that different lists of parts never have the
+            // same bytes.
             hash.update(u64::try_from(part.len()).unwrap_or(u64::MAX).to_be_bytes());
             hash.update(part);
         }

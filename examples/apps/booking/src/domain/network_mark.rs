@@ -2,7 +2,8 @@ use std::fmt;
 
 use uuid::Uuid;
 
-/// A keyed hash of a network from which a user has logged in, so that the database does not reveal where users have been.
+/// A keyed hash of a network from which a user has logged in, so that the database does not reveal
+/// where users have been.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NetworkMark(Uuid);
 

@@ -6,14 +6,15 @@ use super::{Email, FieldError};
 
 /// The minimum length in characters. Only length matters: no rule requires digits or symbols.
 const SHORTEST: usize = 12;
-/// The maximum length in characters. A long password takes no longer to hash, but must still be transferred and held in memory.
+/// The maximum length in characters. A long password takes no longer to hash, but must still be
+/// transferred and held in memory.
 const LONGEST: usize = 128;
 
 /// A password. It never appears in output.
 ///
-/// Keyboards send an accented letter as one character or as two, and it is the same password (RFC 8265). So a new
-/// hash is made of Unicode's normal form C (NFC). Release af5cf83 checked and hashed the text as typed, so that
-/// spelling counts too.
+/// Keyboards send an accented letter as one character or as two, and it is the same password (RFC
+/// 8265). So a new hash is made of Unicode's normal form C (NFC). Release af5cf83 checked and
+/// hashed the text as typed, so that spelling counts too.
 #[derive(Clone)]
 pub struct Password {
     normalised: String,
@@ -22,7 +23,8 @@ pub struct Password {
 }
 
 impl Password {
-    /// Accepts any text, for a login. Only the comparison with the hash decides whether it is right.
+    /// Accepts any text, for a login. Only the comparison with the hash decides whether it is
+    /// right.
     #[must_use]
     pub fn attempt(text: &str) -> Self {
         let normalised: String = text.nfc().collect();
@@ -46,7 +48,8 @@ impl Password {
         self.normalised.as_bytes()
     }
 
-    /// The texts of which a stored hash may have been made: NFC, then the text as typed if it differs.
+    /// The texts of which a stored hash may have been made: NFC, then the text as typed if it
+    /// differs.
     pub fn spellings(&self) -> impl Iterator<Item = &str> {
         std::iter::once(self.normalised.as_str()).chain(self.typed.as_deref())
     }

@@ -25,7 +25,8 @@ pub struct Series {
     /// When each slot ends, later on the same day.
     #[schema(example = "10:00")]
     pub to: String,
-    /// The time zone, by its IANA name. A slot keeps its local time when daylight saving time begins or ends.
+    /// The time zone, by its IANA name. A slot keeps its local time when daylight saving time
+    /// begins or ends.
     #[schema(example = "Europe/Berlin")]
     pub zone: String,
     /// Which days have a slot: `daily`, `weekdays` (Monday to Friday), or `weekly`.
@@ -144,8 +145,8 @@ fn zone(name: &str) -> Result<TimeZone, FieldError> {
     TimeZone::get(name).map_err(wrong)
 }
 
-/// Converts a local time in `zone` to an instant. A time that is skipped in spring moves later by the length of the gap. A time
-/// that occurs twice in autumn resolves to the first occurrence.
+/// Converts a local time in `zone` to an instant. A time that is skipped in spring moves later by
+/// the length of the gap. A time that occurs twice in autumn resolves to the first occurrence.
 fn moment(zone: &TimeZone, local: DateTime) -> Option<OffsetDateTime> {
     let moment = zone.to_timestamp(local).ok()?;
     OffsetDateTime::from_unix_timestamp(moment.as_second()).ok()

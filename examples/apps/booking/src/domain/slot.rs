@@ -50,8 +50,8 @@ impl LockKeyPart for SlotId {
 pub struct Title(String);
 
 impl Title {
-    /// Reads the title of a new slot, and converts it to Unicode's normal form C (NFC). A title that only NFC would
-    /// make too long stays as it was typed.
+    /// Reads the title of a new slot, and converts it to Unicode's normal form C (NFC). A title
+    /// that only NFC would make too long stays as it was typed.
     ///
     /// # Errors
     /// A [`FieldError`] of the field `title`.
@@ -69,14 +69,15 @@ impl Title {
         Ok(Self(text))
     }
 
-    /// A title from the database, unchanged and unchecked: it met the rules of the release that wrote it.
+    /// A title from the database, unchanged and unchecked: it met the rules of the release that
+    /// wrote it.
     pub(crate) fn stored(text: String) -> Self {
         Self(text)
     }
 
-    /// Parses the title of a series. It rejects characters that are invisible, look like a space or change the text's direction,
-    /// since they let one title pass for another. Joiners and soft hyphens are allowed, because some writing systems, emoji and
-    /// long words need them.
+    /// Parses the title of a series. It rejects characters that are invisible, look like a space or
+    /// change the text's direction, since they let one title pass for another. Joiners and soft
+    /// hyphens are allowed, because some writing systems, emoji and long words need them.
     ///
     /// `POST /slots` does not check this, because release af5cf83 accepted such titles there.
     pub(super) fn choose(text: &str) -> Result<Self, FieldError> {
@@ -91,7 +92,8 @@ impl Title {
                 || ('\u{fff9}'..='\u{fffc}').contains(&c)
                 || ('\u{1d173}'..='\u{1d17a}').contains(&c)
         };
-        // Soft hyphens, joiners, marks and tags are visible only in combination with another character.
+        // Soft hyphens, joiners, marks and tags are visible only in combination with another
+        // character.
         let seen = |c: char| {
             !c.is_whitespace()
                 && !is_combining_mark(c)

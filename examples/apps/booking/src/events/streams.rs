@@ -8,8 +8,8 @@ use std::time::Duration;
 use crate::client_address::network;
 use crate::error::ApiError;
 
-/// The limit on the streams of one network, enough for the open pages of an office. A page that is refused works without live
-/// updates, and retries later.
+/// The limit on the streams of one network, enough for the open pages of an office. A page that is
+/// refused works without live updates, and retries later.
 const MOST_STREAMS: usize = 256;
 
 /// The retry delay for a refused stream.

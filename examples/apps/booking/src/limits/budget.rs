@@ -10,8 +10,8 @@ use super::Rate;
 
 /// Allows each key a burst that refills evenly (the generic cell rate algorithm).
 ///
-/// The crate `governor` implements it too, but cannot check without consuming, and whether a login fails is known only after it was
-/// admitted.
+/// The crate `governor` implements it too, but cannot check without consuming, and whether a login
+/// fails is known only after it was admitted.
 pub(super) struct Budget<K> {
     each: Duration,
     all: Duration,

@@ -106,7 +106,8 @@ pub(super) async fn register(
     let mut errors = FieldErrors::default();
     let email = errors.take(Email::parse(posted.field("email").trim()));
     let password = errors.take(Password::choose(posted.field("password"), email.as_ref()));
-    // Each visitor's CSRF token is unique, so as an idempotency key it makes a resubmitted form return the same account.
+    // Each visitor's CSRF token is unique, so as an idempotency key it makes a resubmitted form
+    // return the same account.
     let key = IdempotencyKey::parse(posted.field("csrf"));
     let outcome = match email.zip(password) {
         Some((email, password)) => {
@@ -160,8 +161,8 @@ fn refused(kind: Kind, posted: &Posted, next: Destination, error: ApiError) -> R
     filled(kind, &posted.visitor, &shown, &[])
 }
 
-/// Handles a rejected form. It is shown again if its cookie is gone or its login has expired. A form that is resubmitted after it
-/// succeeded gets the same redirect as before.
+/// Handles a rejected form. It is shown again if its cookie is gone or its login has expired. A
+/// form that is resubmitted after it succeeded gets the same redirect as before.
 async fn not_read(kind: Kind, state: &AppState, refused: Refused) -> Response {
     match refused {
         Refused::Outdated(visitor, fields) if visitor.identity.is_some() => {
@@ -199,7 +200,8 @@ fn filled(
         @if let Some(error) = error { (summary(error, *next)) }
         @else if let Some(flash) = visitor.flash { (notice(&flash.text(), None)) }
         h1 { (kind.title()) }
-        // Turn off the browser's validation: its tooltips vanish, and not every screen reader announces them.
+        // Turn off the browser's validation: its tooltips vanish, and not every screen reader
+        // announces them.
         form.fields method="post" action=(kind.path()) novalidate {
             (form_fields(visitor, *next))
             (email_field(email, fields))

@@ -38,14 +38,15 @@ impl Asset {
         Self { name, media_type, text, hash }
     }
 
-    /// The asset's URL. It contains a hash of the contents, so a browser may cache the asset indefinitely.
+    /// The asset's URL. It contains a hash of the contents, so a browser may cache the asset
+    /// indefinitely.
     pub(super) fn path(&self) -> String {
         format!("/page/assets/{}?v={}", self.name, self.hash)
     }
 }
 
-/// Serves an asset, unless the browser's copy is current. A request for another version, whose URL came from another replica, gets
-/// this version with `no-cache`.
+/// Serves an asset, unless the browser's copy is current. A request for another version, whose URL
+/// came from another replica, gets this version with `no-cache`.
 pub(super) async fn serve(
     Segment(name): Segment,
     Query(version): Query<HashMap<String, String>>,

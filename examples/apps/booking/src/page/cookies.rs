@@ -1,8 +1,8 @@
 //! The page's cookies.
 //!
-//! Each has the prefix `__Host-`. A browser accepts such a cookie only over a trusted connection, and only for this host and all
-//! its paths, so a sibling host cannot plant one. Browsers of the Chromium and Firefox families also trust `http://localhost` and
-//! `http://127.0.0.1`.
+//! Each has the prefix `__Host-`. A browser accepts such a cookie only over a trusted connection,
+//! and only for this host and all its paths, so a sibling host cannot plant one. Browsers of the
+//! Chromium and Firefox families also trust `http://localhost` and `http://127.0.0.1`.
 
 use axum::http::{HeaderMap, HeaderValue, header};
 use cookie::{Cookie, CookieBuilder, SameSite};
@@ -18,8 +18,8 @@ pub(super) const VISITOR: &str = "__Host-visitor";
 /// A message that the next page shows once.
 pub(super) const FLASH: &str = "__Host-flash";
 
-/// Builds a cookie that scripts cannot read. Cross-site requests do not carry it, except for plain links, so a user who follows a
-/// link is still logged in.
+/// Builds a cookie that scripts cannot read. Cross-site requests do not carry it, except for plain
+/// links, so a user who follows a link is still logged in.
 fn build(name: &'static str, value: String) -> CookieBuilder<'static> {
     Cookie::build((name, value)).path("/").secure(true).http_only(true).same_site(SameSite::Lax)
 }
@@ -45,7 +45,8 @@ pub(super) fn removal(name: &'static str) -> Cookie<'static> {
     build(name, String::new()).max_age(Duration::ZERO).build()
 }
 
-/// The value of the first cookie called `name`. Other services on this host may have set cookies with arbitrary bytes.
+/// The value of the first cookie called `name`. Other services on this host may have set cookies
+/// with arbitrary bytes.
 pub(super) fn get(headers: &HeaderMap, name: &str) -> Option<String> {
     let headers = headers.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes);
     let pairs = headers.flat_map(|header| header.split(|byte| *byte == b';'));

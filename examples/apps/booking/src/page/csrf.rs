@@ -1,11 +1,11 @@
 //! Protection against cross-site request forgery.
 //!
-//! There are three checks, since each has a gap. The cookies are `SameSite=Lax`, which does not distinguish the hosts of one site.
-//! The browser reports where a request comes from, but old browsers do not. And each form carries a token that only a page of the
-//! same session can have.
+//! There are three checks, since each has a gap. The cookies are `SameSite=Lax`, which does not
+//! distinguish the hosts of one site. The browser reports where a request comes from, but old
+//! browsers do not. And each form carries a token that only a page of the same session can have.
 //!
-//! The login and registration forms are bound to a visitor cookie in the same way. Otherwise another site could log a user in to an
-//! account that it controls, and watch what the user books.
+//! The login and registration forms are bound to a visitor cookie in the same way. Otherwise
+//! another site could log a user in to an account that it controls, and watch what the user books.
 
 use axum::http::{HeaderMap, header};
 use hmac::{Hmac, KeyInit, Mac};
@@ -15,8 +15,8 @@ const PURPOSE: &[u8] = b"booking: a form of this session";
 
 /// The token of a session's forms: an HMAC, so it does not give away the session.
 ///
-/// The session is the HMAC's key. A server secret would add nothing: anyone who knows or can set the cookie could fetch the right
-/// token from us.
+/// The session is the HMAC's key. A server secret would add nothing: anyone who knows or can set
+/// the cookie could fetch the right token from us.
 pub(super) fn token(session: &str) -> String {
     mac(session).map_or_else(String::new, |mac| {
         mac.finalize().into_bytes().iter().map(|byte| format!("{byte:02x}")).collect()
@@ -43,7 +43,8 @@ fn mac(session: &str) -> Option<Hmac<Sha256>> {
 pub(super) fn is_from_here(headers: &HeaderMap) -> bool {
     let site = headers.get("sec-fetch-site").map(|site| site == "same-origin");
     let origin = headers.get(header::ORIGIN).map(|origin| {
-        // Compare the `host:port` part only, since only a proxy knows the scheme. `null` matches nothing.
+        // Compare the `host:port` part only, since only a proxy knows the scheme. `null` matches
+        // nothing.
         let origin = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
         let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
         matches!((origin, host), (Some((_, origin)), Some(host)) if origin.eq_ignore_ascii_case(host))

@@ -1,5 +1,5 @@
-//! The list of a page of slots, and the links to the pages beside it: on the page, and in the stream
-//! that keeps the page up to date.
+//! The list of a page of slots, and the links to the pages beside it: on the page, and in the
+//! stream that keeps the page up to date.
 
 use maud::{Markup, html};
 use time::OffsetDateTime;
@@ -27,8 +27,8 @@ pub(super) fn items(slots: &DaySlots, viewer: Option<UserId>, now: OffsetDateTim
     html! { @for slot in slots.slots.iter() { (slot_item::item(slot, viewer, now)) } }
 }
 
-/// The links to the previous and next page, built with `to`. If the day has a single page they are hidden rather than omitted, so
-/// that the stream can reveal them.
+/// The links to the previous and next page, built with `to`. If the day has a single page they are
+/// hidden rather than omitted, so that the stream can reveal them.
 pub(super) fn pages(
     to: fn(DayPage) -> Destination,
     page: DayPage,

@@ -8,7 +8,8 @@ const DAYS: &str = "/page/days/";
 const ORGANISE: &str = "/page/organise/";
 const BOOKINGS: &str = "/page/bookings";
 
-/// One of our pages. A URL is parsed into this closed set, so a crafted link cannot redirect a user to another site.
+/// One of our pages. A URL is parsed into this closed set, so a crafted link cannot redirect a user
+/// to another site.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Destination {
     /// Today's slots.

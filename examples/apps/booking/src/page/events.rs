@@ -1,8 +1,9 @@
 //! The event stream with which the script keeps a page's list of slots up to date.
 //!
-//! Each `slots` event has the whole list, so a browser that reconnects has missed nothing: there is no history to keep, and no use
-//! for `Last-Event-ID`. A `beat` event is sent when nothing changes, so that the script can distinguish a quiet day from a stalled
-//! service. Both carry the service's time, since the browser's clock may be wrong.
+//! Each `slots` event has the whole list, so a browser that reconnects has missed nothing: there is
+//! no history to keep, and no use for `Last-Event-ID`. A `beat` event is sent when nothing changes,
+//! so that the script can distinguish a quiet day from a stalled service. Both carry the service's
+//! time, since the browser's clock may be wrong.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -29,15 +30,16 @@ use crate::domain::{Day, DayPage, UserId};
 use crate::error::ApiError;
 use crate::events::{DaySlots, DayWatch, slots_of};
 
-/// The longest time without an event, which also keeps proxies from closing the connection. The script considers the service silent
-/// after three times as long.
+/// The longest time without an event, which also keeps proxies from closing the connection. The
+/// script considers the service silent after three times as long.
 pub(super) const BEAT: Duration = Duration::from_secs(5);
 
-/// The minimum interval between events, however busy a day is. Each event is a whole list of up to 120 KB, and one user who books
-/// and cancels triggers events for all readers.
+/// The minimum interval between events, however busy a day is. Each event is a whole list of up to
+/// 120 KB, and one user who books and cancels triggers events for all readers.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Added to a wait for a wall-clock time, since a timer that fires slightly early would find no change.
+/// Added to a wait for a wall-clock time, since a timer that fires slightly early would find no
+/// change.
 const ROUNDING: Duration = Duration::from_millis(2);
 
 /// The path of a page's stream, for this viewer.
@@ -49,8 +51,8 @@ pub(super) fn path(page: DayPage, viewer: Option<UserId>) -> String {
     format!("/page/days/{}/events{mark}{}", page.day(), query.join("&"))
 }
 
-/// Streams the slots of a page, now and after each change. The query names the page of the day, and the user for whom it was
-/// rendered.
+/// Streams the slots of a page, now and after each change. The query names the page of the day, and
+/// the user for whom it was rendered.
 pub(super) async fn stream(
     State(state): State<AppState>,
     ClientAddress(address): ClientAddress,
@@ -63,8 +65,8 @@ pub(super) async fn stream(
     let shown = DayPage::parse(day, number).ok_or(NO_SUCH_PAGE)?;
     let viewer = visitor.identity.map(|identity| identity.user);
     if viewer.map(|viewer| viewer.to_string()).as_ref() != parameters.get("user") {
-        // The page was rendered for another user, so it shows the wrong name and buttons. The event needs data, or the browser
-        // would ignore it.
+        // The page was rendered for another user, so it shows the wrong name and buttons. The event
+        // needs data, or the browser would ignore it.
         let event = Event::default().event("viewer").data("another");
         let only = stream::iter([Ok::<_, Infallible>(event)]);
         return Ok(Sse::new(only).into_response());
@@ -99,7 +101,8 @@ impl StreamState {
     fn events(self) -> impl Stream<Item = Result<Event, Infallible>> {
         stream::unfold(self, async |mut state| {
             let event = match state.last {
-                // Randomize the reconnection delay, so that the readers of a replica that shuts down do not all reconnect at once.
+                // Randomize the reconnection delay, so that the readers of a replica that shuts
+                // down do not all reconnect at once.
                 None => {
                     let retry = Duration::from_millis(rand::rng().random_range(1000..3000));
                     state.next().await?.retry(retry)
@@ -130,8 +133,8 @@ impl StreamState {
         ahead.min().map_or(BEAT, |starts| BEAT.min(until(starts, self.clock) + ROUNDING))
     }
 
-    /// The event after a quiet period. A slot looks different once it has started, even without a request, and the clock may have
-    /// been set.
+    /// The event after a quiet period. A slot looks different once it has started, even without a
+    /// request, and the clock may have been set.
     fn refresh(&mut self) -> Event {
         let now = self.clock.now();
         match &self.last {

@@ -5,7 +5,8 @@ use std::fmt;
 
 use crate::domain::SlotId;
 
-/// A message. Its cookie holds a keyword rather than text, so a forged cookie cannot make the page show arbitrary text.
+/// A message. Its cookie holds a keyword rather than text, so a forged cookie cannot make the page
+/// show arbitrary text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Flash {
     /// The slot was booked.

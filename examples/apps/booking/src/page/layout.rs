@@ -12,7 +12,8 @@ use super::flash::Flash;
 use super::visitor::Visitor;
 use crate::domain::Email;
 
-/// Allows only our own scripts, styles and other files, sends forms and streams only to us, and forbids framing.
+/// Allows only our own scripts, styles and other files, sends forms and streams only to us, and
+/// forbids framing.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     connect-src 'self'; img-src 'self' data:; form-action 'self'; base-uri 'none'; \
     frame-ancestors 'none'";
@@ -88,7 +89,8 @@ impl Page<'_> {
     }
 }
 
-/// The hidden fields of a visitor's form: the CSRF token, and the page to return to if a new login is needed.
+/// The hidden fields of a visitor's form: the CSRF token, and the page to return to if a new login
+/// is needed.
 pub(super) fn form_fields(visitor: &Visitor, next: Destination) -> Markup {
     html! {
         input type="hidden" name="csrf" value=(visitor.csrf().unwrap_or_default());

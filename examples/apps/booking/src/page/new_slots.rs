@@ -104,7 +104,8 @@ async fn form(
     let content = html! {
         @if let Some(error) = error { (summary(error)) }
         h1 { "Create slots" }
-        // Turn off the browser's validation: its tooltips vanish, and not every screen reader announces them.
+        // Turn off the browser's validation: its tooltips vanish, and not every screen reader
+        // announces them.
         form.fields method="post" action="/page/slots/new" novalidate
             data-local[error.is_none()]
         {

@@ -19,7 +19,8 @@ use crate::domain::{Day, DayPage, Email, Slot};
 use crate::error::ApiError;
 use crate::events::slots_of;
 
-/// The visitor's identity if it is an organiser. Otherwise an error page, or a redirect to a login that returns to `here`.
+/// The visitor's identity if it is an organiser. Otherwise an error page, or a redirect to a login
+/// that returns to `here`.
 pub(super) fn identity(visitor: &Visitor, here: Destination) -> Result<Identity, Box<Response>> {
     let Some(identity) = visitor.identity else {
         return Err(redirect_to(&here.login(), Some(Flash::LogInFirst), &[]).into());

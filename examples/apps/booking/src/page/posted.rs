@@ -12,8 +12,8 @@ use super::{csrf, layout, problem};
 use crate::app::AppState;
 use crate::error::ApiError;
 
-/// A form that was posted from one of our pages, in the same session. Every handler that changes state takes it as an argument, so
-/// other requests are rejected before the handler runs.
+/// A form that was posted from one of our pages, in the same session. Every handler that changes
+/// state takes it as an argument, so other requests are rejected before the handler runs.
 #[derive(Debug)]
 pub(super) struct Posted {
     /// The visitor that sent it.
@@ -25,7 +25,8 @@ pub(super) struct Posted {
 #[derive(Debug, Default)]
 pub(super) struct Fields(HashMap<String, String>);
 
-/// Why a form was rejected. Its default response assumes a visitor who was logged in. The account forms build their own.
+/// Why a form was rejected. Its default response assumes a visitor who was logged in. The account
+/// forms build their own.
 #[derive(Debug)]
 pub(super) enum Refused {
     /// Another site's page made the request.
@@ -66,7 +67,8 @@ impl FromRequest<AppState> for Posted {
     async fn from_request(request: Request, state: &AppState) -> Result<Self, Refused> {
         let (mut parts, body) = request.into_parts();
         let Ok(mut visitor) = Visitor::from_request_parts(&mut parts, state).await;
-        // The flash message is meant for a redirect's target, so another site's form must not consume it.
+        // The flash message is meant for a redirect's target, so another site's form must not
+        // consume it.
         visitor.flash = None;
         if !csrf::is_from_here(&parts.headers) {
             return Err(Refused::Foreign(visitor));

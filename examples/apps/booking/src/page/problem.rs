@@ -71,8 +71,8 @@ pub(super) async fn unknown(visitor: Visitor) -> Response {
     page(&visitor, &ApiError::NotFound("There is no such page."))
 }
 
-/// Renders the errors of the middleware and the router as pages, such as an oversized body, an unsupported method or a full
-/// service.
+/// Renders the errors of the middleware and the router as pages, such as an oversized body, an
+/// unsupported method or a full service.
 pub(crate) async fn show_problems(
     State(state): State<AppState>,
     request: Request,

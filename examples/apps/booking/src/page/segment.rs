@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 
-/// A path's only parameter. Invalid UTF-8, as in `/page/days/%ff`, becomes an empty string, so the visitor gets the usual "not
-/// found" page.
+/// A path's only parameter. Invalid UTF-8, as in `/page/days/%ff`, becomes an empty string, so the
+/// visitor gets the usual "not found" page.
 #[derive(Debug)]
 pub(super) struct Segment(pub(super) String);
 

@@ -12,7 +12,8 @@ const LONG: StaticFormatDescription =
     format_description!("[weekday], [day padding:none] [month repr:long] [year]");
 const CLOCK: StaticFormatDescription = format_description!("[hour]:[minute]");
 
-/// The id of the form that all slots' buttons submit, so that a slot's markup in the stream needs no CSRF token.
+/// The id of the form that all slots' buttons submit, so that a slot's markup in the stream needs
+/// no CSRF token.
 pub(super) const FORM: &str = "actions";
 
 /// The state of a slot from one viewer's perspective.
@@ -57,7 +58,8 @@ impl State {
         }
     }
 
-    /// The state once the slot has begun, which the script shows by itself if the service is silent.
+    /// The state once the slot has begun, which the script shows by itself if the service is
+    /// silent.
     fn begun(self) -> Self {
         match self {
             Self::Yours | Self::YoursBegun => Self::YoursBegun,
@@ -66,7 +68,8 @@ impl State {
     }
 }
 
-/// Renders a slot as a list item, in its state at `now`. Items that look the same have identical markup.
+/// Renders a slot as a list item, in its state at `now`. Items that look the same have identical
+/// markup.
 pub(super) fn item(slot: &Slot, viewer: Option<UserId>, now: OffsetDateTime) -> Markup {
     let state = State::of(slot, viewer, now);
     let label = label(slot);
@@ -113,7 +116,8 @@ pub(super) fn own(slot: &Slot, now: OffsetDateTime) -> Markup {
     card(slot, state, &label, &details, action)
 }
 
-/// The markup of a list item. It includes the state that the script shows once the slot has started.
+/// The markup of a list item. It includes the state that the script shows once the slot has
+/// started.
 fn card(
     slot: &Slot,
     state: State,
@@ -132,8 +136,8 @@ fn card(
     }
 }
 
-/// A button that performs `action` on a slot. `shown` is the visible text. The accessible name adds `label`, so that a screen
-/// reader's list of buttons identifies the slot.
+/// A button that performs `action` on a slot. `shown` is the visible text. The accessible name adds
+/// `label`, so that a screen reader's list of buttons identifies the slot.
 pub(super) fn button(slot: &Slot, action: &str, shown: &str, label: &str) -> Markup {
     html! {
         button.(action) form=(FORM) formaction={ "/page/slots/" (slot.id) "/" (action) } {

@@ -36,7 +36,8 @@ impl Visitor {
         self.key.as_deref().is_some_and(|key| csrf::is_right(token, key))
     }
 
-    /// Binds forms to a new visitor cookie, which the caller must set. Returns `None` if they are already bound.
+    /// Binds forms to a new visitor cookie, which the caller must set. Returns `None` if they are
+    /// already bound.
     pub(super) fn bind(&mut self) -> Option<Cookie<'static>> {
         if self.key.is_some() {
             return None;

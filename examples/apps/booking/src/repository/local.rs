@@ -42,7 +42,8 @@ impl LocalRepository {
 }
 
 impl Collections {
-    /// Raises the slot's fence to the token of `lock` and returns the slot. Fails if the token is stale.
+    /// Raises the slot's fence to the token of `lock` and returns the slot. Fails if the token is
+    /// stale.
     fn fenced(&mut self, lock: &LockGuard, id: SlotId) -> Result<Option<&mut Slot>> {
         let Some(fenced) = self.slots.get_mut(&id) else { return Ok(None) };
         let token = lock.token().as_i64();

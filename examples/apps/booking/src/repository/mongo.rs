@@ -16,8 +16,8 @@ use crate::domain::{Booking, Day, Email, NetworkMark, Role, Slot, SlotId, Title,
 
 const DUPLICATE_KEY: i32 = 11000;
 
-/// The timeout for an unreachable or unresponsive server, after which the request gets a 503. The driver alone would wait for half
-/// a minute, or forever.
+/// The timeout for an unreachable or unresponsive server, after which the request gets a 503. The
+/// driver alone would wait for half a minute, or forever.
 const LONGEST_OPERATION: Duration = Duration::from_secs(5);
 
 /// Users and slots in MongoDB.
@@ -63,8 +63,8 @@ struct BookingDocument {
 }
 
 impl MongoRepository {
-    /// Opens the collections of a [`Mongo`](example_support::Mongo)'s database, and creates the indexes that the queries and the
-    /// uniqueness of email addresses rely on.
+    /// Opens the collections of a [`Mongo`](example_support::Mongo)'s database, and creates the
+    /// indexes that the queries and the uniqueness of email addresses rely on.
     ///
     /// # Errors
     /// Those of the server.
@@ -259,7 +259,8 @@ impl Repository for MongoRepository {
     }
 }
 
-/// Converts to MongoDB's millisecond precision. All times stored here are whole seconds, except `at`.
+/// Converts to MongoDB's millisecond precision. All times stored here are whole seconds, except
+/// `at`.
 fn date_time(time: OffsetDateTime) -> DateTime {
     let milliseconds = time.unix_timestamp_nanos() / 1_000_000;
     DateTime::from_millis(i64::try_from(milliseconds).unwrap_or(i64::MAX))

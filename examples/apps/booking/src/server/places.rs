@@ -14,20 +14,23 @@ const RESERVE: usize = 64;
 
 /// The places of a server: the configured number, plus a reserve.
 ///
-/// An operator must be able to check a full service, so a reserve connection may query health and metrics, and nothing else. It
-/// must send its single request promptly, and until it does, a newer connection can evict it. So clients cannot tie up the reserve.
+/// An operator must be able to check a full service, so a reserve connection may query health and
+/// metrics, and nothing else. It must send its single request promptly, and until it does, a newer
+/// connection can evict it. So clients cannot tie up the reserve.
 #[derive(Debug)]
 pub(super) struct Places {
     usual: Arc<Semaphore>,
     reserve: Arc<Semaphore>,
-    /// The eviction signals of the reserve connections, oldest first. A connection that has sent a request drops its receiver.
+    /// The eviction signals of the reserve connections, oldest first. A connection that has sent a
+    /// request drops its receiver.
     silent: Mutex<VecDeque<oneshot::Sender<()>>>,
 }
 
 /// The place that a connection holds while it is open.
 #[derive(Debug)]
 pub(super) struct Place {
-    /// Set for a reserve connection. It signals the eviction of a connection that has not sent a request.
+    /// Set for a reserve connection. It signals the eviction of a connection that has not sent a
+    /// request.
     pub(super) reserved: Option<oneshot::Receiver<()>>,
     pub(super) permit: OwnedSemaphorePermit,
 }
@@ -62,7 +65,8 @@ impl Places {
         }
     }
 
-    /// Assigns a place to an accepted connection: a regular one if any is free, and otherwise `reserve`.
+    /// Assigns a place to an accepted connection: a regular one if any is free, and otherwise
+    /// `reserve`.
     pub(super) fn take(&self, reserve: OwnedSemaphorePermit) -> Place {
         if let Ok(usual) = self.usual.clone().try_acquire_owned() {
             return Place { reserved: None, permit: usual };
@@ -79,7 +83,8 @@ impl Places {
     }
 }
 
-/// Raises the limit of file descriptors, and returns how many of the `wanted` connections fit within it.
+/// Raises the limit of file descriptors, and returns how many of the `wanted` connections fit
+/// within it.
 fn room(wanted: u32) -> usize {
     let room = raise_file_limit();
     let places = u64::from(wanted).min(room.saturating_sub(NOT_FOR_CLIENTS)).max(1);

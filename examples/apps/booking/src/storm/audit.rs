@@ -20,7 +20,8 @@ pub(super) async fn by_database(repository: &MongoRepository) -> Result<Owners> 
     Ok(booked.collect())
 }
 
-/// Reads the owners by querying the API as each client, for a service that keeps its data in memory.
+/// Reads the owners by querying the API as each client, for a service that keeps its data in
+/// memory.
 pub(super) async fn by_api(
     address: SocketAddr,
     users: &[(UserId, String)],

@@ -18,8 +18,9 @@ pub(super) enum Operation {
     Cancel,
 }
 
-/// The slots, and their owners according to the service's responses. A booking counts from its response, and a cancellation from
-/// its request. So if a slot has two owners, the service really confirmed both at once.
+/// The slots, and their owners according to the service's responses. A booking counts from its
+/// response, and a cancellation from its request. So if a slot has two owners, the service really
+/// confirmed both at once.
 #[derive(Debug)]
 pub(super) struct Slots {
     pub(super) ids: Vec<String>,
@@ -128,7 +129,8 @@ impl Booker {
                     return;
                 }
                 409 => return,
-                // Another client is booking the slot, or a server is down. Retry after a random delay.
+                // Another client is booking the slot, or a server is down. Retry after a random
+                // delay.
                 _ => {
                     let pause = rand::rng().random_range(50..1000);
                     tokio::time::sleep(Duration::from_millis(pause)).await;

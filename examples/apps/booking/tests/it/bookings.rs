@@ -54,7 +54,8 @@ async fn no_user_exceeds_the_daily_limit() {
     for _ in 0..6 {
         slots.push(service.slot(48).await);
     }
-    // Book concurrently: each request would stay within the limit if all counted at the same moment.
+    // Book concurrently: each request would stay within the limit if all counted at the same
+    // moment.
     let service = Arc::new(service);
     let mut tasks = JoinSet::new();
     for slot in slots {

@@ -56,7 +56,8 @@ async fn a_slow_body_times_out() {
 async fn missing_or_endless_headers_close_the_connection() {
     let long_timeout = Service::embedded(&["--head-seconds", "600"]).await;
     let service = Service::embedded(&["--head-seconds", "1"]).await;
-    // The argument sets the timeout: this connection has the long one, so it opens first and must stay open to the end.
+    // The argument sets the timeout: this connection has the long one, so it opens first and must
+    // stay open to the end.
     let mut first = long_timeout.client().await;
     for begun in ["", "GET /healthz HTTP/1.1\r\nhost: x\r\n"] {
         let mut stream = dial(&service).await;
@@ -94,7 +95,8 @@ async fn a_client_that_never_reads_does_not_keep_its_connection() {
     let service = Service::embedded(&["--write-seconds", "1"]).await;
     let mut stream = dial(&service).await;
     let request = b"GET /docs HTTP/1.1\r\nhost: x\r\n\r\n".repeat(100);
-    // Write until the service closes the connection, which stalls once the buffers of both sides are full.
+    // Write until the service closes the connection, which stalls once the buffers of both sides
+    // are full.
     let flood = async { while stream.write_all(&request).await.is_ok() {} };
     assert!(tokio::time::timeout(Duration::from_secs(60), flood).await.is_ok(), "it is closed");
 }

@@ -87,8 +87,8 @@ async fn prometheus_scrapes_a_storm_and_has_data_for_each_dashboard_query() {
     storm.end();
 }
 
-/// `cargo test -p booking --test it picture -- --ignored`, for docs/metrics.md: a storm of 45 s, in which Redis stands
-/// still for some seconds.
+/// `cargo test -p booking --test it picture -- --ignored`, for docs/metrics.md: a storm of 45 s, in
+/// which Redis stands still for some seconds.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it draws docs/metrics.svg"]
 async fn picture_of_a_storm() {

@@ -36,7 +36,8 @@ async fn slots(service: &Service) -> usize {
     page["slots"].as_array().map_or(0, Vec::len)
 }
 
-/// A service behind a proxy that can drop the database's responses. Returns `None` if the tests use an external cluster.
+/// A service behind a proxy that can drop the database's responses. Returns `None` if the tests use
+/// an external cluster.
 async fn behind_proxy(redis: &RedisServer, database: &str) -> Option<(Service, Proxy)> {
     let uri = MongoServer::start().uri();
     let (_, port) = uri.trim_end_matches('/').rsplit_once(':').expect("it has a port");

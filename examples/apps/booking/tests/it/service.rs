@@ -32,7 +32,8 @@ pub(crate) fn locks(what: &str, outcome: &str) -> String {
     format!(r#"cache_lock_acquisitions_total{{prefix="booking:{what}",outcome="{outcome}"}}"#)
 }
 
-/// The variable that overrides the fixed start time of each service under test. `scripts/test-hours.sh` sets it.
+/// The variable that overrides the fixed start time of each service under test.
+/// `scripts/test-hours.sh` sets it.
 const TEST_NOW: &str = "BOOKING_TEST_NOW";
 pub(crate) static NOW: LazyLock<String> =
     LazyLock::new(|| std::env::var(TEST_NOW).unwrap_or_else(|_| "2027-06-15T12:00:00Z".to_owned()));
@@ -149,8 +150,8 @@ impl Service {
     }
 }
 
-/// The request body for a slot that starts `hours` after the next midnight. Counting from midnight keeps slots on the same day,
-/// whatever the current time.
+/// The request body for a slot that starts `hours` after the next midnight. Counting from midnight
+/// keeps slots on the same day, whatever the current time.
 pub(crate) fn slot_in(hours: i64) -> Value {
     let time = |hours| {
         let midnight = Day::of(now()).next().date().with_time(Time::MIDNIGHT).assume_utc();

@@ -10,11 +10,13 @@ use crate::store::Store;
 impl<S: Store, P: Provider> Hostel<S, P> {
     /// Adds the student to the room's occupants.
     ///
-    /// This write happens under two locks, whose fencing tokens are not comparable. So the order of the steps matters: raise the
-    /// room's fence (the inner lock), *then* confirm the student's token (the outer lock), *then* write. The successor of a stale
-    /// holder of the student's lock raises the student's fence, and then always the room's ([`free_bed`](Self::free_bed)). If the
-    /// stale holder raises the room's fence after that, its confirmation fails. If it does so before, its token for the room
-    /// becomes stale: its write is either rejected, or early enough to be undone.
+    /// This write happens under two locks, whose fencing tokens are not comparable. So the order of
+    /// the steps matters: raise the room's fence (the inner lock), *then* confirm the student's
+    /// token (the outer lock), *then* write. The successor of a stale holder of the student's lock
+    /// raises the student's fence, and then always the room's ([`free_bed`](Self::free_bed)). If
+    /// the stale holder raises the room's fence after that, its confirmation fails. If it does so
+    /// before, its token for the room becomes stale: its write is either rejected, or early enough
+    /// to be undone.
     #[cache_lock(
         prefix = "hostel:room", key = "{self.name}:{room}",
         options = LOCK_OPTIONS, bind = lock, with = self.locks
@@ -34,8 +36,9 @@ impl<S: Store, P: Provider> Hostel<S, P> {
         Ok(())
     }
 
-    /// Removes the student from the room's occupants, unless the student's document still points at this room. The room's fence is
-    /// raised even if there is nothing to remove: see [`take_bed`](Self::take_bed).
+    /// Removes the student from the room's occupants, unless the student's document still points at
+    /// this room. The room's fence is raised even if there is nothing to remove: see
+    /// [`take_bed`](Self::take_bed).
     #[cache_lock(
         prefix = "hostel:room", key = "{self.name}:{room}",
         options = LOCK_OPTIONS, bind = lock, with = self.locks

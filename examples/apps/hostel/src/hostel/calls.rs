@@ -9,15 +9,16 @@ use crate::provider::Provider;
 use crate::store::Store;
 
 impl<S: Store, P: Provider> Hostel<S, P> {
-    /// Pays for a bed in `room` and reserves it. `payment` is an idempotency key that the caller chooses for each intended payment:
-    /// a call that got no response can be retried with the same key, without a second charge.
+    /// Pays for a bed in `room` and reserves it. `payment` is an idempotency key that the caller
+    /// chooses for each intended payment: a call that got no response can be retried with the same
+    /// key, without a second charge.
     ///
     /// # Errors
     /// See [`HostelError`]. Any payment is then refunded.
     ///
     /// # Cancel safety
-    /// A dropped call may have taken effect, in part or in full. The next holder of the student's lock, or
-    /// [`recover`](Self::recover), completes or undoes it.
+    /// A dropped call may have taken effect, in part or in full. The next holder of the student's
+    /// lock, or [`recover`](Self::recover), completes or undoes it.
     #[cache_lock(
         prefix = "hostel:student", key = "{self.name}:{student}",
         options = LOCK_OPTIONS, bind = lock, with = self.locks
@@ -35,8 +36,8 @@ impl<S: Store, P: Provider> Hostel<S, P> {
         }
     }
 
-    /// Pays for a bed in `room` and takes it, and only then frees and refunds the current bed. `payment` is as for
-    /// [`reserve`](Self::reserve).
+    /// Pays for a bed in `room` and takes it, and only then frees and refunds the current bed.
+    /// `payment` is as for [`reserve`](Self::reserve).
     ///
     /// # Errors
     /// See [`HostelError`]. The student then keeps the current bed.
@@ -82,7 +83,8 @@ impl<S: Store, P: Provider> Hostel<S, P> {
             return Err(HostelError::NoSuchStudent(student.to_owned()));
         }
         self.reached(&hold, Step::Unassigned).await;
-        // The cancellation is committed. If a step fails now, the payment stays open for the next holder to settle.
+        // The cancellation is committed. If a step fails now, the payment stays open for the next
+        // holder to settle.
         let _ = self.settle_open(&hold).await;
         Ok(bed.room)
     }

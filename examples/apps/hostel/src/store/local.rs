@@ -15,8 +15,8 @@ struct Collections {
     payments: BTreeMap<String, Payment>,
 }
 
-/// The collections in memory. As in the database, only single operations are atomic: other tasks can run between a read and the
-/// following write.
+/// The collections in memory. As in the database, only single operations are atomic: other tasks
+/// can run between a read and the following write.
 #[derive(Debug, Clone, Default)]
 pub struct LocalStore {
     collections: Arc<Mutex<Collections>>,
@@ -24,8 +24,8 @@ pub struct LocalStore {
 
 impl LocalStore {
     async fn request<T>(&self, operation: impl FnOnce(&mut Collections) -> T) -> Result<T> {
-        // Other tasks can run before a database executes a request, and again before it responds. A call that is dropped in between
-        // has written without seeing the response.
+        // Other tasks can run before a database executes a request, and again before it responds. A
+        // call that is dropped in between has written without seeing the response.
         tokio::task::yield_now().await;
         let response =
             operation(&mut self.collections.lock().unwrap_or_else(PoisonError::into_inner));
@@ -51,7 +51,8 @@ macro_rules! fenced {
 
 fenced!(Room, Student, Payment);
 
-/// Raises the document's fence to the token of `lock` and returns the document. Fails if the token is stale.
+/// Raises the document's fence to the token of `lock` and returns the document. Fails if the token
+/// is stale.
 fn fenced<'a, T: Fenced>(
     lock: &LockGuard,
     document: Option<&'a mut T>,

@@ -22,8 +22,8 @@ pub struct MongoStore {
 }
 
 impl MongoStore {
-    /// Opens the collections in `database` and creates their indexes. `database` must read from the primary and write to the
-    /// majority.
+    /// Opens the collections in `database` and creates their indexes. `database` must read from the
+    /// primary and write to the majority.
     ///
     /// # Errors
     /// When an index cannot be created.
@@ -46,8 +46,8 @@ fn room_number(number: u32) -> Document {
     doc! { "number": i64::from(number) }
 }
 
-/// A filter for the student's document with this holder's fencing token. A lower fence means a new document: the student was
-/// expelled and enrolled again.
+/// A filter for the student's document with this holder's fencing token. A lower fence means a new
+/// document: the student was expelled and enrolled again.
 fn claimed(lock: &LockGuard, student: &str) -> Document {
     doc! { "_id": student, "fence": lock.token().as_i64() }
 }
@@ -116,7 +116,8 @@ impl Store for MongoStore {
     }
 
     async fn confirm_student(&self, lock: &LockGuard, id: &str) -> Result<Option<Student>> {
-        // Use a no-op write rather than a read, since a deposed primary may still serve a read with a stale document.
+        // Use a no-op write rather than a read, since a deposed primary may still serve a read with
+        // a stale document.
         let students = lock.fenced(&self.students);
         Ok(students.find_one_and_update(claimed(lock, id), doc! {}).await?)
     }

@@ -1,4 +1,5 @@
-//! A process may die after any step, and a call may be dropped at any await. A recovery settles what is left.
+//! A process may die after any step, and a call may be dropped at any await. A recovery settles
+//! what is left.
 
 use std::future::Future;
 use std::pin::Pin;

@@ -1,4 +1,5 @@
-//! Stale holders that do not know that they have lost their lock. They use a separate lock manager, so only the fences stop them.
+//! Stale holders that do not know that they have lost their lock. They use a separate lock manager,
+//! so only the fences stop them.
 
 use cache_lock::{LockGuard, LockManager, LockOptions};
 use hostel::error::HostelError;
@@ -34,8 +35,8 @@ async fn overtaken<S: Store, P: Provider>(
         drop(stopped);
         let outcome = late.await;
         let what = format!("{call:?} after {step:?}: {outcome:?}");
-        // A call that has committed succeeds. The others are rejected by a fence, unless they first hit a full room or a closed
-        // payment.
+        // A call that has committed succeeds. The others are rejected by a fence, unless they first
+        // hit a full room or a closed payment.
         assert_eq!(outcome.is_ok(), is_decided, "{what}");
         refused += u32::from(matches!(outcome, Err(HostelError::Store(StoreError::Fence(_)))));
         // The stale call may have left an open payment, but must not have changed a bed.
@@ -57,8 +58,8 @@ async fn overtaken<S: Store, P: Provider>(
 
 async fn recovery_overtakes<S: Store, P: Provider>(hostel: Hostel<S, P>) {
     overtaken(&hostel, async |others, _| {
-        // Settle the student directly. A recovery finds students only through open payments, and a call that it misses would not
-        // become stale.
+        // Settle the student directly. A recovery finds students only through open payments, and a
+        // call that it misses would not become stale.
         others.settle("ann").await.expect("it can be settled");
     })
     .await;
@@ -79,7 +80,8 @@ async fn another_student_overtakes<S: Store, P: Provider>(hostel: Hostel<S, P>) 
     overtaken(&hostel, async |others, round| {
         others.settle("ann").await.expect("it can be settled");
         let _ = others.cancel("ann").await;
-        // The stale call's bed is gone when it tries to take it, or belongs to another student when it frees it.
+        // The stale call's bed is gone when it tries to take it, or belongs to another student when
+        // it frees it.
         others.reserve("bob", 1, &format!("d-{round}")).await.expect("it is free");
     })
     .await;

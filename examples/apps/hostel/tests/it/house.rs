@@ -47,7 +47,8 @@ async fn furnished<S: Store, P: Provider>(store: S, provider: P) -> Hostel<S, P>
     Hostel { name, locks, store, provider, steps: None }
 }
 
-/// The same hostel with a separate lock manager. The two do not exclude each other, as if Redis had lost its data.
+/// The same hostel with a separate lock manager. The two do not exclude each other, as if Redis had
+/// lost its data.
 pub(crate) fn without_exclusion<S: Store, P: Provider>(hostel: &Hostel<S, P>) -> Hostel<S, P> {
     Hostel { locks: LockManager::in_memory(), steps: None, ..hostel.clone() }
 }
@@ -60,8 +61,8 @@ pub(crate) fn step_by_step<S: Store, P: Provider>(
     (Hostel { steps: Some(steps), ..hostel.clone() }, reached)
 }
 
-/// Runs `call` until it completes the step at `index`, and returns that step with the sender that resumes the call. Returns `Err`
-/// with the call's output if the call finishes first.
+/// Runs `call` until it completes the step at `index`, and returns that step with the sender that
+/// resumes the call. Returns `Err` with the call's output if the call finishes first.
 pub(crate) async fn stop_at<F: Future + Unpin>(
     call: &mut F,
     reached: &mut mpsc::UnboundedReceiver<Reached>,

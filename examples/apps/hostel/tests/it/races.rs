@@ -1,5 +1,5 @@
-//! Many students at once, with locks that fail to exclude each other. With fences the hostel stays consistent. Without fences it
-//! does not, and the audit detects that.
+//! Many students at once, with locks that fail to exclude each other. With fences the hostel stays
+//! consistent. Without fences it does not, and the audit detects that.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,8 +82,8 @@ impl Store for Unfenced {
     }
 }
 
-/// Races 200 students for 4 rooms, which have beds either for few or for all, so that some students can move. The students are
-/// spread over `managers` independent lock managers.
+/// Races 200 students for 4 rooms, which have beds either for few or for all, so that some students
+/// can move. The students are spread over `managers` independent lock managers.
 async fn race<S: Store>(
     store: S,
     managers: usize,
@@ -139,7 +139,8 @@ async fn locks_that_exclude_make_a_race_sound() {
     }
 }
 
-/// On one thread, no two acquisitions fall into the same microsecond, so their fencing tokens differ.
+/// On one thread, no two acquisitions fall into the same microsecond, so their fencing tokens
+/// differ.
 #[tokio::test]
 async fn fences_make_a_race_sound_even_without_mutual_exclusion() {
     for seed in 0..20 {

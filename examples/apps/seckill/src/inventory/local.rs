@@ -19,7 +19,8 @@ impl Collections {
         self.items.get_mut(id).ok_or_else(|| InventoryError::UnknownItem(id.to_owned()))
     }
 
-    /// Raises the item's fence to the token of `lock` and returns the item. Fails if the token is stale.
+    /// Raises the item's fence to the token of `lock` and returns the item. Fails if the token is
+    /// stale.
     fn fenced(&mut self, lock: &LockGuard, id: &str) -> Result<&mut Item> {
         let item = self.item(id)?;
         let token = lock.token().as_i64();
@@ -31,8 +32,8 @@ impl Collections {
     }
 }
 
-/// Items and orders in memory. As in the database, only single operations are atomic: other buyers can run between a read and the
-/// following write.
+/// Items and orders in memory. As in the database, only single operations are atomic: other buyers
+/// can run between a read and the following write.
 #[derive(Debug, Clone, Default)]
 pub struct LocalInventory {
     collections: Arc<Mutex<Collections>>,

@@ -1,4 +1,5 @@
-//! Data that earlier releases stored with `--keep` can be read in full. See `examples/apps/support/dumps`.
+//! Data that earlier releases stored with `--keep` can be read in full. See
+//! `examples/apps/support/dumps`.
 
 use std::time::Duration;
 

@@ -97,7 +97,8 @@ fn shop(inventory: LocalInventory) -> Shop<LocalInventory> {
     Shop { inventory, think: Duration::ZERO, crash_after: None }
 }
 
-/// Otherwise a holder whose lease has expired could write between the new holder's read and its write.
+/// Otherwise a holder whose lease has expired could write between the new holder's read and its
+/// write.
 #[tokio::test]
 async fn older_holders_are_shut_out_before_the_stock_is_read() {
     let locks = LockManager::in_memory();

@@ -41,7 +41,8 @@ fn all_modes_in_one_process() {
         let commands = row["redis_commands_per_purchase"].as_f64().expect("Redis counts");
         let locked = row["mode"] != "naive" && row["mode"] != "atomic";
         let local = row["local_hand_over_share"].as_f64();
-        // A hand-over needs no command. Any other acquisition needs at least one, and so does each item's final release.
+        // A hand-over needs no command. Any other acquisition needs at least one, and so does each
+        // item's final release.
         assert!(if locked { commands > 0.0 } else { commands == 0.0 }, "{row}");
         assert_eq!(local.is_some(), locked, "{row}");
         let group = row["buyers_per_group"].as_f64().unwrap_or(1.0);
@@ -87,8 +88,8 @@ fn several_processes_sell_every_piece_once_in_groups() {
     assert_eq!(locks_left(&redis), [""; 0]);
 }
 
-/// The report uses the server's counters, which include commands called by scripts. This test compares its figure with the commands
-/// seen on the wire.
+/// The report uses the server's counters, which include commands called by scripts. This test
+/// compares its figure with the commands seen on the wire.
 #[test]
 fn the_commands_of_the_report_are_those_that_clients_sent() {
     let redis = RedisServer::start();
@@ -106,8 +107,9 @@ fn the_commands_of_the_report_are_those_that_clients_sent() {
         let count = calls.lines().find_map(|line| line.strip_prefix(&prefix)?.split(',').next());
         count.map_or(0, |count| count.parse::<u64>().expect("it is a number"))
     };
-    // Subtract the overhead. Each connection starts with HELLO and two CLIENT SETINFO, which servers before 7.2 do not count. Lock
-    // connections also probe the user's permission with PUBLISH, and the report itself sends INFO.
+    // Subtract the overhead. Each connection starts with HELLO and two CLIENT SETINFO, which
+    // servers before 7.2 do not count. Lock connections also probe the user's permission with
+    // PUBLISH, and the report itself sends INFO.
     let for_locks = sent - 2 * proxy.accepted() - 2 * times("hello") - times("info");
     let reported = row["redis_commands_per_purchase"].as_f64().expect("Redis counts");
     let reported = (reported * 1000.0).round() as u64;
@@ -155,8 +157,8 @@ fn a_frozen_buyer_is_refused_by_the_fence_in_the_database() {
     assert!(number(&json(&output)["modes"][0], "oversold") > 0, "{output:?}");
 }
 
-/// The new primary may lack the latest locks. Their holders lose them, or the fence rejects their writes. Every other buyer is
-/// served.
+/// The new primary may lack the latest locks. Their holders lose them, or the fence rejects their
+/// writes. Every other buyer is served.
 #[test]
 fn a_failover_in_the_middle_oversells_nothing() {
     let redis = ReplicatedRedis::start();
@@ -175,7 +177,8 @@ fn a_failover_in_the_middle_oversells_nothing() {
     assert!(reasons.all(|reason| of_holder.iter().any(|start| reason.starts_with(start))), "{row}");
 }
 
-/// The stock exceeds the surviving process's buyers, so the process that will crash gets to sell too.
+/// The stock exceeds the surviving process's buyers, so the process that will crash gets to sell
+/// too.
 const CRASH: [&str; 9] =
     ["--json", "--processes", "2", "--items", "1", "--buyers", "60", "--stock", "45"];
 
@@ -206,7 +209,8 @@ fn kill_a_holder_after_each_step(mode: &str) {
     for step in ["claim", "item-update", "order-insert"] {
         let output = on(&redis, &[&CRASH[..], &["--mode", mode, "--crash-after", step]].concat());
         let row = sound_row(&output);
-        // The surviving process has 30 buyers. The crashed one sold a piece too, unless it died right after the claim.
+        // The surviving process has 30 buyers. The crashed one sold a piece too, unless it died
+        // right after the claim.
         let sold = number(&row, "sold");
         assert_eq!(sold + number(&row, "left"), 45, "{step}: {row}");
         assert!(sold >= 30 + i64::from(step != "claim"), "{step}: {row}");

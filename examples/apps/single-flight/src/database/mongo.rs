@@ -76,7 +76,8 @@ impl Database for MongoDatabase {
 
     async fn open(&self, process: u32) -> Result<MongoPool> {
         let database = self.mongo.another()?.database(&self.name);
-        // The driver connects lazily. This write opens the connection now, so that no task waits for it.
+        // The driver connects lazily. This write opens the connection now, so that no task waits
+        // for it.
         database.collection::<Document>("pools").insert_one(doc! { "process": process }).await?;
         Ok(MongoPool { database })
     }

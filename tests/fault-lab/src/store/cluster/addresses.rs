@@ -36,8 +36,9 @@ impl Addresses {
         self.vacant.push_back((port, server.map(|server| Occupant { server, started })));
     }
 
-    /// The settings of a new node. It takes a vacant address if there is one, so that most of the URL's seeds stay in the
-    /// cluster. Otherwise the workers would be right to follow the URL to a stranger.
+    /// The settings of a new node. It takes a vacant address if there is one, so that most of the
+    /// URL's seeds stay in the cluster. Otherwise the workers would be right to follow the URL to a
+    /// stranger.
     pub(super) fn new_node(&mut self) -> RedisBuilder {
         let Some((port, occupant)) = self.vacant.pop_front() else { return node_settings() };
         self.stopped.extend(occupant.map(Occupant::stop));

@@ -1,4 +1,5 @@
-//! Scale-out, scale-in and replaced primaries. None of them loses a record, so none excuses an overlap.
+//! Scale-out, scale-in and replaced primaries. None of them loses a record, so none excuses an
+//! overlap.
 
 use std::iter;
 
@@ -9,7 +10,8 @@ use crate::{
     wire::Tags,
 };
 
-/// A hash tag in the slots of each of the first shards. No fault moves their slots to another shard.
+/// A hash tag in the slots of each of the first shards. No fault moves their slots to another
+/// shard.
 const SHARD_TAGS: [&str; SHARDS] = ["b", "c", "a"];
 /// A hash tag whose slot moves to the added shard and back.
 const SCALED_TAG: &str = "scaled";
@@ -63,7 +65,8 @@ impl Nodes {
         self.calm_down();
         let slot = self.cluster.slot(tag);
         if change.paused != Paused::None {
-            // As a server's idle timeout does. A connection that closed only with the node would reveal the change.
+            // As a server's idle timeout does. A connection that closed only with the node would
+            // reveal the change.
             self.cluster.primary(slot).cli(&["CLIENT", "KILL", "TYPE", "normal"]);
             self.cluster.primary(slot).cli(&["CLIENT", "KILL", "TYPE", "pubsub"]);
         }

@@ -23,8 +23,8 @@ impl Cluster {
         }
     }
 
-    /// Gives the slots of a primary without replicas to another one, and resets it as `redis-cli --cluster del-node` does. It
-    /// keeps running, and its keys are lost.
+    /// Gives the slots of a primary without replicas to another one, and resets it as
+    /// `redis-cli --cluster del-node` does. It keeps running, and its keys are lost.
     pub fn scale_in(&self, leaving: &RedisServer, heir: &RedisServer) {
         let ranges =
             self.map().into_iter().filter(|range| self.nodes[range.2].port == leaving.port);
@@ -41,7 +41,8 @@ impl Cluster {
         });
     }
 
-    /// Cuts a node off from the cluster bus, while clients still reach it. Its connections close, and its keys are lost.
+    /// Cuts a node off from the cluster bus, while clients still reach it. Its connections close,
+    /// and its keys are lost.
     ///
     /// A copy with the same ID and slot map takes its place behind a proxy. The copy and the other
     /// nodes have wrong bus ports for each other. This `Cluster` treats the node as down.

@@ -5,11 +5,13 @@ use std::time::{Duration, Instant};
 use super::{Cluster, Migration, query, start_node};
 use crate::{RedisBuilder, RedisServer, wait::wait_until};
 
-/// A replica abandons a manual failover after 5 s, which a busy machine may need. It is then requested again.
+/// A replica abandons a manual failover after 5 s, which a busy machine may need. It is then
+/// requested again.
 const FAILOVER_RETRY: Duration = Duration::from_secs(6);
 
 impl Cluster {
-    /// Adds a shard, and moves these slots to it by classic migration. The first node is the primary.
+    /// Adds a shard, and moves these slots to it by classic migration. The first node is the
+    /// primary.
     pub fn add_shard(&mut self, nodes: impl IntoIterator<Item = RedisBuilder>, slots: &[usize]) {
         let primary = self.nodes.len();
         nodes.into_iter().for_each(|node| self.join(node));
@@ -19,8 +21,8 @@ impl Cluster {
         self.wait_until_settled();
     }
 
-    /// Moves the slots of the primary of `slot` to the primary of `heir_slot` by classic migration, and removes the empty shard.
-    /// Returns the ports of its nodes, that of the primary first.
+    /// Moves the slots of the primary of `slot` to the primary of `heir_slot` by classic migration,
+    /// and removes the empty shard. Returns the ports of its nodes, that of the primary first.
     pub fn remove_shard(&mut self, slot: usize, heir_slot: usize) -> Vec<u16> {
         let (leaving, heir) = (self.owner(slot), self.owner(heir_slot));
         let primary = &self.nodes[leaving];
@@ -32,8 +34,9 @@ impl Cluster {
         ports
     }
 
-    /// Replaces the primary of a slot as a rolling update does: a replica takes over by manual failover, the old primary is
-    /// removed, and `replica` joins the shard. Returns the port of the old primary.
+    /// Replaces the primary of a slot as a rolling update does: a replica takes over by manual
+    /// failover, the old primary is removed, and `replica` joins the shard. Returns the port of the
+    /// old primary.
     pub fn replace_primary(&mut self, slot: usize, replica: RedisBuilder) -> u16 {
         let port = self.primary(slot).port;
         self.fail_over(slot);
@@ -65,7 +68,8 @@ impl Cluster {
         wait_until("the old primary is a replica", || follows(old));
         let id = new.cli(&["CLUSTER", "MYID"]);
         for other in others {
-            // A replica that hears from the old primary first may keep following it, as on Redis 8.8.
+            // A replica that hears from the old primary first may keep following it, as on Redis
+            // 8.8.
             wait_until("the shard follows its new primary", || {
                 follows(other) || query(other, &["CLUSTER", "REPLICATE", &id]) == "OK"
             });
@@ -84,7 +88,8 @@ impl Cluster {
         self.nodes.push(node);
     }
 
-    /// Waits until each node serves requests and knows every node's role, and each replica has its primary's data.
+    /// Waits until each node serves requests and knows every node's role, and each replica has its
+    /// primary's data.
     fn wait_until_introduced(&self) {
         let is_replica = |node: &RedisServer| query(node, &["ROLE"]).starts_with("slave");
         let replicas = self.nodes.iter().filter(|node| is_replica(node)).count();

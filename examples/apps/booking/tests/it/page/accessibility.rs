@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use super::browser::Browser;
 
-/// A script that finds text below the WCAG AA contrast, controls less than 44 px high, and elements wider than the window.
+/// A script that finds text below the WCAG AA contrast, controls less than 44 px high, and elements
+/// wider than the window.
 const CHECK: &str = r#"
 const faults = [];
 const name = (e) => `${e.tagName}#${e.id}.${e.className} "${e.textContent.trim().slice(0, 40)}"`;

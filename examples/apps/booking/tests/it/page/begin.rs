@@ -14,8 +14,8 @@ use super::visitor::{Visitor, action, between, day_of, html, item};
 use super::walk::log_in;
 use crate::service::{Service, now, token};
 
-/// Seconds from a slot's creation to its start. On a busy machine a slot may start before the test checks it, and the test then
-/// retries with the next lead time.
+/// Seconds from a slot's creation to its start. On a busy machine a slot may start before the test
+/// checks it, and the test then retries with the next lead time.
 const LEADS: [u64; 3] = [5, 10, 20];
 
 /// A service, and an upper bound on the instant at which it started.
@@ -30,7 +30,8 @@ impl Clocked {
         Self { service: Service::embedded(arguments).await, began }
     }
 
-    /// Creates a slot that starts in `lead` seconds. Returns `None` if that time passed before the slot was created.
+    /// Creates a slot that starts in `lead` seconds. Returns `None` if that time passed before the
+    /// slot was created.
     async fn slot(&self, lead: u64) -> Option<String> {
         let starts = now() + self.began.elapsed() + Duration::from_secs(lead);
         let starts = starts.replace_nanosecond(0).expect("it is a time");
@@ -63,7 +64,8 @@ async fn a_stream_reports_that_an_unchanged_slot_has_begun() {
             "{begun}"
         );
 
-        // Without scripts, the page states when it was rendered, and a booking is refused with a message.
+        // Without scripts, the page states when it was rendered, and a booking is refused with a
+        // message.
         let page = html(&ann.get(&day).await);
         assert!(!item(&page, &slot).contains("<button"), "{page}");
         let noscript = between(&page, "<noscript>", "</noscript>").expect("there is a sentence");

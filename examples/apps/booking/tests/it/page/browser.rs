@@ -38,8 +38,8 @@ const WATCH: &str =
     r#"trap '' INT TERM HUP; read -r _; kill -s KILL -- "-$1"; sleep 0.2; rm -rf "$2""#;
 
 impl Group {
-    /// Starts `chromedriver`, and returns its URL. It chooses a port that is free on IPv4, and ends if another
-    /// process has that port on IPv6: then it is started again.
+    /// Starts `chromedriver`, and returns its URL. It chooses a port that is free on IPv4, and ends
+    /// if another process has that port on IPv6: then it is started again.
     fn start() -> (Self, String) {
         let started = (0..20).find_map(|_| Self::try_start());
         started.expect("chromedriver says where it listens")

@@ -30,7 +30,8 @@ impl Events {
         Self { body: response.into_body(), text: String::new() }
     }
 
-    /// The next event, or `None` when the stream has ended. A timeout makes the test fail rather than hang.
+    /// The next event, or `None` when the stream has ended. A timeout makes the test fail rather
+    /// than hang.
     pub(super) async fn next(&mut self) -> Option<String> {
         let next = tokio::time::timeout(Duration::from_secs(60), self.read());
         next.await.expect("there is an event, or the end")
@@ -171,7 +172,8 @@ async fn a_page_rendered_for_another_user_is_notified() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_ends_when_its_session_expires() {
     let service = Service::embedded(&[]).await;
-    // The service's clock is already running. With the token's leeway, the test has 9 s to get here.
+    // The service's clock is already running. With the token's leeway, the test has 9 s to get
+    // here.
     let tokens = tokens(Duration::from_secs(4));
     let user = UserId::random();
     let session = tokens.issue(user, Role::Guest).expect("it signs").text;

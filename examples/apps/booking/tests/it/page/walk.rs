@@ -94,7 +94,8 @@ async fn register_and_log_in(browser: &Browser, url: &str) {
     log_in(browser, url).await;
 }
 
-/// Another client's booking appears without a reload, is announced once, and does not move the focus.
+/// Another client's booking appears without a reload, is announced once, and does not move the
+/// focus.
 async fn see_another_booking(browser: &Browser, service: &Service, near: &str, far: &str) {
     let mark = format!(
         "window.sameDocument = true; document.querySelector('#slot-{far}').same = true;
