@@ -18,6 +18,7 @@ use std::{
     pin::pin,
     sync::Arc,
     task::{Poll, Wake},
+    time::Duration,
 };
 
 use self::outcome::Outcome;
@@ -43,6 +44,9 @@ use crate::{
 /// fail them.
 pub(crate) trait Receiver: Send + 'static {
     type Output: Send;
+    /// Whether the calls try again if the body does not start. The lock then waits for the task
+    /// only for one attempt.
+    const RETURNS_UNSTARTED_CALLS: bool = false;
 
     fn deliver(&mut self, outcome: Outcome<Self::Output>);
 }
@@ -81,7 +85,9 @@ impl<G: Guards + Send + Sync + 'static, R: Receiver> Section<G, R> {
         let lock = first(&self.guard);
         let (manager, Settings { timeout, expire, .. }) =
             (Arc::clone(lock.manager()), lock.lease().settings);
-        let start_by = Instant::now() + timeout.min(expire).max(manager.attempt_timeout);
+        let patience =
+            if R::RETURNS_UNSTARTED_CALLS { Duration::ZERO } else { timeout.min(expire) };
+        let start_by = Instant::now() + patience.max(manager.attempt_timeout);
         let unstarted = Arc::new(Unstarted(Mutex::new(Some(self))));
         let alarm = manager.driver.wake_at(start_by, Arc::clone(&unstarted).into());
         // A task that is dropped before its first poll drops the arguments first, as G8 requires.

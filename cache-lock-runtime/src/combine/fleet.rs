@@ -9,8 +9,9 @@
 //! repeat one. A parcel that has not run is *returned*, and its calls *go local*: they form groups
 //! within their process, as they would without `fleet`.
 //!
-//! These tasks run on the manager's thread, so a blocked runtime delays no other process. Only the
-//! body runs on the callers' runtime.
+//! These tasks run on the manager's thread. Only the body runs on the callers' runtime, and if it
+//! does not start within one attempt, the leader returns all calls. So a blocked runtime delays
+//! other processes by at most that time.
 
 mod call;
 mod json;
@@ -104,7 +105,7 @@ fn prepare<B: 'static>(
 ) -> Result<Option<(Arc<dyn Groups>, String)>, Option<String>> {
     if !is_first_function::<B>(fleet) {
         return Err(Some(
-            "another function of this program has the same `fleet` name and prefix".to_owned(),
+            "another function of this program has the same `fleet` name, and its keys begin with the same word".to_owned(),
         ));
     }
     let json = json::encode(items)

@@ -20,11 +20,11 @@ use crate::{
     driver::race,
     store::groups::{ByParcel, GROUP_LIFETIME},
     task::{
-        Receiver, Section,
+        CallContext, Receiver, Section,
         outcome::{Delivery, Failure, Outcome},
     },
-    types::{error::LockError, key::LockKey, options::Settings, owner::OwnerToken},
-    util::{catch_panic::catch_panic, clock::Instant, log, slot::Slot},
+    types::{error::LockError, options::Settings, owner::OwnerToken},
+    util::{catch_panic::catch_panic, clock::Instant, log, mutex::Mutex, slot::Slot},
 };
 
 pub(super) fn start<I, G, B>(
@@ -103,19 +103,22 @@ where
         parcels.into_iter().filter_map(|(id, json)| Some((id, decode::<I>(&json)?))).collect();
 
     let verdict = Arc::new(Slot::default());
+    let own = calls.iter().map(|call| (Weak::clone(&call.reply), call.items.count())).collect();
+    let enclosing = calls.iter_mut().flat_map(|call| mem::take(&mut call.enclosing)).collect();
+    let context = mem::replace(&mut calls[0].context, CallContext::current());
+    let unstarted = Arc::new(Mutex::new(calls));
     let counts = |calls: &Vec<I>| calls.iter().map(Items::count).collect();
     let receiver = Recipients {
-        key: fleet.key.clone(),
-        own: calls.iter().map(|call| (Weak::clone(&call.reply), call.items.count())).collect(),
+        shared: shared.clone(),
+        own,
         members: parcels.iter().map(|(id, calls)| (id.clone(), counts(calls))).collect(),
+        unstarted: Arc::clone(&unstarted),
         verdict: Some(Arc::clone(&verdict)),
     };
     manager.counts.group(&fleet.key, receiver.items());
-    let enclosing = calls.iter_mut().flat_map(|call| mem::take(&mut call.enclosing)).collect();
-    // The group counts for these calls from now on.
-    calls.iter_mut().for_each(|call| call.section = None);
-    let Call { mut items, body, context, .. } = calls.remove(0);
     let task = Section { guard, enclosing, receiver }.task(context, move |guard| async move {
+        let mut calls = mem::take(&mut *unstarted.lock());
+        let Call { mut items, body, .. } = calls.remove(0);
         let take_items = |call: Call<I, B, _>| {
             items.append(call.items);
             call.body
@@ -136,16 +139,18 @@ fn decode<I: Json>(parcel: &[u8]) -> Option<Vec<I>> {
 }
 
 /// The calls of a group in the order of their items, each with its number of items.
-struct Recipients<I, B, R> {
-    key: LockKey,
+struct Recipients<I: Send + 'static, B: Send + 'static, R: Send + 'static> {
+    shared: Shared,
     #[expect(clippy::type_complexity, reason = "an alias would hide the slot")]
     own: Vec<(Weak<Slot<Reply<I, B, R>>>, usize)>,
     members: Vec<(String, Vec<usize>)>,
+    /// The leader's own calls, until the body takes them.
+    unstarted: Arc<Mutex<Vec<Call<I, B, R>>>>,
     /// `None` once it is decided.
     verdict: Option<Arc<Slot<ByParcel>>>,
 }
 
-impl<I, B, R> Recipients<I, B, R> {
+impl<I: Send + 'static, B: Send + 'static, R: Send + 'static> Recipients<I, B, R> {
     fn items(&self) -> usize {
         let of_members = self.members.iter().flat_map(|(_, calls)| calls);
         self.own.iter().map(|(_, items)| items).chain(of_members).sum()
@@ -163,14 +168,18 @@ impl<I, B, R> Recipients<I, B, R> {
         self.verdict.take().inspect(|verdict| verdict.put(outcomes));
     }
 
-    /// A lone call gets the body's own error or panic.
+    /// A lone call gets the body's own error or panic. If the body has not started, all calls are
+    /// returned instead.
     fn fail(&mut self, of_body: Option<Outcome<R>>, error: &LockError, reason: &str) {
         let mut of_body = of_body.filter(|_| self.own.len() == 1 && self.members.is_empty());
-        if !error.may_have_taken_effect() {
+        let unstarted = mem::take(&mut *self.unstarted.lock());
+        if !unstarted.is_empty() {
             self.members.clear();
+            self.own.clear();
+            unstarted.into_iter().for_each(|call| call.give_back(&self.shared));
         }
         self.decide(|_| json::failure_line(reason));
-        let failure = Failure::new(&self.key, error.to_string());
+        let failure = Failure::new(&self.shared.fleet.key, error.to_string());
         for caller in self.own.drain(..).filter_map(|(caller, _)| caller.upgrade()) {
             let outcome = of_body.take().unwrap_or_else(|| Outcome::Failed(error.clone()));
             caller.put(Reply::Delivered(Delivery { outcome, failure: Some(Arc::clone(&failure)) }));
@@ -180,13 +189,14 @@ impl<I, B, R> Recipients<I, B, R> {
 
 impl<I: Items, B: Send + 'static, R: Results<One: Json>> Receiver for Recipients<I, B, R> {
     type Output = R;
+    const RETURNS_UNSTARTED_CALLS: bool = true;
 
     fn deliver(&mut self, outcome: Outcome<R>) {
         let mut own = match split(outcome, self.items()) {
             Ok(results) => results,
             Err(Failed::Lock(error)) => return self.fail(None, &error, &error.to_string()),
             Err(Failed::Body(outcome, reason)) => {
-                return self.fail(outcome, &group_failed(&self.key, &reason), &reason);
+                return self.fail(outcome, &group_failed(&self.shared.fleet.key, &reason), &reason);
             }
         };
         let mut of_members =
@@ -209,10 +219,10 @@ impl<I: Items, B: Send + 'static, R: Results<One: Json>> Receiver for Recipients
     }
 }
 
-impl<I, B, R> Drop for Recipients<I, B, R> {
+impl<I: Send + 'static, B: Send + 'static, R: Send + 'static> Drop for Recipients<I, B, R> {
     fn drop(&mut self) {
         if self.verdict.is_some() {
-            self.fail(None, &group_failed(&self.key, ENDED_EARLY), ENDED_EARLY);
+            self.fail(None, &group_failed(&self.shared.fleet.key, ENDED_EARLY), ENDED_EARLY);
         }
     }
 }

@@ -41,6 +41,29 @@ async fn members_of_a_leader_that_shuts_down_go_local() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn calls_go_local_if_the_runtime_of_their_leader_is_blocked_or_gone() {
+    for is_gone in [false, true] {
+        let (fleet, shop) = (Fleet::redis(), Shop::open());
+        let (([_, member, _], holder), server) = (gathering(&fleet).await, server_of(&fleet));
+        let leader = fleet.build(builder().attempt_timeout(Duration::from_secs(3))).await;
+        let ((resume, resumed), mut call) = (std::sync::mpsc::channel(), shop.call(&leader, &[1]));
+        let thread = std::thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+            assert!(runtime.block_on(async { futures_util::poll!(&mut call) }).is_pending());
+            let runtime = (!is_gone).then_some(runtime);
+            resumed.recv().expect("the test goes on");
+            runtime.map(|runtime| runtime.block_on(call).expect("the lock is free"))
+        });
+        wait_for_room(server, 4);
+        let returned = shop.post(server, &member, &[2], 3);
+        drop(holder);
+        assert_eq!((guarded(sold(returned)).await, shop.groups()), (vec![20], vec![vec![2]]));
+        resume.send(()).expect("the thread waits");
+        assert_eq!(thread.join().expect("no panic"), (!is_gone).then(|| vec![10]));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_that_time_out_are_refused_and_never_run() {
     let (fleet, shop) = (Fleet::redis(), Shop::open());
     let (managers, holder) = gathering(&fleet).await;
