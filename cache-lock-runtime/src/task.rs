@@ -85,9 +85,8 @@ impl<G: Guards + Send + Sync + 'static, R: Receiver> Section<G, R> {
         let lock = first(&self.guard);
         let (manager, Settings { timeout, expire, .. }) =
             (Arc::clone(lock.manager()), lock.lease().settings);
-        let patience =
-            if R::RETURNS_UNSTARTED_CALLS { Duration::ZERO } else { timeout.min(expire) };
-        let start_by = Instant::now() + patience.max(manager.attempt_timeout);
+        let longest = if R::RETURNS_UNSTARTED_CALLS { Duration::ZERO } else { timeout.min(expire) };
+        let start_by = Instant::now() + longest.max(manager.attempt_timeout);
         let unstarted = Arc::new(Unstarted(Mutex::new(Some(self))));
         let alarm = manager.driver.wake_at(start_by, Arc::clone(&unstarted).into());
         // A task that is dropped before its first poll drops the arguments first, as G8 requires.

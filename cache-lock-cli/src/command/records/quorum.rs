@@ -31,14 +31,14 @@ pub(crate) fn of_majority<T>(
 }
 
 /// Merges the records of one lock. Warns of records that no majority shares, since they can keep
-/// callers from a lock that nobody holds.
+/// callers from a free lock.
 pub(crate) fn merge_one(records: Vec<LockRecords>, servers: usize) -> Option<LockRecords> {
     let (replied, occupied) =
         (records.len(), records.iter().filter(|lock| lock.lease.is_some()).count());
     let lock = merge(records, replied, servers).pop()?;
     if lock.lease.is_none() && occupied > 0 {
         tracing::warn!(
-            "nobody holds the lock on a majority, but a record of it is on {occupied} of the {servers} servers; \
+            "no process holds the lock on a majority, but a record of it is on {occupied} of the {servers} servers; \
              if it blocks the lock and does not expire soon, run `show` and `release --force` on each server"
         );
     }
