@@ -25,7 +25,6 @@ pub(crate) enum Waiting {
     Listed,
     /// The store ends a token with its response, so each request needs a new one. Waiters poll, and
     /// polls are expensive.
-    #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has such a store"))]
     Polled,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! `pause.lease()` is a renewed lease of 5 s, except for the buyer that `--stall` freezes.
 
-use cache_lock::cache_lock;
+use cache_lock::{LockGuard, cache_lock};
 
 use super::{Pause, Purchase, PurchaseError, Shop};
 use crate::cli::{Mode, Step};
@@ -72,15 +72,7 @@ pub(super) async fn buy_combined<I: Inventory>(
     buyers: Vec<u32>,
     #[lock_shared] pause: Pause,
 ) -> Result<Vec<Purchase>, PurchaseError> {
-    let item = shop.claim_and_settle(lock, &item_id).await?;
-    let group = shop.allocate(lock, &item, &buyers).await?;
-    if !group.orders.is_empty() {
-        shop.spend(pause, &item).await?;
-        shop.inventory.sell_group(lock, &item_id, group.stock_left, &group.orders).await?;
-        shop.reached(Step::ItemUpdate);
-        shop.complete_group(&group.orders).await?;
-    }
-    Ok(group.purchases)
+    buy_as_group(&shop, lock, &item_id, &buyers, pause).await
 }
 
 /// The mode `fleet`: the same body, once for the buyers that wait in all processes.
@@ -94,11 +86,21 @@ pub(super) async fn buy_in_fleet<I: Inventory>(
     buyers: Vec<u32>,
     #[lock_shared] pause: Pause,
 ) -> Result<Vec<Purchase>, PurchaseError> {
-    let item = shop.claim_and_settle(lock, &item_id).await?;
-    let group = shop.allocate(lock, &item, &buyers).await?;
+    buy_as_group(&shop, lock, &item_id, &buyers, pause).await
+}
+
+async fn buy_as_group<I: Inventory>(
+    shop: &Shop<I>,
+    lock: &LockGuard,
+    item_id: &str,
+    buyers: &[u32],
+    pause: Pause,
+) -> Result<Vec<Purchase>, PurchaseError> {
+    let item = shop.claim_and_settle(lock, item_id).await?;
+    let group = shop.allocate(lock, &item, buyers).await?;
     if !group.orders.is_empty() {
         shop.spend(pause, &item).await?;
-        shop.inventory.sell_group(lock, &item_id, group.stock_left, &group.orders).await?;
+        shop.inventory.sell_group(lock, item_id, group.stock_left, &group.orders).await?;
         shop.reached(Step::ItemUpdate);
         shop.complete_group(&group.orders).await?;
     }
