@@ -16,7 +16,7 @@ use super::{
 use crate::{error::Error, server::Server};
 
 const AFTER_HELP: &str = "\
-The holder is not stopped. It keeps running and may write until its next renewal (within a third \
+The holder is not stopped. It may keep running and writing until its next renewal (within a third \
 of the lease). To reject its writes, raise the fence of the protected resource to the printed \
 fencing token.
 

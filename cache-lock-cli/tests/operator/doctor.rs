@@ -165,7 +165,8 @@ const CASES: [Case; 35] = [
     }),
     (&["memory-full"], || {
         after(|server| {
-            server.cli(&["SET", "page", &"x".repeat(20_000_000)]);
+            // With `SET`, the server's buffers would count a second copy for a while.
+            server.cli(&["SETRANGE", "page", "20000000", "x"]);
             let info = server.cli(&["INFO", "memory"]);
             let used = info.lines().find_map(|line| line.strip_prefix("used_memory:"));
             let used: u64 = used.and_then(|used| used.trim().parse().ok()).expect("a number");

@@ -205,7 +205,7 @@ pub enum LockError {
     /// The body of a `combine` group failed, and this caller's items were in that group.
     ///
     /// The work may have taken effect, so do not retry it blindly. The oldest caller of the group
-    /// gets the body's own error or panic instead.
+    /// gets the body's own error or panic instead. With `fleet`, only a lone call gets that.
     #[non_exhaustive]
     GroupFailed {
         /// The key of the lock.
