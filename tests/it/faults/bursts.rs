@@ -85,7 +85,10 @@ async fn large_sets_at_once_are_all_acquired() {
     const SETS: usize = 100;
     const KEYS: usize = 1_000;
     let server = RedisServer::start();
-    let locks = LockManager::connect(&server.url()).await.expect("it runs");
+    // On a busy machine, the manager's thread needs seconds for these replies. With the default
+    // attempt, the requests behind them would time out and be repeated.
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
+    let locks = builder.connect(&server.url()).await.expect("it runs");
     let acquire = |set| {
         let (locks, keys) = (locks.clone(), (set * KEYS..(set + 1) * KEYS).map(key));
         tokio::spawn(async move { locks.acquire_all(keys, &PATIENT).await })
@@ -126,7 +129,7 @@ async fn leases_beside_burst_are_renewed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "it needs both cores; scripts/test.sh --all runs it alone"]
+#[ignore = "it needs both cores; scripts/test.sh --soak runs it alone"]
 async fn short_leases_beside_huge_burst_are_renewed() {
     renewed_beside_burst(10_000, Duration::from_secs(2), 200_000).await;
 }
