@@ -68,7 +68,8 @@ fn several_processes_sell_every_piece_once() {
         let sums = ["buyers", "bought", "acquired"].map(sum);
         assert_eq!(sums, [400, 240, 400], "each buyer takes the lock once: {row}");
         let local = row["local_hand_over_share"].as_f64().expect("there were locks");
-        assert!((sum("handed_over") as f64 / 400.0 - local).abs() < 1e-9, "{row}");
+        // The report rounds the share to three digits.
+        assert!((sum("handed_over") as f64 / 400.0 - local).abs() < 0.001, "{row}");
         for process in processes {
             assert_eq!(number(process, "buyers"), 100, "{row}");
             // An even share is 60. Local hand-overs must not starve the other processes.
