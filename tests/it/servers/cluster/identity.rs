@@ -128,13 +128,14 @@ async fn each_refresh_takes_two_requests() {
     let builder = unhurried().cluster_refresh(Duration::from_secs(1));
     let _locks =
         builder.connect(&cluster.nodes()[0].url_through(name.port())).await.expect("it runs");
-    let after = |connections| {
-        wait_until("a refresh has ended", || name.accepted() >= connections && name.open() == 1);
-        (name.accepted(), name.commands())
-    };
     let others = || cluster.nodes()[1..].iter().map(|node| node.calls("hello")).sum::<u64>();
-    let (before, end) = (after(3), after(6));
-    assert!(end.1 - before.1 <= 2 * (end.0 - before.0), "{before:?}, {end:?}");
+    wait_until("it refreshes", || name.accepted() >= 3);
+    let (first, before) = (name.accepted(), name.commands());
+    wait_until("five more have ended", || name.accepted() >= first + 6);
+    let (commands, last) = (name.commands() - before, name.accepted());
+    // The refresh of the first connection may still have been under way.
+    let refreshes = last - first + 1;
+    assert!(commands <= 2 * refreshes, "{commands} commands in {refreshes} refreshes");
     assert_eq!(others(), 0);
 }
 
