@@ -29,6 +29,8 @@ impl Pair {
         let mut core = Arc::clone(holder.expect("the URL is valid").core());
         Arc::get_mut(&mut core).expect("the manager is new").defaults.retain = LONG_LEASE;
         let rival = builder().connect(&server.url()).await.expect("the server runs");
+        // Until its inbox is open, the rival joins no waiting list, so a release publishes nothing.
+        assert!(rival.receives_pushes().await.expect("the server replies"));
         let pair = Self { holder: core.into(), rival, server };
         // An inbox that opens ends all retentions. After this hand-off, the holder has handled that
         // event.

@@ -392,13 +392,17 @@ async fn shutdown_waits_for_adoption() {
     let network = Network::new(Duration::from_secs(30)).await;
     let Network { proxy, locks, .. } = &network;
     let ticket = ticket(&network).await;
-    proxy.set(Direction::Requests, Fault::Delay(Duration::from_millis(500)));
+    let kept = network.record();
+    proxy.set(Direction::Replies, Fault::Hold);
     let adoption = tokio::spawn({
         let locks = locks.clone();
         async move { locks.adopt(&ticket, &OPTIONS).await }
     });
-    wait_until("it has begun", || locks.in_hand().tasks > 0);
-    locks.shutdown().await;
+    wait_until("the server has executed it", || network.record() != kept);
+    let mut shutdown = pin!(locks.shutdown());
+    assert!(futures_util::poll!(&mut shutdown).is_pending());
+    proxy.pass();
+    shutdown.await;
     assert_eq!(network.record(), "(nil)");
     let error = adoption.await.expect("no panic").expect_err("the manager has ended");
     assert!(matches!(error, LockError::ShutDown), "{error}");
