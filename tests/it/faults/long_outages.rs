@@ -103,6 +103,7 @@ fn old_token_of_lost_pass_is_released_after_outage() {
     at_once(Outage::ALL, async |outage| {
         let network = Network::new().await;
         let guard = network.locks.acquire("room", &LONG).await.expect("it is free");
+        wait_until("the acquisition has ended", || network.locks.in_hand().tasks == 0);
         let waiter = tokio::spawn({
             let locks = network.locks.clone();
             async move { locks.acquire("room", &SHORT).await }

@@ -284,6 +284,7 @@ async fn lease_that_is_being_renewed_is_lost_too() {
         let locks = locks.expect("the server is there");
         let options = PATIENT.expire(Duration::from_secs(10));
         let guard = locks.acquire("job", &options).await.expect("free");
+        wait_until("the acquisition has ended", || locks.in_hand().tasks == 0);
         proxy.set(Direction::Replies, Fault::Hold);
         wait_until("the renewal is under way", || locks.in_hand().tasks > 0);
         let (reason, ()) = tokio::join!(guard.lost(), async {

@@ -36,6 +36,7 @@ async fn server_may_freeze_for_while() {
         let builder = LockManager::builder().attempt_timeout(Duration::from_millis(200));
         let locks = builder.connect(&server.url()).await.expect("the server is there");
         let guard = locks.acquire("job", &LONG).await.expect("free");
+        wait_until("the acquisition has ended", || locks.in_hand().tasks == 0);
         server.stop();
         wait_until("a renewal has begun", || locks.in_hand().tasks > 0);
         // For longer than one try.
