@@ -345,8 +345,8 @@ impl Leadership {
     }
 
     /// Wakes all waiters if no caller takes the lead. Returns after that, or once the lead has
-    /// stayed taken for
-    /// [`LEAD_TIMEOUT`]: a waiter only sleeps while the lead is taken, and a lead that becomes free gets a new guard.
+    /// stayed taken for [`LEAD_TIMEOUT`]: a waiter only sleeps while the lead is taken, and a lead
+    /// that becomes free gets a new guard.
     async fn guard(&self, timers: &Driver) {
         loop {
             let freed = self.freed.load(Ordering::SeqCst);

@@ -28,7 +28,8 @@ impl LockGuard {
     /// async fn sell(lock: &LockGuard, db: &Database) -> Result<bool, FenceError> {
     ///     let (items, orders) = (db.collection::<Document>("items"), db.collection("orders"));
     ///     lock.transaction(db, async |session| {
-    ///         let (item, take) = (doc! { "_id": 7, "stock": { "$gt": 0 } }, doc! { "$inc": { "stock": -1 } });
+    ///         let item = doc! { "_id": 7, "stock": { "$gt": 0 } };
+    ///         let take = doc! { "$inc": { "stock": -1 } };
     ///         let is_sold = lock.fenced(&items).session(session).update_one(item, take).await?;
     ///         if is_sold {
     ///             orders.insert_one(doc! { "item": 7 }).session(session).await?;

@@ -75,7 +75,7 @@ pub(crate) enum Succession {
     HandOver,
     /// The first manager on the waiting list, or the next local caller if the list is empty.
     Pass,
-    /// Whoever requests it first, since the lock is left free.
+    /// The first client to request it, since the lock is left free.
     Yield,
 }
 

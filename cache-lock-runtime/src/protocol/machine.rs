@@ -8,9 +8,10 @@
 //! ```text
 //! Idle --join--> Requesting --acquired--> Holding --last section ends--> Releasing --> Idle
 //!                  |     ^                  |  |
-//!       taken, or  |     | push or timer    |  +-- hand-over: the next local waiter runs, without a request
-//!       failed     v     |                  |
-//!                Registered <--- taken --- Passing: one request releases the old token and acquires under a new one
+//!       taken, or  |     | push or timer    |  +-- hand-over: the next local waiter runs,
+//!       failed     v     |                  |      without a request
+//!                Registered <--- taken --- Passing: one request releases the old token
+//!                                                   and acquires under a new one
 //! ```
 //!
 //! The server grants a [`Tenure`], and each waiter in turn gets a *lease* of that tenure for its
@@ -20,7 +21,7 @@
 //!
 //! One rule keeps this safe: an owner token is retired once its release is sent or its request may
 //! have been lost, and no section ever runs under a retired token. A late request or push therefore
-//! affects only a token that nobody relies on.
+//! affects only a token that no section relies on.
 //!
 //! This file has the waiters and the timer. `requests` has what the manager sends, `responses` and
 //! `pushes` what it receives, `hold` what follows a section, `offers` a lease that is not taken,

@@ -5,8 +5,8 @@
 //! renewal moves the deadline.
 //!
 //! A lease ends once: its holder releases it, or it is lost. [`State`] has the transitions. No
-//! timer is needed for an expiry: whoever reads the state through [`Lease::state_at`] compares the
-//! deadline with the clock, and records the loss.
+//! timer is needed for an expiry: [`Lease::state_at`] compares the deadline with the clock on each
+//! read, and records the loss.
 
 #[cfg(test)]
 mod loom_tests;

@@ -95,8 +95,8 @@ impl Machine<'_> {
         adopted.flat_map(|tenure| tenure.leases()).cloned().collect()
     }
 
-    /// Decides who gets a tenure that is still valid: the next local waiter, the waiting list, or
-    /// nobody.
+    /// Gives a tenure that is still valid to the next local waiter or to the waiting list, or
+    /// leaves the lock free.
     pub(super) fn pass_on(&mut self, tenure: Tenure) {
         let now = self.env.now;
         self.refuse_overdue();

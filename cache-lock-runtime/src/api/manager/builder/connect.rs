@@ -68,7 +68,8 @@ impl LockManagerBuilder {
     /// # async fn main_() -> Result<(), cache_lock::LockError> {
     /// use cache_lock::LockManager;
     ///
-    /// let locks = LockManager::builder().connect_quorum(["redis://a", "redis://b", "redis://c"]).await?;
+    /// let servers = ["redis://a", "redis://b", "redis://c"];
+    /// let locks = LockManager::builder().connect_quorum(servers).await?;
     /// # Ok(()) }
     /// ```
     ///

@@ -9,8 +9,8 @@
 -- ARGV[2]  how long the lease lasts, in milliseconds
 -- ARGV[3]  1 to join the waiting list if no share is available
 -- ARGV[4]  1 if the user may not call PUBSUB NUMSUB
--- ARGV     from the fifth on, further owner tokens for permits, which no request has named before, each followed by the length
---          of its lease
+-- ARGV     from the fifth on, further owner tokens for permits, which no request has named before,
+--          each followed by the length of its lease
 --
 -- Returns one of:
 -- - the reply of `busy` with the cause, if the first token gets no share;

@@ -17,7 +17,7 @@ use crate::error::ApiError;
 /// The sender of a request, as identified by its cookies.
 #[derive(Debug)]
 pub(super) struct Visitor {
-    /// The user, if somebody is logged in.
+    /// The user who is logged in, if any.
     pub(super) identity: Option<Identity>,
     /// The message about the last form.
     pub(super) flash: Option<Flash>,
