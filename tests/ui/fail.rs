@@ -17,11 +17,12 @@ const COPIES: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/ui");
 
 /// Fragments that identify rustc's own messages, where the error code does not distinguish them
 /// from ours.
-const WORDED_BY_RUSTC: [&str; 7] = [
+const WORDED_BY_RUSTC: [&str; 8] = [
     "doesn't implement",
     "functions cannot be both",
     "future cannot be sent",
     "is not satisfied",
+    "non-extern functions",
     "unreachable statement",
     "unused ",
     "does not need to be mutable",
