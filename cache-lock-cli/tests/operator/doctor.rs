@@ -223,7 +223,13 @@ const CASES: [Case; 35] = [
     (&["slow-commands"], || {
         after(|server| {
             server.cli(&["CONFIG", "SET", "slowlog-log-slower-than", "10000"]);
-            server.cli(&["EVAL", "for i = 1, 3e8 do end", "0"]);
+            // The server replies `BUSY` once a script has run for this many milliseconds.
+            server.cli(&["CONFIG", "SET", "lua-time-limit", "200"]);
+            thread::scope(|scope| {
+                scope.spawn(|| server.command(&["EVAL", "while true do end", "0"]));
+                wait_until("the script is slow", || server.command(&["PING"]).is_err());
+                server.cli(&["SCRIPT", "KILL"]);
+            });
         })
     }),
     (&["busy-reply"], || with("lua-time-limit", "0")),
