@@ -23,6 +23,7 @@ on_each_store_but_quorum!(
     parked_callers_lose_their_turns,
     callers_are_served_in_order,
     raised_limit_applies_to_earlier_waiters,
+    slow_caller_does_not_undo_a_raised_limit,
     lowered_limit_ends_hand_overs,
     writer_gets_in_between_hand_overs,
     expired_permit_is_replaced_while_its_guard_lives,
@@ -123,6 +124,20 @@ async fn raised_limit_applies_to_earlier_waiters(fleet: Fleet) {
     sleep(Duration::from_millis(50)).await;
     let _all = tokio::join!(earlier, permit(&here, 8));
     assert_eq!(here.holder(KEY).await.expect("it responds").map(|holder| holder.count), Some(8));
+}
+
+async fn slow_caller_does_not_undo_a_raised_limit(fleet: Fleet) {
+    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let _held = all_permits(&there, 2).await;
+    let mut slow = pin!(permit(&here, 2));
+    assert!(slow.as_mut().now_or_never().is_none());
+    // The later caller gets the only free permit once the slow one has missed its turn.
+    let later = permit(&here, 3).await;
+    let mut next = pin!(permit(&here, 3));
+    assert!(next.as_mut().now_or_never().is_none());
+    assert!(slow.as_mut().now_or_never().is_none());
+    drop(later);
+    tokio::join!(async { drop(slow.await) }, async { drop(next.await) });
 }
 
 async fn lowered_limit_ends_hand_overs(fleet: Fleet) {
@@ -273,7 +288,12 @@ async fn thousand_permits_are_acquired_renewed_and_released_together() {
     let mut held = Vec::new();
     // At different times, so that their renewals are not due together.
     for _ in 0..10 {
-        held.extend(join_all((0..100).map(|_| locks.acquire_permit(KEY, 1000, &options))).await);
+        let mut calls = pin!(join_all((0..100).map(|_| locks.acquire_permit(KEY, 1000, &options))));
+        // The calls queue behind the first one.
+        server.stop();
+        assert!(calls.as_mut().now_or_never().is_none());
+        server.cont();
+        held.extend(calls.await);
         sleep(10 * TICK).await;
     }
     let acquisitions = scripts(&server);
