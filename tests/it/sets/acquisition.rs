@@ -212,14 +212,8 @@ async fn set_that_is_granted_during_shutdown_is_given_back() {
     let fleet = Fleet::redis();
     let locks = fleet.manager().await;
     let brief = PATIENT.timeout(Duration::from_secs(5));
-    let set = loop {
-        let mut set = Box::pin(locks.acquire_all([1, 2].map(account), &brief));
-        // On a busy machine the response may arrive within the first poll.
-        if poll_once(set.as_mut()).await.is_none() {
-            break set;
-        }
-        wait_until_idle(&locks);
-    };
+    let mut set = Box::pin(locks.acquire_all([1, 2].map(account), &brief));
+    assert!(poll_once(set.as_mut()).await.is_none());
     // The driver completes the request, since the caller is not polled. Only the call itself
     // remains.
     wait_until("the driver has the reply", || locks.in_hand().tasks == 1);

@@ -1,7 +1,7 @@
 //! Sets of locks with servers that refuse one of the locks, and with callers that are not polled.
 
 use std::{
-    task::{Context, Poll, Waker},
+    task::{Context, Waker},
     time::Duration,
 };
 
@@ -54,14 +54,8 @@ async fn blocked_runtime_of_set_stops_no_other_caller() {
             runtime.expect("there are threads").block_on(async {
                 let both = [1, 2].map(account);
                 locks.acquire_all(both.clone(), &PATIENT).await.expect("free").release().await?;
-                let set = loop {
-                    let mut set = Box::pin(locks.acquire_all(both.clone(), &PATIENT));
-                    // On a busy machine the response may arrive within the first poll.
-                    match set.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-                        Poll::Pending => break set,
-                        Poll::Ready(set) => set?.release().await?,
-                    };
-                };
+                let mut set = Box::pin(locks.acquire_all(both, &PATIENT));
+                assert!(set.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
                 requested.send(()).expect("it is waited for");
                 ended.recv().expect("the test ends it");
                 set.await?.release().await
@@ -178,8 +172,11 @@ async fn unpolled_release_of_set_frees_its_locks() {
     // Load the script.
     both().await.release().await.expect("no failure");
     let mut released = Box::pin(both().await.release());
-    fleet.server().expect("it is one").cli(&["APPEND", "account:2", "+"]);
+    let server = fleet.server().expect("it is one");
+    server.cli(&["APPEND", "account:2", "+"]);
+    server.stop();
     assert!(released.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    server.cont();
     let next = there.acquire_all([1, 2].map(account), &PATIENT).await.expect("it gets its turn");
     assert_eq!(released.await.expect("no failure"), ReleaseOutcome::Released);
     assert_eq!(next.release().await.expect("no failure"), ReleaseOutcome::Released);

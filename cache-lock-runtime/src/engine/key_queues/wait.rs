@@ -53,7 +53,8 @@ impl Future for Wait<'_> {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<Acquired, Refusal>> {
         let Self { queues, entry, waiter, sleep, must_yield } = self.get_mut();
         let Some(waiting) = waiter.as_ref() else { return Poll::Pending };
-        let polled = if mem::take(must_yield) {
+        let yields = mem::take(must_yield);
+        let polled = if yields {
             waiting.wake_when_resolved(context);
             Poll::Pending
         } else {
@@ -62,6 +63,8 @@ impl Future for Wait<'_> {
         let outcome = match polled {
             Poll::Ready(outcome) => outcome,
             Poll::Pending => match poll_deadlines(queues, entry, waiting, sleep, context) {
+                // The task has been woken already.
+                Poll::Ready(_) if yields && waiting.is_resolved() => return Poll::Pending,
                 // The waiter may have been handed the lock since the last poll. It has left the
                 // queue, so this poll is final.
                 Poll::Ready(refusal) => match waiting.poll_outcome(context) {

@@ -99,20 +99,15 @@ async fn unpolled_waiters_stop_no_later_waiter(fleet: Fleet) {
 }
 
 /// A caller that has requested the free lock, and has not seen the response.
-async fn in_flight(locks: &LockManager) -> Acquiring {
-    loop {
-        let mut unpolled = acquiring(locks, LONG);
-        // On a busy machine the response may arrive within the first poll.
-        match unpolled.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-            Poll::Pending => break unpolled,
-            Poll::Ready(guard) => release(guard.expect("the lock is free")).await,
-        }
-    }
+fn in_flight(locks: &LockManager) -> Acquiring {
+    let mut unpolled = acquiring(locks, LONG);
+    poll_once(&mut unpolled);
+    unpolled
 }
 
 async fn unpolled_request_stops_no_other_caller(fleet: Fleet) {
     let (locks, other) = (fleet.manager().await, fleet.manager().await);
-    let unpolled = in_flight(&locks).await;
+    let unpolled = in_flight(&locks);
     release(taken(&other).await).await;
     release(taken(&locks).await).await;
     comes_back(unpolled, &locks).await;
@@ -120,13 +115,8 @@ async fn unpolled_request_stops_no_other_caller(fleet: Fleet) {
 
 async fn unpolled_release_stops_no_other_caller(fleet: Fleet) {
     let (locks, other) = (fleet.manager().await, fleet.manager().await);
-    let releasing = loop {
-        let mut releasing = Box::pin(taken(&locks).await.release());
-        // On a busy machine the response may arrive within the first poll.
-        if releasing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
-            break releasing;
-        }
-    };
+    let mut releasing = Box::pin(taken(&locks).await.release());
+    assert!(releasing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
     let mut unpolled = acquiring(&locks, LONG);
     poll_once(&mut unpolled);
     release(taken(&other).await).await;
@@ -146,7 +136,7 @@ async fn blocked_thread_stops_no_other_caller(fleet: Fleet) {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.expect("a runtime").block_on(async {
                 release(taken(&locks).await).await;
-                let unpolled = in_flight(&locks).await;
+                let unpolled = in_flight(&locks);
                 blocked.send(()).expect("the test waits");
                 is_free.recv().expect("the others had the lock");
                 comes_back(unpolled, &locks).await;
