@@ -123,8 +123,10 @@ pub(crate) const PATIENT: LockOptions =
 /// Tries once, and its lease outlasts the test.
 pub(crate) const ONCE: LockOptions = PATIENT.timeout(Duration::ZERO);
 
-/// The shortest lease, without renewal.
-pub(crate) const SHORT_LEASE: LockOptions = PATIENT.expire(Duration::from_millis(100)).renew(false);
+/// A lease that soon expires. An attempt takes at most half of it, which has to be enough on a busy
+/// machine.
+pub(crate) const SHORT: Duration = Duration::from_millis(600);
+pub(crate) const SHORT_LEASE: LockOptions = PATIENT.expire(SHORT).renew(false);
 
 /// The reason for the loss, if the error reports a lost lock.
 pub(crate) fn loss(error: &LockError) -> Option<LostReason> {

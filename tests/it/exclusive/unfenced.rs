@@ -129,6 +129,11 @@ async fn lock_that_is_taken_is_waited_for_in_list() {
     guarded(holder.release()).await.expect("the server responds");
     let guard = guarded(waiter).await.expect("no panic").expect("it is handed over");
     guarded(guard.release()).await.expect("the server responds");
+    for locks in [&locks, &other] {
+        // The inbox runs a script when it opens.
+        assert!(locks.receives_pushes().await.expect("the server responds"));
+        wait_until_idle(locks);
+    }
     server.cli(&["CONFIG", "RESETSTAT"]);
     cycle(&locks).await;
     assert_eq!(cost(&server), [1, 1, 0]);

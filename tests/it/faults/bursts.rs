@@ -157,22 +157,21 @@ async fn timeout_before_request_is_sent_is_reported_as_such() {
     const CALLERS: usize = 2_000;
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(60));
+    let locks = builder.connect(&server.url_through(proxy.port())).await.expect("it runs");
     guarded(locks.run("first", &PATIENT, async |_| ())).await.expect("it is free");
     proxy.set(Direction::Replies, Fault::Hold);
-    let before = scripts(&server);
-    let refused = outcomes(burst(&locks, CALLERS, PATIENT.timeout(Duration::ZERO))).await;
-    let sent = scripts(&server) - before;
-    let mut overloaded = 0;
-    for outcome in refused {
-        let error = outcome.expect_err("there is no reply");
-        let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
-        assert!(error.is_retryable(), "{error}");
-        overloaded += usize::from(source.kind() == BackendErrorKind::Overloaded);
-    }
-    assert!(overloaded > CALLERS / 2, "{overloaded} of {CALLERS}");
-    assert!(sent < CALLERS as u64 / 2, "{sent} scripts were run");
+    let ahead = burst(&locks, CALLERS, PATIENT);
+    wait_until("the connection is full", || locks.in_hand().tasks >= CALLERS);
+    // The short lease shortens this caller's attempt.
+    let hasty = PATIENT.timeout(Duration::ZERO).expire(Duration::from_secs(1));
+    let error = guarded(locks.acquire("behind", &hasty)).await.expect_err("there is no reply");
+    let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
+    assert_eq!(source.kind(), BackendErrorKind::Overloaded, "{error}");
+    assert!(error.is_retryable(), "{error}");
     proxy.pass();
+    assert!(outcomes(ahead).await.iter().all(Result::is_ok));
+    assert_eq!(server.cli(&["EXISTS", "behind:{behind}:fence"]), "0", "it was never sent");
     wait_until_idle(&locks);
     wait_until_clean(&server);
     guarded(locks.run(key(0), &PATIENT, async |_| ())).await.expect("the server responds again");

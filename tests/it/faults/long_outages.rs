@@ -6,7 +6,7 @@ use std::time::Duration;
 use cache_lock::{LockError, LockManager, LockOptions};
 use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
 
-use crate::common::cases::at_once;
+use crate::common::{cases::at_once, fleet::release, waiters::wait_until_idle};
 
 const ATTEMPT: Duration = Duration::from_millis(50);
 /// Many more attempts than a request may be in flight.
@@ -14,6 +14,8 @@ const OUTAGE: Duration = Duration::from_secs(3);
 /// A long lease, so a record that disappears was released and did not expire.
 const LONG: LockOptions =
     LockOptions::new().expire(Duration::from_secs(3600)).timeout(Duration::ZERO);
+/// On a busy machine, a request may need more than one attempt.
+const PATIENT: LockOptions = LONG.timeout(Duration::from_secs(30));
 const SHORT: LockOptions =
     LockOptions::new().expire(Duration::from_millis(200)).timeout(Duration::from_millis(500));
 
@@ -30,8 +32,8 @@ impl Network {
         let url = server.url_through(proxy.port());
         let locks =
             LockManager::builder().attempt_timeout(ATTEMPT).connect_lazy(&url).expect("a URL");
-        let guard = locks.acquire("warm", &LONG.timeout(Duration::from_secs(30))).await;
-        guard.expect("it is free").release().await.expect("the server responds");
+        release(locks.acquire("warm", &PATIENT).await.expect("it is free")).await;
+        wait_until_idle(&locks);
         Self { server, proxy, locks }
     }
 
@@ -102,7 +104,7 @@ fn lock_of_lost_reply_is_released_after_outage() {
 fn old_token_of_lost_pass_is_released_after_outage() {
     at_once(Outage::ALL, async |outage| {
         let network = Network::new().await;
-        let guard = network.locks.acquire("room", &LONG).await.expect("it is free");
+        let guard = network.locks.acquire("room", &PATIENT).await.expect("it is free");
         wait_until("the acquisition has ended", || network.locks.in_hand().tasks == 0);
         let waiter = tokio::spawn({
             let locks = network.locks.clone();
@@ -121,10 +123,12 @@ fn old_token_of_lost_pass_is_released_after_outage() {
 #[tokio::test(flavor = "multi_thread")]
 async fn lock_whose_extension_got_no_reply_is_released_after_outage() {
     let network = Network::new().await;
-    let brief = LONG.expire(Duration::from_secs(1));
+    let brief = PATIENT.expire(Duration::from_secs(1));
     let guard = network.locks.acquire("room", &brief).await.expect("it is free");
     // Load the script.
-    guard.extend(Duration::from_secs(2)).await.expect("the server responds");
+    while let Err(error) = guard.extend(Duration::from_secs(2)).await {
+        assert!(matches!(error, LockError::Backend { .. }), "{error}");
+    }
     network.proxy.set(Direction::Replies, Fault::Swallow);
     guard.extend(Duration::from_secs(3600)).await.expect_err("the reply is lost");
     wait_until("the lease is long", || {

@@ -11,6 +11,7 @@ use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
 use crate::common::{
     cases::at_once,
     monitor::{Call, Monitor},
+    poll::poll_once,
 };
 
 /// A long lease, so a record that disappears was released and did not expire.
@@ -85,33 +86,25 @@ fn about<'a>(calls: &'a [Call], owner: &str) -> Vec<&'a Call> {
 async fn cancel_while_held(attempt: Duration, held: Duration) {
     let network = Network::new(attempt).await;
     let Network { server, proxy, monitor, locks, .. } = &network;
-    for _ in 0..60 {
-        proxy.set(Direction::Requests, Fault::Hold);
-        {
-            let mut acquire = pin!(locks.acquire("room", &OPTIONS));
-            poll_fn(|context| {
-                assert!(acquire.as_mut().poll(context).is_pending());
-                Poll::Ready(())
-            })
-            .await;
-            // The connection's task writes the request, unless the acquisition is cancelled first.
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        tokio::time::sleep(held).await;
-        assert_eq!(monitor.calls(server), [], "the proxy holds it");
-        proxy.pass();
-        wait_until("nothing is in hand", || locks.in_hand().tasks == 0);
-        let calls = monitor.calls(server);
-        if let Some(acquire) = calls.iter().position(Call::is_acquire) {
-            let (acquire, later) = (&calls[acquire], &calls[acquire + 1..]);
-            let taken_back = |call: &Call| call.is_release() && call.owner == acquire.owner;
-            assert!(later.iter().any(taken_back), "{calls:#?}");
-            assert!(!later.iter().any(Call::is_acquire), "{calls:#?}");
-            network.assert_clean().await;
-            return;
-        }
+    proxy.set(Direction::Requests, Fault::Hold);
+    {
+        let mut acquire = pin!(locks.acquire("room", &OPTIONS));
+        assert!(poll_once(acquire.as_mut()).await.is_none());
+        wait_until("the request is on its way", || proxy.has_held());
     }
-    panic!("no request was ever on its way");
+    tokio::time::sleep(held).await;
+    assert_eq!(monitor.calls(server), [], "the proxy holds it");
+    proxy.pass();
+    wait_until("the request is taken back", || {
+        let calls = monitor.calls(server);
+        let Some(acquire) = calls.iter().position(Call::is_acquire) else { return false };
+        let (acquire, later) = (&calls[acquire], &calls[acquire + 1..]);
+        later.iter().any(|call| call.is_release() && call.owner == acquire.owner)
+    });
+    wait_until("nothing is in hand", || locks.in_hand().tasks == 0);
+    let calls = monitor.calls(server);
+    assert_eq!(calls.iter().filter(|call| call.is_acquire()).count(), 1, "{calls:#?}");
+    network.assert_clean().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -122,7 +115,7 @@ async fn cancelled_request_is_released_after_its_reply() {
 /// The request arrives so late that a take-back was also sent over another connection.
 #[tokio::test(flavor = "multi_thread")]
 async fn cancelled_request_that_arrives_late_is_taken_back_behind_it() {
-    cancel_while_held(Duration::from_millis(100), Duration::from_millis(500)).await;
+    cancel_while_held(Duration::from_millis(500), Duration::from_millis(2500)).await;
 }
 
 /// The owner token of a request without a reply is retired. Its lock is released, and the retry

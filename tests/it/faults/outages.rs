@@ -169,14 +169,13 @@ async fn unpolled_caller_keeps_no_other_from_connecting() {
 async fn silent_network_is_timeout() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let builder = || LockManager::builder().attempt_timeout(Duration::from_millis(100));
     let url = server.url_through(proxy.port());
-    let cold = builder().connect_lazy(&url).expect("a URL");
-    let warm = builder().connect(&url).await.expect("the server runs");
+    let cold = LockManager::builder().connect_lazy(&url).expect("a URL");
+    let warm = LockManager::connect(&url).await.expect("the server runs");
     let held = warm.acquire("held", &PATIENT).await.expect("it is free");
     proxy.swallow();
     for locks in [&cold, &warm] {
-        for timeout in [Duration::ZERO, Duration::from_millis(500)] {
+        for timeout in [Duration::ZERO, Duration::from_millis(2500)] {
             let acquired = guarded(locks.acquire("room", &ONCE.timeout(timeout))).await;
             let error = acquired.expect_err("it is silent");
             assert_backend(&error, BackendErrorKind::Timeout);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cache_lock::{KeyProblem, LockError, LockGuard, LockManager, LockOptions, MemoryStore};
 
-use crate::common::fleet::{Fleet, PATIENT, on_each_store};
+use crate::common::fleet::{Fleet, PATIENT, on_each_store, release};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const MS: Duration = Duration::from_millis(1);
@@ -38,13 +38,14 @@ async fn options_out_of_range_are_refused(fleet: Fleet) {
 
 async fn options_at_their_limits_are_taken(fleet: Fleet) {
     let locks = fleet.manager().await;
-    for expire in [100 * MS, DAY] {
-        for timeout in [Duration::ZERO, Duration::MAX] {
-            let options = PATIENT.expire(expire).timeout(timeout);
-            let guard = locks.acquire("job", &options).await.expect("within the limits");
-            assert!(guard.remaining() <= expire);
-            guard.release().await.expect("no failure");
-        }
+    // The shortest lease leaves 50 ms for a request, so its caller must be able to try again.
+    for (expire, timeout) in
+        [(DAY, Duration::ZERO), (DAY, Duration::MAX), (100 * MS, Duration::MAX)]
+    {
+        let options = PATIENT.expire(expire).timeout(timeout);
+        let guard = locks.acquire("job", &options).await.expect("within the limits");
+        assert!(guard.remaining() <= expire);
+        release(guard).await;
     }
 }
 

@@ -108,7 +108,10 @@ async fn dead_server_is_warning() {
     assert_eq!(spans(&log, "cache_lock.acquire", &third)[0].field("outcome"), r#""failed""#);
 
     second_guard.release().await.expect_err("the server is dead");
-    let unreleased = event(&log, "lock not released yet", &second);
+    // The warning about the next try may come first.
+    let mut events = log.about(&second).into_iter();
+    let unreleased = events.find(|record| record.message() == "lock not released yet");
+    let unreleased = unreleased.expect("the failure is logged");
     assert_eq!(unreleased.level, Level::DEBUG, "the caller has the error");
     assert_eq!(unreleased.within, ["cache_lock.release"]);
     wait_until("the next try fails", || {

@@ -61,6 +61,10 @@ async fn locks_move(failover: Failover) {
 
     failover.happen(&redis);
     let primary = redis.primary();
+    // The old primary grants locks until the manager has learnt of the failover.
+    while primary.cli(&["EXISTS", "door:{door}:fence"]) == "0" {
+        release(locks.acquire("door", &LONG).await.expect("a primary takes it")).await;
+    }
     for number in 0..20 {
         let key = format!("hall:{number}");
         let hall = locks.acquire(&*key, &LONG).await.expect("the new primary takes it");

@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store_but_quorum, release},
+    fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, on_each_store_but_quorum, release},
     waiters::wait_until_idle,
 };
 
@@ -133,14 +133,14 @@ async fn short_lease_does_not_shorten_a_long_one(fleet: Fleet) {
     let long = read(&here, &PATIENT.renew(false)).await;
     for locks in [&here, &there] {
         let short = read(locks, &SHORT_LEASE).await;
-        assert!(short.remaining() <= Duration::from_millis(100));
+        assert!(short.remaining() <= SHORT);
         assert_eq!(short.lost().await, LostReason::Expired);
     }
     sleep(Duration::from_millis(20)).await;
     assert!(!can_write(&there).await && !long.is_lost());
     // The other way round, the share is extended for the reader that joins.
     drop(long);
-    let short = read(&there, &SHORT_LEASE.expire(Duration::from_millis(300))).await;
+    let short = read(&there, &SHORT_LEASE).await;
     let long = read(&there, &PATIENT.renew(false)).await;
     short.lost().await;
     sleep(Duration::from_millis(20)).await;

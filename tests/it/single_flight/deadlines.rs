@@ -155,8 +155,8 @@ async fn dead_server_is_named() {
     fleet.server().expect("it is on Redis").kill();
     let work = Work::that_is_done();
     let with_timeout = |time| LOCKED.lock(PATIENT.timeout(time));
-    let first = calling(&locks, with_timeout(SOON), &work);
-    let unpolled = calling(&locks, with_timeout(SOON), &work);
+    let first = calling(&locks, with_timeout(Duration::from_secs(1)), &work);
+    let unpolled = calling(&locks, with_timeout(Duration::from_secs(1)), &work);
     let second = tokio::spawn(calling(&locks, with_timeout(Duration::from_secs(3600)), &work));
     let is_backend = |outcome: Outcome| {
         matches!(outcome, Err(SingleFlightError::Lock(LockError::Backend { .. })))

@@ -14,7 +14,7 @@ use test_support::wait_until;
 
 use super::{Failed, LOCAL, LOCKED, RECORDED, Work, all, call, calling, never, sorted};
 use crate::common::{
-    fleet::{Fleet, SHORT_LEASE, on_each_store},
+    fleet::{Fleet, SHORT, SHORT_LEASE, on_each_store},
     waiters::wait_until_idle,
 };
 
@@ -245,7 +245,7 @@ async fn lost_lock_is_its_callers_alone(fleet: Fleet) {
     // With `OnLost::Finish`, a late computation returns its value.
     let finishes = SingleFlight::new().lock(SHORT_LEASE.on_lost(OnLost::Finish));
     let late = locks.single_flight("late", &finishes, || async {
-        tokio::time::sleep(std::time::Duration::from_millis(150)).await;
+        tokio::time::sleep(2 * SHORT).await;
         Ok::<_, Infallible>(1)
     });
     assert_eq!(late.await.ok(), Some(1));

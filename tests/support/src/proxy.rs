@@ -74,6 +74,7 @@ struct Shared {
     connections: Mutex<Vec<Arc<Connection>>>,
     closing: AtomicBool,
     refusing: AtomicBool,
+    has_held: AtomicBool,
     accepted: AtomicU64,
     commands: AtomicU64,
     request_bytes: AtomicU64,
@@ -217,6 +218,12 @@ impl Proxy {
     #[must_use]
     pub fn accepted(&self) -> u64 {
         self.shared.accepted.load(Ordering::SeqCst)
+    }
+
+    /// Whether any traffic has run into [`Fault::Hold`].
+    #[must_use]
+    pub fn has_held(&self) -> bool {
+        self.shared.has_held.load(Ordering::SeqCst)
     }
 
     /// How many connections are open now.

@@ -1,6 +1,10 @@
 //! The local queue of one process: order, cost and fencing tokens.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    future::poll_fn,
+    sync::{Arc, Mutex},
+    task::Poll,
+};
 
 use cache_lock::{LockGuard, LockManager};
 use test_support::RedisServer;
@@ -61,9 +65,20 @@ async fn first_caller_is_served_first(fleet: Fleet) {
     let locks = fleet.manager().await;
     let sections = Sections::default();
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
-    let line = line(&locks, 300, &sections);
-    drop(guard);
-    all(line).await;
+    let section = async |number| {
+        let guard = acquiring(&locks, LONG).await.expect("it gets its turn");
+        note(&sections, number, &guard);
+        guard.release().await.expect("the store responds");
+    };
+    let mut line: Vec<_> = (0..300).map(|number| Box::pin(section(number))).collect();
+    // One task polls all callers, since a caller whose thread is delayed would lose its turn.
+    let mut guard = Some(guard);
+    poll_fn(|context| {
+        line.retain_mut(|caller| caller.as_mut().poll(context).is_pending());
+        drop(guard.take());
+        if line.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
     assert_rising(&sections, 300);
     let order: Vec<_> =
         sections.lock().expect("no panic").iter().map(|&(number, _)| number).collect();

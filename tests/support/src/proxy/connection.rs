@@ -123,6 +123,7 @@ impl Shared {
                     return true;
                 }
                 Fault::Hold => {
+                    self.has_held.store(true, Ordering::SeqCst);
                     faults = self.changed.wait(faults).unwrap_or_else(PoisonError::into_inner);
                 }
             }
