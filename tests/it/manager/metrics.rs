@@ -273,7 +273,12 @@ async fn retained_leases_count_as_in_the_statistics() {
 async fn failed_calls_count() {
     let recorder = recorder();
     let _local = set_default_local_recorder(&recorder);
-    let locks = LockManager::builder().connect_lazy("redis://127.0.0.1:1").expect("the URL is one");
+    let server = RedisServer::start();
+    let locks = LockManager::connect(&server.url()).await.expect("it runs");
+    // This call registers the prefix. A failure could do so on the manager's thread, which does not
+    // have the test's recorder.
+    release(locks.acquire("job", &PATIENT).await.expect("it is free")).await;
+    server.kill();
     locks.try_acquire("job", &LockOptions::new()).await.expect_err("there is no server");
     assert_eq!(number(&recorder, "cache_lock_acquisitions_total{prefix=job,outcome=failed}"), 1.0);
 }

@@ -282,7 +282,7 @@ async fn each_manager_waits_once_and_freed_permits_go_round() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn thousand_permits_are_acquired_renewed_and_released_together() {
+async fn thousand_permits_are_acquired_and_renewed_together() {
     let server = RedisServer::start();
     let (locks, options) = (listening(&server.url()).await, PATIENT.expire(Duration::from_secs(4)));
     let mut held = Vec::new();
@@ -304,13 +304,10 @@ async fn thousand_permits_are_acquired_renewed_and_released_together() {
     let reads = server.calls("get") - reads;
     assert!(reads <= 1 + started.elapsed().as_secs(), "{reads}");
     assert!(held.iter().all(|permit| permit.as_ref().is_ok_and(|permit| !permit.is_lost())));
-    let before = scripts(&server);
-    // The releases queue behind the first few.
-    server.stop();
+    // The renewals may have raised the connection's limit so far that no release has to queue. So
+    // `many_permits` counts the scripts of releases.
     drop(held);
-    server.cont();
     assert_released(&locks, &server);
-    assert!(scripts(&server) - before < 500, "{}", scripts(&server) - before);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
