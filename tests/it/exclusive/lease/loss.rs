@@ -106,7 +106,7 @@ async fn loss_before_wait_for_it_is_not_missed(fleet: Fleet) {
         let wait = tokio::time::timeout(Duration::from_millis(1), guard.lost());
         let _either: Result<LostReason, _> = wait.await;
     }
-    std::thread::sleep(TOO_LONG);
+    std::thread::sleep(guard.remaining() + TOO_LONG);
     assert_eq!(guard.lost().await, LostReason::Expired);
     assert_eq!(guard.lost().await, LostReason::Expired, "and what is lost stays lost");
 }
