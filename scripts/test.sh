@@ -150,8 +150,8 @@ soak() {
     step "Build" cargo build --package fault-lab
     faults 2
     # In a debug build, the manager's thread needs more CPU for this load than it gets on two cores.
-    step "Renewals beside 200,000 callers" cargo test --config profile.dev.package.cache-lock-runtime.opt-level=2 \
-        --test it -- --ignored bursts::
+    step "Renewals beside bursts of callers" cargo test --config profile.dev.package.cache-lock-runtime.opt-level=2 \
+        --test it -- --ignored --test-threads 1 bursts:: quorum::load::
     step "HAProxy and twemproxy" cargo test --test it -- --ignored deployed:: --skip kvrocks
     step "Applications, each alone" applications_alone
     if command -v micromamba >/dev/null; then

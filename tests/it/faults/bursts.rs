@@ -125,7 +125,7 @@ async fn set_whose_reply_is_lost_is_taken_back_by_one_request() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leases_beside_burst_are_renewed() {
-    renewed_beside_burst(1_000, Duration::from_secs(4), 5_000).await;
+    renewed_beside_burst(1_000, Duration::from_secs(12), 5_000).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

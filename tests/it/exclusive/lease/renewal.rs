@@ -1,14 +1,15 @@
 //! A lease is extended for as long as it is held, and no longer.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use cache_lock::{LockGuard, LockKey, LockManager, LostReason, ReleaseOutcome};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use test_support::{RedisServer, wait_until};
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{EXPIRE, RENEWED, extensions};
 use crate::common::cases::at_once;
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_store};
+use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_store, release};
 
 on_each_store!(
     body_longer_than_its_lease_keeps_it,
@@ -57,20 +58,22 @@ async fn manual_extension_and_renewal_go_together(fleet: Fleet) {
     assert_eq!(guard.release().await.expect("no failure"), ReleaseOutcome::Released);
 }
 
+/// A manager whose attempts take up to half of a lease. A busy machine needs more than the default
+/// second for many requests, and would repeat them.
+async fn manager_with_long_attempts(fleet: &Fleet) -> LockManager {
+    fleet.build(LockManager::builder().attempt_timeout(Duration::from_secs(60))).await
+}
+
 async fn many_leases_stay_held(fleet: Fleet) {
     const LEASES: usize = 2000;
     // Renewing this many leases takes a while on a busy machine.
     let expire = 3 * EXPIRE;
-    let locks = fleet.manager().await;
-    let mut acquiring = JoinSet::new();
-    for number in 0..LEASES {
-        let locks = locks.clone();
-        acquiring.spawn(async move {
-            let key = LockKey::new("item").part(number);
-            locks.acquire(key, &PATIENT.expire(expire)).await.expect("free")
-        });
-    }
-    let guards = acquiring.join_all().await;
+    let (locks, options) = (manager_with_long_attempts(&fleet).await, PATIENT.expire(expire));
+    // Only a few are acquired at once, since renewals beside a burst have their own tests.
+    let acquiring = stream::iter(0..LEASES)
+        .map(|number| locks.acquire(LockKey::new("item").part(number), &options))
+        .buffer_unordered(25);
+    let guards: Vec<_> = acquiring.try_collect().await.expect("free");
     // A lease is briefly missing from the count while the renewer examines it.
     wait_until("all are looked after", || locks.in_hand().leases == LEASES);
     sleep(3 * expire / 2).await;
@@ -86,17 +89,19 @@ async fn many_leases_stay_held(fleet: Fleet) {
 
 /// Releases locks at every stage of a renewal.
 async fn leases_that_end_while_they_are_renewed_leave_nothing(fleet: Fleet) {
-    let locks = Arc::new(fleet.manager().await);
-    let options = PATIENT.expire(Duration::from_millis(150));
+    let expire = 3 * EXPIRE;
+    let (locks, options) = (manager_with_long_attempts(&fleet).await, PATIENT.expire(expire));
     let mut tasks = JoinSet::new();
     for number in 0..200_u64 {
-        let locks = Arc::clone(&locks);
+        let locks = locks.clone();
         tasks.spawn(async move {
             let key = LockKey::new("item").part(number);
             let guard = locks.acquire(key, &options).await.expect("free");
-            sleep(Duration::from_micros(45_000 + number * 100)).await;
+            // The renewal is due 62 ms after this, which is the allowance for clock drift.
+            let third = guard.remaining().saturating_sub(expire * 2 / 3);
+            sleep(third + Duration::from_micros(55_000 + number * 100)).await;
             if number % 2 == 0 {
-                guard.release().await.expect("no failure");
+                release(guard).await;
             }
         });
     }

@@ -35,6 +35,17 @@ async fn manager_with_long_attempts(ports: impl IntoIterator<Item = u16>) -> Loc
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn burst_is_served_and_leaves_nothing() {
+    let servers = servers();
+    let locks = manager_with_long_attempts(servers.iter().map(RedisServer::port)).await;
+    let errors = burst(&locks, 4_000, PATIENT).await;
+    assert!(errors.is_empty(), "{} errors, such as: {}", errors.len(), errors[0]);
+    wait_until_idle(&locks);
+    servers.iter().for_each(wait_until_clean);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "it needs a whole core; scripts/test.sh --soak runs it alone"]
 async fn burst_is_served_while_leases_are_renewed() {
     let servers = servers();
     let locks = manager(&servers).await;
