@@ -83,7 +83,9 @@ async fn set_waits_for_its_last_lock(fleet: Fleet) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_acl_pattern_covers_every_record_and_pushes_arrive() {
-    let server = RedisServer::builder().user("app", "word", "~shop:locks:* &cl2:* +@all").start();
+    let server = RedisServer::builder()
+        .user("app", "word", "~shop:locks:* resetchannels &cl2:* +@all")
+        .start();
     let connect =
         async || within("shop:locks").connect(&server.url_of_user("app")).await.expect("it runs");
     let (here, there) = (connect().await, connect().await);

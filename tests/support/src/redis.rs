@@ -355,7 +355,8 @@ impl RedisServer {
             ended = running.is_none();
             running.is_none_or(|id| self.responds(id))
         });
-        if ended { Err(self.dir.log_tail("out.log")) } else { Ok(()) }
+        let output = || self.dir.log_tail("out.log") + &self.dir.log_tail("err.log");
+        if ended { Err(output()) } else { Ok(()) }
     }
 
     /// Whether the port is served by the process `pid`, and not by another process that took the
