@@ -393,7 +393,7 @@ async fn shutdown_waits_for_adoption() {
     });
     wait_until("the server has executed it", || network.record() != kept);
     let mut shutdown = pin!(locks.shutdown());
-    assert!(futures_util::poll!(&mut shutdown).is_pending());
+    assert!(poll_once(shutdown.as_mut()).await.is_none());
     proxy.pass();
     shutdown.await;
     assert_eq!(network.record(), "(nil)");

@@ -3,7 +3,7 @@
 use test_support::Proxy;
 
 use super::*;
-use crate::common::{fleet::guarded, log::Log};
+use crate::common::{fleet::guarded, log::Log, poll::poll_once};
 
 fn is_group_failed(sold: &Sold, text: &str) -> bool {
     matches!(sold, Err(Error::Lock(LockError::GroupFailed { reason, .. })) if reason.contains(text))
@@ -49,7 +49,7 @@ async fn calls_go_local_if_the_runtime_of_their_leader_is_blocked_or_gone() {
         let ((resume, resumed), mut call) = (std::sync::mpsc::channel(), shop.call(&leader, &[1]));
         let thread = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-            assert!(runtime.block_on(async { futures_util::poll!(&mut call) }).is_pending());
+            assert!(runtime.block_on(poll_once(Pin::new(&mut call))).is_none());
             let runtime = (!is_gone).then_some(runtime);
             resumed.recv().expect("the test goes on");
             runtime.map(|runtime| runtime.block_on(call).expect("the lock is free"))
