@@ -355,7 +355,7 @@ impl RedisServer {
             ended = running.is_none();
             running.is_none_or(|id| self.responds(id))
         });
-        let output = || self.dir.log_tail("out.log") + &self.dir.log_tail("err.log");
+        let output = || ["out.log", "err.log"].map(|name| self.dir.log_tail(name)).join("\n");
         if ended { Err(output()) } else { Ok(()) }
     }
 

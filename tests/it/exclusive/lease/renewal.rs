@@ -58,10 +58,22 @@ async fn manual_extension_and_renewal_go_together(fleet: Fleet) {
     assert_eq!(guard.release().await.expect("no failure"), ReleaseOutcome::Released);
 }
 
-/// A manager whose attempts take up to half of a lease. A busy machine needs more than the default
-/// second for many requests, and would repeat them.
+/// A manager whose attempts have only the built-in limit of half a lease. A busy machine needs more
+/// than the default second for many requests, and would repeat them.
 async fn manager_with_long_attempts(fleet: &Fleet) -> LockManager {
     fleet.build(LockManager::builder().attempt_timeout(Duration::from_secs(60))).await
+}
+
+fn wait_until_released(fleet: &Fleet, locks: &LockManager) {
+    wait_until("nothing is in hand", || {
+        let in_hand = locks.in_hand();
+        (in_hand.leases, in_hand.tasks, in_hand.timers) == (0, 0, 0)
+    });
+    assert_eq!(fleet.records(), 0);
+    if let Some(server) = fleet.server() {
+        let stats = server.cli(&["INFO", "stats"]);
+        assert!(stats.lines().any(|line| line == "expired_keys:0"), "records expired: {stats}");
+    }
 }
 
 async fn many_leases_stay_held(fleet: Fleet) {
@@ -80,11 +92,7 @@ async fn many_leases_stay_held(fleet: Fleet) {
     let lost = guards.iter().filter(|guard| guard.is_lost()).count();
     assert_eq!((lost, fleet.records()), (0, LEASES));
     drop(guards);
-    wait_until("nothing is in hand", || {
-        let in_hand = locks.in_hand();
-        (in_hand.leases, in_hand.tasks, in_hand.timers) == (0, 0, 0)
-    });
-    assert_eq!(fleet.records(), 0);
+    wait_until_released(&fleet, &locks);
 }
 
 /// Releases locks at every stage of a renewal.
@@ -97,20 +105,17 @@ async fn leases_that_end_while_they_are_renewed_leave_nothing(fleet: Fleet) {
         tasks.spawn(async move {
             let key = LockKey::new("item").part(number);
             let guard = locks.acquire(key, &options).await.expect("free");
-            // The renewal is due 62 ms after this, which is the allowance for clock drift.
-            let third = guard.remaining().saturating_sub(expire * 2 / 3);
-            sleep(third + Duration::from_micros(55_000 + number * 100)).await;
+            // `remaining` excludes 62 ms for clock drift, so the renewal is due that much after two
+            // thirds of the lease remain.
+            let pause = guard.remaining().saturating_sub(expire * 2 / 3);
+            sleep(pause + Duration::from_micros(55_000 + number * 100)).await;
             if number % 2 == 0 {
                 release(guard).await;
             }
         });
     }
     tasks.join_all().await;
-    wait_until("nothing is in hand", || {
-        let in_hand = locks.in_hand();
-        (in_hand.leases, in_hand.tasks, in_hand.timers) == (0, 0, 0)
-    });
-    assert_eq!(fleet.records(), 0);
+    wait_until_released(&fleet, &locks);
 }
 
 #[test]
