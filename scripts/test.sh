@@ -6,7 +6,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 usage() {
     echo "usage: scripts/test.sh         tests the library, the attribute, the command and seckill"
     echo "       scripts/test.sh --all   adds the cluster and quorum tests, lints, docs, the other applications, the fault lab and the release checks"
-    echo "       scripts/test.sh --soak  runs the fault lab for longer, and tries other servers, toolchains, platforms and features"
+    echo "       scripts/test.sh --soak  runs the fault lab for longer, and tries large bursts and other servers, toolchains, platforms and features"
 }
 mode=$*
 case $mode in
