@@ -98,6 +98,13 @@ pub(crate) fn records(server: &RedisServer) -> usize {
     server.cli(&["EVAL", COUNT, "0"]).parse().expect("it is a number")
 }
 
+/// The claims and leases that expired on the server.
+pub(crate) fn expired(server: &RedisServer) -> u64 {
+    let stats = server.cli(&["INFO", "stats"]);
+    let expired = stats.lines().find_map(|line| line.strip_prefix("expired_keys:"));
+    expired.and_then(|text| text.trim().parse().ok()).expect("it is there")
+}
+
 /// The most records that any server has. A caller waits only for a majority, so the third server
 /// gets time to catch up.
 fn records_of_quorum(servers: &[RedisServer; 3]) -> usize {

@@ -9,7 +9,9 @@ use tokio::{task::JoinSet, time::sleep};
 
 use super::{EXPIRE, RENEWED, extensions};
 use crate::common::cases::at_once;
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_store, release};
+use crate::common::fleet::{
+    Fleet, PATIENT, SHORT_LEASE, expired, guarded, loss, on_each_store, release,
+};
 
 on_each_store!(
     body_longer_than_its_lease_keeps_it,
@@ -71,8 +73,7 @@ fn wait_until_released(fleet: &Fleet, locks: &LockManager) {
     });
     assert_eq!(fleet.records(), 0);
     if let Some(server) = fleet.server() {
-        let stats = server.cli(&["INFO", "stats"]);
-        assert!(stats.lines().any(|line| line == "expired_keys:0"), "records expired: {stats}");
+        assert_eq!(expired(server), 0, "the records were released before their leases ended");
     }
 }
 

@@ -9,12 +9,10 @@ use tokio::task::JoinHandle;
 use super::{
     LONG, SECOND, acquiring,
     crew::{Log, Member, Work},
-    inbox, kill_inboxes, listed,
-    turns::expired,
-    wait_until_clean, wait_until_idle, wait_until_listed,
+    inbox, kill_inboxes, listed, wait_until_clean, wait_until_idle, wait_until_listed,
 };
 use crate::common::{
-    fleet::{guarded, release},
+    fleet::{expired, guarded, release},
     monitor::{Call, Monitor},
 };
 

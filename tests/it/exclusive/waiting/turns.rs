@@ -8,18 +8,12 @@ use super::{
     crew::{self, Log, Member, Report, Work},
     wait_until_clean,
 };
+use crate::common::fleet::expired;
 
 const ROUNDS: usize = 3;
 const PROCESSES: usize = 4;
 const CALLERS: usize = 250;
 const MINUTE: Duration = Duration::from_secs(60);
-
-/// The claims and leases that expired on the server.
-pub(crate) fn expired(server: &RedisServer) -> u64 {
-    let stats = server.cli(&["INFO", "stats"]);
-    let expired = stats.lines().find_map(|line| line.strip_prefix("expired_keys:"));
-    expired.and_then(|text| text.trim().parse().ok()).expect("it is there")
-}
 
 #[test]
 fn each_caller_of_each_process_has_its_turn() {
