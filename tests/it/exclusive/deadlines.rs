@@ -31,13 +31,12 @@ impl Held {
         Self { server, proxy, locks, guard }
     }
 
-    /// Waits for the lock. The proxy goes silent once the manager has learned that the lock is
-    /// held.
-    async fn silent_while_waiting(&self, timeout: Duration) -> LockError {
+    /// Waits for the lock. The proxy goes silent once the server has received this many requests.
+    async fn silent_after(&self, requests: u64, timeout: Duration) -> LockError {
         let (locks, options) = (self.locks.clone(), OPTIONS.timeout(timeout));
         let waiter = tokio::spawn(async move { locks.acquire("room", &options).await });
-        // A second request is sent only after the reply to the first.
-        wait_until("the server has received it", || self.server.calls("evalsha") >= 2);
+        // A second request is sent only after the manager has learned that the lock is held.
+        wait_until("the server has received it", || self.server.calls("evalsha") >= requests);
         self.proxy.swallow();
         guarded(waiter).await.expect("no panic").expect_err("it is held")
     }
@@ -113,7 +112,7 @@ async fn lock_held_to_deadline_is_contention() {
 #[tokio::test(flavor = "multi_thread")]
 async fn server_silent_for_longer_than_attempt_is_timeout() {
     let held = Held::new(Duration::from_millis(200)).await;
-    let error = held.silent_while_waiting(Duration::from_secs(4)).await;
+    let error = held.silent_after(2, Duration::from_secs(4)).await;
     let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
     assert_eq!(source.kind(), BackendErrorKind::Timeout);
 }
@@ -122,7 +121,9 @@ async fn server_silent_for_longer_than_attempt_is_timeout() {
 #[tokio::test(flavor = "multi_thread")]
 async fn server_silent_at_deadline_is_contention() {
     let held = Held::new(Duration::from_secs(10)).await;
-    let error = held.silent_while_waiting(Duration::from_secs(2)).await;
+    // The caller waits for a reply until one attempt after its start. The second request may follow
+    // the first at once, so that its attempt ends at that very time. The fourth is seconds later.
+    let error = held.silent_after(4, Duration::from_secs(8)).await;
     assert!(error.is_contended(), "{error}");
 }
 
