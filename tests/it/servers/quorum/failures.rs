@@ -230,10 +230,12 @@ async fn late_release_is_reported_although_one_server_still_has_the_record() {
     let servers = servers();
     let [a, b, c] = &servers;
     let recorder = Recorder::before(a);
-    let locks = connect([recorder.proxy.port(), b.port(), c.port()]).await;
-    // Without the third server, the first one has to vote.
+    // Without the third server, the first one has to vote. It is gone before the manager connects,
+    // since a vote on a broken connection might have arrived, and would need a release.
     c.kill();
-    let guard = locks.acquire(KEY, &SHORT_LEASE).await.expect("two servers run");
+    let locks = connect([recorder.proxy.port(), b.port(), c.port()]).await;
+    let options = SHORT_LEASE.expire(Duration::from_secs(2));
+    let guard = locks.acquire(KEY, &options).await.expect("two servers run");
     guard.lost().await;
     wait_until_free(&servers[..2]);
     let scripts = recorder.scripts.lock().expect("no panic").clone();
@@ -241,6 +243,6 @@ async fn late_release_is_reported_although_one_server_still_has_the_record() {
     occupy(a, &raise[5]);
     // Only the server with the record replies.
     b.stop();
-    assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::AlreadyExpired));
+    assert_eq!(guard.release().await.expect("two are done"), ReleaseOutcome::AlreadyExpired);
     assert!(!has_lock(a));
 }
