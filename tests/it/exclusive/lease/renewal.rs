@@ -9,9 +9,7 @@ use tokio::{task::JoinSet, time::sleep};
 
 use super::{EXPIRE, RENEWED, extensions};
 use crate::common::cases::at_once;
-use crate::common::fleet::{
-    Fleet, PATIENT, SHORT_LEASE, expired, guarded, loss, on_each_store, release,
-};
+use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, expired, guarded, loss, on_each_store};
 
 on_each_store!(
     body_longer_than_its_lease_keeps_it,
@@ -111,7 +109,7 @@ async fn leases_that_end_while_they_are_renewed_leave_nothing(fleet: Fleet) {
             let pause = guard.remaining().saturating_sub(expire * 2 / 3);
             sleep(pause + Duration::from_micros(55_000 + number * 100)).await;
             if number % 2 == 0 {
-                release(guard).await;
+                guard.release().await.expect("no failure");
             }
         });
     }
