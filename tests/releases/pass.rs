@@ -79,3 +79,10 @@ mod release_7eca1ca {
         every_argument: "arguments/every_argument.rs",
     }
 }
+
+#[path = "8673af64/pass"]
+mod release_8673af64 {
+    cases! {
+        on_drop: "arguments/on_drop.rs",
+    }
+}

@@ -1,5 +1,9 @@
 //! The shop as it is deployed: real processes, over HTTP.
 
+#[path = "../../support/dumps/restore.rs"]
+#[expect(dead_code, reason = "the shop needs a replica set, so its tests use only `load`")]
+mod restore;
+
 use std::{
     collections::HashMap,
     sync::{
@@ -22,6 +26,9 @@ use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
 };
+
+/// The releases that have a dump of the shop.
+const RELEASES: [&str; 1] = ["8673af64"];
 
 struct Servers {
     redis: RedisServer,
@@ -154,6 +161,37 @@ async fn each_request_gets_its_status() {
     }
     assert_eq!(servers.all("orders").await.len(), 3);
     stop(shop);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sale_continues_from_the_dumps_of_releases() {
+    for release in RELEASES {
+        let Some(servers) = Servers::start().await else { return };
+        restore::load(release, "shop", &servers.db, &servers.redis).await;
+        let dumped = servers.all("orders").await;
+
+        let (shop, address) = servers.shop();
+        for (body, expected) in [
+            // The stored orders are recognised, and keep their IDs.
+            (order("a", "ann", 3), 200),
+            (order("b", "ann", 2), 200),
+            (order("c/1", "zoe\u{308}", 4), 200),
+            (order("a", "bob", 1), 409),
+            // They also count towards each buyer's limit.
+            (order("d", "ann", 1), 409),
+            (order("d", "zoe\u{308}", 2), 409),
+            (order("d", "zoe\u{308}", 1), 201),
+        ] {
+            let status = status(send(&address, 1, &body).await).await;
+            assert_eq!(status, Some(expected), "{release}: {body}");
+        }
+        stop(shop);
+
+        let orders = servers.all("orders").await;
+        assert_eq!(orders.len(), dumped.len() + 1);
+        assert!(dumped.iter().all(|order| orders.contains(order)), "{release}: {orders:?}");
+        assert_eq!(servers.all("items").await[0].get_i64("stock"), Ok(990));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use mongodb::bson::{Bson, Document, doc};
 use mongodb::{Client, Database};
 use test_support::{MongoServer, RedisServer};
 
-/// The releases that have dumps.
+/// The releases that have dumps of booking, hostel and seckill.
 pub(crate) const RELEASES: [&str; 3] = ["af5cf83", "07581bf", "7eca1ca"];
 
 /// The data that a released example stored, restored to test servers.
@@ -22,31 +22,12 @@ pub(crate) struct Restored {
 
 impl Restored {
     pub(crate) async fn from_dump(release: &str, name: &str) -> Self {
-        let file =
-            format!("{}/../support/dumps/{release}/{name}.jsonl", env!("CARGO_MANIFEST_DIR"));
-        let text = fs::read_to_string(file).expect("the dump is there");
-        let mut lines = text.lines().map(parse);
-        let first = lines.next().expect("the dump is not empty");
-        let dumped = first.get_str("database").expect("the first line names the database");
-
         let client = Client::with_uri_str(MongoServer::start().uri()).await;
-        let name = format!("restored_{}", ObjectId::new());
-        let database = client.expect("it is reachable").database(&name);
+        let unused = format!("restored_{}", ObjectId::new());
+        let database = client.expect("it is reachable").database(&unused);
         let redis = RedisServer::start();
-        for line in lines {
-            let text = |field| line.get_str(field).expect("the line has this field");
-            if let Ok(document) = line.get_document("document") {
-                let collection = database.collection::<Document>(text("collection"));
-                collection.insert_one(document).await.expect("it writes");
-            } else if let Ok(index) = line.get_document("index") {
-                let create = doc! { "createIndexes": text("collection"), "indexes": [index] };
-                database.run_command(create).await.expect("it writes");
-            } else {
-                // The hostel's keys contain the name of its database.
-                let key = text("key").replace(dumped, &name);
-                redis.command(&["SET", &key, text("value")]).expect("it writes");
-            }
-        }
+
+        load(release, name, &database, &redis).await;
         Self { redis, database }
     }
 
@@ -63,6 +44,30 @@ impl Restored {
 
     pub(crate) async fn discard(self) {
         self.database.drop().await.expect("it writes");
+    }
+}
+
+/// Writes a dump's documents and indexes to `database`, and its fences to `redis`.
+pub(crate) async fn load(release: &str, name: &str, database: &Database, redis: &RedisServer) {
+    let file = format!("{}/../support/dumps/{release}/{name}.jsonl", env!("CARGO_MANIFEST_DIR"));
+    let text = fs::read_to_string(file).expect("the dump is there");
+    let mut lines = text.lines().map(parse);
+    let first = lines.next().expect("the dump is not empty");
+    let dumped = first.get_str("database").expect("the first line names the database");
+
+    for line in lines {
+        let text = |field| line.get_str(field).expect("the line has this field");
+        if let Ok(document) = line.get_document("document") {
+            let collection = database.collection::<Document>(text("collection"));
+            collection.insert_one(document).await.expect("it writes");
+        } else if let Ok(index) = line.get_document("index") {
+            let create = doc! { "createIndexes": text("collection"), "indexes": [index] };
+            database.run_command(create).await.expect("it writes");
+        } else {
+            // The hostel's keys contain the name of its database.
+            let key = text("key").replace(dumped, database.name());
+            redis.command(&["SET", &key, text("value")]).expect("it writes");
+        }
     }
 }
 

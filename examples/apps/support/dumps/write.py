@@ -159,6 +159,21 @@ def seckill() -> None:
         dump_crash("seckill-crashed-group", "combined", "pending_group")
 
 
-booking()
-hostel()
-seckill()
+def shop() -> None:
+    with running("shop", LISTEN="127.0.0.1:0") as service:
+        address = service.stdout.readline().split("http://")[1].strip()
+        headers = {"Content-Type": "application/json"}
+
+        for order, buyer, quantity in [("a", "ann", 3), ("b", "ann", 2), ("c/1", "zoe\u0308", 4)]:
+            body = json.dumps({"id": order, "buyer": buyer, "quantity": quantity})
+            connection = http.client.HTTPConnection(address)
+            connection.request("POST", "/items/1/orders", body, headers)
+            response = connection.getresponse()
+            assert response.status == 201, response.read()
+
+    dump("shop", "shop")
+
+
+EXAMPLES = {"booking": booking, "hostel": hostel, "seckill": seckill, "shop": shop}
+for example in sys.argv[3:] or EXAMPLES:
+    EXAMPLES[example]()
