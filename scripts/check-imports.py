@@ -23,7 +23,7 @@ CRATES = ["cache-lock-runtime", "cache-lock-macros", "cache-lock-cli", "tests/fa
 TESTS = {"tests", "replay", "view", "snapshots", "loom_tests"}
 # The diagram of docs/internals/architecture.md, from the top.
 LAYERS = [
-    ["private"],
+    ["private", "testing"],
     ["combine", "single_flight", "fenced"],
     ["task"],
     ["api"],

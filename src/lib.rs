@@ -54,6 +54,7 @@
 //! | `mongodb` | `LockGuard::fenced` and `LockGuard::transaction`, which reject the writes of a stale holder |
 //! | `metrics` | metrics through the [`metrics`](https://docs.rs/metrics) facade |
 //! | `serde` | `fleet`, single-flight values that processes share, [`LockOptions`] from a file, and serializing [`FencingToken`] and [`LockTicket`] |
+//! | `test-util` | `testing::use_tokio_clock`, with which in-memory locks follow tokio's paused clock |
 //!
 //! The repository has the manual. Its guide begins with `docs/guide/first-lock.md`.
 

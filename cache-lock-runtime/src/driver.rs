@@ -20,6 +20,7 @@ use crate::{
     util::{
         clock::Instant,
         mutex::Mutex,
+        seams::{Host, HostedTasks},
         signal::wake_all,
         timer_queue::{TimerId, TimerQueue},
         wait_group::WaitGroup,
@@ -33,6 +34,7 @@ const LINGER: Duration = Duration::from_secs(2);
 pub(crate) struct Driver {
     runtime: OnceLock<Started>,
     starting: Mutex<()>,
+    pub(crate) host: Host,
     shared: Arc<DriverState>,
 }
 
@@ -48,6 +50,7 @@ struct Started {
 struct DriverState {
     timers: TimerQueue<Waker>,
     tasks: WaitGroup,
+    hosted: HostedTasks,
     stop: Notify,
 }
 
@@ -57,9 +60,15 @@ impl Driver {
         let shared = DriverState {
             timers: TimerQueue::new(),
             tasks: WaitGroup::default(),
+            hosted: HostedTasks::new(),
             stop: Notify::new(),
         };
-        Self { runtime: OnceLock::new(), starting: Mutex::default(), shared: Arc::new(shared) }
+        Self {
+            runtime: OnceLock::new(),
+            starting: Mutex::default(),
+            host: Host::current(),
+            shared: Arc::new(shared),
+        }
     }
 
     /// Starts the thread and runs `resident` on it until the driver stops. Does nothing if the
@@ -68,6 +77,8 @@ impl Driver {
     where
         F: Future<Output = ()> + Send + 'static,
     {
+        self.host.check_caller().map_err(BackendError::configuration)?;
+
         if let Some(started) = self.runtime.get() {
             return started.check();
         }
@@ -77,9 +88,9 @@ impl Driver {
                 let message = format!("the lock manager's thread could not be started: {error}");
                 BackendError::new(BackendErrorKind::Unreachable, message)
             })?;
-            started.handle.spawn(resident());
             // Cannot fail, since this caller holds `starting`.
             let _ = self.runtime.set(started);
+            self.spawn_background(resident());
         }
         Ok(())
     }
@@ -94,6 +105,12 @@ impl Driver {
     fn start_thread(&self) -> io::Result<Started> {
         let fork = forkguard::Guard::try_new().map_err(io::Error::other)?;
         let shared = Arc::clone(&self.shared);
+
+        if let Some(runtime) = self.host.runtime() {
+            runtime.spawn(shared.run());
+            return Ok(Started { handle: runtime.clone(), fork });
+        }
+
         let (sender, receiver) = mpsc::sync_channel(1);
         // The runtime is built on its own thread, since dropping a runtime is forbidden in async
         // code.
@@ -123,15 +140,24 @@ impl Driver {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let Some(handle) = self.handle() else { return };
         // Dropped with the task, also if the runtime ends first.
         let running = self.running();
         // Boxed, since a future that is moved into another one takes twice its size.
         let task = Box::pin(task);
-        handle.spawn(async move {
+        self.spawn_background(async move {
             let _running = running;
             task.await;
         });
+    }
+
+    /// Like [`spawn`](Self::spawn), but nothing waits for the task. It ends with the driver.
+    pub(crate) fn spawn_background<F>(&self, task: F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        if let Some(handle) = self.handle() {
+            self.shared.hosted.add(handle.spawn(task));
+        }
     }
 
     /// Makes [`Driver::idle`] wait until the returned value is dropped.
@@ -220,6 +246,8 @@ impl DriverState {
             }
         };
         let _ = tokio::time::timeout(LINGER, race(self.tasks.all_ended(), timers)).await;
+
+        self.hosted.abort();
     }
 }
 

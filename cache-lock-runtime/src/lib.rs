@@ -20,6 +20,8 @@ pub mod single_flight;
 mod store;
 mod task;
 mod telemetry;
+#[cfg(feature = "test-util")]
+pub mod testing;
 mod types;
 mod util;
 

@@ -7,6 +7,7 @@ pub(crate) mod fingerprint;
 pub(crate) mod log;
 pub(crate) mod mutex;
 pub(crate) mod number_hasher;
+pub(crate) mod seams;
 pub(crate) mod signal;
 pub(crate) mod slot;
 pub(crate) mod task_stack;

@@ -17,7 +17,7 @@ use crate::{
     engine::manager_core::Core,
     protocol::messages::ReleaseOutcome,
     types::{
-        error::LockError,
+        error::{BackendError, LockError},
         key::LockKey,
         options::{LockOptions, OnLost},
     },
@@ -311,6 +311,9 @@ fn wait<T>(
     core: &Core,
     future: impl Future<Output = Result<T, LockError>>,
 ) -> Result<T, LockError> {
+    if let Err(advice) = core.driver.host.check_blocking() {
+        return Err(LockError::connect(&core.backend.name, BackendError::configuration(advice)));
+    }
     if polled::is_polled() {
         return Err(LockError::InAsyncCode);
     }

@@ -3,6 +3,7 @@
 use std::{
     any::{Any, TypeId},
     collections::{BTreeMap, HashMap, hash_map::Entry},
+    hash::{Hash, Hasher},
 };
 
 use tokio::runtime;
@@ -11,12 +12,19 @@ use crate::{types::key::LockKey, util::mutex::Mutex};
 
 /// Which calls may share a group. With the runtime in it, no caller depends on another runtime,
 /// which may have stopped.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct ListName {
     pub(crate) runtime: runtime::Id,
     /// The type of the calls, which differs for each function and each instance of a generic one.
     pub(crate) call: TypeId,
     pub(crate) key: LockKey,
+}
+
+/// A key has few lists, and the other fields differ between two runs of a simulation.
+impl Hash for ListName {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.key.hash(hasher);
+    }
 }
 
 #[derive(Default)]

@@ -2,7 +2,7 @@
 //! sent a push.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::HashSet,
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, Ordering},
@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::call_lists::ListName;
-use crate::util::{clock::Instant, mutex::Mutex, signal::Signal};
+use crate::util::{clock::Instant, mutex::Mutex, seams::HashMap, signal::Signal};
 
 #[derive(Default)]
 pub(crate) struct Fleets {

@@ -66,9 +66,11 @@ impl Core {
             );
             #[cfg(feature = "serde")]
             let fleets = Arc::clone(&self.fleets);
+
+            self.driver.spawn_background(Arc::clone(&queues).run_timers());
+            self.driver.spawn_background(Arc::clone(&renewer).run());
+
             async move {
-                tokio::spawn(Arc::clone(&queues).run_timers());
-                tokio::spawn(Arc::clone(&renewer).run());
                 loop {
                     match store.next_event().await {
                         #[cfg(feature = "serde")]

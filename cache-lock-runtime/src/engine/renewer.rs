@@ -2,7 +2,6 @@
 //! expired.
 
 use std::{
-    collections::HashMap,
     iter, mem, slice,
     sync::{
         Arc,
@@ -24,8 +23,8 @@ use crate::{
         lease::{Lease, attempt, drift},
     },
     util::{
-        catch_panic::catch_panic, clock::Instant, log, mutex::Mutex, signal::Signal,
-        timer_queue::TimerQueue,
+        catch_panic::catch_panic, clock::Instant, log, mutex::Mutex, seams::HashMap,
+        signal::Signal, timer_queue::TimerQueue,
     },
 };
 
@@ -111,7 +110,7 @@ impl Renewer {
         #[cfg(feature = "metrics")]
         {
             let (counts, renewer) = (Arc::clone(&self.counts), Arc::clone(&self));
-            tokio::spawn(crate::telemetry::holders::sample(counts, move || {
+            self.driver.spawn_background(crate::telemetry::holders::sample(counts, move || {
                 renewer.timers.to_vec()
             }));
         }
@@ -339,7 +338,7 @@ impl Renewer {
 }
 
 fn by_key(leases: impl Iterator<Item = Arc<Lease>>) -> impl Iterator<Item = Vec<Arc<Lease>>> {
-    let mut by_key = HashMap::<LockKey, Vec<_>>::new();
+    let mut by_key = HashMap::<LockKey, Vec<_>>::default();
     leases.for_each(|lease| by_key.entry(lease.key.clone()).or_default().push(lease));
     by_key.into_values()
 }

@@ -41,8 +41,8 @@ pub(super) struct Tenure {
     pub(super) check: Check,
     /// Stored apart from `rest`, so that an exclusive lock allocates nothing.
     first: Option<Arc<Lease>>,
-    /// By their addresses, since thousands of readers may end in any order.
-    rest: BTreeMap<usize, Arc<Lease>>,
+    /// By their positions, since thousands of readers may end in any order.
+    rest: BTreeMap<u64, Arc<Lease>>,
     /// The last offer, until the manager has seen that it was taken.
     pub(super) offer: Option<Offer>,
     /// Only readers have several offers at once.
@@ -115,10 +115,13 @@ impl Tenure {
             valid_until,
             manager: env.manager,
         };
-        let lease = Arc::new(Lease::new(terms, acquired));
+        let mut lease = Lease::new(terms, acquired);
+        lease.position = self.rest.last_key_value().map_or(0, |(last, _)| last + 1);
+
+        let lease = Arc::new(lease);
         match self.first {
             None => self.first = Some(Arc::clone(&lease)),
-            Some(_) => drop(self.rest.insert(Arc::as_ptr(&lease).addr(), Arc::clone(&lease))),
+            Some(_) => drop(self.rest.insert(lease.position, Arc::clone(&lease))),
         }
         self.cohort.handed_over();
         lease
@@ -129,7 +132,9 @@ impl Tenure {
     pub(super) fn remove_lease(&mut self, lease: &Arc<Lease>) -> bool {
         if self.first.as_ref().is_some_and(|first| Arc::ptr_eq(first, lease)) {
             self.first = self.rest.pop_last().map(|(_, next)| next);
-        } else if self.rest.remove(&Arc::as_ptr(lease).addr()).is_none() {
+        } else if self.rest.get(&lease.position).is_some_and(|own| Arc::ptr_eq(own, lease)) {
+            self.rest.remove(&lease.position);
+        } else {
             return false;
         }
         if self.first.is_none() {

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeSet, HashMap, hash_map::Entry},
     fmt,
     sync::{Arc, atomic::AtomicBool},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use tokio::sync::Notify;
@@ -23,7 +23,10 @@ use crate::{
         label::Label,
         owner::{OwnerToken, kept_in_memory},
     },
-    util::{clock::Instant, mutex::Mutex},
+    util::{
+        clock::{self, Instant},
+        mutex::Mutex,
+    },
 };
 
 mod fair;
@@ -327,8 +330,7 @@ impl Records {
         if block == 0 {
             return TokenRange::NONE;
         }
-        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let time = i64::try_from(since_epoch.as_micros()).unwrap_or(0);
+        let time = i64::try_from(clock::since_epoch().as_micros()).unwrap_or(0);
         let next = self.last_fence + 1;
         let high = time.max(next);
         let first = self.last_fence == 0;

@@ -58,6 +58,8 @@ pub(crate) struct LeaseTerms {
 #[derive(Debug)]
 pub(crate) struct Lease {
     terms: LeaseTerms,
+    /// Its key among the further leases of its tenure. Only readers have those.
+    pub(crate) position: u64,
     state: AtomicState,
     /// Wakes the holder's bodies when they must check again whether they may run.
     changed: Signal,
@@ -87,6 +89,7 @@ impl Lease {
     #[inline]
     pub(crate) fn new(terms: LeaseTerms, acquired: Instant) -> Self {
         Self {
+            position: 0,
             state: AtomicState::new(),
             changed: Signal::default(),
             acquired: RisingInstant::new(acquired),

@@ -3,13 +3,12 @@
 use std::{
     collections::{HashMap, VecDeque},
     fmt::{self, Write as _},
-    hash::{BuildHasher, RandomState},
+    hash::BuildHasher,
     process,
     sync::{
         Arc, Weak,
         atomic::{AtomicU8, AtomicU64, Ordering},
     },
-    time::{SystemTime, UNIX_EPOCH},
 };
 
 use super::{
@@ -17,7 +16,12 @@ use super::{
     kind::Lane,
     label::{self, Label},
 };
-use crate::util::{clock::Instant, mutex::Mutex, number_hasher::BuildNumberHasher};
+use crate::util::{
+    clock::{self, Instant},
+    mutex::Mutex,
+    number_hasher::BuildNumberHasher,
+    seams::{self, RandomState},
+};
 
 #[cfg(test)]
 mod tests;
@@ -134,10 +138,10 @@ struct Identity {
 impl Identity {
     fn draw(label: Option<&Label>) -> Self {
         let seed = random().unwrap_or_else(seed_of_a_thread);
-        let mut identity = Self { manager: String::new(), random: RandomState::new(), seed };
+        let mut identity = Self { manager: String::new(), random: RandomState::default(), seed };
         // No token has this serial number.
         let nonce = identity.fresh(&Entropy::new(), u64::MAX);
-        identity.manager = format!("{}.{}.{nonce:016x}", host(), process::id());
+        identity.manager = format!("{}.{nonce:016x}", process_name());
         label.iter().for_each(|label| label::append(&mut identity.manager, label));
         identity
     }
@@ -161,7 +165,7 @@ impl Entropy {
     fn new() -> Self {
         // If the kernel has no randomness, the seed and the clock remain.
         let random = random().unwrap_or_default();
-        let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+        let time = clock::since_epoch().as_nanos();
         Self { random, time }
     }
 }
@@ -181,7 +185,7 @@ impl TokenSource {
             silent,
             shared: false,
             issued: Mutex::default(),
-            kept_hasher: RandomState::new(),
+            kept_hasher: RandomState::default(),
             label: None,
         }
     }
@@ -194,7 +198,7 @@ impl TokenSource {
     /// An ID for a manager within its process. Tokens do not use it, since the process may still
     /// fork.
     pub(crate) fn number() -> u64 {
-        RandomState::new().hash_one("manager")
+        RandomState::default().hash_one("manager")
     }
 
     #[cfg(test)]
@@ -513,9 +517,13 @@ pub(crate) fn process_in(record: &str) -> Option<&str> {
     Some(manager.rsplit_once('.').map_or(manager, |(process, _)| process))
 }
 
+fn random() -> Option<u128> {
+    seams::random().or_else(kernel_random)
+}
+
 /// Randomness from the kernel, if it is available.
 #[cfg(target_os = "linux")]
-fn random() -> Option<u128> {
+fn kernel_random() -> Option<u128> {
     use rustix::rand::{GetRandomFlags, getrandom};
 
     let mut random = [0; 16];
@@ -525,19 +533,23 @@ fn random() -> Option<u128> {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn random() -> Option<u128> {
+fn kernel_random() -> Option<u128> {
     None
 }
 
 /// A seed from a new thread, whose hasher has fresh keys even in a forked process.
 fn seed_of_a_thread() -> u128 {
     let draw = || {
-        let random = RandomState::new();
+        let random = RandomState::default();
         u128::from(random.hash_one(0)) << 64 | u128::from(random.hash_one(1))
     };
     let entropy =
         std::thread::Builder::new().spawn(draw).ok().and_then(|thread| thread.join().ok());
     entropy.unwrap_or_else(draw)
+}
+
+fn process_name() -> String {
+    seams::process_name().unwrap_or_else(|| format!("{}.{}", host(), process::id()))
 }
 
 /// The host's name, without characters that separate the parts of a token.

@@ -6,8 +6,10 @@
 
 use std::{
     ops::{Add, Sub},
-    time::Duration,
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
+
+use super::seams;
 
 /// A point in time, in nanoseconds since some start that is fixed for the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,7 +20,7 @@ impl Instant {
     pub(crate) const FAR: Self = Self(u64::MAX);
 
     pub(crate) fn now() -> Self {
-        Self(nanoseconds())
+        Self(seams::nanoseconds().unwrap_or_else(nanoseconds))
     }
 
     pub(crate) fn elapsed(self) -> Duration {
@@ -58,6 +60,12 @@ impl Sub for Instant {
     fn sub(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
+}
+
+/// The wall clock, which no lease may depend on.
+pub(crate) fn since_epoch() -> Duration {
+    let real = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    seams::since_epoch().unwrap_or_else(real)
 }
 
 fn in_nanoseconds(time: Duration) -> u64 {

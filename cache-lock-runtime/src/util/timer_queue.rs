@@ -12,7 +12,7 @@ use std::{
 
 use tokio::sync::Notify;
 
-use super::{clock::Instant, mutex::Mutex};
+use super::{clock::Instant, mutex::Mutex, seams};
 
 /// An entry's due time and serial number.
 pub(crate) type TimerId = (Instant, u64);
@@ -70,7 +70,9 @@ impl<T> TimerQueue<T> {
 
     /// Creates a queue that is accurate to less than a millisecond.
     pub(crate) fn precise() -> Self {
-        Self { precise: AtomicBool::new(true), ..Self::new() }
+        // Tokio's paused clock does not advance while a thread sleeps or a task spins.
+        let is_real_time = seams::nanoseconds().is_none();
+        Self { precise: AtomicBool::new(is_real_time), ..Self::new() }
     }
 
     pub(crate) fn insert(&self, due: Instant, entry: T) -> TimerId {

@@ -7,7 +7,7 @@
 use std::{
     collections::{HashMap, hash_map::Entry},
     fmt,
-    hash::{BuildHasher, Hash, Hasher, RandomState},
+    hash::{BuildHasher, Hash, Hasher},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -23,6 +23,7 @@ use crate::{
         clock::Instant,
         mutex::{Mutex, MutexGuard},
         number_hasher::BuildNumberHasher,
+        seams::RandomState,
         timer_queue::TimerId,
     },
 };

@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use redis::{ConnectionAddr, RedisError};
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader},
+    time::timeout,
+};
 
-use super::{address::Address, failure::describe};
+use super::{address::Address, failure::describe, settings::RedisSettings, socket::Socket};
 use crate::{
     types::error::{BackendError, BackendErrorKind},
     util::clock::Instant,
@@ -21,7 +24,7 @@ const WAYS: u32 = 3;
 const CONNECTING: Duration = Duration::from_millis(200);
 
 /// The longest reason that is read, in bytes.
-const LONGEST: usize = 1024;
+const LONGEST: u64 = 1024;
 
 /// Explains why a connection could not be opened.
 pub(super) fn refusal(error: RedisError) -> BackendError {
@@ -34,27 +37,21 @@ pub(super) fn refusal(error: RedisError) -> BackendError {
 
 /// Finds out why a server closes connections. A server that sends its reason at once may close
 /// before a client that writes has read it, so this connection only reads.
-pub(super) async fn read_reason(address: &Address) -> Option<BackendError> {
-    let ConnectionAddr::Tcp(host, port) = address.info.addr() else { return None };
+pub(super) async fn read_reason(
+    address: &Address,
+    settings: &RedisSettings,
+) -> Option<BackendError> {
+    let address @ ConnectionAddr::Tcp(..) = address.info.addr() else { return None };
+
     let start = Instant::now();
-    let connecting = TcpStream::connect((host.as_str(), *port));
-    let stream = timeout(CONNECTING, connecting).await.ok()?.ok()?;
+    let socket = timeout(CONNECTING, Socket::connect(address, settings)).await.ok()?.ok()?;
     let way = start.elapsed();
-    let reading = async {
-        let mut line = Vec::new();
-        while line.len() < LONGEST && !line.contains(&b'\n') {
-            stream.readable().await.ok()?;
-            let mut piece = [0; LONGEST];
-            match stream.try_read(&mut piece) {
-                Ok(0) => break,
-                Ok(read) => line.extend_from_slice(&piece[..read]),
-                Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {}
-                Err(_) => break,
-            }
-        }
-        Some(line)
-    };
-    let line = timeout(GREETING + way * WAYS, reading).await.ok()??;
+
+    let mut reader = BufReader::new(socket.take(LONGEST));
+    let mut line = Vec::new();
+    // What has arrived before a reset still counts.
+    let _ = timeout(GREETING + way * WAYS, reader.read_until(b'\n', &mut line)).await.ok()?;
+
     let line = String::from_utf8_lossy(&line);
     let said = line.lines().next()?.strip_prefix('-')?;
     let (code, detail) = said.split_once(' ').unwrap_or((said, ""));

@@ -84,9 +84,7 @@ impl Replicas {
                 open: None,
                 backoff: ReconnectBackoff::new(),
             };
-            driver
-                .handle()
-                .map(|runtime| runtime.spawn(task.run(receiver, Arc::clone(&self.failure))));
+            driver.spawn_background(task.run(receiver, Arc::clone(&self.failure)));
             sender
         });
         let result = Arc::new(Slot::default());

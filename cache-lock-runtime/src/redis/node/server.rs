@@ -288,7 +288,7 @@ impl Server {
                     let is_last =
                         dialect != Dialect::Resp3 || closed == CLOSED_AT_HELLO && knows_hello;
                     if (closed == CLOSED_AT_HELLO || dialect == Dialect::Resp2)
-                        && let Some(reason) = greeting::read_reason(address).await
+                        && let Some(reason) = greeting::read_reason(address, &self.settings).await
                     {
                         return Err(reason.with_source(refusal.into_inner()));
                     }

@@ -34,6 +34,8 @@ enum Stream {
     Tcp(TcpStream),
     #[cfg(unix)]
     Unix(UnixStream),
+    #[cfg(feature = "test-util")]
+    Simulated(tokio::io::DuplexStream),
     Closed,
 }
 
@@ -67,7 +69,7 @@ impl Socket {
     ) -> io::Result<Self> {
         let stream = match address {
             ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } => {
-                Stream::Tcp(connect_tcp(host, *port, settings).await?)
+                connect_tcp(host, *port, settings).await?
             }
             #[cfg(unix)]
             ConnectionAddr::Unix(path) => Stream::Unix(UnixStream::connect(path).await?),
@@ -85,6 +87,8 @@ impl Socket {
             Stream::Tcp(tcp) => Stream::Tcp(TcpStream::from_std(tcp.into_std()?)?),
             #[cfg(unix)]
             Stream::Unix(unix) => Stream::Unix(UnixStream::from_std(unix.into_std()?)?),
+            #[cfg(feature = "test-util")]
+            Stream::Simulated(pipe) => Stream::Simulated(pipe),
             Stream::Closed => Stream::Closed,
         };
         Ok(())
@@ -97,6 +101,8 @@ impl Socket {
             Stream::Tcp(tcp) => Ok(Duplicate::Tcp(SockRef::from(tcp).try_clone()?.into())),
             #[cfg(unix)]
             Stream::Unix(unix) => Ok(Duplicate::Unix(SockRef::from(unix).try_clone()?.into())),
+            #[cfg(feature = "test-util")]
+            Stream::Simulated(_) => Err(io::ErrorKind::Unsupported.into()),
             Stream::Closed => Err(io::ErrorKind::NotConnected.into()),
         }
     }
@@ -113,13 +119,20 @@ impl Socket {
             Stream::Tcp(tcp) => operation(Pin::new(tcp)),
             #[cfg(unix)]
             Stream::Unix(unix) => operation(Pin::new(unix)),
+            #[cfg(feature = "test-util")]
+            Stream::Simulated(pipe) => operation(Pin::new(pipe)),
             Stream::Closed => Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
         }
     }
 }
 
 /// Tries all addresses of the host at once, since one of them may be silent.
-async fn connect_tcp(host: &str, port: u16, settings: &RedisSettings) -> io::Result<TcpStream> {
+async fn connect_tcp(host: &str, port: u16, settings: &RedisSettings) -> io::Result<Stream> {
+    #[cfg(feature = "test-util")]
+    if let Some(pipe) = crate::util::seams::connect(port) {
+        return pipe.map(Stream::Simulated);
+    }
+
     let addresses = lookup_host((host, port)).await?;
     let attempts: Vec<_> = addresses.map(|address| Box::pin(TcpStream::connect(address))).collect();
     if attempts.is_empty() {
@@ -133,7 +146,7 @@ async fn connect_tcp(host: &str, port: u16, settings: &RedisSettings) -> io::Res
     SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
     #[cfg(any(target_os = "android", target_os = "fuchsia", target_os = "linux"))]
     SockRef::from(&stream).set_tcp_user_timeout(Some(settings.longest_flight()))?;
-    Ok(stream)
+    Ok(Stream::Tcp(stream))
 }
 
 impl AsyncRead for Socket {

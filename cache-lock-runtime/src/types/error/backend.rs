@@ -22,6 +22,10 @@ impl BackendError {
         Self { kind, message: message.into(), names_server: false, source: None }
     }
 
+    pub(crate) fn configuration(message: &str) -> Self {
+        Self::new(BackendErrorKind::Configuration, message)
+    }
+
     /// The request timed out while it was queued for the connection.
     pub(crate) fn overloaded() -> Self {
         let message = "too many requests are queued for the server, and this one was not sent in time; raise `timeout`, or limit the number of concurrent callers";
@@ -138,8 +142,8 @@ pub enum BackendErrorKind {
     Credentials,
     /// The Redis key of the lock, or of its fencing token, holds unrelated data.
     ForeignRecord,
-    /// The URL or the TLS settings are invalid, the URL points to an unsupported server, or a
-    /// quorum lacks the feature.
+    /// The URL or the TLS settings are invalid, the URL points to an unsupported server, a quorum
+    /// lacks the feature, or a test misuses `use_tokio_clock`.
     Configuration,
     /// The process was forked after the manager had started, so the manager's thread exists only in
     /// the parent.

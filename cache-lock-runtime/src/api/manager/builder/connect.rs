@@ -8,7 +8,7 @@ use crate::{
     engine::manager_core::Core,
     redis::{Deployment, QuorumStore, RedisSettings, RedisStore, Servers, Target},
     types::{
-        error::LockError,
+        error::{BackendError, LockError},
         options::{MAX_EXPIRE, MIN_EXPIRE},
         owner::TokenSource,
     },
@@ -116,8 +116,13 @@ impl LockManagerBuilder {
         if let Servers::Quorum(quorum) = &servers {
             self.fit_to_quorum(quorum.restart_wait)?;
         }
-        let (driver, tokens) =
-            (Arc::new(Driver::new()), Arc::new(TokenSource::new().with_label(self.label.clone())));
+
+        let driver = Arc::new(Driver::new());
+        if let Err(advice) = driver.host.check_server() {
+            return Err(LockError::connect("Redis", BackendError::configuration(advice)));
+        }
+
+        let tokens = Arc::new(TokenSource::new().with_label(self.label.clone()));
         let (for_store, source) = (Arc::clone(&driver), Arc::clone(&tokens));
         let servers: Arc<dyn Deployment> = match servers {
             Servers::Single(parsed) => {

@@ -134,9 +134,12 @@ impl Link {
     /// still has time.
     pub(super) fn watch_first_reply(self: &Arc<Self>) {
         let is_cluster = self.router().is_some_and(|router| router.is_cluster());
-        let Some(runtime) = self.driver.handle().filter(|_| is_cluster) else { return };
+        if !is_cluster {
+            return;
+        }
+
         let (link, sent_at) = (Arc::clone(self), Instant::now());
-        runtime.spawn(async move {
+        self.driver.spawn_background(async move {
             sleep(link.slow_after()).await;
             let is_silent = link
                 .pipeline
@@ -178,13 +181,14 @@ impl Link {
 
     fn wake_supervisor(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         let is_new = state.connectivity.phase == Phase::New;
-        let Some(runtime) = self.driver.handle().filter(|_| is_new) else {
+        if !is_new || self.driver.handle().is_none() {
             return self.changed.notify_one();
-        };
+        }
+
         state.connectivity.phase = Phase::Disconnected;
         drop(state);
         let supervisor = Supervisor(Arc::clone(self));
-        runtime.spawn(async move { supervisor.run().await });
+        self.driver.spawn_background(async move { supervisor.run().await });
     }
 }
 
@@ -337,7 +341,7 @@ impl Supervisor {
         };
         let _ = pipeline.session.connection.socket().move_here();
         pipeline.end = None;
-        tokio::spawn(drain(Arc::clone(link), pipeline));
+        link.driver.spawn_background(drain(Arc::clone(link), pipeline));
         failure
     }
 

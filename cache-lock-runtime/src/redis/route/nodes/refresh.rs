@@ -85,12 +85,10 @@ impl Nodes {
 
     fn start_tasks(self: &Arc<Self>) {
         self.is_cluster.store(true, Relaxed);
-        if let Some(runtime) = self.driver.handle()
-            && !mem::replace(&mut self.refresh.lock().has_tasks, true)
+        if self.driver.handle().is_some() && !mem::replace(&mut self.refresh.lock().has_tasks, true)
         {
-            // The tasks end with the driver.
-            runtime.spawn(Arc::clone(self).keep_checking_url());
-            runtime.spawn(Arc::clone(self).keep_loading());
+            self.driver.spawn_background(Arc::clone(self).keep_checking_url());
+            self.driver.spawn_background(Arc::clone(self).keep_loading());
         }
     }
 
