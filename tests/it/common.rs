@@ -8,4 +8,5 @@ pub(crate) mod fleet;
 pub(crate) mod log;
 pub(crate) mod monitor;
 pub(crate) mod poll;
+pub(crate) mod simulated;
 pub(crate) mod waiters;

@@ -17,6 +17,7 @@ mod once_a_night;
 mod servers;
 mod sets;
 mod shared;
+mod simulation;
 #[cfg(feature = "serde")]
 mod single_flight;
 mod tickets;

@@ -127,7 +127,7 @@ async fn started_body_outlives_its_caller_under_its_lock(fleet: Fleet) {
         assert!(job.is_locked("job:1").await, "{kind:?}");
         assert_eq!(job.finish("job:1").await, 1, "{kind:?}");
         assert_eq!(Arc::strong_count(&job), 1, "the arguments are dropped before the release");
-        wait_until_idle(&job.locks);
+        wait_until_idle(&job.locks).await;
         assert_eq!(fleet.records(), 0);
     }
 }

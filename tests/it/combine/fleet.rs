@@ -148,7 +148,9 @@ async fn calls_of_all_managers_share_a_group(fleet: Fleet) {
         managers.each_ref().map(|locks| (locks.stats().groups, locks.stats().went_local)),
         [(1, 0), (0, 0), (0, 0)]
     );
-    managers.iter().for_each(wait_until_idle);
+    for locks in &managers {
+        wait_until_idle(locks).await;
+    }
     assert_eq!(Arc::strong_count(&shop), 1);
     wait_until("the group's record has expired", || fleet.records() == 0);
 }

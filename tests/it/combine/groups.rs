@@ -38,7 +38,7 @@ async fn waiting_calls_share_a_section_in_order(fleet: Fleet) {
     assert_eq!(fleet.records(), 0, "the results come after the release");
     let stats = shop.locks.stats();
     assert_eq!((stats.groups, stats.group_items, stats.acquired, stats.contended), (1, 4, 2, 0));
-    wait_until_idle(&shop.locks);
+    wait_until_idle(&shop.locks).await;
     assert_eq!(shop.locks.in_hand().flights, 0);
 }
 

@@ -108,7 +108,9 @@ async fn items_are_processed_at_most_once_and_for_their_callers(fleet: Fleet) {
         }
     };
     let fates = (0..40).map(buyer).collect::<JoinSet<_>>().join_all().await.concat();
-    managers.iter().for_each(wait_until_idle);
+    for locks in &managers {
+        wait_until_idle(locks).await;
+    }
 
     let processed = ledger.processed.lock().expect("no panic").clone();
     let distinct: HashSet<_> = processed.iter().collect();

@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use cache_lock::{
     LockError, LockGuard, LockManager, LockManagerBuilder, LockOptions, LostReason, MemoryStore,
+    ReleaseOutcome,
 };
-use test_support::{Cluster, LONG_LEASE, RedisServer, quorum_url};
+use test_support::{Cluster, LONG_LEASE, RedisServer, quorum_url, simulation};
 
 /// A private server, cluster, quorum or memory store.
 pub(crate) enum Fleet {
@@ -100,19 +101,23 @@ pub(crate) fn records(server: &RedisServer) -> usize {
 
 /// The claims and leases that expired on the server.
 pub(crate) fn expired(server: &RedisServer) -> u64 {
+    // The server finds an expired key when it is accessed, or else at some point in real time.
+    server.cli(&["SCAN", "0", "COUNT", "1000000"]);
+
     let stats = server.cli(&["INFO", "stats"]);
     let expired = stats.lines().find_map(|line| line.strip_prefix("expired_keys:"));
     expired.and_then(|text| text.trim().parse().ok()).expect("it is there")
 }
 
 /// The most records that any server has. A caller waits only for a majority, so the third server
-/// gets time to catch up.
+/// gets time to catch up. A simulation stands still meanwhile, so its test has to wait instead.
 fn records_of_quorum(servers: &[RedisServer; 3]) -> usize {
     let start = Instant::now();
     loop {
         let mut counts = servers.each_ref().map(records);
         counts.sort_unstable();
-        if counts[1] == counts[2] || start.elapsed() > Duration::from_secs(5) {
+        if counts[1] == counts[2] || simulation::is_on() || start.elapsed() > Duration::from_secs(5)
+        {
             return counts[2];
         }
     }
@@ -144,9 +149,13 @@ pub(crate) fn loss(error: &LockError) -> Option<LostReason> {
 }
 
 /// Releases a lock. On a busy machine the reply may take longer than an attempt, and the release
-/// then continues in the background.
+/// then continues in the background. In a simulation, it must succeed.
 pub(crate) async fn release(guard: LockGuard) {
-    if let Err(error) = guard.release().await {
+    let result = guard.release().await;
+
+    if simulation::is_on() {
+        assert_eq!(result.expect("the release succeeds"), ReleaseOutcome::Released);
+    } else if let Err(error) = result {
         assert!(error.is_retryable(), "{error}");
     }
 }

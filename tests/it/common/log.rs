@@ -11,6 +11,7 @@ use std::{
 };
 
 use cache_lock::LockKey;
+use test_support::simulation;
 use tracing::{
     Event, Level, Metadata, Subscriber,
     field::{Field, Visit},
@@ -89,7 +90,15 @@ impl Log {
     }
 
     pub(crate) fn matching(&self, is_meant: impl Fn(&Record) -> bool) -> Vec<Record> {
-        lock()[self.start..].iter().filter(|record| is_meant(record)).cloned().collect()
+        // All managers of a simulation run on its thread, and its ports repeat in other tests.
+        let own_thread = simulation::is_on().then(|| thread::current().id());
+        let is_own = |record: &Record| own_thread.is_none_or(|own| record.thread == own);
+
+        lock()[self.start..]
+            .iter()
+            .filter(|record| is_own(record) && is_meant(record))
+            .cloned()
+            .collect()
     }
 
     /// The records about a lock.

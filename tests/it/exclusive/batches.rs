@@ -86,7 +86,7 @@ async fn batch_works_with_the_minimal_rights() {
     assert_eq!((stats.batches, stats.batched), (1, CALLERS as u64));
     assert_eq!(records(&server), CALLERS);
     drop(guards);
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
 }
 
 #[tokio::test]
@@ -155,7 +155,7 @@ impl HeldReplies {
         // Load the script.
         let other = manager_with_long_attempts(&server.url());
         results(queue(server, &other, all_keys()).await).await;
-        wait_until_clean(server);
+        wait_until_clean(server).await;
         let (proxy, scripts) =
             (Arc::new(Proxy::start(server.port())), Arc::<Mutex<Vec<_>>>::default());
         let (holder, seen) = (Arc::clone(&proxy), Arc::clone(&scripts));
@@ -201,7 +201,7 @@ async fn batch_whose_reply_is_lost_is_taken_back_by_one_request() {
     drop(calls);
     held.proxy.cut();
     held.proxy.pass();
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
     assert_eq!(records(&server), 1);
     assert_eq!(*held.scripts.lock().expect("no panic"), [3 * CALLERS, 2 * CALLERS]);
 }

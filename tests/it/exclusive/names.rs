@@ -37,7 +37,7 @@ async fn wait_for_turn(server: &RedisServer, locks: &LockManager, other: &LockMa
         let locks = locks.clone();
         tokio::spawn(async move { locks.acquire("room", &LONG).await })
     };
-    wait_until_listed(server, 1);
+    wait_until_listed(server, 1).await;
     held.release().await.expect("the server responds");
     let guard = guarded(waiting).await.expect("no panic").expect("its turn");
     let name = holder(server);
@@ -59,7 +59,7 @@ async fn idle_manager_has_another_name_after_its_connections_have_ended() {
     let (locks, other) = (locks.expect("the server is there"), connect(&server).await);
     let old = wait_for_turn(&server, &locks, &other).await;
     wait_until("the manager listens", || channels(&server).contains(&old));
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
     // A token that is made before the manager notices the end of its connections would keep the
     // name in use.
     proxy.refuse();

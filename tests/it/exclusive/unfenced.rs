@@ -125,14 +125,14 @@ async fn lock_that_is_taken_is_waited_for_in_list() {
         let locks = locks.clone();
         async move { locks.acquire_unfenced("room", &HOUR).await }
     });
-    wait_until_listed(&server, 1);
+    wait_until_listed(&server, 1).await;
     guarded(holder.release()).await.expect("the server responds");
     let guard = guarded(waiter).await.expect("no panic").expect("it is handed over");
     guarded(guard.release()).await.expect("the server responds");
     for locks in [&locks, &other] {
         // The inbox runs a script when it opens.
         assert!(locks.receives_pushes().await.expect("the server responds"));
-        wait_until_idle(locks);
+        wait_until_idle(locks).await;
     }
     server.cli(&["CONFIG", "RESETSTAT"]);
     cycle(&locks).await;
@@ -176,8 +176,8 @@ async fn plain_command_without_reply_is_taken_back() {
         let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
         assert_eq!(source.kind(), BackendErrorKind::Timeout, "{error}");
         proxy.pass();
-        wait_until_idle(&locks);
-        wait_until_clean(&server);
+        wait_until_idle(&locks).await;
+        wait_until_clean(&server).await;
         if server.calls("set") > executed {
             return;
         }

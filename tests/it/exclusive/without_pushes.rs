@@ -84,8 +84,10 @@ async fn takes_turns(server: &RedisServer, url: &str) {
             server.cli(&["CLIENT", "KILL", "TYPE", "normal"]);
         }
     }
-    wait_until_clean(server);
-    managers.iter().for_each(wait_until_idle);
+    wait_until_clean(server).await;
+    for locks in &managers {
+        wait_until_idle(locks).await;
+    }
     assert_eq!(warnings(&log, server.port()), 2, "one for each manager");
 }
 
@@ -130,10 +132,10 @@ async fn user_with_channels_gets_pushes() {
     let (holder, locks) = (manager(&url).await, manager(&url).await);
     let guard = holder.acquire("room", &LONG).await.expect("it is free");
     let callers = sections(&locks, 1, 1);
-    wait_until_listed(&server, 1);
+    wait_until_listed(&server, 1).await;
     release(guard).await;
     all(callers).await;
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
     assert_eq!(warnings(&log, server.port()), 0);
 }
 
@@ -156,8 +158,10 @@ async fn fleet_of_both_kinds_takes_turns() {
         let mut callers = sections(&notified, 10, 20);
         callers.extend(sections(&polling, 10, 20));
         all(callers).await;
-        wait_until_clean(&server);
-        [notified, polling].iter().for_each(wait_until_idle);
+        wait_until_clean(&server).await;
+        for locks in &[notified, polling] {
+            wait_until_idle(locks).await;
+        }
     }
 }
 
@@ -322,7 +326,7 @@ async fn waiter_gets_lock_though_its_pass_was_never_sent() {
     proxy.cut();
     let guard = guarded(waiter).await.expect("no panic").expect("the lock that was passed on");
     release(guard).await;
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
 }
 
 /// A user with access to channels, but not to waiting lists.
@@ -366,7 +370,7 @@ async fn no_script_ends_half_done() {
                     guard.release().await
                 }
             });
-            wait_until_listed(&server, 1);
+            wait_until_listed(&server, 1).await;
             server.cli(&["ACL", "SETUSER", "app", taken]);
             let released = guard.release().await;
             let served = guarded(caller).await.expect("no panic");

@@ -70,8 +70,8 @@ async fn free_keys_of_burst_cost_one_request_each() {
     let guards = outcomes(burst(&locks, KEYS, PATIENT.expire(Duration::from_secs(600)))).await;
     assert!(guards.iter().all(Result::is_ok), "{:?}", guards.iter().find(|guard| guard.is_err()));
     drop(guards);
-    wait_until_idle(&locks);
-    wait_until_clean(&server);
+    wait_until_idle(&locks).await;
+    wait_until_clean(&server).await;
     let [requested_now, released_now, forgotten] = requested_released_forgotten(&server);
     let (requested, released) = (requested_now - requested, released_now - released);
     assert!(
@@ -101,7 +101,7 @@ async fn large_sets_at_once_are_all_acquired() {
     for set in sets {
         guarded(set.release()).await.expect("the server replies");
     }
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -117,8 +117,8 @@ async fn set_whose_reply_is_lost_is_taken_back_by_one_request() {
     guarded(locks.acquire_all((0..100).map(key), &once)).await.expect_err("there is no reply");
     wait_until("they are taken back", || server.cli(&["EXISTS", "burst:0", "burst:99"]) == "0");
     proxy.pass();
-    wait_until_idle(&locks);
-    wait_until_clean(&server);
+    wait_until_idle(&locks).await;
+    wait_until_clean(&server).await;
     let calls = monitor.calls(&server);
     assert!(calls.iter().all(|call| call.keys == 0 || call.keys >= 100), "{calls:?}");
 }
@@ -172,8 +172,8 @@ async fn timeout_before_request_is_sent_is_reported_as_such() {
     proxy.pass();
     assert!(outcomes(ahead).await.iter().all(Result::is_ok));
     assert_eq!(server.cli(&["EXISTS", "behind:{behind}:fence"]), "0", "it was never sent");
-    wait_until_idle(&locks);
-    wait_until_clean(&server);
+    wait_until_idle(&locks).await;
+    wait_until_clean(&server).await;
     guarded(locks.run(key(0), &PATIENT, async |_| ())).await.expect("the server responds again");
 }
 
@@ -194,8 +194,8 @@ async fn unpolled_requests_hold_up_no_other() {
     for acquiring in unpolled {
         drop(guarded(acquiring).await.expect("it is free"));
     }
-    wait_until_idle(&locks);
-    wait_until_clean(&server);
+    wait_until_idle(&locks).await;
+    wait_until_clean(&server).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -219,8 +219,8 @@ async fn callers_that_give_up_in_backlog_leave_nothing() {
             }
         }
     }
-    wait_until_idle(&locks);
-    wait_until_clean(&server);
+    wait_until_idle(&locks).await;
+    wait_until_clean(&server).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -249,8 +249,8 @@ async fn lock_whose_pass_was_not_sent_is_released() {
     assert!(guarded(next).await.is_err_and(|error| error.is_cancelled()));
     proxy.pass();
     drop(outcomes(before_it).await);
-    wait_until_idle(&locks);
-    wait_until_clean(&server);
+    wait_until_idle(&locks).await;
+    wait_until_clean(&server).await;
 }
 
 /// A server that keeps replying has not failed, however long its backlog takes.
@@ -274,8 +274,8 @@ async fn releases_wait_their_turn_in_backlog() {
         }
     }
     proxy.pass();
-    wait_until_idle(&locks);
-    wait_until_clean(&server);
+    wait_until_idle(&locks).await;
+    wait_until_clean(&server).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -372,7 +372,7 @@ async fn waiters_of_slow_server_send_no_more_requests_than_others() {
         .await;
         first.expect("it is free");
         second.expect("it is passed on");
-        wait_until_idle(&locks);
+        wait_until_idle(&locks).await;
     };
     proxy.set_both(Fault::Delay(Duration::from_millis(150)));
     let monitor = Monitor::of(&server);
@@ -406,10 +406,10 @@ async fn future_is_dropped_at_any_point_of_backlog() {
             }
         }
         assert!(guarded(ahead).await.iter().all(Result::is_ok));
-        wait_until_idle(&locks);
+        wait_until_idle(&locks).await;
     }
     proxy.pass();
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
 }
 
 /// Releases that have queued share a script, which an ACL refuses as a whole.

@@ -221,7 +221,7 @@ async fn server_that_is_busy_is_listened_to_later() {
         });
         wait_until("it is refused", || refused.load(Ordering::SeqCst) > 2);
         busy.store(false, Ordering::SeqCst);
-        wait_until_listed(&server, 1);
+        wait_until_listed(&server, 1).await;
         guard.release().await.expect("the server responds");
         guarded(waiter).await.expect("no panic").expect("it is notified");
         assert_eq!(log.count(front.port(), "no push notifications"), 0, "{command}: {error}");
@@ -274,7 +274,7 @@ async fn pushes_have_a_connection_of_their_own() {
         let locks = locks.clone();
         async move { locks.run("room", &LONG, async |_| ()).await }
     });
-    wait_until_listed(&server, 1);
+    wait_until_listed(&server, 1).await;
     let renewals = server.calls("pexpire");
     wait_until("it is renewed", || guard.is_lost() || server.calls("pexpire") > renewals + 1);
     guard.extend(LONG_LEASE).await.expect("it is not lost");
@@ -301,7 +301,7 @@ async fn connection_that_breaks_while_it_is_set_up_is_opened_again() {
     let (holder, locks) = (connect(server.port()).await, connect(front.port()).await);
     let guard = holder.acquire("room", &LONG).await.expect("it is free");
     let waiter = tokio::spawn(async move { locks.run("room", &LONG, async |_| ()).await });
-    wait_until_listed(&server, 1);
+    wait_until_listed(&server, 1).await;
     guard.release().await.expect("the server responds");
     guarded(waiter).await.expect("no panic").expect("it is notified");
     assert!(broken.load(Ordering::SeqCst) > 2);
@@ -491,7 +491,7 @@ async fn transient_refusal_of_hello_does_not_end_pushes() {
     let guard = holder.acquire("room", &LONG).await.expect("it is free");
     let waiter = tokio::spawn(async move { locks.run("room", &LONG, async |_| ()).await });
     // Only a manager that receives pushes joins the waiting list.
-    wait_until_listed(&server, 1);
+    wait_until_listed(&server, 1).await;
     guard.release().await.expect("the server replies");
     guarded(waiter).await.expect("no panic").expect("it is notified");
 }

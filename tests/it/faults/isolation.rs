@@ -55,7 +55,7 @@ async fn pass_and_claim_overtake_first_acquisitions() {
         let mut next = Box::pin(busy.acquire("room", &PATIENT));
         assert!(poll_once(next.as_mut()).await.is_none());
         if !is_pass {
-            wait_until_listed(&server, 1);
+            wait_until_listed(&server, 1).await;
         }
         // The cohort ends, so the local waiter needs a pass.
         tokio::time::sleep(Duration::from_millis(110)).await;

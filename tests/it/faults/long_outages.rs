@@ -33,7 +33,7 @@ impl Network {
         let locks =
             LockManager::builder().attempt_timeout(ATTEMPT).connect_lazy(&url).expect("a URL");
         release(locks.acquire("warm", &PATIENT).await.expect("it is free")).await;
-        wait_until_idle(&locks);
+        wait_until_idle(&locks).await;
         Self { server, proxy, locks }
     }
 

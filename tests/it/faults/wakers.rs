@@ -59,8 +59,8 @@ async fn wakers_that_panic_end_no_connection() {
     for acquiring in panicking {
         guarded(acquiring).await;
     }
-    wait_until_idle(&locks);
-    wait_until_clean(&server);
+    wait_until_idle(&locks).await;
+    wait_until_clean(&server).await;
     // The manager's thread may have opened its own connection meanwhile.
     assert!(proxy.accepted() <= connections + 1, "no connection has ended");
 }

@@ -63,7 +63,7 @@ async fn longest_label_gets_pushes_and_fits_the_tickets_of_earlier_releases() {
     let (here, there) = (connect().await, connect().await);
     let guard = here.acquire("room", &PATIENT).await.expect("free");
     let waiter = tokio::spawn(async move { (there.acquire("room", &PATIENT).await, there) });
-    wait_until_listed(&server, 1);
+    wait_until_listed(&server, 1).await;
     release(guard).await;
     let (next, _there) = guarded(waiter).await.expect("no panic");
     let next = next.expect("released");

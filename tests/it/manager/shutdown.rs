@@ -116,10 +116,10 @@ impl Section {
         wait_until("the section is signalled", || self.signalled.load(Ordering::SeqCst));
         let second = there.acquire("job:1", &PATIENT.timeout(LEASE + LEASE / 4)).await;
         let is_contended = second.is_err_and(|error| error.is_contended());
-        wait_until_idle(&there);
+        wait_until_idle(&there).await;
         self.may_end.store(true, Ordering::SeqCst);
         assert!(is_contended, "the section still runs");
-        wait_until_idle(here);
+        wait_until_idle(here).await;
         // The lease would expire during a wait.
         assert_eq!(fleet.records(), 0, "the lock is released");
     }

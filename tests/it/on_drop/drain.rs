@@ -28,7 +28,7 @@ async fn running_body_ends_while_other_calls_are_refused(fleet: Fleet) {
         assert!(other.is_locked("job:1").await);
         job.gate.add_permits(1);
         assert_eq!(drain.await, 0);
-        wait_until_idle(&other.locks);
+        wait_until_idle(&other.locks).await;
         assert_eq!((job.finished.load(SeqCst), fleet.records()), (1, 0), "{kind:?}");
     }
 }

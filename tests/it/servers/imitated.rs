@@ -37,7 +37,7 @@ async fn last_reader_grants_the_lock_to_a_writer_on_dragonfly() {
     let (reader, writer) = (listening(&url).await, listening(&url).await);
     let reading = reader.acquire_read("room", &PATIENT).await.expect("it is free");
     let writing = tokio::spawn(async move { writer.acquire("room", &PATIENT).await });
-    wait_until_listed(&server, 1);
+    wait_until_listed(&server, 1).await;
     reading.release().await.expect("the server runs");
     let record = server.cli(&["GET", "room"]);
     assert!(!record.starts_with("cl3:"), "the readers' record is left: {record}");
@@ -57,7 +57,7 @@ async fn waiters_keep_their_order_on_dragonfly() {
         waiters.push(tokio::spawn(async move {
             locks.run("room", &PATIENT, async |guard| guard.token()).await
         }));
-        wait_until_listed(&server, listed);
+        wait_until_listed(&server, listed).await;
     }
     let scores = || server.cli(&["ZRANGE", "room:{room}:waiting", "0", "-1", "WITHSCORES"]);
     let (before, lookups) = (scores(), server.calls("zscore"));
@@ -67,7 +67,7 @@ async fn waiters_keep_their_order_on_dragonfly() {
     for waiter in waiters {
         guarded(waiter).await.expect("no panic").expect("it gets its turn");
     }
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
 }
 
 /// The user of docs/redis/acl.md may not access the key that the ping names.
@@ -130,7 +130,7 @@ async fn waiters_poll_elasticache_serverless() {
     let (here, there) = (listening(&url).await, listening(&url).await);
     let guard = here.acquire_unfenced("room", &PATIENT).await.expect("it is free");
     let reading = tokio::spawn(async move { there.acquire_read("room", &PATIENT).await });
-    wait_until_listed(&node, 1);
+    wait_until_listed(&node, 1).await;
     assert_eq!(guard.release().await.expect("it runs"), ReleaseOutcome::Released);
     assert_eq!(log.count(serverless.port(), "no push notifications"), 1);
     drop(guarded(reading).await.expect("no panic").expect("it gets its turn"));

@@ -55,7 +55,7 @@ async fn locks_move(failover: Failover) {
     let (locks, other) = (connect(&redis).await, connect(&redis).await);
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
     let waiter = tokio::spawn(async move { other.acquire("room", &LONG).await });
-    wait_until_listed(redis.primary(), 1);
+    wait_until_listed(redis.primary(), 1).await;
     wait_until_replicated(&redis, "room");
     wait_until_replicated(&redis, "room:{room}:waiting");
 

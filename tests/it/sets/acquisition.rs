@@ -316,7 +316,7 @@ async fn waiter_of_free_lock_follows_set_that_took_it() {
     let waits = tokio::spawn(async move {
         release(there.acquire("room", &PATIENT).await.expect("it gets its turn")).await;
     });
-    wait_until_listed(server, 1);
+    wait_until_listed(server, 1).await;
     server.cli(&["DEL", "room"]);
     let set = here.acquire_all(["other", "room"], &PATIENT).await.expect("both are free");
     // On a busy machine the waiter may come first.
@@ -340,7 +340,7 @@ async fn release_of_demanded_set_costs_one_request() {
         let set = here.acquire_all(["other", "room"], &PATIENT).await.expect("both are free");
         let (token, waiter) = (server.cli(&["GET", "other"]), there.clone());
         let waits = tokio::spawn(async move { waiter.acquire("room", &PATIENT).await });
-        wait_until_listed(server, 1);
+        wait_until_listed(server, 1).await;
         if round > 0 {
             wait_for_earlier_pushes(&fleet, &here, &there).await;
         }
@@ -384,7 +384,7 @@ async fn each_lock_of_set_gets_token_above_its_fence() {
     let all = async || locks.acquire_all([1, 2, 3].map(account), &PATIENT).await;
     let now = all().await.expect("all are free")[0].token().as_i64();
     for ahead in [now + 3_600_000_000, 8_000_000_000_000_000] {
-        wait_until_idle(&locks);
+        wait_until_idle(&locks).await;
         server.cli(&["SET", "account:{account:2}:fence", &ahead.to_string()]);
         let set = all().await.expect("all are free");
         assert_eq!(set[1].token().as_i64(), ahead + 1);
@@ -395,7 +395,7 @@ async fn each_lock_of_set_gets_token_above_its_fence() {
     }
     // Compared as text, each of these values sorts before the current time.
     for foreign in [format!("{now}0"), format!("{}-abcde", now / 1_000_000 - 1)] {
-        wait_until_idle(&locks);
+        wait_until_idle(&locks).await;
         server.cli(&["SET", "account:{account:2}:fence", &foreign]);
         all().await.expect_err("it is no fencing number");
         assert_eq!(server.cli(&["GET", "account:{account:2}:fence"]), foreign);

@@ -36,7 +36,7 @@ async fn unpolled_set_stops_no_other_caller(fleet: Fleet) {
         unpolled.await.expect("free").release().await.expect("no failure");
     }
     release(taken).await;
-    wait_until_idle(&here);
+    wait_until_idle(&here).await;
 }
 
 /// The request is on the connection of a runtime whose only thread is blocked.
@@ -67,8 +67,8 @@ async fn blocked_runtime_of_set_stops_no_other_caller() {
     release(other.expect("it does not hang").expect("it gets its turn")).await;
     end.send(()).expect("it waits");
     thread.join().expect("no panic").expect("no failure");
-    wait_until_clean(fleet.server().expect("it is one"));
-    wait_until_idle(&locks);
+    wait_until_clean(fleet.server().expect("it is one")).await;
+    wait_until_idle(&locks).await;
 }
 
 /// The locks before and after the refused one are released.
@@ -83,7 +83,7 @@ async fn set_that_server_refuses_leaves_no_lock() {
         let error = locks.acquire_all(all(), &soon).await.expect_err(what);
         assert!(matches!(error, LockError::Backend { .. }), "{what}: {error}");
         wait_until(what, || server.cli(&["EXISTS", "account:1", "account:2", "account:3"]) == "0");
-        wait_until_idle(&locks);
+        wait_until_idle(&locks).await;
     };
     server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
     refused("the server is full").await;
@@ -108,7 +108,7 @@ async fn set_that_fails_in_its_middle_releases_the_locks_before() {
     let options = PATIENT.timeout(Duration::from_secs(5)).expire(Duration::from_secs(3600));
     let error = locks.acquire_all([1, 2, 3].map(account), &options).await.expect_err("no fence");
     assert!(!error.is_contended() && error.key() == Some(&account(2)), "{error}");
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
 }
 
 /// The set holds the earlier locks while it waits, and the later ones stay free.
@@ -128,8 +128,8 @@ async fn large_set_waits_for_lock_in_its_middle() {
     let set = waits.await.expect("no panic").expect("free in the end");
     assert_eq!((set.len(), set.is_lost()), (1000, false));
     set.release().await.expect("no failure");
-    wait_until_clean(fleet.server().expect("it is one"));
-    wait_until_idle(&here);
+    wait_until_clean(fleet.server().expect("it is one")).await;
+    wait_until_idle(&here).await;
 }
 
 #[tokio::test]

@@ -104,7 +104,7 @@ async fn replicas_confirm_a_set_as_a_whole() {
     let soon = PATIENT.timeout(Duration::ZERO).expire(Duration::from_secs(3600));
     let error = guarded(locks.acquire_all([1, 2].map(account), &soon)).await;
     assert!(error.expect_err("no replica has them").is_retryable());
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
 }
 
 /// Behind a proxy each lock takes a round trip, and all together would take 40 s.
@@ -118,6 +118,6 @@ async fn set_that_is_acquired_lock_by_lock_ends_with_its_timeout() {
     let set = guarded(locks.acquire_all((0..1000).map(account), &soon)).await;
     let error = set.map(drop).expect_err("the time is too short");
     assert!(error.is_retryable() && error.to_string().contains("of 1000 locks"), "{error}");
-    wait_until_clean(&server);
-    wait_until_idle(&locks);
+    wait_until_clean(&server).await;
+    wait_until_idle(&locks).await;
 }

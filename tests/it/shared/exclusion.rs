@@ -92,7 +92,7 @@ async fn readers_overlap_and_exclude_a_writer(fleet: Fleet) {
     assert!(!can_read(&here).await && !can_read(&there).await);
     release(writer).await;
     wait_until_empty(&fleet).await;
-    wait_until_idle(&here);
+    wait_until_idle(&here).await;
 }
 
 async fn permits_stay_within_their_bound(fleet: Fleet) {
@@ -115,7 +115,9 @@ async fn permits_stay_within_their_bound(fleet: Fleet) {
     callers.join_all().await;
     assert_eq!(most.load(SeqCst), 4);
     wait_until_empty(&fleet).await;
-    managers.iter().for_each(wait_until_idle);
+    for locks in &managers {
+        wait_until_idle(locks).await;
+    }
 }
 
 /// A guard that is neither renewed nor dropped simulates a crashed process.
@@ -195,7 +197,7 @@ async fn cancelled_writer_lifts_its_bar(fleet: Fleet) {
     let writer = fleet.manager().await;
     let error = writer.acquire(KEY, &BRIEF).await.expect_err("a reader stays");
     assert!(error.is_contended(), "{error}");
-    wait_until_idle(&writer);
+    wait_until_idle(&writer).await;
     assert!(can_read(&there).await);
 
     let writer = waiting_writer(&fleet, &there).await;
@@ -233,7 +235,7 @@ async fn callers_without_a_permit_time_out_as_contended(fleet: Fleet) {
     }
     drop(held);
     wait_until_empty(&fleet).await;
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
 }
 
 async fn forced_release_ends_all_shares(fleet: Fleet) {

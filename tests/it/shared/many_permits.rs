@@ -58,7 +58,7 @@ async fn releases_share_a_script_under_a_namespace() {
     server.stop();
     drop(held);
     server.cont();
-    assert_released(&locks, &server);
+    assert_released(&locks, &server).await;
     assert!(server.calls("evalsha") - before < 500, "{}", server.calls("evalsha") - before);
 }
 

@@ -80,7 +80,7 @@ async fn bar_of_a_killed_writer_ends() {
     let (here, there) = (manager(&server.url()).await, manager(&server.url()).await);
     let _reading = here.acquire_read("room", &PATIENT).await.expect("it is free");
     let victim = child::start("shared::on_redis::victim", &server, &"writer");
-    wait_until_listed(&server, 1);
+    wait_until_listed(&server, 1).await;
     drop(victim);
     for locks in [&there, &here] {
         let _joined = guarded(locks.acquire_read("room", &PATIENT)).await.expect("the bar ends");
@@ -98,18 +98,18 @@ async fn first_reader_after_a_writer_admits_the_others_and_bars_for_the_next_wri
     for listed in 1..=3 {
         let reader = listening(&server.url()).await;
         readers.spawn(async move { reader.acquire_read("room", &PATIENT).await });
-        wait_until_listed(&server, listed);
+        wait_until_listed(&server, listed).await;
     }
     let writer = listening(&server.url()).await;
     let writer = tokio::spawn(async move { writer.acquire("room", &PATIENT).await });
-    wait_until_listed(&server, 4);
+    wait_until_listed(&server, 4).await;
     release(writing).await;
     let first = guarded(readers.join_next()).await;
     assert_eq!(entries(&server), 3);
     assert!(locks.try_acquire_read("room", &PATIENT).await.expect("the server runs").is_none());
     drop((first, readers.join_all().await));
     release(guarded(writer).await.expect("it does not panic").expect("it is next")).await;
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -132,7 +132,7 @@ async fn overlapping_readers_share_one_entry_and_its_renewals() {
     all.wait().await;
     assert_eq!(entries(&server), 1);
     readers.join_all().await;
-    assert_released(&locks, &server);
+    assert_released(&locks, &server).await;
     let requests = proxy.commands() - before;
     assert!(requests <= 50, "{requests}");
     assert!(server.calls("get") <= 60, "a renewal names the share once");
@@ -171,7 +171,7 @@ async fn writer_without_pushes_keeps_its_turn() {
     reading.release().await.expect("the server runs");
     assert!(readers.try_acquire_read("room", &PATIENT).await.expect("the server runs").is_none());
     release(guarded(writer).await.expect("it does not panic").expect("it is next")).await;
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -257,7 +257,7 @@ async fn permits_are_handed_over_without_requests() {
     assert!(callers.as_mut().now_or_never().is_none());
     drop(held);
     callers.await;
-    assert_released(&locks, &server);
+    assert_released(&locks, &server).await;
     assert!(scripts(&server) < 500, "{}", scripts(&server));
 }
 
@@ -270,7 +270,7 @@ async fn each_manager_waits_once_and_freed_permits_go_round() {
         for locks in vec![listening(&server.url()).await; 10] {
             callers.spawn(async move { (manager, permit(&locks, 4).await) });
         }
-        wait_until_listed(&server, manager + 1);
+        wait_until_listed(&server, manager + 1).await;
     }
     let mut served = Vec::new();
     for expected in [0, 1, 0, 1] {
@@ -307,7 +307,7 @@ async fn thousand_permits_are_acquired_and_renewed_together() {
     // The renewals may have raised the connection's limit so far that no release has to queue. So
     // `many_permits` counts the scripts of releases.
     drop(held);
-    assert_released(&locks, &server);
+    assert_released(&locks, &server).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -352,7 +352,7 @@ async fn unanswered_request_for_several_permits_is_taken_back() {
     for locks in vec![locks.clone(); 5] {
         callers.spawn(async move { permit(&locks, 8).await });
     }
-    wait_until_listed(&server, 1);
+    wait_until_listed(&server, 1).await;
     // The manager's timer sends the next request, since the push is held up too.
     proxy.set(Direction::Replies, Fault::Hold);
     drop(writing);
@@ -360,5 +360,5 @@ async fn unanswered_request_for_several_permits_is_taken_back() {
     callers.shutdown().await;
     wait_until("they are taken back", || server.cli(&["EXISTS", KEY]) == "0");
     proxy.pass();
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
 }

@@ -38,7 +38,7 @@ async fn of_each_kind(fleet: &Fleet, test: impl AsyncFn(LockManager, &str)) {
         let locks = fleet.manager().await;
         test(locks.clone(), kind).await;
         wait_until("nothing is left", || locks.in_hand().flights == 0);
-        wait_until_idle(&locks);
+        wait_until_idle(&locks).await;
         if let Some(server) = fleet.server() {
             server.cli(&["FLUSHALL"]);
         }

@@ -36,7 +36,7 @@ where
     assert_eq!(values, [1; 1000]);
     assert_eq!(work.begun(), 1);
     wait_until("nothing is left", || locks.in_hand().flights == 0);
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
 }
 
 async fn one_of_many_computes(fleet: Fleet) {

@@ -77,7 +77,7 @@ async fn adoption_that_too_few_replicas_have_is_taken_back() {
     wait_until("it is taken back", || fleet.records() == 0);
     let invalid = locks.adopt(&ticket, &PATIENT).await.expect_err("it has ended");
     assert_eq!(loss(&invalid), Some(LostReason::TicketOver), "{invalid}");
-    wait_until_idle(&strict);
+    wait_until_idle(&strict).await;
 }
 
 /// The caller is not polled while its lease runs out.
@@ -96,7 +96,7 @@ async fn adoption_that_is_read_too_late_grants_nothing() {
     wait_until("the adopted lease expires", || server.cli(&["EXISTS", "job"]) == "0");
     let error = adoption.await.expect_err("its lease has expired");
     assert!(error.is_lost() || error.is_retryable(), "{error}");
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
 }
 
 /// A job may reach a worker of another environment.

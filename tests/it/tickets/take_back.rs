@@ -33,7 +33,7 @@ async fn failed_ticket_is_taken_back() {
         proxy.pass();
         release(guarded(locks.acquire("job", &PATIENT)).await.expect("no one has the ticket"))
             .await;
-        wait_until_idle(&locks);
+        wait_until_idle(&locks).await;
     }
 }
 
@@ -79,6 +79,6 @@ async fn failed_ticket_respects_hold_at_least() {
     proxy.set(Direction::Replies, Fault::Hold);
     guard.into_ticket().await.expect_err("no reply arrives");
     proxy.pass();
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
     assert_eq!(server.cli(&["EXISTS", "job"]), "1");
 }

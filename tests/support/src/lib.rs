@@ -17,6 +17,7 @@ mod proxy;
 mod quorum;
 mod redis;
 mod resp;
+pub mod simulation;
 mod temp_dir;
 mod wait;
 
@@ -36,4 +37,4 @@ pub use crate::redis::{
 };
 pub use crate::resp::{Reply, Session};
 pub use crate::temp_dir::TempDir;
-pub use crate::wait::{LONG_LEASE, wait_until};
+pub use crate::wait::{LONG_LEASE, eventually, wait_until};

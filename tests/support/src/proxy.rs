@@ -2,12 +2,14 @@
 //!
 //! One thread accepts connections, and one thread forwards each direction of each connection. Bytes
 //! pass through the proxy's [`Layer`], if it has one, and then through the current [`Fault`].
+//! In a simulation, tasks and pipes take the place of threads and sockets.
 
 mod commands;
 mod connection;
 mod imitations;
 mod path;
 mod rule;
+mod simulated;
 
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
@@ -15,10 +17,13 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use self::commands::CommandCounter;
 use self::connection::Connection;
 use self::path::Path;
 use self::rule::Rule;
 pub use self::rule::Verdict;
+use self::simulated::Pipes;
+use crate::simulation;
 
 /// A direction of traffic through a [`Proxy`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,6 +77,8 @@ struct Shared {
     faults: Mutex<Faults>,
     changed: Condvar,
     connections: Mutex<Vec<Arc<Connection>>>,
+    /// The connections in a simulation.
+    pipes: Pipes,
     closing: AtomicBool,
     refusing: AtomicBool,
     has_held: AtomicBool,
@@ -141,9 +148,14 @@ impl Proxy {
     }
 
     fn listen(port: u16, target: u16, layer: Option<Layer>) -> Self {
+        let shared = Arc::new(Shared { target: target.into(), layer, ..Shared::default() });
+        if simulation::is_on() {
+            let port = simulation::listen(port, &shared);
+            return Self { port, shared, acceptor: None };
+        }
+
         let listener = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
         let port = listener.local_addr().expect("the listener is bound").port();
-        let shared = Arc::new(Shared { target: target.into(), layer, ..Shared::default() });
         let acceptor = std::thread::spawn({
             let shared = Arc::clone(&shared);
             move || shared.accept_all(&listener)
@@ -165,13 +177,13 @@ impl Proxy {
     /// Sets the fault of one direction.
     pub fn set(&self, direction: Direction, fault: Fault) {
         *self.shared.faults().of(direction) = fault;
-        self.shared.changed.notify_all();
+        self.shared.notify();
     }
 
     /// Sets the fault of both directions at once.
     pub fn set_both(&self, fault: Fault) {
         *self.shared.faults() = Faults { requests: fault, replies: fault, trigger: None };
-        self.shared.changed.notify_all();
+        self.shared.notify();
     }
 
     /// Ends all faults: the proxy accepts connections and forwards both directions.
@@ -192,15 +204,17 @@ impl Proxy {
 
     /// Closes every open connection and discards its held bytes. New connections are accepted.
     pub fn cut(&self) {
+        self.shared.pipes.close_all();
         for connection in self.shared.connections().drain(..) {
             connection.close();
         }
-        self.shared.changed.notify_all();
+        self.shared.notify();
     }
 
     /// Ends every [`Fault::Hold`], and closes the client side of each connection. A client sees its
     /// connection close while the server still receives its last requests.
     pub fn hang_up(&self) {
+        self.shared.pipes.hang_up();
         for connection in self.shared.connections().iter() {
             connection.hang_up();
         }
@@ -229,7 +243,7 @@ impl Proxy {
     /// How many connections are open now.
     #[must_use]
     pub fn open(&self) -> usize {
-        self.shared.connections().len()
+        self.shared.connections().len() + self.shared.pipes.len()
     }
 
     /// How many Redis commands were forwarded, including those that a client sends by itself, such
@@ -250,9 +264,9 @@ impl Drop for Proxy {
     fn drop(&mut self) {
         self.shared.closing.store(true, Ordering::SeqCst);
         self.refuse();
-        // This connection wakes the thread that is blocked in `accept`.
-        let _ = TcpStream::connect(("127.0.0.1", self.port));
         if let Some(acceptor) = self.acceptor.take() {
+            // This connection wakes the thread that is blocked in `accept`.
+            let _ = TcpStream::connect(("127.0.0.1", self.port));
             let _ = acceptor.join();
         }
     }
@@ -268,6 +282,35 @@ impl Faults {
 }
 
 impl Shared {
+    fn notify(&self) {
+        self.changed.notify_all();
+        self.pipes.changed.notify_waiters();
+    }
+
+    /// Counts a chunk, and returns the bytes to forward for it. Counting comes first, so that a
+    /// test that sees the effect of the bytes also sees their count.
+    fn account<'a>(
+        &self,
+        direction: Direction,
+        chunk: &'a [u8],
+        counter: &mut CommandCounter,
+    ) -> &'a [u8] {
+        self.bytes(direction).fetch_add(chunk.len() as u64, Ordering::SeqCst);
+
+        let mut faults = self.faults();
+        if direction == Direction::Requests {
+            self.commands.fetch_add(counter.count(chunk), Ordering::SeqCst);
+            if faults.trigger.is_some_and(|text| String::from_utf8_lossy(chunk).contains(text)) {
+                faults.replies = Fault::Swallow;
+            }
+        }
+
+        match *faults.of(direction) {
+            Fault::Replace(text) => text.as_bytes(),
+            _ => chunk,
+        }
+    }
+
     fn faults(&self) -> MutexGuard<'_, Faults> {
         self.faults.lock().unwrap_or_else(PoisonError::into_inner)
     }

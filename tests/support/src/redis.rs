@@ -9,7 +9,7 @@ use std::fs;
 use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub use self::builder::RedisBuilder;
 pub use self::cluster::{Cluster, Migration};
@@ -17,6 +17,7 @@ pub use self::patterns::PatternSubscriber;
 pub use self::replicated::ReplicatedRedis;
 use crate::process::Process;
 use crate::resp::{Connection, Reply, Session};
+use crate::simulation::Bridge;
 use crate::temp_dir::TempDir;
 use crate::wait::wait_until;
 
@@ -51,6 +52,8 @@ pub struct RedisServer {
     is_sentinel: bool,
     /// The server's own sentinel, if the tests run behind sentinels.
     sentinel: Option<Box<RedisServer>>,
+    /// Present if the server was started in a simulation.
+    bridge: Option<Arc<Bridge>>,
 }
 
 impl RedisServer {
@@ -148,6 +151,10 @@ impl RedisServer {
     /// Kills the server with SIGKILL. Does nothing if it is already down.
     pub fn kill(&self) {
         *self.process() = None;
+
+        if let Some(bridge) = &self.bridge {
+            bridge.detach();
+        }
     }
 
     /// Freezes the server with SIGSTOP, and waits until it is frozen. Connections stay open and the
@@ -157,6 +164,10 @@ impl RedisServer {
     ///
     /// When the server is down.
     pub fn stop(&self) {
+        if let Some(bridge) = &self.bridge {
+            return bridge.set_frozen(true);
+        }
+
         let process = self.process();
         let process = process.as_ref().expect("the server is running");
         process.signal("STOP");
@@ -172,6 +183,10 @@ impl RedisServer {
     /// Whether the server is neither down nor frozen.
     #[must_use]
     pub fn is_running(&self) -> bool {
+        if self.bridge.as_ref().is_some_and(|bridge| bridge.is_frozen()) {
+            return false;
+        }
+
         let stat = self
             .process()
             .as_ref()
@@ -185,6 +200,10 @@ impl RedisServer {
     ///
     /// When the server is down.
     pub fn cont(&self) {
+        if let Some(bridge) = &self.bridge {
+            return bridge.set_frozen(false);
+        }
+
         self.process().as_ref().expect("the server is running").signal("CONT");
     }
 
@@ -281,7 +300,11 @@ impl RedisServer {
     ///
     /// The outer error means that there was no reply. The inner one is the server's error text.
     pub fn try_command(&self, command: &[&str]) -> std::io::Result<Result<Reply, String>> {
-        Connection::open(self.port, self.password.as_deref())?.command(command)
+        let request = || Connection::open(self.port, self.password.as_deref())?.command(command);
+        match &self.bridge {
+            Some(bridge) => bridge.in_step(request),
+            None => request(),
+        }
     }
 
     /// Returns a persistent connection as the default user.
@@ -324,6 +347,10 @@ impl RedisServer {
         if self.is_sentinel {
             command.arg("--sentinel");
         }
+        if let Some(bridge) = &self.bridge {
+            bridge.prepare(&mut command);
+        }
+
         *self.process() = Some(Process::spawn(command, self.dir.path()));
     }
 
@@ -356,7 +383,14 @@ impl RedisServer {
             running.is_none_or(|id| self.responds(id))
         });
         let output = || ["out.log", "err.log"].map(|name| self.dir.log_tail(name)).join("\n");
-        if ended { Err(output()) } else { Ok(()) }
+        if ended {
+            return Err(output());
+        }
+
+        if let Some(bridge) = &self.bridge {
+            bridge.attach(&self.cli(&["TIME"]));
+        }
+        Ok(())
     }
 
     /// Whether the port is served by the process `pid`, and not by another process that took the

@@ -10,8 +10,8 @@ pub const LONG_LEASE: Duration = HANG_GUARD.saturating_mul(10);
 
 /// Polls `condition` until it holds.
 ///
-/// This blocks the thread. In an async test, call it through `spawn_blocking` or on a runtime with
-/// more than one worker.
+/// This blocks the thread. An async test needs a runtime with more than one worker, or
+/// [`eventually`].
 ///
 /// # Panics
 /// When the condition does not hold within a minute. The message includes `what`.
@@ -20,5 +20,21 @@ pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     while !condition() {
         assert!(start.elapsed() < HANG_GUARD, "waited {HANG_GUARD:?} in vain until {what}");
         sleep(Duration::from_millis(5));
+    }
+}
+
+/// Like [`wait_until`], but it sleeps on tokio's clock, so it also works in a simulation. It returns
+/// at most 1 ms late, or 1 % of a long wait.
+///
+/// # Panics
+/// When the condition does not hold within a minute.
+pub async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
+    let start = tokio::time::Instant::now();
+    while !condition() {
+        let waited = start.elapsed();
+        assert!(waited < HANG_GUARD, "waited {HANG_GUARD:?} in vain until {what}");
+
+        let pause = (waited.as_millis() as u64 / 100).max(1);
+        tokio::time::sleep(Duration::from_millis(pause)).await;
     }
 }

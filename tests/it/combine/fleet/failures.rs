@@ -74,7 +74,9 @@ async fn calls_that_time_out_are_refused_and_never_run() {
         assert!(matches!(refused, Err(Error::Lock(LockError::Contended { .. }))), "{refused:?}");
     }
     drop(holder);
-    managers.iter().for_each(wait_until_idle);
+    for locks in &managers {
+        wait_until_idle(locks).await;
+    }
     assert_eq!(shop.groups().len(), 0);
 }
 

@@ -55,7 +55,7 @@ async fn parcel_of_another_type_is_returned() {
     server.cli(&["HSET", &group, "cl2:other.1.0:1", "8 [\"ann\"]", "cl2:other.1.0:2", "11 [2]"]);
     drop(holder);
     sold(call).await;
-    wait_until_idle(&leader);
+    wait_until_idle(&leader).await;
     assert_eq!(
         ["cl2:other.1.0:1", "cl2:other.1.0:2"].map(|id| server.cli(&["HGET", &group, id])),
         ["", "[20]"]

@@ -33,13 +33,13 @@ fn waiting(locks: &LockManager) -> JoinHandle<LockGuard> {
 }
 
 /// Makes a manager wait for the lock, at the end of the waiting list.
-fn listed_behind(
+async fn listed_behind(
     server: &RedisServer,
     locks: &LockManager,
     before: usize,
 ) -> JoinHandle<LockGuard> {
     let waiting = waiting(locks);
-    wait_until_listed(server, before + 1);
+    wait_until_listed(server, before + 1).await;
     waiting
 }
 
@@ -54,7 +54,7 @@ async fn release_grants_to_manager_that_waits() {
     let server = RedisServer::start();
     let (holder, locks) = (manager(&server).await, manager(&server).await);
     let guard = taken(&holder).await;
-    let waiter = listed_behind(&server, &locks, 0);
+    let waiter = listed_behind(&server, &locks, 0).await;
     let token = listed(&server).remove(0);
     let monitor = Monitor::of(&server);
     release(guard).await;
@@ -67,7 +67,7 @@ async fn release_grants_to_manager_that_waits() {
     assert_eq!(server.cli(&["GET", "room"]), token);
     assert!(listed(&server).is_empty());
     release(guard).await;
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
     assert_eq!(expired(&server), 0);
 }
 
@@ -84,14 +84,14 @@ async fn managers_take_turns_in_order_of_their_coming() {
             order.lock().expect("no panic").push(number);
             release(guard).await;
         }));
-        wait_until_listed(&server, number + 1);
+        wait_until_listed(&server, number + 1).await;
     }
     release(guard).await;
     for waiter in waiters {
         guarded(waiter).await.expect("no panic");
     }
     assert_eq!(*order.lock().expect("no panic"), [0, 1, 2, 3, 4]);
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
     assert_eq!(expired(&server), 0);
 }
 
@@ -107,7 +107,7 @@ async fn manager_is_listed_once_for_key() {
         tokio::spawn(async move { release(taken(&locks).await).await })
     };
     let first = one_section();
-    wait_until_listed(&server, 1);
+    wait_until_listed(&server, 1).await;
     let before = server.calls("evalsha");
     let more: Vec<_> = (0..100).map(|_| one_section()).collect();
     wait_until("all wait", || locks.in_hand().tasks >= 101);
@@ -131,8 +131,8 @@ async fn manager_is_listed_once_for_key() {
     for waiter in [first].into_iter().chain(more) {
         guarded(waiter).await.expect("no panic");
     }
-    wait_until_clean(&server);
-    wait_until_idle(&locks);
+    wait_until_clean(&server).await;
+    wait_until_idle(&locks).await;
 }
 
 /// The ACL rules of a user without `PUBSUB NUMSUB`, which distinguishes a live manager from a
@@ -180,8 +180,8 @@ async fn gone_before_another(server: &RedisServer, watched: Watched, costs: Cost
     let gone = LockManager::connect(&through).await.expect("the server runs");
     let _watcher = watched.0.then(|| PatternSubscriber::of(server));
     let guard = taken(&holder).await;
-    let lost = listed_behind(server, &gone, 0);
-    let waiter = listed_behind(server, &locks, 1);
+    let lost = listed_behind(server, &gone, 0).await;
+    let waiter = listed_behind(server, &locks, 1).await;
     let token = listed(server).remove(0);
     proxy.refuse();
     wait_until("it listens no more", || {
@@ -212,8 +212,8 @@ async fn grant_of_stopped_process_passes_on() {
     let mut stopped = Member::start(&server, &log);
     let guard = taken(&holder).await;
     stopped.begin(Work { callers: 1, sections: 1, expire: SECOND * 3600, timeout: SECOND * 60 });
-    wait_until_listed(&server, 1);
-    let waiter = listed_behind(&server, &locks, 1);
+    wait_until_listed(&server, 1).await;
+    let waiter = listed_behind(&server, &locks, 1).await;
     let granted = listed(&server).remove(0);
     stopped.stop();
     release(guard).await;
@@ -224,7 +224,7 @@ async fn grant_of_stopped_process_passes_on() {
     release(guard).await;
     let report = stopped.report();
     assert_eq!((report.sections, report.failed, report.lost), (1, 0, 0));
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
 }
 
 /// The manager opens a new connection, and its waiters retry.
@@ -236,7 +236,7 @@ async fn lost_pushes_cost_no_turn() {
     for round in 0..20 {
         let guard = taken(&holder).await;
         let waiter = waiting(&locks);
-        wait_until_listed(&server, 1);
+        wait_until_listed(&server, 1).await;
         if round % 2 == 0 {
             kill_inboxes(&server);
             release(guard).await;
@@ -248,10 +248,10 @@ async fn lost_pushes_cost_no_turn() {
         assert!(guard.token().as_i64() > token);
         token = guard.token().as_i64();
         release(guard).await;
-        wait_until_clean(&server);
+        wait_until_clean(&server).await;
     }
-    wait_until_idle(&locks);
-    wait_until_idle(&holder);
+    wait_until_idle(&locks).await;
+    wait_until_idle(&holder).await;
     assert_eq!(expired(&server), 0, "a waiter waited for a claim to expire");
 }
 
@@ -261,12 +261,12 @@ async fn lock_that_becomes_free_without_push_is_taken() {
     let server = RedisServer::start();
     let (holder, locks) = (manager(&server).await, manager(&server).await);
     let guard = taken(&holder).await;
-    let waiter = listed_behind(&server, &locks, 0);
+    let waiter = listed_behind(&server, &locks, 0).await;
     // The lease has an hour to go.
     server.cli(&["DEL", "room"]);
     release(guarded(waiter).await.expect("no panic")).await;
     drop(guard);
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -275,16 +275,16 @@ async fn flushed_scripts_cost_no_turn() {
     let (holder, locks) = (manager(&server).await, manager(&server).await);
     for _ in 0..5 {
         let guard = taken(&holder).await;
-        let waiter = listed_behind(&server, &locks, 0);
+        let waiter = listed_behind(&server, &locks, 0).await;
         server.cli(&["SCRIPT", "FLUSH"]);
         release(guard).await;
         let guard = guarded(waiter).await.expect("no panic");
-        let waiter = listed_behind(&server, &holder, 0);
+        let waiter = listed_behind(&server, &holder, 0).await;
         server.cli(&["SCRIPT", "FLUSH"]);
         release(guard).await;
         release(guarded(waiter).await.expect("no panic")).await;
     }
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
     assert_eq!(expired(&server), 0);
 }
 
@@ -305,7 +305,7 @@ async fn server_that_comes_back_empty_serves_waiters() {
             })
         })
         .collect();
-    wait_until_listed(&server, 2);
+    wait_until_listed(&server, 2).await;
     server.restart(Data::Lose);
     for waiter in waiters {
         guarded(waiter).await.expect("no panic");
@@ -314,8 +314,10 @@ async fn server_that_comes_back_empty_serves_waiters() {
     assert_eq!(tokens.len(), 151);
     assert!(tokens.is_sorted_by(|before, after| before < after), "{tokens:?}");
     drop(guard);
-    wait_until_clean(&server);
-    managers.iter().for_each(wait_until_idle);
+    wait_until_clean(&server).await;
+    for locks in &managers {
+        wait_until_idle(locks).await;
+    }
 }
 
 /// The manager releases an unwanted grant as soon as it receives the push.
@@ -324,21 +326,21 @@ async fn unwanted_grants_go_back() {
     let server = RedisServer::start();
     let (holder, locks) = (manager(&server).await, manager(&server).await);
     let guard = taken(&holder).await;
-    let waiter = listed_behind(&server, &locks, 0);
+    let waiter = listed_behind(&server, &locks, 0).await;
     let token = listed(&server).remove(0);
     waiter.abort();
-    wait_until_listed(&server, 0);
+    wait_until_listed(&server, 0).await;
     release(guard).await;
     for what in ["grant", "demand"] {
         // The record that a late request would leave.
         server.cli(&["SET", "room", &token, "PX", "3600000"]);
         server.cli(&["PUBLISH", inbox(&token), &format!("{what} {token} room")]);
-        wait_until_clean(&server);
+        wait_until_clean(&server).await;
     }
     // A waiter notifies the manager named in the holder's token, which knows nothing of this grant.
     server.cli(&["SET", "room", &token, "PX", "3600000"]);
     release(guarded(waiting(&holder)).await.expect("no panic")).await;
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
 }
 
 /// The manager retries as soon as it has reconnected, and finds the grant.
@@ -352,7 +354,7 @@ async fn grant_lost_with_its_connection_is_found_again() {
         let locks = LockManager::connect(&server.url_through(proxy.port())).await;
         let locks = locks.expect("the server runs");
         let guard = taken(&holder).await;
-        let waiter = listed_behind(&server, &locks, 0);
+        let waiter = listed_behind(&server, &locks, 0).await;
         let granted = listed(&server).remove(0);
         proxy.set(Direction::Replies, Fault::Hold);
         release(guard).await;
@@ -360,7 +362,7 @@ async fn grant_lost_with_its_connection_is_found_again() {
         proxy.cut();
         proxy.pass();
         release(guarded(waiter).await.expect("no panic")).await;
-        wait_until_clean(&server);
+        wait_until_clean(&server).await;
     }
     // Every grant would expire if the waiters retried only on their timers.
     assert!(expired(&server) < ROUNDS / 2, "the claims were waited for");
@@ -389,7 +391,7 @@ async fn forged_push_begins_no_section() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("the server runs");
     server.cli(&["SET", "room", SILENT, "PX", "3600000"]);
-    let waiter = listed_behind(&server, &locks, 0);
+    let waiter = listed_behind(&server, &locks, 0).await;
     let token = listed(&server).remove(0);
     let monitor = Monitor::of(&server);
     for what in ["transfer:7:1:1", "yielded", "demand", "grant"] {
@@ -415,7 +417,7 @@ async fn claim_shortens_a_lease_to_that_of_its_waiter() {
     for pushed in [true, false] {
         server.cli(&["SET", "room", SILENT, "PX", "3600000"]);
         let waiter = tokio::spawn(acquiring(&locks, LONG.expire(600 * SECOND)));
-        wait_until_listed(&server, 1);
+        wait_until_listed(&server, 1).await;
         let token = &listed(&server)[0];
         server.cli(&["EVAL", GIVE, "2", "room", "room:{room}:waiting", token]);
         if pushed {

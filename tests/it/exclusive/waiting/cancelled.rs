@@ -26,9 +26,9 @@ async fn taken(locks: &LockManager) -> LockGuard {
 }
 
 /// Asserts that nothing is left in the store or in the manager.
-fn assert_clean(fleet: &Fleet, locks: &LockManager) {
+async fn assert_clean(fleet: &Fleet, locks: &LockManager) {
     wait_until("no record is left", || fleet.records() == 0);
-    wait_until_idle(locks);
+    wait_until_idle(locks).await;
 }
 
 async fn waiter_cancelled_in_middle_of_line_leaves_nothing(fleet: Fleet) {
@@ -55,7 +55,7 @@ async fn waiter_cancelled_in_middle_of_line_leaves_nothing(fleet: Fleet) {
     }
     let order = order.lock().expect("no panic").clone();
     assert_eq!(order, (0..30).step_by(3).collect::<Vec<_>>());
-    assert_clean(&fleet, &locks);
+    assert_clean(&fleet, &locks).await;
 }
 
 /// The next waiter takes over the request of the cancelled one.
@@ -72,7 +72,7 @@ async fn waiter_cancelled_during_its_request_leaves_nothing(fleet: Fleet) {
         for waiting in line {
             drop(guarded(waiting).await.expect("it gets its turn"));
         }
-        assert_clean(&fleet, &locks);
+        assert_clean(&fleet, &locks).await;
     }
 }
 
@@ -89,7 +89,7 @@ async fn waiter_cancelled_with_grant_leaves_nothing(fleet: Fleet) {
         for waiting in line {
             drop(guarded(waiting).await.expect("it gets its turn"));
         }
-        assert_clean(&fleet, &locks);
+        assert_clean(&fleet, &locks).await;
     }
 }
 
@@ -120,7 +120,7 @@ async fn waiter_cancelled_at_any_poll_of_hand_over_leaves_nothing(fleet: Fleet) 
             let released = releasing.await.expect("no panic").expect("the store responds");
             assert_eq!(released, ReleaseOutcome::Released);
             drop(guarded(behind).await.expect("no panic").expect("it gets its turn"));
-            assert_clean(&fleet, &locks);
+            assert_clean(&fleet, &locks).await;
             if done {
                 break;
             }
@@ -153,10 +153,10 @@ async fn thousands_of_cancelled_waits_leave_nothing(fleet: Fleet) {
             guarded(waiting).await.expect("no panic");
         }
     }
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
     assert_eq!(fleet.records(), 1, "the holder's record alone is left");
     assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::Released), "the lock is ours");
     drop(taken(&locks).await);
-    assert_clean(&fleet, &locks);
-    wait_until_idle(&holder);
+    assert_clean(&fleet, &locks).await;
+    wait_until_idle(&holder).await;
 }

@@ -45,7 +45,9 @@ async fn callers_are_served_by_arrival(fleet: Fleet) {
     drop(holder);
     calls.join_all().await.into_iter().for_each(|call| call.expect("each gets its turn"));
     assert_eq!(*served.lock().expect("no panic"), Vec::from_iter(0..arrivals.len()));
-    managers.iter().for_each(wait_until_idle);
+    for locks in &managers {
+        wait_until_idle(locks).await;
+    }
     assert_eq!(fleet.records(), 0);
 }
 
@@ -54,7 +56,7 @@ async fn cancelled_caller_keeps_no_position(fleet: Fleet) {
     let holder = first.acquire("room", &fair).await.expect("it is free");
     let timed_out = second.acquire("room", &fair.timeout(Duration::from_millis(300))).await;
     assert!(timed_out.is_err());
-    wait_until_idle(&second);
+    wait_until_idle(&second).await;
     holder.release().await.expect("the store replies");
     assert!(third.try_acquire("room", &fair).await.expect("the store replies").is_some());
 }

@@ -48,9 +48,9 @@ async fn foreign_lock_is_waited_for() {
         for caller in callers {
             guarded(caller).await.expect("no panic");
         }
-        wait_until_clean(&server);
+        wait_until_clean(&server).await;
     }
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -61,7 +61,7 @@ async fn lock_without_end_is_reported() {
     let waiting = acquiring(&locks, LONG.timeout(Duration::from_millis(50)));
     let error = guarded(waiting).await.expect_err("it is held");
     assert!(matches!(error, LockError::Contended { no_expiry: true, .. }), "{error:?}");
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
     assert_eq!(server.cli(&["DBSIZE"]), "1", "nothing but the foreign record");
 }
 
@@ -112,7 +112,7 @@ async fn a_poller_gets_its_turn(managers: usize, each: usize) {
     for caller in callers {
         guarded(caller).await.expect("no panic");
     }
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

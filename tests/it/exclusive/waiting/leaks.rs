@@ -50,7 +50,7 @@ async fn cycles(locks: &LockManager, keys: usize) {
         }
     })
     .await;
-    wait_until_idle(locks);
+    wait_until_idle(locks).await;
 }
 
 async fn idle_keys_leave_nothing(fleet: Fleet) {
@@ -84,7 +84,7 @@ async fn held_at_once(keys: usize, expire: Duration, rounds: u64) {
     // Leases that are due are briefly missing from the count while they are examined.
     wait_until("all are looked after", || locks.in_hand().leases == keys);
     guards.into_iter().for_each(drop::<LockGuard>);
-    assert_released(&locks, &server);
+    assert_released(&locks, &server).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -83,7 +83,7 @@ async fn first_caller_is_served_first(fleet: Fleet) {
     let order: Vec<_> =
         sections.lock().expect("no panic").iter().map(|&(number, _)| number).collect();
     assert!(order.is_sorted(), "{order:?}");
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
     assert_eq!(fleet.records(), 0);
 }
 
@@ -100,7 +100,7 @@ async fn zero_timeouts_end_at_once(fleet: Fleet) {
     }
     assert_eq!(calls(), before);
     drop(guard);
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -113,7 +113,7 @@ async fn hundreds_of_sections_cost_few_commands() {
     let before = server.calls("evalsha");
     drop(guard);
     all(line).await;
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
     assert_rising(&sections, 1000);
     let calls = server.calls("evalsha") - before;
     assert!(calls < 50, "{calls} calls for 1000 sections");
@@ -170,7 +170,7 @@ async fn fencing_tokens_keep_rising_after_data_loss() {
         let line = line(&locks, 200, &sections);
         drop(guard);
         all(line).await;
-        wait_until_idle(&locks);
+        wait_until_idle(&locks).await;
         server.cli(&["FLUSHALL"]);
         assert_rising(&sections, round * 201);
     }
@@ -203,5 +203,5 @@ async fn blocks_that_are_reserved_faster_than_time_goes_by() {
     assert!(fence <= time, "{fence} is ahead of the time {time}");
     assert_rising(&sections, 3000);
     assert!(server.calls("evalsha") - before >= 2900, "they were handed the lock");
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
 }

@@ -61,7 +61,7 @@ async fn each_gets_lease_that_it_requests(fleet: Fleet) {
         }
         drop(guard);
     }
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
 }
 
 async fn each_waits_for_its_own_timeout(fleet: Fleet) {
@@ -88,7 +88,7 @@ async fn each_waits_for_its_own_timeout(fleet: Fleet) {
         for waiting in long_waits {
             guarded(waiting).await.expect("no panic");
         }
-        wait_until_idle(&locks);
+        wait_until_idle(&locks).await;
     }
     if let Some(server) = fleet.server() {
         wait_until("the waiting list is empty", || listed(server).is_empty());
@@ -111,7 +111,7 @@ async fn waiter_that_gives_up_leaves_list() {
         let options = LONG.timeout(Duration::from_millis(timeout));
         let error = guarded(acquiring(&locks, options)).await.expect_err("it is held");
         assert!(error.is_contended(), "{error}");
-        wait_until_idle(&locks);
+        wait_until_idle(&locks).await;
         assert!(listed(server).is_empty(), "after {timeout} ms");
     }
 }

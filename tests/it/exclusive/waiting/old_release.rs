@@ -24,7 +24,7 @@ async fn waiter_inherits_no_negative_score() {
     server.cli(&["SET", "room", "cl2:holder:00000000000000070r+", "PX", "3600000"]);
     server.cli(&["ZADD", WAITING, LEASE_SCORE, "cl2:old:00000000000000070"]);
     let waiter = tokio::spawn(acquiring(&locks, LONG));
-    wait_until_listed(&server, 2);
+    wait_until_listed(&server, 2).await;
     let scores = listed(&server).into_iter().map(|token| server.cli(&["ZSCORE", WAITING, &token]));
     assert_eq!(scores.collect::<Vec<_>>(), ["0", "1"]);
     assert_eq!(listed(&server)[0], "cl2:old:00000000000000070", "it keeps its place");
@@ -49,6 +49,6 @@ async fn old_waiter_gets_its_grant_in_its_inbox() {
         release(guard).await;
         assert!(monitor.has_seen(&server, &format!(r#""cl2:old" "grant {token} room""#)));
         assert!(monitor.has_seen(&server, &format!(r#""room" "{token}" "PX" "500""#)));
-        wait_until_clean(&server);
+        wait_until_clean(&server).await;
     }
 }

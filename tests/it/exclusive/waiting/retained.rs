@@ -52,7 +52,7 @@ async fn refused_command_of_a_demanded_release_leaves_no_holder_without_record()
         };
         guard.extend(SECOND).await.expect(rule);
         guard.release().await.expect(rule);
-        wait_until_clean(&server);
+        wait_until_clean(&server).await;
     }
 }
 
@@ -95,14 +95,14 @@ async fn manager_that_ends_leaves_nothing_retained() {
     let locks = manager(&server).await;
     guarded(retain(&locks)).await;
     locks.shutdown().await;
-    wait_until_idle(&locks);
-    wait_until_clean(&server);
+    wait_until_idle(&locks).await;
+    wait_until_clean(&server).await;
 
     // After the drop, the manager has no thread on which a timer could end the retention.
     let locks = manager(&server).await;
     guarded(retain(&locks)).await;
     drop(locks);
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
 }
 
 /// Without pushes, another manager could not demand the lock.
@@ -114,13 +114,13 @@ async fn manager_without_pushes_retains_nothing() {
         release(locks.acquire("room", &RETAINED).await.expect("it is free")).await;
     }
     assert_eq!(locks.stats().retained, 0);
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
 
     // A manager that had an inbox loses it for a moment.
     let locks = manager(&server).await;
     guarded(retain(&locks)).await;
     kill_inboxes(&server);
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
     guarded(retain(&locks)).await;
 }
 

@@ -15,8 +15,8 @@ const PROCESSES: usize = 4;
 const CALLERS: usize = 250;
 const MINUTE: Duration = Duration::from_secs(60);
 
-#[test]
-fn each_caller_of_each_process_has_its_turn() {
+#[tokio::test]
+async fn each_caller_of_each_process_has_its_turn() {
     let (server, log) = (RedisServer::start(), Log::new("turns"));
     let mut members: Vec<_> = (0..PROCESSES).map(|_| Member::start(&server, &log)).collect();
     let work = Work { callers: CALLERS, sections: 1, expire: LONG_LEASE, timeout: MINUTE };
@@ -31,6 +31,6 @@ fn each_caller_of_each_process_has_its_turn() {
         (sections as u64, 0, 0, 0)
     );
     assert_eq!(crew::sections(&log.read()), sections);
-    wait_until_clean(&server);
+    wait_until_clean(&server).await;
     assert_eq!(expired(&server), 0, "a waiter waited for a claim to expire");
 }

@@ -45,7 +45,7 @@ async fn release(guard: LockGuard) {
 /// A caller that was left unpolled gets the lock when it is polled again.
 async fn comes_back(unpolled: Acquiring, locks: &LockManager) {
     release(unpolled.await.expect("the lock is free")).await;
-    wait_until_idle(locks);
+    wait_until_idle(locks).await;
 }
 
 async fn grant_to_unpolled_waiter_passes_on(fleet: Fleet) {
@@ -70,7 +70,7 @@ async fn waiter_polled_after_its_timeout_is_stalled(fleet: Fleet) {
     let error = unpolled.await.expect_err("its time has expired");
     let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
     assert_eq!(source.kind(), BackendErrorKind::Stalled, "{error}");
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
 }
 
 async fn grant_to_unpolled_waiter_passes_to_other_manager(fleet: Fleet) {
@@ -81,7 +81,7 @@ async fn grant_to_unpolled_waiter_passes_to_other_manager(fleet: Fleet) {
     release(guard).await;
     release(taken(&other).await).await;
     comes_back(unpolled, &locks).await;
-    wait_until_idle(&other);
+    wait_until_idle(&other).await;
 }
 
 async fn unpolled_waiters_stop_no_later_waiter(fleet: Fleet) {
@@ -95,7 +95,7 @@ async fn unpolled_waiters_stop_no_later_waiter(fleet: Fleet) {
     for waiter in unpolled {
         release(waiter.await.expect("the lock is free")).await;
     }
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
 }
 
 /// A caller that has requested the free lock, and has not seen the response.
@@ -160,13 +160,13 @@ async fn grant_by_push_to_unpolled_waiter_passes_on() {
     let guard = taken(&holder).await;
     let mut unpolled = acquiring(&locks, LONG);
     poll_once(&mut unpolled);
-    wait_until_listed(server, 1);
+    wait_until_listed(server, 1).await;
     let waiting = tokio::spawn(acquiring(&other, LONG));
-    wait_until_listed(server, 2);
+    wait_until_listed(server, 2).await;
     release(guard).await;
     release(waiting.await.expect("no panic").expect("the lock is free")).await;
     comes_back(unpolled, &locks).await;
-    wait_until_clean(server);
+    wait_until_clean(server).await;
 }
 
 /// A lease of which more than a third is used up is extended as soon as its section begins, and not
@@ -184,7 +184,7 @@ async fn lease_of_unpolled_waiter_is_not_extended() {
     let monitor = Monitor::of(server);
     release(guard).await;
     // The lease is passed on, and released because there is no other waiter.
-    wait_until_clean(server);
+    wait_until_clean(server).await;
     let calls = monitor.calls(server);
     assert!(calls.iter().all(|call| call.keys > 1), "{calls:?}");
     assert!(calls.iter().any(|call| call.is_release()), "{calls:?}");
@@ -239,18 +239,18 @@ async fn blocked_runtime_lets_no_grant_run_out() {
         let mut waiter = Some(acquiring(&locks, LONG));
         waiter.iter_mut().for_each(poll_once);
         // Each of these waits blocks the only thread of the runtime.
-        wait_until_listed(server, 1);
+        wait_until_listed(server, 1).await;
         let token = super::listed(server).remove(0);
         server.cli(&["SET", "room", &token]);
         server.cli(&["ZREM", "room:{room}:waiting", &token]);
         server.cli(&["PUBLISH", super::inbox(&token), &format!("grant {token} room")]);
         drop(waiter.take_if(|_| is_dropped));
-        wait_until_clean(server);
+        wait_until_clean(server).await;
         if let Some(waiter) = waiter {
             comes_back(waiter, &locks).await;
         }
     }
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
 }
 
 /// Blocks the manager's thread, the first time that the thread wakes it.
@@ -297,7 +297,7 @@ async fn timeout_holds_while_a_grant_is_unclaimed() {
     let late_poll = async {
         let mut waiter = acquiring(&locks, LONG.timeout(TIMEOUT));
         poll_once(&mut waiter);
-        wait_until_listed(fleet.server().expect("it is one"), 1);
+        wait_until_listed(fleet.server().expect("it is one"), 1).await;
         release(guard).await;
         // Also sleep past the attempt timeout, for which a waiter may wait for its first response.
         std::thread::sleep(TIMEOUT + SECOND);

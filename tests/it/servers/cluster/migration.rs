@@ -105,7 +105,7 @@ async fn request_whose_reply_is_overdue_is_taken_back_after_its_slot_has_moved()
     locks.acquire(KEY, &hour).await.expect_err("the node is silent");
     node.cont();
     cluster.finish(cluster.open_migration(slot));
-    wait_until_idle(&locks);
+    wait_until_idle(&locks).await;
     assert_eq!(cluster.nodes().iter().map(records).sum::<usize>(), 0);
 }
 

@@ -40,8 +40,10 @@ async fn burst_is_served_and_leaves_nothing() {
     let locks = manager_with_long_attempts(servers.iter().map(RedisServer::port)).await;
     let errors = burst(&locks, 4_000, PATIENT).await;
     assert!(errors.is_empty(), "{} errors, such as: {}", errors.len(), errors[0]);
-    wait_until_idle(&locks);
-    servers.iter().for_each(wait_until_clean);
+    wait_until_idle(&locks).await;
+    for server in &servers {
+        wait_until_clean(server).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -57,8 +59,10 @@ async fn burst_is_served_while_leases_are_renewed() {
         assert!(!held.is_lost());
     }
     drop(held);
-    wait_until_idle(&locks);
-    servers.iter().for_each(wait_until_clean);
+    wait_until_idle(&locks).await;
+    for server in &servers {
+        wait_until_clean(server).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -77,8 +81,10 @@ async fn caller_whose_attempt_has_not_started_gets_overloaded() {
     assert_eq!(servers[0].calls("set"), sets, "it has sent no vote");
     drop(parked);
     servers[1..].iter().for_each(RedisServer::cont);
-    wait_until_idle(&locks);
-    servers.iter().for_each(wait_until_clean);
+    wait_until_idle(&locks).await;
+    for server in &servers {
+        wait_until_clean(server).await;
+    }
     guarded(call(locks, 0, PATIENT)).await.expect("the servers respond again");
 }
 
@@ -94,7 +100,9 @@ async fn shutdown_withdraws_the_backlog_of_parked_callers() {
     assert!(shutdown.as_mut().now_or_never().is_none());
     servers[1..].iter().for_each(RedisServer::cont);
     wait_until("all attempts have ended", || locks.in_hand().keys == 0);
-    servers.iter().for_each(wait_until_clean);
+    for server in &servers {
+        wait_until_clean(server).await;
+    }
     let results = guarded(join_all(parked)).await;
     guarded(shutdown).await;
     assert!(results.iter().all(|result| matches!(result, Err(LockError::ShutDown))));

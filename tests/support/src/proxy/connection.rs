@@ -81,22 +81,7 @@ impl Shared {
                 return;
             }
             let Some(chunk) = chunk else { break };
-            // Count before forwarding, so that a test that sees the effect of the bytes also sees
-            // their count.
-            self.bytes(direction).fetch_add(chunk.len() as u64, Ordering::SeqCst);
-            if direction == Direction::Requests {
-                self.commands.fetch_add(counter.count(&chunk), Ordering::SeqCst);
-                let mut faults = self.faults();
-                if faults.trigger.is_some_and(|text| String::from_utf8_lossy(&chunk).contains(text))
-                {
-                    faults.replies = Fault::Swallow;
-                }
-            }
-            let fault = *self.faults().of(direction);
-            let bytes = match fault {
-                Fault::Replace(text) => text.as_bytes(),
-                _ => &chunk,
-            };
+            let bytes = self.account(direction, &chunk, &mut counter);
             if to.write_all(bytes).is_err() {
                 break;
             }

@@ -5,7 +5,7 @@ use std::thread::{self, Scope};
 use std::time::{Duration, Instant};
 
 /// The properties of each direction of each connection.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Path {
     pub(super) latency: Duration,
     /// 0 means no limit.
@@ -13,6 +13,11 @@ pub(super) struct Path {
 }
 
 impl Path {
+    pub(super) fn time_to_send(self, chunk: &[u8]) -> Duration {
+        let micros = (chunk.len() as u64 * 1_000_000).checked_div(self.bytes_per_second);
+        Duration::from_micros(micros.unwrap_or(0))
+    }
+
     /// Yields each chunk at its time of arrival. A separate thread reads ahead, so that any number
     /// of chunks can be in flight.
     pub(super) fn delay<'scope>(
@@ -24,9 +29,7 @@ impl Path {
         scope.spawn(move || {
             let mut busy_until = Instant::now();
             for chunk in chunks {
-                let micros = (chunk.len() as u64 * 1_000_000).checked_div(self.bytes_per_second);
-                busy_until =
-                    busy_until.max(Instant::now()) + Duration::from_micros(micros.unwrap_or(0));
+                busy_until = busy_until.max(Instant::now()) + self.time_to_send(&chunk);
                 if sender.send((busy_until + self.latency, chunk)).is_err() {
                     return;
                 }

@@ -42,27 +42,39 @@ impl Rule {
         let mut subscribed = false;
         iter::from_fn(move || {
             let command = read_command(&mut reader).ok()?;
-            match self.0(&command, subscribed) {
-                Verdict::Pass => {
-                    subscribed |= command.first().is_some_and(|name| name == "SUBSCRIBE");
-                    Some(packed(&command))
-                }
-                // The server produces the error, so that replies stay in the order of the commands.
-                Verdict::Refuse(error) => {
-                    let script = ["EVAL", "return redis.error_reply(ARGV[1])", "0", error];
-                    Some(packed(&script.map(str::to_owned)))
-                }
-                Verdict::Instead(other) => Some(packed(&other)),
-                Verdict::Close(text) => {
+            match self.apply(&command, &mut subscribed) {
+                Ok(forwarded) => Some(forwarded),
+                Err(text) => {
                     let _ = client.write_all(text.as_bytes());
                     None
                 }
             }
         })
     }
+
+    /// Returns the command to forward, or the text with which the connection is closed.
+    pub(super) fn apply(
+        &self,
+        command: &[String],
+        subscribed: &mut bool,
+    ) -> Result<Vec<u8>, &'static str> {
+        match self.0(command, *subscribed) {
+            Verdict::Pass => {
+                *subscribed |= command.first().is_some_and(|name| name == "SUBSCRIBE");
+                Ok(packed(command))
+            }
+            // The server produces the error, so that replies stay in the order of the commands.
+            Verdict::Refuse(error) => {
+                let script = ["EVAL", "return redis.error_reply(ARGV[1])", "0", error];
+                Ok(packed(&script.map(str::to_owned)))
+            }
+            Verdict::Instead(other) => Ok(packed(&other)),
+            Verdict::Close(text) => Err(text),
+        }
+    }
 }
 
-fn read_command(reader: &mut impl BufRead) -> io::Result<Vec<String>> {
+pub(super) fn read_command(reader: &mut impl BufRead) -> io::Result<Vec<String>> {
     let parts = read_number(reader, '*')?;
     let mut command = Vec::with_capacity(parts);
     for _ in 0..parts {

@@ -5,6 +5,7 @@ use std::sync::Mutex;
 
 use super::{RedisServer, tls};
 use crate::port::free_port;
+use crate::simulation::{self, Bridge};
 use crate::temp_dir::TempDir;
 
 /// The configuration file in the server's directory.
@@ -126,8 +127,10 @@ impl RedisBuilder {
     /// When redis-server (or openssl, for TLS) is missing, or rejects a setting.
     #[must_use]
     pub fn start(self) -> RedisServer {
-        let is_watched =
-            !self.is_sentinel && !self.has_sentinels && env::var_os(BEHIND_SENTINEL).is_some();
+        let is_watched = !self.is_sentinel
+            && !self.has_sentinels
+            && !simulation::is_on()
+            && env::var_os(BEHIND_SENTINEL).is_some();
         loop {
             let mut server = self.server_on_free_ports();
             server.launch();
@@ -166,6 +169,7 @@ impl RedisBuilder {
         fs::write(dir.join(CONFIG), config).expect("the directory is writable");
         RedisServer {
             process: Mutex::new(None),
+            bridge: Bridge::new(port, dir.path()),
             dir,
             port,
             tls_port,

@@ -3,9 +3,11 @@ mod scaling;
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use super::{RedisBuilder, RedisServer};
 use crate::resp::Reply;
+use crate::simulation;
 use crate::wait::wait_until;
 
 const SLOTS: usize = 16384;
@@ -60,6 +62,10 @@ impl Cluster {
     #[must_use]
     pub fn with(primaries: usize, replicas: usize, node: impl Fn() -> RedisBuilder) -> Self {
         let cluster = Self::launch(primaries, replicas, node);
+        if simulation::is_on() {
+            cluster.skip_start();
+        }
+
         cluster.wait_until_settled();
         cluster
     }
@@ -73,6 +79,10 @@ impl Cluster {
     #[must_use]
     pub fn from_stock() -> Self {
         static STOCK: Mutex<VecDeque<Cluster>> = Mutex::new(VecDeque::new());
+        if simulation::is_on() {
+            return Self::start();
+        }
+
         loop {
             let launched = Self::launch(3, 0, RedisServer::builder);
             let mut stock = STOCK.lock().expect("no thread panics under the mutex");
@@ -85,6 +95,15 @@ impl Cluster {
                 return oldest;
             }
         }
+    }
+
+    /// A new node refuses requests for 2 s, which do not pass while a simulation waits for it.
+    fn skip_start(&self) {
+        let all_slots = format!("cluster_slots_assigned:{SLOTS}");
+        let has_met_all = |node| query(node, &["CLUSTER", "INFO"]).contains(&all_slots);
+        wait_until("the nodes have met", || self.nodes.iter().all(has_met_all));
+
+        simulation::move_server_clocks(Duration::from_secs(3));
     }
 
     fn launch(primaries: usize, replicas: usize, node: impl Fn() -> RedisBuilder) -> Self {
@@ -309,7 +328,12 @@ impl Cluster {
     }
 }
 
-fn start_node(node: RedisBuilder) -> RedisServer {
+fn start_node(mut node: RedisBuilder) -> RedisServer {
+    if simulation::is_on() {
+        // The nodes gossip in real time, so on the simulated clock each would seem to have failed.
+        node = node.config("cluster-node-timeout", "2000000000");
+    }
+
     let node = node.config("cluster-enabled", "yes").config("repl-diskless-sync-delay", "0");
     // A replica never migrates to another primary, and may fail over however stale its data is.
     node.config("cluster-allow-replica-migration", "no")
