@@ -21,3 +21,4 @@ mod simulation;
 #[cfg(feature = "serde")]
 mod single_flight;
 mod tickets;
+mod tokio_clock;

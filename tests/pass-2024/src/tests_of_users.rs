@@ -63,3 +63,20 @@ async fn two_calls_form_one_group() -> Result<(), LockError> {
     assert_eq!([ann?, bob?], [[2], [2]]);
     Ok(())
 }
+
+#[cache_lock(prefix = "report", key = "", timeout = "1h")]
+async fn write_report() -> Result<(), LockError> {
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn report_gives_up_after_an_hour() -> Result<(), LockError> {
+    let _clock = cache_lock::testing::use_tokio_clock();
+    let locks = LockManager::in_memory();
+    let _held = locks.lock("report").await?;
+
+    let start = tokio::time::Instant::now();
+    assert!(locks.scope(write_report()).await.unwrap_err().is_contended());
+    assert_eq!(start.elapsed().as_secs(), 3600);
+    Ok(())
+}
