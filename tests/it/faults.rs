@@ -1,5 +1,6 @@
 //! Servers, networks and callers that fail or are overloaded.
 
+mod bounded_waiting;
 mod bursts;
 mod connections;
 mod isolation;
@@ -7,3 +8,12 @@ mod long_outages;
 mod lost_replies;
 mod outages;
 mod wakers;
+
+use std::time::Duration;
+
+/// The default `attempt_timeout`.
+const ATTEMPT: Duration = Duration::from_secs(1);
+
+/// How long a request waits for a connection. It ends before the attempt, so that its error can
+/// name the cause.
+const CONNECTING: Duration = Duration::from_millis(900);

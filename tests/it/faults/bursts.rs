@@ -7,20 +7,42 @@ use std::{
     pin::pin,
     task::{Context, Waker},
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use cache_lock::{BackendErrorKind, LockError, LockGuard, LockKey, LockManager, LockOptions};
-use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
-use tokio::task::JoinHandle;
+use futures_util::future::try_join_all;
+use test_support::{
+    Direction, Fault, Proxy, RedisServer, eventually, simulation::ROUND_TRIP, wait_until,
+};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
 
-use crate::common::fleet::PATIENT;
+use super::ATTEMPT;
 use crate::common::{
-    fleet::guarded,
+    fleet::{PATIENT, guarded, release},
     monitor::Monitor,
     poll::poll_once,
+    simulated::{ms, simulated},
     waiters::{wait_until_clean, wait_until_idle},
 };
+
+simulated! {
+    alone:
+        set_whose_reply_is_lost_is_taken_back_by_one_request,
+        timeout_before_request_is_sent_is_reported_as_such,
+        lock_whose_pass_was_not_sent_is_released,
+        releases_wait_their_turn_in_backlog,
+        slow_server_gets_one_request,
+        slow_server_gets_one_request_for_short_lease,
+        slow_server_gets_one_release_of_dropped_guard,
+        slow_server_gets_one_background_release,
+        waiters_of_slow_server_send_no_more_requests_than_others,
+        future_is_dropped_at_any_point_of_backlog,
+        forbidden_key_holds_up_no_other_release;
+}
 
 type Acquired = Result<LockGuard, LockError>;
 
@@ -104,21 +126,26 @@ async fn large_sets_at_once_are_all_acquired() {
     wait_until_idle(&locks).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_whose_reply_is_lost_is_taken_back_by_one_request() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
     let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
     let once = PATIENT.timeout(Duration::ZERO).expire(Duration::from_secs(3600));
-    let set = guarded(locks.acquire_all([1, 2].map(key), &PATIENT)).await.expect("they are free");
+    let set = locks.acquire_all([1, 2].map(key), &PATIENT).await.expect("they are free");
     set.release().await.expect("the server replies");
     let monitor = Monitor::of(&server);
+
     proxy.set(Direction::Replies, Fault::Hold);
-    guarded(locks.acquire_all((0..100).map(key), &once)).await.expect_err("there is no reply");
-    wait_until("they are taken back", || server.cli(&["EXISTS", "burst:0", "burst:99"]) == "0");
+    let start = Instant::now();
+    locks.acquire_all((0..100).map(key), &once).await.expect_err("there is no reply");
+    assert_eq!(start.elapsed(), ATTEMPT);
+    eventually("they are taken back", || server.cli(&["EXISTS", "burst:0", "burst:99"]) == "0")
+        .await;
+
     proxy.pass();
     wait_until_idle(&locks).await;
     wait_until_clean(&server).await;
+
     let calls = monitor.calls(&server);
     assert!(calls.iter().all(|call| call.keys == 0 || call.keys >= 100), "{calls:?}");
 }
@@ -152,29 +179,33 @@ async fn renewed_beside_burst(leases: usize, expire: Duration, callers: usize) {
     assert!(held.iter().all(|guard| !guard.is_lost()));
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn timeout_before_request_is_sent_is_reported_as_such() {
     const CALLERS: usize = 2_000;
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(60));
-    let locks = builder.connect(&server.url_through(proxy.port())).await.expect("it runs");
-    guarded(locks.run("first", &PATIENT, async |_| ())).await.expect("it is free");
+    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    locks.run("first", &PATIENT, async |_| ()).await.expect("it is free");
+
     proxy.set(Direction::Replies, Fault::Hold);
     let ahead = burst(&locks, CALLERS, PATIENT);
-    wait_until("the connection is full", || locks.in_hand().tasks >= CALLERS);
+    eventually("the connection is full", || locks.in_hand().tasks >= CALLERS).await;
+
     // The short lease shortens this caller's attempt.
     let hasty = PATIENT.timeout(Duration::ZERO).expire(Duration::from_secs(1));
-    let error = guarded(locks.acquire("behind", &hasty)).await.expect_err("there is no reply");
+    let start = Instant::now();
+    let error = locks.acquire("behind", &hasty).await.expect_err("there is no reply");
+    assert_eq!(start.elapsed(), ms(500));
     let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
     assert_eq!(source.kind(), BackendErrorKind::Overloaded, "{error}");
     assert!(error.is_retryable(), "{error}");
+
     proxy.pass();
     assert!(outcomes(ahead).await.iter().all(Result::is_ok));
     assert_eq!(server.cli(&["EXISTS", "behind:{behind}:fence"]), "0", "it was never sent");
     wait_until_idle(&locks).await;
     wait_until_clean(&server).await;
-    guarded(locks.run(key(0), &PATIENT, async |_| ())).await.expect("the server responds again");
+
+    locks.run(key(0), &PATIENT, async |_| ()).await.expect("the server responds again");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -223,30 +254,33 @@ async fn callers_that_give_up_in_backlog_leave_nothing() {
     wait_until_clean(&server).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn lock_whose_pass_was_not_sent_is_released() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
-    let locks = builder.connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
     let hour = PATIENT.expire(Duration::from_secs(3600));
-    let guard = guarded(locks.acquire("room", &hour)).await.expect("it is free");
+    let guard = locks.acquire("room", &hour).await.expect("it is free");
+
     proxy.set(Direction::Replies, Fault::Hold);
     let before_it = burst(&locks, 2_000, PATIENT);
-    wait_until("all of them wait", || locks.in_hand().tasks >= 2_000);
+    eventually("all of them wait", || locks.in_hand().tasks >= 2_000).await;
+
     // The release waits in the backlog, and so does the pass of the caller that comes meanwhile.
     let releasing = tokio::spawn(guard.release());
-    wait_until("it is released", || locks.in_hand().leases == 0);
+    eventually("it is released", || locks.in_hand().leases == 0).await;
+
     let next = tokio::spawn({
         let locks = locks.clone();
         async move { locks.acquire("room", &PATIENT).await }
     });
-    wait_until("the next caller waits", || locks.in_hand().tasks >= 2_002);
+    eventually("the next caller waits", || locks.in_hand().tasks >= 2_002).await;
+
     for task in [releasing.abort_handle(), next.abort_handle()] {
         task.abort();
     }
-    assert!(guarded(releasing).await.is_err_and(|error| error.is_cancelled()));
-    assert!(guarded(next).await.is_err_and(|error| error.is_cancelled()));
+    assert!(releasing.await.is_err_and(|error| error.is_cancelled()));
+    assert!(next.await.is_err_and(|error| error.is_cancelled()));
+
     proxy.pass();
     drop(outcomes(before_it).await);
     wait_until_idle(&locks).await;
@@ -254,69 +288,82 @@ async fn lock_whose_pass_was_not_sent_is_released() {
 }
 
 /// A server that keeps replying has not failed, however long its backlog takes.
-#[tokio::test(flavor = "multi_thread")]
 async fn releases_wait_their_turn_in_backlog() {
     const HELD: usize = 5_000;
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let builder = LockManager::builder().attempt_timeout(Duration::from_millis(300));
-    let locks = builder.connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+
+    // Small batches do not raise the limit on requests in flight, so most releases have to queue.
     let mut guards = Vec::new();
-    for outcome in outcomes(burst(&locks, HELD, PATIENT.expire(Duration::from_secs(3600)))).await {
-        guards.push(outcome.expect("it is free"));
+    for first in (0..HELD).step_by(100) {
+        let batch = (first..first + 100).map(|number| locks.acquire(key(number), &PATIENT));
+        guards.extend(try_join_all(batch).await.expect("they are free"));
     }
-    proxy.set_both(Fault::Delay(Duration::from_millis(50)));
-    let releases: Vec<_> = guards.into_iter().map(|guard| tokio::spawn(guard.release())).collect();
+
+    proxy.set(Direction::Replies, Fault::Delay(ATTEMPT / 4));
+    let start = Instant::now();
+    let releases: Vec<_> = guards.into_iter().map(|guard| tokio::spawn(release(guard))).collect();
+
     for release in releases {
-        // On a busy machine a reply may take longer than an attempt.
-        if let Err(LockError::Backend { source, .. }) = guarded(release).await.expect("no panic") {
-            assert_eq!(source.kind(), BackendErrorKind::Timeout, "{source}");
-        }
+        release.await.expect("it succeeds");
     }
+    assert!(start.elapsed() > ATTEMPT, "the backlog took only {:?}", start.elapsed());
+
     proxy.pass();
     wait_until_idle(&locks).await;
     wait_until_clean(&server).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn slow_server_gets_one_request() {
+/// Acquires a lock over a link whose reply arrives just before the attempt ends.
+async fn assert_one_request(options: LockOptions, attempt: Duration) {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
-    let locks = builder.connect_lazy(&server.url_through(proxy.port())).expect("a URL");
+    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
     // Load the scripts.
-    guarded(locks.run("first", &PATIENT, async |_| ())).await.expect("it is free");
-    proxy.set_both(Fault::Delay(Duration::from_millis(250)));
+    locks.run("first", &PATIENT, async |_| ()).await.expect("it is free");
+
+    let delay = attempt / 2 - ROUND_TRIP;
+    proxy.set_both(Fault::Delay(delay));
     let monitor = Monitor::of(&server);
-    let _guard = guarded(locks.acquire("room", &PATIENT)).await.expect("it is free");
+
+    let start = Instant::now();
+    let _guard = locks.acquire("room", &options).await.expect("it is free");
+    assert_eq!(start.elapsed(), 2 * delay + ROUND_TRIP);
+
+    // A second request could still be on its way.
+    sleep(delay + ROUND_TRIP).await;
     let calls: Vec<_> = monitor.calls(&server).into_iter().filter(|call| call.keys > 0).collect();
     assert!(matches!(&calls[..], [call] if call.is_acquire()), "{calls:?}");
+}
+
+async fn slow_server_gets_one_request() {
+    assert_one_request(PATIENT, ATTEMPT).await;
+}
+
+/// The shortest lease gives a request 50 ms.
+async fn slow_server_gets_one_request_for_short_lease() {
+    assert_one_request(PATIENT.expire(ms(100)).renew(false), ms(50)).await;
 }
 
 /// The releases that a slow server gets when `end` ends a section, while another manager waits.
 async fn releases_over_slow_link(end: impl AsyncFnOnce(&LockManager, &dyn Fn())) -> usize {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
-    let locks = builder.connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+
     // Load the scripts.
-    guarded(locks.run("first", &PATIENT, async |_| ())).await.expect("it is free");
+    locks.run("first", &PATIENT, async |_| ()).await.expect("it is free");
     server.cli(&["ZADD", "room:{room}:waiting", "1", "cl2:gone:0"]);
     let monitor = Monitor::of(&server);
-    let runtime = tokio::runtime::Handle::current().metrics();
-    let tasks = runtime.num_alive_tasks();
-    guarded(end(&locks, &|| proxy.set_both(Fault::Delay(Duration::from_millis(250))))).await;
-    let is_idle = || locks.in_hand().keys + locks.in_hand().tasks == 0;
-    let released = async {
-        while !is_idle() || runtime.num_alive_tasks() > tasks {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    guarded(released).await;
+
+    end(&locks, &|| proxy.set_both(Fault::Delay(ms(250)))).await;
+    sleep(10 * ATTEMPT).await;
+    assert_eq!(locks.in_hand().keys + locks.in_hand().tasks, 0);
+
     monitor.calls(&server).iter().filter(|call| call.is_release()).count()
 }
 
-#[tokio::test]
 async fn slow_server_gets_one_release_of_dropped_guard() {
     let releases = releases_over_slow_link(async |locks, slow_down| {
         let guard = locks.acquire("room", &PATIENT).await.expect("it is free");
@@ -326,7 +373,6 @@ async fn slow_server_gets_one_release_of_dropped_guard() {
     assert_eq!(releases.await, 1);
 }
 
-#[tokio::test]
 async fn slow_server_gets_one_background_release() {
     let releases = releases_over_slow_link(async |locks, slow_down| {
         let options = PATIENT.background_release(true);
@@ -337,46 +383,38 @@ async fn slow_server_gets_one_background_release() {
 
 #[tokio::test]
 async fn background_release_on_blocked_runtime_is_sent() {
-    const ATTEMPT: Duration = Duration::from_secs(60);
+    const LONG_ATTEMPT: Duration = Duration::from_secs(60);
     let server = RedisServer::builder().config("repl-diskless-sync-delay", "0").start();
     // A grant may wait half an attempt for its replica; a release may not.
     let _replica = RedisServer::builder().replica_of(&server).start();
     wait_until("it replicates", || server.cli(&["INFO", "replication"]).contains("state=online"));
-    let builder = LockManager::builder().attempt_timeout(ATTEMPT).replicas(1);
+    let builder = LockManager::builder().attempt_timeout(LONG_ATTEMPT).replicas(1);
     let locks = builder.connect(&server.url()).await.expect("it runs");
     let options = PATIENT.expire(Duration::from_secs(3600)).background_release(true);
     guarded(locks.run("room", &options, async |_| ())).await.expect("it is free");
     let blocking = async move {
-        let start = Instant::now();
+        let start = std::time::Instant::now();
         while server.cli(&["EXISTS", "room"]) == "1" {
-            assert!(start.elapsed() < ATTEMPT / 3, "the release hangs");
+            assert!(start.elapsed() < LONG_ATTEMPT / 3, "the release hangs");
             thread::sleep(Duration::from_millis(5));
         }
     };
     tokio::spawn(blocking).await.expect("the lock is released");
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn waiters_of_slow_server_send_no_more_requests_than_others() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
-    let locks = builder.connect(&server.url_through(proxy.port())).await.expect("it runs");
-    let both = async || {
-        let (first, second) = guarded(async {
-            tokio::join!(
-                locks.run("room", &PATIENT, async |_| ()),
-                locks.run("room", &PATIENT, async |_| ()),
-            )
-        })
-        .await;
-        first.expect("it is free");
-        second.expect("it is passed on");
-        wait_until_idle(&locks).await;
-    };
-    proxy.set_both(Fault::Delay(Duration::from_millis(150)));
+    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+
+    proxy.set_both(Fault::Delay(ms(150)));
     let monitor = Monitor::of(&server);
-    both().await;
+    let section = || locks.run("room", &PATIENT, async |_| ());
+    let (first, second) = tokio::join!(biased; section(), section());
+    first.expect("it is free");
+    second.expect("it is passed on");
+    wait_until_idle(&locks).await;
+
     let calls = monitor.calls(&server);
     // A script that the server did not know is resent under the same token.
     let requested: HashSet<_> =
@@ -385,16 +423,17 @@ async fn waiters_of_slow_server_send_no_more_requests_than_others() {
     assert!(requested.len() <= 2 && released <= requested.len(), "{calls:?}");
 }
 
-#[tokio::test]
 async fn future_is_dropped_at_any_point_of_backlog() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
     let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
-    guarded(locks.run("first", &PATIENT, async |_| ())).await.expect("it is free");
-    proxy.set(Direction::Requests, Fault::Delay(Duration::from_millis(20)));
+    locks.run("first", &PATIENT, async |_| ()).await.expect("it is free");
+
+    proxy.set(Direction::Requests, Fault::Delay(ms(20)));
     for polls in 0..8 {
         let mut ahead = pin!(outcomes(burst(&locks, 500, PATIENT)));
         assert!(poll_once(ahead.as_mut()).await.is_none());
+
         tokio::task::yield_now().await;
         {
             let mut acquiring = pin!(locks.acquire("room", &PATIENT));
@@ -402,30 +441,31 @@ async fn future_is_dropped_at_any_point_of_backlog() {
                 if poll_once(acquiring.as_mut()).await.is_some() {
                     break;
                 }
-                tokio::time::sleep(Duration::from_millis(15)).await;
+                sleep(ms(15)).await;
             }
         }
-        assert!(guarded(ahead).await.iter().all(Result::is_ok));
+        assert!(ahead.await.iter().all(Result::is_ok));
         wait_until_idle(&locks).await;
     }
+
     proxy.pass();
     wait_until_clean(&server).await;
 }
 
 /// Releases that have queued share a script, which an ACL refuses as a whole.
-#[tokio::test(flavor = "multi_thread")]
 async fn forbidden_key_holds_up_no_other_release() {
     const HELD: usize = 1_000;
     let server = RedisServer::builder().user("app", "word", "~* &* +@all").start();
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
-    let locks = builder.connect(&server.url_of_user("app")).await.expect("it runs");
+    let locks = LockManager::connect(&server.url_of_user("app")).await.expect("it runs");
     let hour = PATIENT.expire(Duration::from_secs(3600));
     let mut guards = outcomes(burst(&locks, HELD, hour)).await;
     guards.insert(HELD - 10, locks.acquire("forbidden", &hour).await);
     server.cli(&["ACL", "SETUSER", "app", "resetkeys", "~burst:*"]);
+
     server.stop();
     drop(guards);
+
     server.cont();
-    wait_until("the others are released", || locks.in_hand().keys == 1);
+    eventually("the others are released", || locks.in_hand().keys == 1).await;
     assert_eq!(server.cli(&["EXISTS", "burst:0", "burst:999", "forbidden"]), "1");
 }

@@ -13,9 +13,30 @@ use std::{
 use cache_lock::{
     BackendErrorKind, LockError, LockManager, LockOptions, LostReason, ReleaseOutcome,
 };
-use test_support::{Data, Direction, Fault, LONG_LEASE, Proxy, RedisServer, Verdict, wait_until};
+use test_support::{
+    Data, Direction, Fault, LONG_LEASE, Proxy, RedisServer, Verdict, eventually,
+    simulation::ROUND_TRIP, wait_until,
+};
+use tokio::time::{Instant, sleep};
 
-use crate::common::{fleet::guarded, log::Log, waiters::wait_until_listed};
+use super::ATTEMPT;
+use crate::common::{
+    fleet::guarded,
+    log::Log,
+    simulated::{ms, simulated},
+    waiters::wait_until_listed,
+};
+
+simulated! {
+    alone:
+        mute_connection_costs_caller_one_attempt,
+        mute_connection_costs_holder_no_lease,
+        restart_without_data_ends_leases_at_once,
+        replica_costs_tens_of_connections,
+        holder_behind_replica_finds_primary,
+        manager_is_idle_while_full_server_refuses_to_subscribe,
+        pushes_have_a_connection_of_their_own;
+}
 
 /// Longer than a test takes: no lease runs out.
 const LONG: LockOptions =
@@ -31,24 +52,28 @@ fn lazy(port: u16) -> LockManager {
 }
 
 /// A connection that was opened while replies were lost stays mute, but the next connection works.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mute_connection_costs_caller_one_attempt() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
+
     proxy.set(Direction::Replies, Fault::Swallow);
     let locks = lazy(proxy.port());
+
+    let start = Instant::now();
     let caller = tokio::spawn(async move {
-        let options = LONG.timeout(Duration::from_millis(4500));
+        let options = LONG.timeout(ms(4500));
         locks.acquire("room", &options).await?.release().await
     });
-    wait_until("a connection is mute", || proxy.commands() > 0);
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    eventually("a connection is mute", || proxy.commands() > 0).await;
+
+    sleep(ms(300)).await;
     proxy.pass();
-    let released = guarded(caller).await.expect("no panic").expect("the next connection works");
+    let released = caller.await.expect("no panic").expect("the next connection works");
+    // Connecting, acquiring and releasing take two round trips each on a new server.
+    assert_eq!(start.elapsed(), ATTEMPT + 6 * ROUND_TRIP);
     assert_eq!(released, ReleaseOutcome::Released);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mute_connection_costs_holder_no_lease() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
@@ -56,29 +81,36 @@ async fn mute_connection_costs_holder_no_lease() {
     let guard = locks.acquire("room", &LONG.expire(Duration::from_secs(6))).await;
     let guard = guard.expect("it is free");
     let connections = proxy.accepted();
-    wait_until("a second has passed", || guard.remaining() < Duration::from_millis(4800));
+    sleep(ms(1200)).await;
+
     proxy.set(Direction::Replies, Fault::Swallow);
-    wait_until("the renewer opens its connection", || proxy.accepted() > connections);
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    eventually("the renewer opens its connection", || proxy.accepted() > connections).await;
+
+    sleep(ms(300)).await;
     proxy.pass();
-    wait_until("the lease is renewed", || {
+    eventually("the lease is renewed", || {
         guard.is_lost() || guard.remaining() > Duration::from_secs(5)
-    });
+    })
+    .await;
     assert!(!guard.is_lost());
-    assert_eq!(guarded(guard.release()).await.ok(), Some(ReleaseOutcome::Released));
+    assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::Released));
 }
 
 /// The holder's next renewal is twenty minutes away.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restart_without_data_ends_leases_at_once() {
     let server = RedisServer::start();
-    let (locks, other) = (connect(server.port()).await, connect(server.port()).await);
+    let locks = connect(server.port()).await;
+    let other = connect(server.port()).await;
     let renewed = locks.acquire("room", &LONG).await.expect("it is free");
     let fixed = locks.acquire("hall", &LONG.renew(false)).await.expect("it is free");
+
+    let start = Instant::now();
     server.restart(Data::Lose);
-    assert_eq!(guarded(renewed.lost()).await, LostReason::Gone);
-    assert_eq!(guarded(fixed.lost()).await, LostReason::Gone);
-    guarded(other.run("room", &LONG, async |_| ())).await.expect("it is free");
+    assert_eq!(renewed.lost().await, LostReason::Gone);
+    assert_eq!(fixed.lost().await, LostReason::Gone);
+    assert_eq!(start.elapsed(), 3 * ROUND_TRIP);
+
+    other.run("room", &LONG, async |_| ()).await.expect("it is free");
 }
 
 /// Another manager has the lock by the time the holder reconnects. Only the holder's first request
@@ -133,7 +165,6 @@ async fn restart_with_data_ends_no_lease() {
 
 /// Callers that all retry for four seconds share their connection attempts, and find the server
 /// once it is back.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replica_costs_tens_of_connections() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
@@ -149,45 +180,52 @@ async fn replica_costs_tens_of_connections() {
         };
         (0..100).map(caller).collect()
     };
+
+    let start = Instant::now();
     for caller in callers(Duration::from_secs(4)) {
-        let error = guarded(caller).await.expect("no panic").expect_err("it takes no writes");
+        let error = caller.await.expect("no panic").expect_err("it takes no writes");
         let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
         assert_eq!(source.kind(), BackendErrorKind::ReadOnly, "{error}");
     }
+    assert_eq!(start.elapsed(), Duration::from_secs(4));
     assert!(proxy.accepted() < 200, "{} connections", proxy.accepted());
+
     let before = proxy.accepted();
     let callers = callers(Duration::from_secs(50));
-    wait_until("they retry", || proxy.accepted() > before + 2);
+    eventually("they retry", || proxy.accepted() > before + 2).await;
+
     server.cli(&["REPLICAOF", "NO", "ONE"]);
     for caller in callers {
-        guarded(caller).await.expect("no panic").expect("it takes writes again");
+        caller.await.expect("no panic").expect("it takes writes again");
     }
 }
 
 /// A release or an extension that reaches a replica is retried on the next connection.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn holder_behind_replica_finds_primary() {
     let server = Arc::new(RedisServer::start());
     let proxy = Arc::new(Proxy::start(server.port()));
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(50));
-    let locks = builder.connect(&server.url_through(proxy.port())).await.expect("it is there");
+    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it is there");
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
+
     // The server is a replica until another connection was tried.
     let fail_over = || {
-        let (server, proxy, before) = (Arc::clone(&server), Arc::clone(&proxy), proxy.accepted());
+        let server = Arc::clone(&server);
+        let proxy = Arc::clone(&proxy);
+        let before = proxy.accepted();
         server.cli(&["REPLICAOF", "127.0.0.1", "1"]);
-        tokio::task::spawn_blocking(move || {
-            wait_until("another connection is tried", || proxy.accepted() > before + 1);
+        tokio::spawn(async move {
+            eventually("another connection is tried", || proxy.accepted() > before + 1).await;
             server.cli(&["REPLICAOF", "NO", "ONE"]);
         })
     };
     let promoted = fail_over();
-    let extended = guarded(guard.extend(Duration::from_secs(7200))).await;
+    let extended = guard.extend(Duration::from_secs(7200)).await;
     extended.expect("the primary is there again");
     promoted.await.expect("no panic");
     let promoted = fail_over();
-    let released = guarded(guard.release()).await;
+    let released = guard.release().await;
     assert_eq!(released.expect("the primary is there again"), ReleaseOutcome::Released);
+
     promoted.await.expect("no panic");
 }
 
@@ -230,7 +268,6 @@ async fn server_that_is_busy_is_listened_to_later() {
 
 /// A full Redis 8.8 rejects SUBSCRIBE with this error. The retries keep no state for a caller that
 /// has gone.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn manager_is_idle_while_full_server_refuses_to_subscribe() {
     let server = RedisServer::start();
     let is_full = Arc::new(AtomicBool::new(true));
@@ -245,18 +282,20 @@ async fn manager_is_idle_while_full_server_refuses_to_subscribe() {
     });
     let locks = connect(front.port()).await;
     assert!(!locks.receives_pushes().await.expect("the server responds"));
+
     // Several times in a row, as no timer is set during a retry.
     let mut idle = 0;
-    wait_until("it stays idle", || {
+    eventually("it stays idle", || {
         idle = if locks.in_hand().timers == 0 { idle + 1 } else { 0 };
-        idle == 50
-    });
+        idle == 250
+    })
+    .await;
+
     is_full.store(false, Ordering::SeqCst);
-    wait_until("it subscribes", || server.cli(&["PUBSUB", "CHANNELS"]).contains("cl2:"));
+    eventually("it subscribes", || server.cli(&["PUBSUB", "CHANNELS"]).contains("cl2:")).await;
 }
 
 /// Some servers take no other commands on a connection that is subscribed, as in RESP2.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pushes_have_a_connection_of_their_own() {
     let log = Log::record();
     let server = RedisServer::start();
@@ -267,7 +306,8 @@ async fn pushes_have_a_connection_of_their_own() {
         ),
         _ => Verdict::Pass,
     });
-    let (holder, locks) = (connect(front.port()).await, connect(front.port()).await);
+    let holder = connect(front.port()).await;
+    let locks = connect(front.port()).await;
     let lease = LONG.expire(Duration::from_secs(2));
     let guard = holder.acquire("room", &lease).await.expect("it is free");
     let waiter = tokio::spawn({
@@ -275,11 +315,14 @@ async fn pushes_have_a_connection_of_their_own() {
         async move { locks.run("room", &LONG, async |_| ()).await }
     });
     wait_until_listed(&server, 1).await;
+
     let renewals = server.calls("pexpire");
-    wait_until("it is renewed", || guard.is_lost() || server.calls("pexpire") > renewals + 1);
+    eventually("it is renewed", || guard.is_lost() || server.calls("pexpire") > renewals + 1).await;
+
     guard.extend(LONG_LEASE).await.expect("it is not lost");
-    assert_eq!(guarded(guard.release()).await.ok(), Some(ReleaseOutcome::Released));
-    guarded(waiter).await.expect("no panic").expect("it is notified");
+    assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::Released));
+
+    waiter.await.expect("no panic").expect("it is notified");
     assert_eq!(log.count(front.port(), "no push notifications"), 0);
 }
 

@@ -3,25 +3,41 @@
 use std::time::Duration;
 
 use cache_lock::{LockKey, LockManager};
-use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
-use tokio::task::JoinSet;
+use test_support::{Direction, Fault, Proxy, RedisServer, eventually, wait_until};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 
+use super::ATTEMPT;
 use crate::common::{
-    fleet::{PATIENT, guarded, release},
+    fleet::{PATIENT, release},
     monitor::Monitor,
     poll::poll_once,
+    simulated::{ms, simulated},
     waiters::wait_until_listed,
 };
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+simulated! {
+    alone:
+        forbidden_key_loses_only_its_own_lease,
+        pass_and_claim_overtake_first_acquisitions,
+        malformed_record_breaks_no_connection;
+}
+
 async fn forbidden_key_loses_only_its_own_lease() {
     let server = RedisServer::builder().user("app", "secret", "~* &* +@all").start();
     let locks = LockManager::connect(&server.url_of_user("app")).await.expect("it runs");
+
     // The leases of a set end together, so one script renews them.
     let keys = ["open:1", "open:2", "shut:1", "open:3"];
+    let start = Instant::now();
     let set = locks.acquire_all(keys, &PATIENT.expire(Duration::from_secs(3))).await.expect("free");
     server.cli(&["ACL", "SETUSER", "app", "resetkeys", "~open:*"]);
-    guarded(set.guard("shut:1").expect("it is in the set").lost()).await;
+    set.guard("shut:1").expect("it is in the set").lost().await;
+    // A lease ends 1% + 2 ms early, for clock drift.
+    assert_eq!(start.elapsed(), ms(3000 - 32));
+
     let lost: Vec<_> = set.iter().filter(|one| one.is_lost()).map(|one| one.key()).collect();
     assert_eq!(lost, [&LockKey::new("shut:1")]);
 }
@@ -40,54 +56,63 @@ async fn forbidden_key_keeps_no_other_lock_from_its_retried_release() {
     wait_until("the lock is released", || server.cli(&["EXISTS", "open:1"]) == "0");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pass_and_claim_overtake_first_acquisitions() {
     const BACKLOG: usize = 3000;
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
     let other = LockManager::connect(&server.url()).await.expect("it runs");
+
     for (is_pass, retry_after) in [(true, 0), (false, 0), (false, 1200)] {
-        // A new connection, whose limit on requests in flight has not grown yet.
-        let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
+        // A new connection, whose limit on requests in flight has not grown yet. The attempt has to
+        // outlast the time for which the proxy holds the requests.
+        let builder = LockManager::builder().attempt_timeout(2 * ATTEMPT);
         let busy = builder.connect(&server.url_through(proxy.port())).await.expect("it runs");
         let holder = if is_pass { &busy } else { &other };
         let guard = holder.acquire("room", &PATIENT).await.expect("it is free");
         let mut next = Box::pin(busy.acquire("room", &PATIENT));
         assert!(poll_once(next.as_mut()).await.is_none());
+
         if !is_pass {
             wait_until_listed(&server, 1).await;
         }
+
         // The cohort ends, so the local waiter needs a pass.
-        tokio::time::sleep(Duration::from_millis(110)).await;
+        sleep(ms(110)).await;
         proxy.set(Direction::Requests, Fault::Hold);
         let mut backlog = Vec::new();
+
         for seat in 0..BACKLOG {
             let mut call = Box::pin(busy.acquire_unfenced(format!("seat:{seat}"), &PATIENT));
             assert!(poll_once(call.as_mut()).await.is_none());
             backlog.push(call);
         }
+
         // In the last case, the waiter's timer queues a retry before the grant arrives.
-        tokio::time::sleep(Duration::from_millis(retry_after)).await;
+        sleep(ms(retry_after)).await;
         drop(guard);
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        sleep(ms(200)).await;
         let monitor = Monitor::of(&server);
+
         proxy.pass();
-        let guard = guarded(next).await.expect("it is next");
+        let guard = next.await.expect("it is next");
         let ahead = monitor.count_before(&server, "\"SET\" \"seat:", "room:{room}:fence");
         assert!(ahead < BACKLOG / 2, "{ahead} acquisitions came first; is_pass: {is_pass}");
+
         release(guard).await;
         drop(backlog);
-        wait_until("the backlog is gone", || busy.in_hand().keys == 0);
+        eventually("the backlog is gone", || busy.in_hand().keys == 0).await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn malformed_record_breaks_no_connection() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
     let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
     assert!(locks.receives_pushes().await.expect("it runs"));
-    let (connections, brief) = (proxy.accepted(), PATIENT.timeout(Duration::from_millis(50)));
+
+    let connections = proxy.accepted();
+    let brief = PATIENT.timeout(ms(50));
+
     // Lua reads the escapes.
     for record in [
         r"cl2:\255:1",
@@ -101,6 +126,7 @@ async fn malformed_record_breaks_no_connection() {
     ] {
         let set = format!("return redis.call('SET', 'room', '{record}', 'PX', 600000)");
         let mut calls = JoinSet::new();
+
         for kind in 0..2 {
             server.cli(&["EVAL", &set, "0"]);
             let locks = locks.clone();
@@ -113,25 +139,14 @@ async fn malformed_record_breaks_no_connection() {
             });
             calls.join_next().await.expect("one call").expect("it does not panic");
         }
+
         locks.ping().await.expect("it runs");
         assert_eq!(proxy.accepted(), connections, "{record}");
     }
+
     server.cli(&["EVAL", r"return redis.call('SET', 'room', 'cl2:\255:1')", "0"]);
     let error = locks.acquire("room", &brief).await.expect_err("it is taken");
     assert!(error.is_contended(), "{error}");
-}
-
-#[cfg(feature = "serde")]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn large_values_delay_no_renewal() {
-    values_delay_no_renewal(20, 1_000_000).await;
-}
-
-/// These are small enough to be read before their size is known.
-#[cfg(feature = "serde")]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_values_delay_no_renewal() {
-    values_delay_no_renewal(1500, 16_000).await;
 }
 
 #[cfg(feature = "serde")]
@@ -149,13 +164,15 @@ async fn values_delay_no_renewal(values: usize, size: usize) {
     let server = RedisServer::start();
     let link = Proxy::with_bandwidth(server.port(), 5_000_000);
     let computed = Arc::new(AtomicUsize::new(0));
+
     // The first manager writes the values, and the second one reads them.
     for _ in 0..2 {
         let locks = LockManager::connect(&server.url_through(link.port())).await.expect("it runs");
         let short = PATIENT.expire(Duration::from_secs(2));
         let guard = locks.acquire("room", &short).await.expect("it is free");
         let flight = |page| {
-            let (locks, computed) = (locks.clone(), Arc::clone(&computed));
+            let locks = locks.clone();
+            let computed = Arc::clone(&computed);
             let compute = async move || {
                 computed.fetch_add(1, Relaxed);
                 Ok::<_, Infallible>("x".repeat(size))
@@ -163,11 +180,32 @@ async fn values_delay_no_renewal(values: usize, size: usize) {
             let options = RECORDED.lock(PATIENT);
             async move { locks.single_flight(format!("page:{page}"), &options, compute).await }
         };
-        for value in guarded((0..values).map(flight).collect::<JoinSet<_>>().join_all()).await {
+
+        for value in (0..values).map(flight).collect::<JoinSet<_>>().join_all().await {
             assert_eq!(value.expect("the server runs").len(), size);
         }
         assert!(!guard.is_lost());
+
         release(guard).await;
     }
     assert_eq!(computed.load(Relaxed), values, "each value was recorded");
+}
+
+#[cfg(feature = "serde")]
+mod values {
+    use super::values_delay_no_renewal;
+    use crate::common::simulated::simulated;
+
+    simulated! {
+        alone: large_values_delay_no_renewal, many_values_delay_no_renewal;
+    }
+
+    async fn large_values_delay_no_renewal() {
+        values_delay_no_renewal(20, 1_000_000).await;
+    }
+
+    /// These are small enough to be read before their size is known.
+    async fn many_values_delay_no_renewal() {
+        values_delay_no_renewal(1500, 16_000).await;
+    }
 }

@@ -4,18 +4,28 @@
 use std::time::Duration;
 
 use cache_lock::{LockError, LockManager, LockOptions};
-use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
+use test_support::{Direction, Fault, Proxy, RedisServer, eventually, simulation::ROUND_TRIP};
+use tokio::time::{Instant, sleep};
 
-use crate::common::{cases::at_once, fleet::release, waiters::wait_until_idle};
+use super::ATTEMPT;
+use crate::common::{
+    fleet::release,
+    simulated::{ms, simulated},
+    waiters::wait_until_idle,
+};
 
-const ATTEMPT: Duration = Duration::from_millis(50);
+simulated! {
+    alone:
+        lock_of_lost_reply_is_released_after_outage,
+        old_token_of_lost_pass_is_released_after_outage,
+        lock_whose_extension_got_no_reply_is_released_after_outage;
+}
+
 /// Many more attempts than a request may be in flight.
-const OUTAGE: Duration = Duration::from_secs(3);
+const OUTAGE: Duration = ATTEMPT.saturating_mul(60);
 /// A long lease, so a record that disappears was released and did not expire.
 const LONG: LockOptions =
     LockOptions::new().expire(Duration::from_secs(3600)).timeout(Duration::ZERO);
-/// On a busy machine, a request may need more than one attempt.
-const PATIENT: LockOptions = LONG.timeout(Duration::from_secs(30));
 const SHORT: LockOptions =
     LockOptions::new().expire(Duration::from_millis(200)).timeout(Duration::from_millis(500));
 
@@ -30,10 +40,11 @@ impl Network {
         let server = RedisServer::start();
         let proxy = Proxy::start(server.port());
         let url = server.url_through(proxy.port());
-        let locks =
-            LockManager::builder().attempt_timeout(ATTEMPT).connect_lazy(&url).expect("a URL");
-        release(locks.acquire("warm", &PATIENT).await.expect("it is free")).await;
+        let locks = LockManager::connect(&url).await.expect("the server runs");
+
+        release(locks.acquire("warm", &LONG).await.expect("it is free")).await;
         wait_until_idle(&locks).await;
+
         Self { server, proxy, locks }
     }
 
@@ -43,11 +54,15 @@ impl Network {
 
     /// Lets the outage run its course, ends it, and asserts that the key becomes free.
     async fn assert_free_after_outage(&self) {
-        tokio::time::sleep(OUTAGE).await;
+        sleep(OUTAGE).await;
         assert!(self.is_held(), "no release reached the server");
+
         self.proxy.pass();
-        wait_until("the key is free", || !self.is_held());
-        wait_until("nothing is in hand", || self.locks.in_hand().tasks == 0);
+        let start = Instant::now();
+        eventually("the key is free", || !self.is_held()).await;
+        // An attempt may be under way. A pause of at most 4 s follows, and then another attempt.
+        assert!(start.elapsed() <= ms(4000) + 2 * ATTEMPT, "{:?}", start.elapsed());
+        eventually("nothing is in hand", || self.locks.in_hand().tasks == 0).await;
     }
 }
 
@@ -75,65 +90,65 @@ fn begin(proxy: &Proxy, outage: Outage) {
     }
 }
 
-#[test]
-fn lock_of_lost_reply_is_released_after_outage() {
-    at_once(Outage::ALL, async |outage| {
+async fn lock_of_lost_reply_is_released_after_outage() {
+    for outage in Outage::ALL {
         let network = Network::new().await;
-        // The take-back follows the request, so repeat until the outage begins between the two.
-        for _ in 0..100 {
-            network.proxy.set(Direction::Replies, Fault::Swallow);
-            let acquire = tokio::spawn({
-                let locks = network.locks.clone();
-                async move { locks.acquire("room", &LONG).await }
-            });
-            while !network.is_held() && !acquire.is_finished() {}
-            begin(&network.proxy, outage);
-            let error = acquire.await.expect("no panic").expect_err("the reply is lost");
-            assert!(matches!(error, LockError::Backend { .. }), "{error}");
-            if network.is_held() {
-                break;
-            }
-            network.proxy.pass();
-        }
+        network.proxy.set(Direction::Replies, Fault::Swallow);
+        let acquire = tokio::spawn({
+            let locks = network.locks.clone();
+            async move { locks.acquire("room", &LONG).await }
+        });
+
+        // The outage begins between the request and its take-back.
+        sleep(ROUND_TRIP).await;
+        assert!(network.is_held());
+
+        begin(&network.proxy, outage);
+        let error = acquire.await.expect("no panic").expect_err("the reply is lost");
+        assert!(matches!(error, LockError::Backend { .. }), "{error}");
         network.assert_free_after_outage().await;
-    });
+    }
 }
 
 /// The waiter requests a much shorter lease than the one that is passed on.
-#[test]
-fn old_token_of_lost_pass_is_released_after_outage() {
-    at_once(Outage::ALL, async |outage| {
+async fn old_token_of_lost_pass_is_released_after_outage() {
+    for outage in Outage::ALL {
         let network = Network::new().await;
-        let guard = network.locks.acquire("room", &PATIENT).await.expect("it is free");
-        wait_until("the acquisition has ended", || network.locks.in_hand().tasks == 0);
+        let guard = network.locks.acquire("room", &LONG).await.expect("it is free");
+        eventually("the acquisition has ended", || network.locks.in_hand().tasks == 0).await;
+
+        let start = Instant::now();
         let waiter = tokio::spawn({
             let locks = network.locks.clone();
             async move { locks.acquire("room", &SHORT).await }
         });
-        wait_until("it waits", || network.locks.in_hand().tasks > 0);
+        eventually("it waits", || network.locks.in_hand().tasks > 0).await;
+
         begin(&network.proxy, outage);
         // The waiter needs a pass, since the current lease is too long for it.
         drop(guard);
         let error = waiter.await.expect("no panic").expect_err("the server does not respond");
+        assert_eq!(start.elapsed(), ms(500));
         assert!(matches!(error, LockError::Backend { .. }), "{error}");
         network.assert_free_after_outage().await;
-    });
+    }
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn lock_whose_extension_got_no_reply_is_released_after_outage() {
     let network = Network::new().await;
-    let brief = PATIENT.expire(Duration::from_secs(1));
+    let brief = LONG.expire(Duration::from_secs(1));
     let guard = network.locks.acquire("room", &brief).await.expect("it is free");
+
     // Load the script.
-    while let Err(error) = guard.extend(Duration::from_secs(2)).await {
-        assert!(matches!(error, LockError::Backend { .. }), "{error}");
-    }
+    guard.extend(Duration::from_secs(2)).await.expect("it is held");
+
     network.proxy.set(Direction::Replies, Fault::Swallow);
     guard.extend(Duration::from_secs(3600)).await.expect_err("the reply is lost");
-    wait_until("the lease is long", || {
+    eventually("the lease is long", || {
         network.server.cli(&["PTTL", "room"]).parse().is_ok_and(|left: u64| left > 1_000_000)
-    });
+    })
+    .await;
+
     network.proxy.refuse();
     drop(guard);
     network.assert_free_after_outage().await;

@@ -12,10 +12,33 @@ use std::{
 use cache_lock::{
     BackendErrorKind, LockError, LockManager, LockOptions, LostReason, ReleaseOutcome,
 };
-use test_support::{Data, Direction, Fault, LONG_LEASE, Proxy, RedisServer, Verdict, wait_until};
+use test_support::{
+    Data, Direction, Fault, LONG_LEASE, Proxy, RedisServer, Verdict, eventually,
+    simulation::ROUND_TRIP, wait_until,
+};
+use tokio::time::{Instant, sleep};
 
-use crate::common::fleet::{ONCE, PATIENT};
-use crate::common::{cases::at_once, fleet::guarded};
+use super::{ATTEMPT, CONNECTING};
+use crate::common::{
+    fleet::{ONCE, PATIENT, guarded},
+    simulated::{ms, simulated},
+};
+
+simulated! {
+    alone:
+        dead_server_is_unreachable,
+        waiters_outlive_restart,
+        waiters_of_server_that_stays_dead_get_errors,
+        unpolled_caller_keeps_no_other_from_connecting,
+        silent_network_is_timeout,
+        frozen_server_is_timeout,
+        restart_without_data_ends_leases,
+        flush_of_all_data_ends_leases,
+        waiters_outlive_refusal_that_passes;
+}
+
+/// The longest pause before a manager tries an unreachable server again.
+const RECONNECT_PAUSE: Duration = ms(50);
 
 async fn connect(server: &RedisServer) -> LockManager {
     LockManager::connect(&server.url()).await.expect("the server runs")
@@ -75,7 +98,7 @@ impl Hammer {
     async fn while_running(self, disturb: impl Fn()) {
         while !self.is_done() {
             disturb();
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            sleep(Duration::from_millis(10)).await;
         }
         for outcome in self.outcomes().await {
             outcome.expect("it has time enough");
@@ -83,74 +106,84 @@ impl Hammer {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn dead_server_is_unreachable() {
     let server = RedisServer::start();
     let cold = LockManager::builder().connect_lazy(&server.url()).expect("a URL");
     let warm = connect(&server).await;
     let held = warm.acquire("held", &PATIENT).await.expect("it is free");
+
     server.kill();
     for locks in [&cold, &warm] {
-        for options in [ONCE, ONCE.timeout(Duration::from_millis(300))] {
-            let error = guarded(locks.acquire("room", &options)).await.expect_err("it is dead");
+        for timeout in [Duration::ZERO, ms(300)] {
+            let options = ONCE.timeout(timeout);
+            let start = Instant::now();
+            let error = locks.acquire("room", &options).await.expect_err("it is dead");
+            assert!(
+                (timeout..=timeout.max(RECONNECT_PAUSE)).contains(&start.elapsed()),
+                "{:?}",
+                start.elapsed()
+            );
             assert_backend(&error, BackendErrorKind::Unreachable);
             assert!(error.is_retryable());
-            assert!(
-                guarded(locks.try_acquire("room", &options)).await.is_err(),
-                "the server is dead"
-            );
+            assert!(locks.try_acquire("room", &options).await.is_err(), "the server is dead");
         }
     }
-    assert_backend(
-        &guarded(held.release()).await.expect_err("it is dead"),
-        BackendErrorKind::Unreachable,
-    );
+    assert_backend(&held.release().await.expect_err("it is dead"), BackendErrorKind::Unreachable);
+
     server.restart(Data::Lose);
     for locks in [&cold, &warm] {
-        guarded(locks.run("room", &PATIENT, async |_| ())).await.expect("it is back");
+        locks.run("room", &PATIENT, async |_| ()).await.expect("it is back");
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn waiters_outlive_restart() {
     let server = RedisServer::start();
-    let (locks, holder) = (connect(&server).await, connect(&server).await);
+    let locks = connect(&server).await;
+    let holder = connect(&server).await;
     let held = holder.acquire("room", &PATIENT).await.expect("it is free");
     let waiters = Hammer::start(&locks, 100, 1, PATIENT);
-    wait_until("they wait", || locks.in_hand().tasks >= 100 && server.calls("zadd") > 0);
+    eventually("they wait", || locks.in_hand().tasks >= 100 && server.calls("zadd") > 0).await;
+
     server.kill();
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    sleep(ms(200)).await;
     assert!(!waiters.is_done());
+
     server.restart(Data::Lose);
     for outcome in waiters.outcomes().await {
         let token = outcome.expect("it has time enough");
         assert!(token > held.token().as_i64());
     }
+
     // The manager has checked the lease as soon as it could.
-    assert_eq!(guarded(held.lost()).await, LostReason::Gone);
-    assert_eq!(guarded(held.release()).await.ok(), Some(ReleaseOutcome::AlreadyExpired));
+    assert_eq!(held.lost().await, LostReason::Gone);
+    assert_eq!(held.release().await.ok(), Some(ReleaseOutcome::AlreadyExpired));
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn waiters_of_server_that_stays_dead_get_errors() {
     let server = RedisServer::start();
-    let (locks, holder) = (connect(&server).await, connect(&server).await);
+    let locks = connect(&server).await;
+    let holder = connect(&server).await;
     let held = holder.acquire("room", &PATIENT).await.expect("it is free");
+
+    let start = Instant::now();
     let waiters = Hammer::start(&locks, 100, 1, PATIENT.timeout(Duration::from_secs(3)));
-    wait_until("they wait", || locks.in_hand().tasks >= 100 && server.calls("zadd") > 0);
+    eventually("they wait", || locks.in_hand().tasks >= 100 && server.calls("zadd") > 0).await;
+
     server.kill();
     for outcome in waiters.outcomes().await {
         assert_backend(&outcome.expect_err("it is dead"), BackendErrorKind::Unreachable);
     }
+    assert_eq!(start.elapsed(), Duration::from_secs(3));
+
     drop(held);
 }
 
 /// A future that is left unpolled, as in a `select!`, while the connection is being opened for it.
-#[tokio::test(flavor = "multi_thread")]
 async fn unpolled_caller_keeps_no_other_from_connecting() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    proxy.set(Direction::Replies, Fault::Delay(Duration::from_millis(50)));
+
+    proxy.set(Direction::Replies, Fault::Delay(ms(50)));
     let locks =
         LockManager::builder().connect_lazy(&server.url_through(proxy.port())).expect("a URL");
     let mut unpolled = std::pin::pin!(locks.acquire("unpolled", &PATIENT));
@@ -159,13 +192,12 @@ async fn unpolled_caller_keeps_no_other_from_connecting() {
         std::task::Poll::Ready(())
     })
     .await;
-    guarded(locks.run("room", &PATIENT, async |_| ())).await.expect("it is free");
-    // The driver has its own connection.
-    assert!(proxy.accepted() <= 2, "they share a connection");
-    drop(guarded(unpolled).await.expect("it is free"));
+    locks.run("room", &PATIENT, async |_| ()).await.expect("it is free");
+    assert_eq!(proxy.accepted(), 1, "they share a connection");
+
+    drop(unpolled.await.expect("it is free"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn silent_network_is_timeout() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
@@ -173,40 +205,54 @@ async fn silent_network_is_timeout() {
     let cold = LockManager::builder().connect_lazy(&url).expect("a URL");
     let warm = LockManager::connect(&url).await.expect("the server runs");
     let held = warm.acquire("held", &PATIENT).await.expect("it is free");
+
     proxy.swallow();
-    for locks in [&cold, &warm] {
-        for timeout in [Duration::ZERO, Duration::from_millis(2500)] {
-            let acquired = guarded(locks.acquire("room", &ONCE.timeout(timeout))).await;
+    for (locks, attempt) in [(&cold, CONNECTING), (&warm, ATTEMPT)] {
+        for timeout in [Duration::ZERO, ms(2500)] {
+            let start = Instant::now();
+            let acquired = locks.acquire("room", &ONCE.timeout(timeout)).await;
+            assert_eq!(start.elapsed(), timeout.max(attempt));
             let error = acquired.expect_err("it is silent");
             assert_backend(&error, BackendErrorKind::Timeout);
             assert!(error.is_retryable());
         }
     }
-    let extended = guarded(held.extend(2 * LONG_LEASE)).await;
+
+    let start = Instant::now();
+    let extended = held.extend(2 * LONG_LEASE).await;
+    // The manager has abandoned its connection by now.
+    assert_eq!(start.elapsed(), CONNECTING);
     assert_backend(&extended.expect_err("it is silent"), BackendErrorKind::Timeout);
     assert!(!held.is_lost(), "no reply reported a loss");
-    let error = guarded(held.release()).await.expect_err("it is silent");
+
+    let start = Instant::now();
+    let error = held.release().await.expect_err("it is silent");
+    assert_eq!(start.elapsed(), CONNECTING);
     assert_backend(&error, BackendErrorKind::Timeout);
+
     proxy.pass();
     for locks in [&cold, &warm] {
-        guarded(locks.run("room", &PATIENT, async |_| ())).await.expect("it is back");
+        locks.run("room", &PATIENT, async |_| ()).await.expect("it is back");
     }
-    wait_until("the release was tried again", || server.cli(&["EXISTS", "held"]) == "0");
+    eventually("the release was tried again", || server.cli(&["EXISTS", "held"]) == "0").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn frozen_server_is_timeout() {
     let server = RedisServer::start();
     let cold = LockManager::builder().connect_lazy(&server.url()).expect("a URL");
     let warm = connect(&server).await;
+
     server.stop();
-    for locks in [&cold, &warm] {
-        let error = guarded(locks.acquire("room", &ONCE)).await.expect_err("it is silent");
+    for (locks, attempt) in [(&cold, CONNECTING), (&warm, ATTEMPT)] {
+        let start = Instant::now();
+        let error = locks.acquire("room", &ONCE).await.expect_err("it is silent");
+        assert_eq!(start.elapsed(), attempt);
         assert_backend(&error, BackendErrorKind::Timeout);
     }
+
     server.cont();
     for locks in [&cold, &warm] {
-        guarded(locks.run("room", &PATIENT, async |_| ())).await.expect("it is back");
+        locks.run("room", &PATIENT, async |_| ()).await.expect("it is back");
     }
 }
 
@@ -306,44 +352,43 @@ async fn constantly_killed_connections_cost_no_turn() {
 }
 
 /// The server loses its data while a lock is held.
-async fn data_is_lost(lose: impl Fn(&RedisServer)) {
+async fn data_is_lost(lose: impl Fn(&RedisServer), noticed_within: Duration) {
     let server = RedisServer::start();
-    let (locks, other) = (connect(&server).await, connect(&server).await);
+    let locks = connect(&server).await;
+    let other = connect(&server).await;
     let options = PATIENT.expire(Duration::from_secs(6));
     let first = locks.acquire("room", &options).await.expect("it is free");
     let second = locks.acquire("hall", &options.renew(false)).await.expect("it is free");
+
+    let start = Instant::now();
     lose(&server);
-    let next = guarded(other.acquire("room", &options)).await.expect("the record is gone");
+    let next = other.acquire("room", &options).await.expect("the record is gone");
     assert!(next.token() > first.token());
-    assert_eq!(guarded(first.lost()).await, LostReason::Gone);
+    assert_eq!(first.lost().await, LostReason::Gone);
+    assert!(start.elapsed() <= noticed_within, "{:?}", start.elapsed());
     assert!(matches!(
-        guarded(second.extend(Duration::from_secs(6))).await,
+        second.extend(Duration::from_secs(6)).await,
         Err(LockError::Lost { reason: LostReason::Gone, .. })
     ));
     assert_eq!(server.cli(&["EXISTS", "hall"]), "0", "what is gone is not made again");
+
     for guard in [first, second] {
-        assert_eq!(guarded(guard.release()).await.ok(), Some(ReleaseOutcome::AlreadyExpired));
+        assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::AlreadyExpired));
     }
-    assert_eq!(
-        guarded(next.release()).await.ok(),
-        Some(ReleaseOutcome::Released),
-        "the lock is ours"
-    );
+    assert_eq!(next.release().await.ok(), Some(ReleaseOutcome::Released), "the lock is ours");
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn restart_without_data_ends_leases() {
-    data_is_lost(|server| server.restart(Data::Lose)).await;
+    data_is_lost(|server| server.restart(Data::Lose), RECONNECT_PAUSE).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn flush_of_all_data_ends_leases() {
-    data_is_lost(|server| drop(server.cli(&["FLUSHALL"]))).await;
+    // The holder notices at its next renewal, after a third of the lease.
+    data_is_lost(|server| drop(server.cli(&["FLUSHALL"])), ms(2000) + ROUND_TRIP).await;
 }
 
 /// All callers of a key wait until a transient error ends.
-#[test]
-fn waiters_outlive_refusal_that_passes() {
+async fn waiters_outlive_refusal_that_passes() {
     let refusals = [
         "BUSY Redis is busy running a script. You can only call SCRIPT KILL",
         "CLUSTERDOWN The cluster is down",
@@ -353,11 +398,13 @@ fn waiters_outlive_refusal_that_passes() {
         "NOREPLICAS Not enough good replicas to write.",
         "TRYAGAIN Multiple keys request during rehashing of slot",
     ];
-    at_once(refusals, async |refusal| {
+    for refusal in refusals {
         let server = RedisServer::start();
-        let (refuses, refused) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicUsize::new(0)));
+        let refuses = Arc::new(AtomicBool::new(true));
+        let refused = Arc::new(AtomicUsize::new(0));
         let front = Proxy::with_rule(server.port(), {
-            let (refuses, refused) = (Arc::clone(&refuses), Arc::clone(&refused));
+            let refuses = Arc::clone(&refuses);
+            let refused = Arc::clone(&refused);
             move |parts, _| match parts.first().map(String::as_str) {
                 Some("EVAL" | "EVALSHA") if parts[2] != "0" && refuses.load(Ordering::SeqCst) => {
                     refused.fetch_add(1, Ordering::SeqCst);
@@ -368,18 +415,20 @@ fn waiters_outlive_refusal_that_passes() {
         });
         let url = server.url_through(front.port());
         let locks = LockManager::connect(&url).await.expect("the server runs");
-        let error = guarded(locks.acquire("hall", &ONCE)).await.expect_err(refusal);
+        let error = locks.acquire("hall", &ONCE).await.expect_err(refusal);
         assert_backend(&error, BackendErrorKind::Unavailable);
         assert!(error.is_retryable(), "{error}");
+
         let waiters = Hammer::start(&locks, 10, 1, PATIENT);
         let requests = refused.load(Ordering::SeqCst);
-        wait_until("they retry", || refused.load(Ordering::SeqCst) > requests + 3);
+        eventually("they retry", || refused.load(Ordering::SeqCst) > requests + 3).await;
         assert!(waiters.tasks.iter().all(|waiter| !waiter.is_finished()), "{refusal}");
+
         refuses.store(false, Ordering::SeqCst);
         for outcome in waiters.outcomes().await {
             outcome.expect(refusal);
         }
-    });
+    }
 }
 
 /// MISCONF means that the last save has failed. The error is transient, so an acquisition waits

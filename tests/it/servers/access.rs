@@ -5,9 +5,16 @@ use std::time::Duration;
 
 use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager, LockOptions, ReleaseOutcome};
 use test_support::{Data, LONG_LEASE, Proxy, RedisServer, Verdict, wait_until};
+use tokio::time::Instant;
 
-use crate::common::fleet::ONCE;
-use crate::common::{chain::assert_no_repeated_message, log::Log};
+use crate::common::{
+    chain::assert_no_repeated_message, fleet::ONCE, log::Log, simulated::simulated,
+};
+
+simulated! {
+    alone:
+        mute_server_is_connect_timeout;
+}
 
 /// All the rights that locking needs, on Redis 7.
 const RULES: &str = "~room:* +evalsha +eval +set +get +pttl +pexpire +del +time";
@@ -286,14 +293,13 @@ async fn missing_server_is_unreachable() {
     assert_eq!(kind, BackendErrorKind::Unreachable, "{message}");
 }
 
-#[tokio::test]
 async fn mute_server_is_connect_timeout() {
     let server = RedisServer::start();
     server.stop();
-    let url = server.url();
-    let connecting = connect_error(&url);
-    let guard = Duration::from_secs(60);
-    let (message, kind) = tokio::time::timeout(guard, connecting).await.expect("within 5 s");
+
+    let start = Instant::now();
+    let (message, kind) = connect_error(&server.url()).await;
+    assert_eq!(start.elapsed(), Duration::from_secs(5), "the default `connect_timeout`");
     assert_eq!(kind, BackendErrorKind::Timeout, "{message}");
 }
 

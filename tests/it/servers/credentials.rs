@@ -6,19 +6,29 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
     },
-    time::Duration,
 };
 
 use cache_lock::{BackendErrorKind, Credentials, LockError, LockManager, LockOptions};
-use test_support::{Proxy, RedisServer, Verdict, wait_until};
+use test_support::{Proxy, RedisServer, Verdict, eventually};
+use tokio::time::{Instant, sleep};
 
-use crate::common::fleet::{PATIENT, guarded, release};
+use crate::common::{
+    fleet::{PATIENT, release},
+    simulated::{ms, simulated},
+};
+
+simulated! {
+    alone:
+        rotating_password_costs_no_lock,
+        open_connections_get_new_credentials,
+        subscribed_connection_that_refuses_new_credentials_is_replaced,
+        provider_that_gives_nothing_is_named_in_error;
+}
 
 const EVERYTHING: &str = "~* &* +@all";
 
 /// The password is repeatedly changed and all connections are cut. Each caller gets its lock, and
 /// each holder keeps it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rotating_password_costs_no_lock() {
     const ROTATIONS: usize = 20;
     let server = Arc::new(RedisServer::builder().user("app", "0", EVERYTHING).start());
@@ -35,31 +45,34 @@ async fn rotating_password_costs_no_lock() {
     let held = locks.acquire("held", &PATIENT).await.expect("it is free");
     let rotating = {
         let server = Arc::clone(&server);
-        tokio::task::spawn_blocking(move || {
+        tokio::spawn(async move {
             for rotation in 1..=ROTATIONS {
                 let next = rotation.to_string();
                 server.cli(&["ACL", "SETUSER", "app", "resetpass", &format!(">{next}")]);
                 server.cli(&["CLIENT", "KILL", "USER", "app"]);
                 // The provider returns the old password until it learns the new one.
-                std::thread::sleep(Duration::from_millis(20));
+                sleep(ms(20)).await;
                 *password.lock().expect("no panic") = next;
-                std::thread::sleep(Duration::from_millis(80));
+                sleep(ms(80)).await;
             }
         })
     };
-    guarded(async {
-        while !rotating.is_finished() {
-            let guard = locks.acquire("room", &PATIENT).await.expect("they are requested again");
-            release(guard).await;
+
+    while !rotating.is_finished() {
+        let guard = locks.acquire("room", &PATIENT).await.expect("they are requested again");
+
+        // A release fails while the provider has the old password, and continues in the background.
+        if let Err(error) = guard.release().await {
+            assert!(error.is_retryable(), "{error}");
         }
-    })
-    .await;
+    }
+
     rotating.await.expect("no panic");
     assert!(!held.is_lost());
+
     release(held).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn open_connections_get_new_credentials() {
     // The test's own commands are those of another user, who needs no password.
     let server = RedisServer::builder().user("app", "word", EVERYTHING).start();
@@ -70,23 +83,24 @@ async fn open_connections_get_new_credentials() {
             count.fetch_add(1, Ordering::Relaxed);
             async {
                 let credentials = Credentials::new("app", "word");
-                Ok::<_, io::Error>(credentials.valid_for(Duration::from_millis(200)))
+                Ok::<_, io::Error>(credentials.valid_for(ms(200)))
             }
         })
         .connect(&server.url())
         .await
         .expect("the password is right");
     release(locks.acquire("room", &PATIENT).await.expect("it is free")).await;
-    let (connections, calls) = (locks.in_hand().connections, server.calls("auth"));
-    wait_until("each connection is authenticated again", || {
+    let connections = locks.in_hand().connections;
+    let calls = server.calls("auth");
+    eventually("each connection is authenticated again", || {
         server.calls("auth") >= calls + 3 * connections as u64
-    });
+    })
+    .await;
     assert!(requests.load(Ordering::Relaxed) >= 4 * connections);
     assert_eq!(locks.in_hand().connections, connections);
 }
 
 /// Some servers accept no `AUTH` after `SUBSCRIBE`.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscribed_connection_that_refuses_new_credentials_is_replaced() {
     let server = RedisServer::builder().user("app", "word", EVERYTHING).start();
     let refusals = Arc::new(AtomicUsize::new(0));
@@ -102,14 +116,14 @@ async fn subscribed_connection_that_refuses_new_credentials_is_replaced() {
             _ => Verdict::Pass,
         }
     });
-    let credentials = Credentials::new("app", "word").valid_for(Duration::from_millis(200));
+    let credentials = Credentials::new("app", "word").valid_for(ms(200));
     let provider = move || std::future::ready(Ok::<_, io::Error>(credentials.clone()));
     let builder = LockManager::builder().credentials(provider);
     let locks = builder.connect(&server.url_through(front.port())).await.expect("it is let in");
-    let retained = PATIENT.retain(Duration::from_millis(1));
+    let retained = PATIENT.retain(ms(1));
     release(locks.acquire("room", &retained).await.expect("it is free")).await;
 
-    wait_until("three are refused", || refusals.load(Ordering::SeqCst) >= 3);
+    eventually("three are refused", || refusals.load(Ordering::SeqCst) >= 3).await;
     assert!(server.calls("subscribe") >= 3, "a connection was refused twice");
 }
 
@@ -121,7 +135,6 @@ enum Failing {
     Panics,
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn provider_that_gives_nothing_is_named_in_error() {
     let server = RedisServer::builder().password("word").start();
     for failing in [Failing::Fails, Failing::Hangs, Failing::Panics] {
@@ -134,8 +147,14 @@ async fn provider_that_gives_nothing_is_named_in_error() {
             Err::<Credentials, _>(io::Error::other("the vault is closed"))
         });
         let locks = builder.connect_lazy(&server.url()).expect("a URL");
-        let options = LockOptions::new().timeout(Duration::from_millis(100));
-        let error = guarded(locks.acquire("room", &options)).await.expect_err("it has no password");
+        let options = LockOptions::new().timeout(ms(100));
+
+        // A request waits for its connection for nine tenths of an attempt.
+        let fails_after = if matches!(failing, Failing::Hangs) { ms(900) } else { ms(100) };
+
+        let start = Instant::now();
+        let error = locks.acquire("room", &options).await.expect_err("it has no password");
+        assert_eq!(start.elapsed(), fails_after);
         let LockError::Backend { source, .. } = &error else { panic!("{failing:?}: {error:?}") };
         assert_eq!(source.kind(), BackendErrorKind::Credentials, "{failing:?}: {error}");
         assert!(error.to_string().contains("credentials") && error.is_retryable(), "{error}");

@@ -1,12 +1,18 @@
 //! Records that other clients have left under our key names. They are recognised as foreign, and
 //! never modified.
 
-use std::time::Duration;
-
 use cache_lock::{BackendErrorKind, LockError, LockManager, LostReason, ReleaseOutcome};
 use test_support::{LONG_LEASE, RedisServer};
 
-use crate::common::fleet::ONCE;
+use crate::common::{
+    fleet::ONCE,
+    simulated::{ms, simulated},
+};
+
+simulated! {
+    alone:
+        record_without_expiry_is_held_and_reported;
+}
 
 const FENCE: &str = "room:{room}:fence";
 
@@ -92,11 +98,11 @@ async fn fencing_tokens_keep_every_digit() {
     }
 }
 
-#[tokio::test]
 async fn record_without_expiry_is_held_and_reported() {
     let (server, locks) = start().await;
     server.cli(&["SET", "room", "foreign"]);
-    let waiting = ONCE.timeout(Duration::from_millis(300));
+    let waiting = ONCE.timeout(ms(300));
+
     for options in [ONCE, waiting] {
         let error = locks.acquire("room", &options).await.expect_err("it is held");
         assert!(matches!(error, LockError::Contended { no_expiry: true, .. }), "{error:?}");
@@ -104,6 +110,7 @@ async fn record_without_expiry_is_held_and_reported() {
     }
     assert_eq!(server.cli(&["GET", "room"]), "foreign");
     assert_eq!(server.cli(&["PTTL", "room"]), "-1");
+
     server.cli(&["PEXPIRE", "room", "3600000"]);
     let error = locks.acquire("room", &waiting).await.expect_err("it is held");
     assert!(matches!(error, LockError::Contended { no_expiry: false, .. }), "{error:?}");

@@ -1,13 +1,19 @@
 //! Dragonfly, ElastiCache Serverless and proxies, each imitated by a front before Redis.
 
 use cache_lock::{BackendErrorKind, LockError, LockManager, LostReason, ReleaseOutcome};
-use test_support::{Proxy, RedisServer, Verdict, wait_until};
+use test_support::{Proxy, RedisServer, Verdict, eventually};
 
 use crate::common::{
     fleet::{PATIENT, guarded, release},
     log::Log,
+    simulated::simulated,
     waiters::{wait_until_clean, wait_until_listed},
 };
+
+simulated! {
+    alone:
+        waiters_keep_their_order_on_dragonfly;
+}
 
 /// A manager whose pushes arrive from its first request on.
 async fn listening(url: &str) -> LockManager {
@@ -44,7 +50,6 @@ async fn last_reader_grants_the_lock_to_a_writer_on_dragonfly() {
     release(guarded(writing).await.expect("no panic").expect("it is next")).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiters_keep_their_order_on_dragonfly() {
     let server = RedisServer::start();
     let dragonfly = Proxy::dragonfly(&server);
@@ -52,6 +57,7 @@ async fn waiters_keep_their_order_on_dragonfly() {
     let holder = listening(&url).await;
     let set = holder.acquire_all(["hall", "room"], &PATIENT).await.expect("they are free");
     let mut waiters = Vec::new();
+
     for listed in 1..=3 {
         let locks = listening(&url).await;
         waiters.push(tokio::spawn(async move {
@@ -59,13 +65,16 @@ async fn waiters_keep_their_order_on_dragonfly() {
         }));
         wait_until_listed(&server, listed).await;
     }
+
     let scores = || server.cli(&["ZRANGE", "room:{room}:waiting", "0", "-1", "WITHSCORES"]);
-    let (before, lookups) = (scores(), server.calls("zscore"));
-    wait_until("they have retried", || server.calls("zscore") >= lookups + 3);
+    let before = scores();
+    let lookups = server.calls("zscore");
+    eventually("they have retried", || server.calls("zscore") >= lookups + 3).await;
     assert_eq!(scores(), before);
     assert_eq!(set.release().await.expect("the server runs"), ReleaseOutcome::Released);
+
     for waiter in waiters {
-        guarded(waiter).await.expect("no panic").expect("it gets its turn");
+        waiter.await.expect("no panic").expect("it gets its turn");
     }
     wait_until_clean(&server).await;
 }

@@ -3,9 +3,19 @@
 use std::time::Duration;
 
 use cache_lock::{LockManager, LockOptions, LostReason, MemoryStore};
-use test_support::wait_until;
+use test_support::eventually;
+use tokio::time::Instant;
 
-use crate::common::fleet::{PATIENT, guarded, release};
+use crate::common::{
+    fleet::{PATIENT, guarded, release},
+    simulated::{ms, simulated},
+};
+
+simulated! {
+    alone:
+        store_that_fails_costs_callers_their_timeouts,
+        holder_loses_lease_in_long_failure;
+}
 
 const SOON: LockOptions = PATIENT.timeout(Duration::from_millis(50));
 
@@ -13,29 +23,36 @@ fn managers(store: &MemoryStore) -> [LockManager; 2] {
     [(); 2].map(|()| LockManager::builder().in_memory(store.clone()).expect("valid"))
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_that_fails_costs_callers_their_timeouts() {
     let store = MemoryStore::new();
     let [here, there] = managers(&store);
     let held = here.acquire("held", &PATIENT).await.expect("free");
+
     store.fail();
-    let error = guarded(there.acquire("job", &SOON)).await.expect_err("nothing responds");
+    let start = Instant::now();
+    let error = there.acquire("job", &SOON).await.expect_err("nothing responds");
+    assert_eq!(start.elapsed(), ms(50));
     assert!(error.is_retryable() && !error.is_contended(), "{error}");
+
     let waits = tokio::spawn(async move { there.acquire("held", &PATIENT).await });
     assert!(held.release().await.is_err());
+
     store.recover();
-    release(guarded(waits).await.expect("no panic").expect("it was released at last")).await;
-    wait_until("nothing is left", || here.in_hand().tasks == 0 && store.is_empty());
+    release(waits.await.expect("no panic").expect("it was released at last")).await;
+    eventually("nothing is left", || here.in_hand().tasks == 0 && store.is_empty()).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn holder_loses_lease_in_long_failure() {
     let store = MemoryStore::new();
     let [here, _] = managers(&store);
-    let guard = here.acquire("job", &PATIENT.expire(Duration::from_millis(300))).await;
+    let guard = here.acquire("job", &PATIENT.expire(ms(300))).await;
     let guard = guard.expect("free");
+
+    let start = Instant::now();
     store.fail();
-    assert_eq!(guarded(guard.lost()).await, LostReason::Expired);
+    assert_eq!(guard.lost().await, LostReason::Expired);
+    // A lease ends 1% + 2 ms early, for clock drift.
+    assert_eq!(start.elapsed(), ms(300 - 5));
 }
 
 /// Each loss is reported, even right after another one.

@@ -6,10 +6,16 @@ mod load;
 mod shortcuts;
 mod sites;
 
-use std::sync::{Arc, Mutex};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use cache_lock::{BackendErrorKind, LockError, LockManager};
-use test_support::{LONG_LEASE, Proxy, RedisServer, Verdict, quorum_url, wait_until};
+use test_support::{LONG_LEASE, Proxy, RedisServer, Verdict, eventually, quorum_url};
+
+/// The default `attempt_timeout`.
+const ATTEMPT: Duration = Duration::from_secs(1);
 
 const KEY: &str = "room";
 
@@ -46,8 +52,8 @@ fn has_lock(server: &RedisServer) -> bool {
     server.cli(&["EXISTS", KEY]) == "1"
 }
 
-fn wait_until_free(servers: &[RedisServer]) {
-    wait_until("no server has the lock", || !servers.iter().any(has_lock));
+async fn wait_until_free(servers: &[RedisServer]) {
+    eventually("no server has the lock", || !servers.iter().any(has_lock)).await;
 }
 
 /// Writes the record of another client, which outlasts the test.

@@ -3,12 +3,22 @@
 use std::time::Duration;
 
 use cache_lock::{LockKey, LockManager, ReleaseOutcome};
-use test_support::{Proxy, RedisServer, Verdict, wait_until};
+use test_support::{Proxy, RedisServer, Verdict, eventually, wait_until};
 
 use crate::common::{
     fleet::{PATIENT, guarded, records},
     monitor::Monitor,
+    simulated::simulated,
 };
+
+simulated! {
+    alone:
+        locks_work_on_cluster_of_one_shard,
+        locks_work_on_server_that_only_replies_crossslot,
+        locks_work_behind_proxy_that_replies_err_crossslot,
+        locks_work_behind_sharding_proxy_that_refuses_hello,
+        locks_work_behind_sharding_proxy_that_the_url_declares;
+}
 
 fn rooms() -> impl Iterator<Item = LockKey> {
     (0..8).map(|room| LockKey::new("room").part(room))
@@ -33,17 +43,22 @@ fn sharding_proxy(server: &RedisServer, accepts_hello: bool) -> Proxy {
 /// Locks that are acquired together are due for renewal together.
 async fn assert_renewed(locks: &LockManager, server: &RedisServer) {
     let options = PATIENT.expire(Duration::from_secs(3));
-    let (mut acquiring, before) = (tokio::task::JoinSet::new(), server.calls("pexpire"));
+    let mut acquiring = tokio::task::JoinSet::new();
+    let before = server.calls("pexpire");
+
     for key in rooms() {
         let locks = locks.clone();
         acquiring.spawn(async move { locks.acquire(key, &options).await.expect("it is free") });
     }
+
     let guards = acquiring.join_all().await;
     let is_any_lost = || guards.iter().any(|guard| guard.is_lost());
-    wait_until("each lease is renewed three times", || {
+    eventually("each lease is renewed three times", || {
         is_any_lost() || server.calls("pexpire") - before >= 3 * guards.len() as u64
-    });
+    })
+    .await;
     assert!(!is_any_lost(), "{guards:?}");
+
     for guard in guards {
         assert_eq!(guard.release().await.expect("no failure"), ReleaseOutcome::Released);
     }
@@ -64,22 +79,21 @@ async fn assert_set_excludes_others(url: &str) {
 }
 
 async fn assert_locks_work(url: &str, server: &RedisServer) {
-    guarded(assert_set_excludes_others(url)).await;
+    assert_set_excludes_others(url).await;
     let locks = LockManager::connect(url).await.expect("the server runs");
-    guarded(assert_renewed(&locks, server)).await;
+    assert_renewed(&locks, server).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_work_on_cluster_of_one_shard() {
     let server = RedisServer::cluster_of_one();
     assert_locks_work(&server.url_through(server.port()), &server).await;
     assert_eq!(records(&server), 0);
+
     let errors = server.cli(&["INFO", "errorstats"]);
     assert!(!errors.contains("CROSSSLOT"), "HELLO has reported the mode: {errors}");
 }
 
 /// Some managed servers check slots, and do not report that in their reply to HELLO.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_work_on_server_that_only_replies_crossslot() {
     let server = RedisServer::cluster_of_one();
     let front = Proxy::with_rule(server.port(), |command, _| match command {
@@ -89,35 +103,37 @@ async fn locks_work_on_server_that_only_replies_crossslot() {
     assert_locks_work(&server.url_through(front.port()), &server).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_work_behind_proxy_that_replies_err_crossslot() {
     let server = RedisServer::start();
     let proxy = Proxy::checking_slots(&server);
     let url = server.url_through(proxy.port());
+
     // Unfenced locks share no script before their renewal, so that is the first request to be
     // refused.
     let locks = LockManager::connect(&url).await.expect("the server runs");
     let options = PATIENT.expire(Duration::from_secs(3));
     let mut guards = Vec::new();
+
     for key in rooms() {
         guards.push(locks.acquire_unfenced(key, &options).await.expect("it is free"));
     }
+
     let is_any_lost = || guards.iter().any(|guard| guard.is_lost());
-    wait_until("each lease is renewed three times", || {
+    eventually("each lease is renewed three times", || {
         is_any_lost() || server.calls("pexpire") >= 3 * guards.len() as u64
-    });
+    })
+    .await;
     assert!(!is_any_lost(), "{guards:?}");
+
     drop(guards);
     assert_locks_work(&url, &server).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_work_behind_sharding_proxy_that_refuses_hello() {
     let server = RedisServer::start();
     let proxy = sharding_proxy(&server, false);
     assert_locks_work(&server.url_through(proxy.port()), &server).await;
-    guarded(assert_set_excludes_others(&(server.url_through(proxy.port()) + "?protocol=resp2")))
-        .await;
+    assert_set_excludes_others(&(server.url_through(proxy.port()) + "?protocol=resp2")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -133,7 +149,6 @@ async fn set_takes_one_request_on_one_server_that_speaks_resp2() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_work_behind_sharding_proxy_that_the_url_declares() {
     let server = RedisServer::start();
     let proxy = sharding_proxy(&server, true);

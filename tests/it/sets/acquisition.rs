@@ -14,22 +14,33 @@ use cache_lock::{
     LockError, LockKey, LockManager, LockOptions, LostReason, MemoryStore, ReleaseOutcome,
     cache_lock,
 };
-use test_support::wait_until;
+use test_support::{eventually, simulation::ROUND_TRIP, wait_until};
+use tokio::time::{Instant, sleep};
 
 use crate::common::{
     fleet::{Fleet, PATIENT, on_each_store, release},
     monitor::Monitor,
     poll::poll_once,
+    simulated::{ms, simulated},
     waiters::{listed, wait_until_idle, wait_until_listed},
 };
 
+simulated! {
+    each_store:
+        set_with_taken_lock_leaves_others_free,
+        set_that_is_dropped_while_it_waits_leaves_others_free,
+        set_that_fails_keeps_no_lock,
+        set_that_loses_lock_while_it_waits_restarts,
+        set_is_lost_with_one_of_its_locks;
+    alone:
+        set_that_is_granted_during_shutdown_is_given_back,
+        waiter_of_free_lock_follows_set_that_took_it,
+        release_of_demanded_set_costs_one_request,
+        set_of_fresh_manager_is_retained;
+}
+
 on_each_store!(
     callers_with_opposite_orders_take_turns,
-    set_with_taken_lock_leaves_others_free,
-    set_that_is_dropped_while_it_waits_leaves_others_free,
-    set_that_fails_keeps_no_lock,
-    set_that_loses_lock_while_it_waits_restarts,
-    set_is_lost_with_one_of_its_locks,
     late_release_of_set_leaves_next_holder_alone,
     sets_have_limits,
 );
@@ -74,27 +85,37 @@ async fn callers_with_opposite_orders_take_turns(fleet: Fleet) {
 }
 
 async fn set_with_taken_lock_leaves_others_free(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
+
     for locks in [&here, &there] {
         let taken = there.acquire(account(2), &PATIENT).await.expect("free");
-        let soon = PATIENT.timeout(Duration::from_millis(50));
+        let soon = PATIENT.timeout(ms(50));
+
+        let start = Instant::now();
         let error = locks.acquire_all([3, 2, 1].map(account), &soon).await.expect_err("taken");
+        // One last request may have to show that the lock is still taken.
+        assert!((ms(50)..=ms(50) + ROUND_TRIP).contains(&start.elapsed()), "{:?}", start.elapsed());
         assert!(error.is_contended() && error.key() == Some(&account(2)), "{error}");
+
         release(taken).await;
         // The lock before the taken one is released in the background.
         let all = locks.acquire_all([1, 2, 3].map(account), &PATIENT).await.expect("free");
         assert_eq!(all.len(), 3);
+
         all.release().await.expect("no failure");
         assert_eq!(fleet.records(), 0);
     }
 }
 
 async fn set_that_is_dropped_while_it_waits_leaves_others_free(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let taken = there.acquire(account(2), &PATIENT).await.expect("free");
     let waits = here.acquire_all([1, 2, 3].map(account), &PATIENT);
-    let waits = tokio::time::timeout(Duration::from_millis(100), waits).await;
+    let waits = tokio::time::timeout(ms(100), waits).await;
     assert!(waits.is_err(), "it waits");
+
     let others = there.acquire_all([1, 3].map(account), &PATIENT).await.expect("free");
     others.release().await.expect("no failure");
     release(taken).await;
@@ -103,44 +124,45 @@ async fn set_that_is_dropped_while_it_waits_leaves_others_free(fleet: Fleet) {
 
 /// No section ran, so there is no reason to keep any lock.
 async fn set_that_fails_keeps_no_lock(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let taken = there.acquire(account(2), &PATIENT).await.expect("free");
     let hour = PATIENT.hold_at_least(Duration::from_secs(3600));
-    let soon = hour.timeout(Duration::from_millis(50));
+    let soon = hour.timeout(ms(50));
     here.acquire_all([1, 2].map(account), &soon).await.expect_err("taken");
-    let waits = tokio::time::timeout(
-        Duration::from_millis(50),
-        here.acquire_all([1, 2].map(account), &hour),
-    );
+    let waits = tokio::time::timeout(ms(50), here.acquire_all([1, 2].map(account), &hour));
     assert!(waits.await.is_err(), "it waits");
+
     release(there.acquire(account(1), &PATIENT).await.expect("free")).await;
     release(taken).await;
     let all = here.acquire_all([1, 2].map(account), &hour).await.expect("free");
     all.release().await.expect("no failure");
+
     for id in [1, 2] {
         assert!(there.try_acquire(account(id), &PATIENT).await.expect("no failure").is_none());
     }
 }
 
 async fn set_that_loses_lock_while_it_waits_restarts(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let taken = there.acquire(account(2), &PATIENT).await.expect("free");
     let waits = tokio::spawn({
         let here = here.clone();
         // The set loses its first lock, since that lease is not renewed.
-        let brief = PATIENT.expire(Duration::from_millis(300)).renew(false);
+        let brief = PATIENT.expire(ms(300)).renew(false);
         async move { here.acquire_all([1, 2].map(account), &brief).await }
     });
-    let first = loop {
-        let first = there.try_acquire(account(1), &PATIENT).await.expect("no failure");
-        match first {
-            Some(first) if here.in_hand().keys > 0 && here.stats().acquired > 0 => break first,
-            _ => tokio::time::sleep(Duration::from_millis(5)).await,
-        }
-    };
+    eventually("the set has its first lock", || here.stats().acquired > 0).await;
+
+    sleep(ms(300) + ROUND_TRIP).await;
+    let first = there.try_acquire(account(1), &PATIENT).await.expect("no failure");
+    let first = first.expect("the lease has expired");
+
     release(taken).await;
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    sleep(ms(50)).await;
     assert!(!waits.is_finished(), "another holder has the first lock");
+
     release(first).await;
     let set = waits.await.expect("no panic").expect("free");
     assert_eq!(set.len(), 2);
@@ -148,14 +170,18 @@ async fn set_that_loses_lock_while_it_waits_restarts(fleet: Fleet) {
 
 async fn set_is_lost_with_one_of_its_locks(fleet: Fleet) {
     let locks = fleet.manager().await;
-    let watched = PATIENT.expire(Duration::from_millis(600));
+    let watched = PATIENT.expire(ms(600));
     let set = locks.acquire_all([1, 2].map(account), &watched).await.expect("free");
     let [first, second] = &set[..] else { panic!("{set:?}") };
     assert_eq!(set.guard(account(2)).map(|lock| lock.token()), Some(second.token()));
     assert!(set.guard(account(3)).is_none());
     assert!(!set.is_lost());
+
+    let start = Instant::now();
     locks.force_release(account(1)).await.expect("the store replies").expect("it was held");
     assert_eq!(first.lost().await, LostReason::Gone);
+    // The holder notices at the latest with its next renewal, after a third of the lease.
+    assert!(start.elapsed() <= ms(200) + ROUND_TRIP, "{:?}", start.elapsed());
     assert!(set.is_lost() && !second.is_lost());
     assert_eq!(set.release().await.expect("no failure"), ReleaseOutcome::AlreadyExpired);
 }
@@ -207,20 +233,22 @@ async fn set_with_foreign_record_leaves_others_free() {
 }
 
 /// The locks are granted to a caller that is polled only after the shutdown has begun.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_that_is_granted_during_shutdown_is_given_back() {
     let fleet = Fleet::redis();
     let locks = fleet.manager().await;
     let brief = PATIENT.timeout(Duration::from_secs(5));
     let mut set = Box::pin(locks.acquire_all([1, 2].map(account), &brief));
     assert!(poll_once(set.as_mut()).await.is_none());
+
     // The driver completes the request, since the caller is not polled. Only the call itself
     // remains.
-    wait_until("the driver has the reply", || locks.in_hand().tasks == 1);
+    eventually("the driver has the reply", || locks.in_hand().tasks == 1).await;
     let mut shutdown = pin!(locks.shutdown());
     assert!(poll_once(shutdown.as_mut()).await.is_none());
+
     let error = set.await.expect_err("the manager has ended");
     assert!(matches!(error, LockError::ShutDown), "{error}");
+
     shutdown.await;
     assert_eq!(fleet.records(), 0);
 }
@@ -307,62 +335,60 @@ async fn outlive(options: LockOptions) -> Result<(), LockError> {
 }
 
 /// The set does not read the waiting list, so the waiter's timer has to mark its record.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiter_of_free_lock_follows_set_that_took_it() {
     let fleet = Fleet::redis();
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let server = fleet.server().expect("it is on Redis");
     server.cli(&["SET", "room", "cl2:elsewhere.1.2:3", "EX", "3600"]);
     let waits = tokio::spawn(async move {
         release(there.acquire("room", &PATIENT).await.expect("it gets its turn")).await;
     });
     wait_until_listed(server, 1).await;
+
     server.cli(&["DEL", "room"]);
     let set = here.acquire_all(["other", "room"], &PATIENT).await.expect("both are free");
-    // On a busy machine the waiter may come first.
-    wait_until("it is marked", || {
-        waits.is_finished() || server.cli(&["GET", "room"]).ends_with('+')
-    });
+
+    // A waiter retries after a second, plus up to a sixteenth of jitter.
+    sleep(ms(1000) * 17 / 16 + ROUND_TRIP).await;
+    assert!(server.cli(&["GET", "room"]).ends_with('+'), "the record is marked");
+
     assert_eq!(set.release().await.expect("no failure"), ReleaseOutcome::Released);
     assert_eq!(listed(server), [""; 0], "the release grants the lock");
+
     waits.await.expect("no panic");
     assert_eq!(fleet.records(), 0);
 }
 
 /// The first release finds a mark that its manager did not know of. From then on the manager
 /// receives demands.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn release_of_demanded_set_costs_one_request() {
     let fleet = Fleet::redis();
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let server = fleet.server().expect("it is on Redis");
+
     for round in 0..4 {
         let set = here.acquire_all(["other", "room"], &PATIENT).await.expect("both are free");
-        let (token, waiter) = (server.cli(&["GET", "other"]), there.clone());
+        let token = server.cli(&["GET", "other"]);
+        let waiter = there.clone();
         let waits = tokio::spawn(async move { waiter.acquire("room", &PATIENT).await });
         wait_until_listed(server, 1).await;
-        if round > 0 {
-            wait_for_earlier_pushes(&fleet, &here, &there).await;
-        }
+
+        // The demand reaches the holder.
+        sleep(ROUND_TRIP).await;
+
         let monitor = Monitor::of(server);
         assert_eq!(set.release().await.expect("no failure"), ReleaseOutcome::Released);
+
         release(waits.await.expect("no panic").expect("it gets its turn")).await;
         // Only the request without the waiting lists has the token as its first argument.
         let is_extra = monitor.calls(server).iter().any(|call| call.owner == token);
         assert_eq!(is_extra, round == 0, "round {round}");
-        let inboxes = || server.cli(&["CLIENT", "LIST"]).matches(" sub=1 ").count();
-        wait_until("both managers listen", || inboxes() == 2);
-    }
-}
 
-/// Has `there` grant another lock to `here`, which handles its pushes in order.
-async fn wait_for_earlier_pushes(fleet: &Fleet, here: &LockManager, there: &LockManager) {
-    let server = fleet.server().expect("it is on Redis");
-    let (held, here) = (there.acquire("hall", &PATIENT).await.expect("it is free"), here.clone());
-    let waits = tokio::spawn(async move { here.acquire("hall", &PATIENT).await });
-    wait_until("it is listed", || server.cli(&["ZCARD", "hall:{hall}:waiting"]) == "1");
-    release(held).await;
-    release(waits.await.expect("no panic").expect("it gets its turn")).await;
+        let inboxes = || server.cli(&["CLIENT", "LIST"]).matches(" sub=1 ").count();
+        eventually("both managers listen", || inboxes() == 2).await;
+    }
 }
 
 async fn late_release_of_set_leaves_next_holder_alone(fleet: Fleet) {
@@ -418,17 +444,15 @@ async fn set_that_waited_releases_each_lock() {
     assert_eq!(fleet.records(), 0);
 }
 
-#[tokio::test]
 async fn set_of_fresh_manager_is_retained() {
     let fleet = Fleet::redis();
-    let (locks, options) = (fleet.manager().await, PATIENT.retain(Duration::from_secs(1)));
+    let locks = fleet.manager().await;
+    let options = PATIENT.retain(Duration::from_secs(1));
+
     // The inbox opens meanwhile.
-    for _ in 0..5000 {
+    for _ in 0..3 {
         let set = locks.acquire_all([1, 2].map(account), &options).await.expect("both are free");
         set.release().await.expect("no failure");
-        if locks.stats().reused > 0 {
-            return;
-        }
     }
-    panic!("no lease was reused");
+    assert_eq!(locks.stats().reused, 2);
 }

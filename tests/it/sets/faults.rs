@@ -6,14 +6,22 @@ use std::{
 };
 
 use cache_lock::{LockError, LockKey, LockManager, ReleaseOutcome};
-use test_support::{RedisServer, wait_until};
+use test_support::{RedisServer, eventually};
+use tokio::time::sleep;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, on_each_store, release},
+    fleet::{Fleet, ONCE, PATIENT, release},
+    simulated::{ms, simulated},
     waiters::{wait_until_clean, wait_until_idle},
 };
 
-on_each_store!(unpolled_set_stops_no_other_caller);
+simulated! {
+    each_store:
+        unpolled_set_stops_no_other_caller;
+    alone:
+        set_that_server_refuses_leaves_no_lock,
+        large_set_waits_for_lock_in_its_middle;
+}
 
 /// The attempt timeout.
 const LONG: Duration = Duration::from_secs(60);
@@ -23,7 +31,8 @@ fn account(id: usize) -> LockKey {
 }
 
 async fn unpolled_set_stops_no_other_caller(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let taken = there.acquire(account(3), &PATIENT).await.expect("free");
     let mut unpolled = Box::pin(here.acquire_all([1, 2].map(account), &PATIENT));
     let is_ready = unpolled.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready();
@@ -33,8 +42,10 @@ async fn unpolled_set_stops_no_other_caller(fleet: Fleet) {
             let both = locks.acquire_all([2, 1].map(account), &PATIENT).await;
             both.expect("it gets its turn").release().await.expect("no failure");
         }
+
         unpolled.await.expect("free").release().await.expect("no failure");
     }
+
     release(taken).await;
     wait_until_idle(&here).await;
 }
@@ -72,17 +83,17 @@ async fn blocked_runtime_of_set_stops_no_other_caller() {
 }
 
 /// The locks before and after the refused one are released.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_that_server_refuses_leaves_no_lock() {
     let server = RedisServer::builder().config("maxmemory-policy", "noeviction").start();
     let locks = LockManager::connect(&server.url()).await.expect("it runs");
     let all = || [1, 2, 3].map(account);
     locks.acquire_all(all(), &PATIENT).await.expect("free").release().await.expect("no failure");
-    let soon = PATIENT.timeout(Duration::from_millis(50));
+    let soon = PATIENT.timeout(ms(50));
     let refused = async |what: &str| {
         let error = locks.acquire_all(all(), &soon).await.expect_err(what);
         assert!(matches!(error, LockError::Backend { .. }), "{what}: {error}");
-        wait_until(what, || server.cli(&["EXISTS", "account:1", "account:2", "account:3"]) == "0");
+        eventually(what, || server.cli(&["EXISTS", "account:1", "account:2", "account:3"]) == "0")
+            .await;
         wait_until_idle(&locks).await;
     };
     server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
@@ -112,21 +123,23 @@ async fn set_that_fails_in_its_middle_releases_the_locks_before() {
 }
 
 /// The set holds the earlier locks while it waits, and the later ones stay free.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_set_waits_for_lock_in_its_middle() {
     let fleet = Fleet::redis();
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let taken = there.acquire(account(500), &PATIENT).await.expect("free");
     let waits = tokio::spawn({
         let here = here.clone();
         async move { here.acquire_all((0..1000).map(account), &PATIENT).await }
     });
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    sleep(ms(300)).await;
+
     // The last in the order of the keys.
-    release(there.acquire(account(999), &PATIENT).await.expect("free")).await;
+    release(there.acquire(account(999), &ONCE).await.expect("free")).await;
     release(taken).await;
     let set = waits.await.expect("no panic").expect("free in the end");
     assert_eq!((set.len(), set.is_lost()), (1000, false));
+
     set.release().await.expect("no failure");
     wait_until_clean(fleet.server().expect("it is one")).await;
     wait_until_idle(&here).await;

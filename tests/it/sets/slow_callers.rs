@@ -3,42 +3,54 @@
 use std::{pin::pin, time::Duration};
 
 use cache_lock::{LockKey, LockManager};
-use test_support::{LONG_LEASE, RedisServer, wait_until};
+use test_support::{LONG_LEASE, RedisServer, eventually, simulation::ROUND_TRIP, wait_until};
+use tokio::time::Instant;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, guarded, on_store, release},
+    fleet::{Fleet, PATIENT, on_store, release},
     poll::{poll_once, slowly},
+    simulated::{ms, simulated},
 };
+
+simulated! {
+    alone:
+        uncontended_set_of_a_slow_caller_takes_one_request,
+        unrenewed_set_of_a_slow_caller_is_acquired,
+        parked_set_gives_way_to_a_demand_after_its_head_start;
+}
 
 on_store!(redis: parked_set_gives_way_to_another_manager);
 on_store!(cluster: parked_set_gives_way_to_another_manager);
 on_store!(quorum: parked_set_gives_way_to_another_manager);
 
-/// An ordinary turn lasts one attempt, which has to be enough for a request on a busy machine.
-const ATTEMPT: Duration = Duration::from_secs(2);
-const DELAY: Duration = Duration::from_millis(2600);
+/// Longer than an ordinary turn, which lasts one attempt.
+const DELAY: Duration = ms(1300);
 
 fn accounts() -> impl Iterator<Item = LockKey> {
     (0..100).map(|id| LockKey::new("account").part(id))
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn uncontended_set_of_a_slow_caller_takes_one_request() {
     let server = RedisServer::start();
-    let builder = LockManager::builder().attempt_timeout(ATTEMPT);
-    let locks = builder.connect(&server.url()).await.expect("the server runs");
+    let locks = LockManager::connect(&server.url()).await.expect("the server runs");
     let before = server.calls("set");
-    let set = guarded(slowly(DELAY, locks.acquire_all(accounts(), &PATIENT))).await;
+
+    let start = Instant::now();
+    let set = slowly(DELAY, locks.acquire_all(accounts(), &PATIENT)).await;
+    assert_eq!(start.elapsed(), DELAY + 2 * ROUND_TRIP);
     assert_eq!(set.expect("the locks are free").len(), 100);
     assert_eq!(server.calls("set") - before, 200, "each lock and each fence is written once");
 }
 
 /// Such a set loses its first turn. If it then gained one lock in each round, it would time out.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unrenewed_set_of_a_slow_caller_is_acquired() {
-    let (fleet, options) = (Fleet::redis(), PATIENT.renew(false));
+    let fleet = Fleet::redis();
+    let options = PATIENT.renew(false);
     let locks = fleet.manager().await;
-    let set = guarded(slowly(DELAY / 2, locks.acquire_all(accounts(), &options))).await;
+
+    let start = Instant::now();
+    let set = slowly(DELAY, locks.acquire_all(accounts(), &options)).await;
+    assert_eq!(start.elapsed(), 4 * DELAY + 6 * ROUND_TRIP);
     assert_eq!(set.expect("the locks are free").len(), 100);
 }
 
@@ -49,5 +61,30 @@ async fn parked_set_gives_way_to_another_manager(fleet: Fleet) {
     assert!(poll_once(parked.as_mut()).await.is_none());
     wait_until("the set's request has a reply", || here.in_hand().tasks == 1);
     release(there.acquire("account:0", &PATIENT).await.expect("no section runs")).await;
+    assert_eq!(parked.await.expect("the locks are free").len(), 100);
+}
+
+async fn parked_set_gives_way_to_a_demand_after_its_head_start() {
+    let fleet = Fleet::redis();
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
+
+    for locks in [&here, &there] {
+        assert!(locks.receives_pushes().await.expect("the server runs"));
+    }
+
+    let mut parked = pin!(here.acquire_all(accounts(), &PATIENT));
+    assert!(poll_once(parked.as_mut()).await.is_none());
+    eventually("the set's request has a reply", || here.in_hand().tasks == 1).await;
+
+    let start = Instant::now();
+    let guard = there.acquire("account:0", &PATIENT).await.expect("no section runs");
+    assert!(
+        (ms(100)..=ms(100) + 4 * ROUND_TRIP).contains(&start.elapsed()),
+        "{:?}",
+        start.elapsed()
+    );
+
+    release(guard).await;
     assert_eq!(parked.await.expect("the locks are free").len(), 100);
 }

@@ -1,25 +1,28 @@
 //! The times of a set: its timeout covers all locks, and its other times count from its completion.
 
-use std::{
-    pin::pin,
-    time::{Duration, Instant},
-};
+use std::{pin::pin, time::Duration};
 
 use cache_lock::{LockKey, LockManager, LockOptions, LockSet, LostReason, ReleaseOutcome};
-use test_support::{Proxy, RedisServer, wait_until};
+use test_support::{Proxy, RedisServer, simulation::ROUND_TRIP, wait_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
+use super::ATTEMPT;
 use crate::common::{
-    fleet::{Fleet, PATIENT, guarded, on_each_store, release},
+    fleet::{Fleet, ONCE, PATIENT, guarded, release},
     monitor::Monitor,
     poll::poll_once,
+    simulated::{ms, simulated},
     waiters::{wait_until_clean, wait_until_idle},
 };
 
-on_each_store!(
-    hold_at_least_counts_from_completion,
-    leases_are_extended_at_completion,
-    max_hold_counts_from_completion,
-);
+simulated! {
+    each_store:
+        hold_at_least_counts_from_completion,
+        leases_are_extended_at_completion,
+        max_hold_counts_from_completion;
+    alone:
+        set_that_is_acquired_lock_by_lock_ends_with_its_timeout;
+}
 
 const WAIT: Duration = Duration::from_millis(1600);
 
@@ -27,46 +30,64 @@ fn account(id: usize) -> LockKey {
     LockKey::new("account").part(id)
 }
 
-/// Acquires two locks, and waits for the second. Also returns a moment before the set was complete.
+/// Acquires two locks, and waits for the second. Also returns when the set was complete.
 async fn slow_set(fleet: &Fleet, options: &LockOptions) -> (LockSet, Instant) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let taken = there.acquire(account(2), &PATIENT).await.expect("free");
-    let (set, incomplete) = tokio::join!(here.acquire_all([1, 2].map(account), options), async {
-        tokio::time::sleep(WAIT).await;
-        let incomplete = Instant::now();
+
+    let free_later = async {
+        sleep(WAIT).await;
         release(taken).await;
-        incomplete
-    });
-    (set.expect("it gets its turn"), incomplete)
+    };
+    let (set, ()) =
+        tokio::join!(biased; here.acquire_all([1, 2].map(account), options), free_later);
+    (set.expect("it gets its turn"), Instant::now())
 }
 
-/// Requests that are sent before the second lock is free may count, and so may the allowance for
-/// clock drift.
-const ALLOWANCE: Duration = Duration::from_millis(500);
+/// The times count from the request for the last lock. The set is complete at most this much later,
+/// when the first lease has been extended.
+const COMPLETING: Duration = ROUND_TRIP.saturating_mul(3);
+
+/// The allowance for clock drift.
+fn drift(lease: Duration) -> Duration {
+    lease / 100 + ms(2)
+}
 
 async fn hold_at_least_counts_from_completion(fleet: Fleet) {
-    let time = Duration::from_millis(1500);
-    let (set, incomplete) = slow_set(&fleet, &PATIENT.hold_at_least(time)).await;
+    let time = ms(1500);
+    let (set, complete) = slow_set(&fleet, &PATIENT.hold_at_least(time)).await;
     set.release().await.expect("no failure");
-    let _next = fleet.manager().await.acquire(account(1), &PATIENT).await.expect("free at last");
-    assert!(incomplete.elapsed() + ALLOWANCE >= time, "free after {:?}", incomplete.elapsed());
+
+    sleep_until(complete + time - COMPLETING).await;
+    assert_eq!(fleet.records(), 2);
+
+    sleep_until(complete + time + ROUND_TRIP).await;
+    assert_eq!(fleet.records(), 0);
+
+    release(fleet.manager().await.acquire(account(1), &ONCE).await.expect("free at last")).await;
 }
 
 async fn leases_are_extended_at_completion(fleet: Fleet) {
     let lease = Duration::from_secs(10);
-    let (set, incomplete) = slow_set(&fleet, &PATIENT.expire(lease).renew(false)).await;
+    let (set, complete) = slow_set(&fleet, &PATIENT.expire(lease).renew(false)).await;
     let holder = fleet.manager().await.holder(account(1)).await.expect("no failure");
     let in_store = holder.and_then(|holder| holder.remaining).expect("it is held");
-    for remaining in [set[0].remaining(), in_store] {
-        assert!(incomplete.elapsed() + remaining + ALLOWANCE >= lease, "{remaining:?} are left");
-    }
+    assert_eq!(complete.elapsed() + in_store, lease);
+
+    // The extension is sent twice, since the server does not know its script yet.
+    let extending = if fleet.is_in_memory() { Duration::ZERO } else { 2 * ROUND_TRIP };
+    assert_eq!(complete.elapsed() + set[0].remaining(), lease - drift(lease) - extending);
 }
 
 async fn max_hold_counts_from_completion(fleet: Fleet) {
-    let (lease, most) = (Duration::from_secs(2), Duration::from_secs(3));
-    let (set, incomplete) = slow_set(&fleet, &PATIENT.expire(lease).max_hold(most)).await;
+    let lease = Duration::from_secs(2);
+    let most = Duration::from_secs(3);
+    let (set, complete) = slow_set(&fleet, &PATIENT.expire(lease).max_hold(most)).await;
     assert_eq!(set[0].lost().await, LostReason::MaxHold);
-    assert!(incomplete.elapsed() + ALLOWANCE >= most, "lost after {:?}", incomplete.elapsed());
+
+    let held = complete.elapsed();
+    assert!((most - drift(lease) - COMPLETING..=most).contains(&held), "lost after {held:?}");
 }
 
 /// tokio makes a task yield after a number of calls that need not wait, and the caller may be
@@ -108,14 +129,22 @@ async fn replicas_confirm_a_set_as_a_whole() {
 }
 
 /// Behind a proxy each lock takes a round trip, and all together would take 40 s.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_that_is_acquired_lock_by_lock_ends_with_its_timeout() {
     let server = RedisServer::start();
-    let link = Proxy::with_latency(server.port(), Duration::from_millis(20));
+    let link = Proxy::with_latency(server.port(), ms(20));
     let url = server.url_through(link.port()) + "?sharded=true";
     let locks = LockManager::connect(&url).await.expect("the server runs");
-    let soon = PATIENT.timeout(Duration::from_millis(500));
-    let set = guarded(locks.acquire_all((0..1000).map(account), &soon)).await;
+    let soon = PATIENT.timeout(ms(500));
+
+    let start = Instant::now();
+    let set = locks.acquire_all((0..1000).map(account), &soon).await;
+    // The wait lasts at least one attempt, and free locks are requested for one more.
+    assert!(
+        (2 * ATTEMPT..=2 * ATTEMPT + ms(40) + ROUND_TRIP).contains(&start.elapsed()),
+        "{:?}",
+        start.elapsed()
+    );
+
     let error = set.map(drop).expect_err("the time is too short");
     assert!(error.is_retryable() && error.to_string().contains("of 1000 locks"), "{error}");
     wait_until_clean(&server).await;

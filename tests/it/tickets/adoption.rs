@@ -3,24 +3,30 @@
 use std::{pin::pin, time::Duration};
 
 use cache_lock::{LockError, LockTicket, LostReason};
-use test_support::wait_until;
+use test_support::{eventually, simulation::ROUND_TRIP, wait_until};
+use tokio::time::{Instant, sleep};
 
 use crate::common::{
     fleet::{Fleet, PATIENT, loss, on_each_store_but_quorum, release},
     poll::poll_once,
+    simulated::{ms, simulated},
 };
+
+simulated! {
+    without_quorum:
+        ticket_expires_with_its_lease,
+        waiters_follow_adopter,
+        adopted_lock_is_renewed_and_lost_as_others,
+        lock_of_ignored_ticket_is_free_in_the_end;
+}
 
 on_each_store_but_quorum!(
     lock_goes_to_process_with_its_ticket,
     ticket_is_adopted_once,
-    ticket_expires_with_its_lease,
     lost_lock_has_no_ticket,
-    waiters_follow_adopter,
-    adopted_lock_is_renewed_and_lost_as_others,
     dropped_adoption_leaves_no_lock,
     shutdown_releases_adopted_lock,
     adopted_lock_goes_on_with_another_ticket,
-    lock_of_ignored_ticket_is_free_in_the_end,
     callers_with_one_ticket_get_one_lock,
     ticket_is_not_adopted_inside_of_its_lock,
     lock_with_other_plans_goes_on_with_its_ticket,
@@ -70,9 +76,16 @@ async fn ticket_expires_with_its_lease(fleet: Fleet) {
     let locks = fleet.manager().await;
     let guard = locks.acquire("job", &PATIENT.expire(Duration::from_secs(3))).await.expect("free");
     let ticket = guard.into_ticket().await.expect("the lease is renewed");
-    wait_until("the record expires", || fleet.records() == 0);
+
+    sleep(ms(3000) - ROUND_TRIP).await;
+    assert_eq!(fleet.records(), 1);
+
+    sleep(ROUND_TRIP).await;
+    assert_eq!(fleet.records(), 0);
+
     let late = locks.adopt(&ticket, &PATIENT).await.expect_err("the ticket has expired");
     assert_eq!(loss(&late), Some(LostReason::TicketOver));
+
     release(locks.acquire("job", &PATIENT).await.expect("free")).await;
 }
 
@@ -89,7 +102,8 @@ async fn lost_lock_has_no_ticket(fleet: Fleet) {
 
 /// One caller waits in the process that creates the ticket, and one in the process that adopts it.
 async fn waiters_follow_adopter(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let guard = here.acquire("job", &PATIENT).await.expect("free");
     let waiters = [&here, &there].map(|locks| {
         let locks = locks.clone();
@@ -100,12 +114,14 @@ async fn waiters_follow_adopter(fleet: Fleet) {
             token
         })
     });
-    wait_until("both wait", || here.in_hand().keys + there.in_hand().keys == 2);
+    eventually("both wait", || here.in_hand().keys + there.in_hand().keys == 2).await;
+
     let ticket = guard.into_ticket().await.expect("it is held");
     let guard = there.adopt(&ticket, &PATIENT).await.expect("it is valid");
-    tokio::time::sleep(Duration::from_millis(20)).await;
+    sleep(ms(20)).await;
     let adopted = guard.token();
     assert!(!guard.is_lost() && waiters.iter().all(|waiter| !waiter.is_finished()));
+
     release(guard).await;
     for waiter in waiters {
         assert!(waiter.await.expect("no panic") > adopted);
@@ -113,16 +129,21 @@ async fn waiters_follow_adopter(fleet: Fleet) {
 }
 
 async fn adopted_lock_is_renewed_and_lost_as_others(fleet: Fleet) {
-    const EXPIRE: Duration = Duration::from_millis(600);
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    const EXPIRE: Duration = ms(600);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let guard = here.acquire("job", &PATIENT).await.expect("free");
     let ticket = guard.into_ticket().await.expect("it is held");
     let guard = there.adopt(&ticket, &PATIENT.expire(EXPIRE)).await.expect("it is valid");
-    tokio::time::sleep(EXPIRE * 2).await;
+    sleep(EXPIRE * 2).await;
     assert!(!guard.is_lost());
     assert!(here.try_acquire("job", &PATIENT).await.expect("no failure").is_none());
+
+    let start = Instant::now();
     here.force_release("job").await.expect("no failure").expect("it was held");
     assert_eq!(guard.lost().await, LostReason::Gone);
+    // The holder notices at the latest with its next renewal.
+    assert!(start.elapsed() <= EXPIRE / 3 + ROUND_TRIP, "{:?}", start.elapsed());
 }
 
 async fn dropped_adoption_leaves_no_lock(fleet: Fleet) {
@@ -177,7 +198,16 @@ async fn lock_of_ignored_ticket_is_free_in_the_end(fleet: Fleet) {
     let brief = PATIENT.expire(Duration::from_secs(1));
     let guard = locks.adopt(&ticket, &brief).await.expect("it is valid");
     let ticket = guard.into_ticket().await.expect("it is held");
+
+    let start = Instant::now();
     release(locks.acquire("job", &PATIENT).await.expect("free in the end")).await;
+    // The waiter retries when the lease ends, plus up to a sixteenth of jitter.
+    assert!(
+        (ms(1000)..=ms(1000) * 17 / 16 + 4 * ROUND_TRIP).contains(&start.elapsed()),
+        "{:?}",
+        start.elapsed()
+    );
+
     let late = locks.adopt(&ticket, &PATIENT).await.expect_err("it has ended");
     assert_eq!(loss(&late), Some(LostReason::TicketOver));
     assert_eq!(locks.in_hand().keys, 0);

@@ -3,16 +3,21 @@
 use std::{
     pin::pin,
     task::{Context, Waker},
-    time::Duration,
 };
 
 use cache_lock::{LockError, LockManager, LostReason};
-use test_support::{Data, Direction, Fault, Proxy, RedisServer, wait_until};
+use test_support::{Data, RedisServer, eventually, wait_until};
 
 use crate::common::{
     fleet::{Fleet, PATIENT, SHORT_LEASE, loss, release},
+    simulated::simulated,
     waiters::wait_until_idle,
 };
+
+simulated! {
+    alone:
+        adoption_that_is_read_too_late_grants_nothing;
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ticket_is_invalid_when_its_record_is_gone() {
@@ -81,21 +86,18 @@ async fn adoption_that_too_few_replicas_have_is_taken_back() {
 }
 
 /// The caller is not polled while its lease runs out.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn adoption_that_is_read_too_late_grants_nothing() {
     let server = RedisServer::start();
-    let proxy = Proxy::start(server.port());
-    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let locks = LockManager::connect(&server.url()).await.expect("it runs");
     let guard = locks.acquire("job", &PATIENT).await.expect("free");
     let ticket = guard.into_ticket().await.expect("it is held");
-    let options = SHORT_LEASE.expire(Duration::from_secs(2));
-    let mut adoption = pin!(locks.adopt(&ticket, &options));
-    proxy.set(Direction::Replies, Fault::Hold);
+
+    let mut adoption = pin!(locks.adopt(&ticket, &SHORT_LEASE));
     assert!(adoption.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-    proxy.pass();
-    wait_until("the adopted lease expires", || server.cli(&["EXISTS", "job"]) == "0");
+    eventually("the adopted lease expires", || server.cli(&["EXISTS", "job"]) == "0").await;
+
     let error = adoption.await.expect_err("its lease has expired");
-    assert!(error.is_lost() || error.is_retryable(), "{error}");
+    assert!(error.is_lost(), "{error}");
     wait_until_idle(&locks).await;
 }
 

@@ -3,13 +3,23 @@
 use std::time::Duration;
 
 use cache_lock::{LockError, LockManager, MemoryStore};
-use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
+use test_support::{Direction, Fault, Proxy, RedisServer, eventually, wait_until};
+use tokio::time::Instant;
 
+use super::ATTEMPT;
 use crate::common::{
-    fleet::{PATIENT, guarded, release},
+    fleet::{PATIENT, release},
     poll::poll_once,
+    simulated::simulated,
     waiters::wait_until_idle,
 };
+
+simulated! {
+    alone:
+        failed_ticket_is_taken_back,
+        cancelled_ticket_is_taken_back,
+        failed_ticket_respects_hold_at_least;
+}
 
 async fn behind_a_proxy() -> (RedisServer, Proxy, LockManager) {
     let server = RedisServer::start();
@@ -21,33 +31,36 @@ async fn behind_a_proxy() -> (RedisServer, Proxy, LockManager) {
     (server, proxy, locks)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_ticket_is_taken_back() {
     for held in [Direction::Replies, Direction::Requests] {
         let (server, proxy, locks) = behind_a_proxy().await;
         let guard = locks.acquire("job", &PATIENT).await.expect("it is free");
+
         proxy.set(held, Fault::Hold);
+        let start = Instant::now();
         let error = guard.into_ticket().await.expect_err("no reply arrives");
+        assert_eq!(start.elapsed(), ATTEMPT);
         assert!(matches!(error, LockError::Backend { .. }), "{error}");
         assert_eq!(server.cli(&["GET", "job"]).ends_with('k'), held == Direction::Replies);
+
         proxy.pass();
-        release(guarded(locks.acquire("job", &PATIENT)).await.expect("no one has the ticket"))
-            .await;
+        release(locks.acquire("job", &PATIENT).await.expect("no one has the ticket")).await;
         wait_until_idle(&locks).await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_ticket_is_taken_back() {
     let (server, proxy, locks) = behind_a_proxy().await;
     let guard = locks.acquire("job", &PATIENT).await.expect("it is free");
+
     proxy.set(Direction::Replies, Fault::Hold);
     let mut call = Box::pin(guard.into_ticket());
     assert!(poll_once(call.as_mut()).await.is_none());
-    wait_until("the lock is kept", || server.cli(&["GET", "job"]).ends_with('k'));
+    eventually("the lock is kept", || server.cli(&["GET", "job"]).ends_with('k')).await;
+
     drop(call);
     proxy.pass();
-    wait_until("the lock is free", || server.cli(&["EXISTS", "job"]) == "0");
+    eventually("the lock is free", || server.cli(&["EXISTS", "job"]) == "0").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -71,13 +84,16 @@ async fn ticket_that_fails_in_memory_is_taken_back() {
     assert!(store.is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_ticket_respects_hold_at_least() {
     let (server, proxy, locks) = behind_a_proxy().await;
     let options = PATIENT.hold_at_least(Duration::from_secs(300));
     let guard = locks.acquire("job", &options).await.expect("it is free");
+
     proxy.set(Direction::Replies, Fault::Hold);
+    let start = Instant::now();
     guard.into_ticket().await.expect_err("no reply arrives");
+    assert_eq!(start.elapsed(), ATTEMPT);
+
     proxy.pass();
     wait_until_idle(&locks).await;
     assert_eq!(server.cli(&["EXISTS", "job"]), "1");

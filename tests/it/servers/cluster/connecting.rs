@@ -1,10 +1,15 @@
 //! URLs, rights and TLS.
 
 use cache_lock::{BackendErrorKind, LockError};
-use test_support::Proxy;
+use test_support::{Proxy, eventually};
 
 use super::*;
-use crate::common::fleet::records;
+use crate::common::{fleet::records, simulated::simulated};
+
+simulated! {
+    alone:
+        cluster_of_one_shard_is_reached_through_its_tunnel;
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn url_of_any_node_leads_to_all_locks_without_redirects() {
@@ -71,7 +76,6 @@ async fn documented_rights_suffice_and_redirects_replace_the_slot_map() {
     assert!(error.to_string().contains("`+cluster|slots`"), "{error}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_of_one_shard_is_reached_through_its_tunnel() {
     // Each node announces a port on which nothing listens.
     let closed = RedisServer::start().port().to_string();
@@ -80,11 +84,7 @@ async fn cluster_of_one_shard_is_reached_through_its_tunnel() {
     });
     let [old, new] = [0, 1].map(|place| &nodes[place].nodes()[0]);
     let tunnel = Proxy::start(old.port());
-    let locks = LockManager::builder()
-        .attempt_timeout(Duration::from_secs(30))
-        .connect(&old.url_through(tunnel.port()))
-        .await
-        .expect("it runs");
+    let locks = LockManager::connect(&old.url_through(tunnel.port())).await.expect("it runs");
     let keys = ["room:1".to_owned()];
     cycle(&locks, &keys).await;
     tunnel.refuse();
@@ -93,7 +93,8 @@ async fn cluster_of_one_shard_is_reached_through_its_tunnel() {
     let before = loads();
     tunnel.lead_to(new.port());
     tunnel.pass();
-    wait_until("the manager has loaded the new map", || loads() > before);
+    eventually("the manager has loaded the new map", || loads() > before).await;
+
     cycle(&locks, &keys).await;
 }
 

@@ -1,10 +1,17 @@
 //! Other servers at the addresses of nodes and seeds.
 
 use cache_lock::LostReason;
-use test_support::Proxy;
+use test_support::{Proxy, eventually};
 
 use super::*;
-use crate::common::fleet::records;
+use crate::common::{fleet::records, simulated::simulated};
+
+simulated! {
+    alone:
+        manager_follows_its_url_to_another_cluster,
+        manager_follows_its_url_to_a_single_server_and_back,
+        each_refresh_takes_two_requests;
+}
 
 /// A standalone server, or a cluster of one node.
 fn stranger(is_cluster: bool, port: u16) -> (Option<RedisServer>, Option<Cluster>) {
@@ -58,48 +65,57 @@ async fn stranger_at_one_seed_does_not_outvote_the_others() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn manager_follows_its_url_to_another_cluster() {
     for reconnects in [true, false] {
-        let (old, new) = (Cluster::start(), Cluster::start());
+        let old = Cluster::start();
+        let new = Cluster::start();
         let name = Proxy::start(old.nodes()[0].port());
         let refresh = Duration::from_secs(if reconnects { 3600 } else { 1 });
         let url = old.nodes()[0].url_through(name.port());
-        let locks = unhurried().cluster_refresh(refresh).connect(&url).await.expect("it runs");
+        let locks =
+            LockManager::builder().cluster_refresh(refresh).connect(&url).await.expect("it runs");
         let keys = old.key_on_each_primary("room");
         let guard = hold(&locks, &keys[1], &PATIENT).await;
+
         name.lead_to(new.nodes()[0].port());
         if reconnects {
             old.nodes()[1].cli(&["CLIENT", "KILL", "TYPE", "normal"]);
         }
-        assert_eq!(guarded(guard.lost()).await, LostReason::Gone);
+        assert_eq!(guard.lost().await, LostReason::Gone);
+
         for (key, primary) in keys.iter().zip(new.primaries()) {
             let guard = hold(&locks, key, &PATIENT).await;
             assert_eq!(records(primary), 1, "reconnects: {reconnects}");
             release(guard).await;
         }
-        // Each count includes the connection that runs `CLIENT LIST`.
+
+        // Each count includes the connection that runs `CLIENT LIST`, and that of the simulation.
         let clients = |node: &RedisServer| node.cli(&["CLIENT", "LIST"]).lines().count();
-        wait_until("the old cluster is left", || old.nodes().iter().all(|node| clients(node) == 1));
+        eventually("the old cluster is left", || old.nodes().iter().all(|node| clients(node) == 2))
+            .await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn manager_follows_its_url_to_a_single_server_and_back() {
-    let (cluster, server) = (Cluster::start(), RedisServer::start());
+    let cluster = Cluster::start();
+    let server = RedisServer::start();
     let name = Proxy::start(cluster.nodes()[0].port());
-    let builder = unhurried().cluster_refresh(Duration::from_secs(1));
+    let builder = LockManager::builder().cluster_refresh(Duration::from_secs(1));
     let locks = builder.connect(&server.url_through(name.port())).await.expect("it runs");
     let key = cluster.key_on_each_primary("room").remove(1);
     let guard = hold(&locks, &key, &PATIENT).await;
+
     name.lead_to(server.port());
-    assert_eq!(guarded(guard.lost()).await, LostReason::Gone);
+    assert_eq!(guard.lost().await, LostReason::Gone);
+
     let guard = hold(&locks, &key, &PATIENT).await;
     assert_eq!(records(&server), 1);
+
     cluster.nodes()[1].cli(&["FLUSHALL"]);
     name.lead_to(cluster.nodes()[0].port());
     name.cut();
-    assert_eq!(guarded(guard.lost()).await, LostReason::Gone);
+    assert_eq!(guard.lost().await, LostReason::Gone);
+
     let _guard = hold(&locks, &key, &PATIENT).await;
     assert_eq!(records(&cluster.nodes()[1]), 1);
 }
@@ -121,21 +137,23 @@ async fn cluster_whose_nodes_all_have_new_ids_is_followed() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_refresh_takes_two_requests() {
     let cluster = Cluster::start();
     let name = Proxy::start(cluster.nodes()[0].port());
-    let builder = unhurried().cluster_refresh(Duration::from_secs(1));
+    let builder = LockManager::builder().cluster_refresh(Duration::from_secs(1));
     let _locks =
         builder.connect(&cluster.nodes()[0].url_through(name.port())).await.expect("it runs");
     let others = || cluster.nodes()[1..].iter().map(|node| node.calls("hello")).sum::<u64>();
-    wait_until("it refreshes", || name.accepted() >= 3);
-    let (first, before) = (name.accepted(), name.commands());
-    wait_until("five more have ended", || name.accepted() >= first + 6);
-    let (commands, last) = (name.commands() - before, name.accepted());
-    // The refresh of the first connection may still have been under way.
-    let refreshes = last - first + 1;
-    assert!(commands <= 2 * refreshes, "{commands} commands in {refreshes} refreshes");
+
+    let wait_for_refresh = async |number| {
+        eventually("a refresh begins", || name.accepted() == number).await;
+        eventually("it has ended", || name.open() == 1).await;
+    };
+    wait_for_refresh(3).await;
+    let before = name.commands();
+
+    wait_for_refresh(3 + 5).await;
+    assert_eq!(name.commands() - before, 2 * 5);
     assert_eq!(others(), 0);
 }
 

@@ -4,12 +4,21 @@ use std::time::Duration;
 
 use cache_lock::{BackendErrorKind, LockError, LockManager, LockOptions};
 use test_support::{Proxy, RedisServer, quorum_url};
+use tokio::time::sleep;
 
 use super::{KEY, manager, manager_that_waits, servers};
 use crate::common::{
     fleet::{ONCE, PATIENT, guarded, release, url_of},
     log::Log,
+    simulated::{ms, simulated},
 };
+
+simulated! {
+    alone:
+        lease_above_restart_wait_is_refused_with_both_values,
+        each_server_has_its_own_user_with_minimal_rights,
+        user_without_get_takes_no_lock;
+}
 
 async fn refusal(url: &str) -> String {
     let error = LockManager::connect(url).await.expect_err(url);
@@ -33,14 +42,16 @@ async fn fresh_servers_state_the_remaining_time() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lease_above_restart_wait_is_refused_with_both_values() {
     let servers = servers();
-    let (locks, long) = (manager_that_waits(&servers, "2s").await, Duration::from_secs(5));
-    let guard = guarded(locks.acquire(KEY, &LockOptions::new().timeout(Duration::MAX)))
+    let locks = manager_that_waits(&servers, "2s").await;
+    let long = Duration::from_secs(5);
+    let guard = locks
+        .acquire(KEY, &LockOptions::new().timeout(Duration::MAX))
         .await
         .expect("the default fits");
     let url = quorum_url(servers.iter().map(RedisServer::port), "2s");
+
     for error in [
         guard.extend(long).await.expect_err("too long"),
         locks.acquire("other", &ONCE.expire(long)).await.expect_err("too long"),
@@ -143,7 +154,6 @@ async fn mistakes_in_the_url_are_explained_without_the_password() {
     assert!(error.to_string().contains("does not support `replicas`"), "{error}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_server_has_its_own_user_with_minimal_rights() {
     let rights =
         "resetchannels ~room ~room:* +eval +evalsha +set +get +del +pttl +pexpire +time +info";
@@ -155,36 +165,37 @@ async fn each_server_has_its_own_user_with_minimal_rights() {
             .connect_quorum(servers.iter().map(|server| server.url_of_user("app")))
     };
     let locks = connect().await.expect("they run");
+
     for _ in 0..2 {
-        let guard = guarded(locks.acquire(KEY, &PATIENT)).await.expect("free");
+        let guard = locks.acquire(KEY, &PATIENT).await.expect("free");
         guard.extend(Duration::from_secs(1)).await.expect("it is held");
         guard.release().await.expect("no failure");
     }
+
     for server in &servers[1..] {
         server.cli(&["ACL", "SETUSER", "app", "-info"]);
     }
+
     let text = connect().await.expect_err("it could not detect a restart").to_string();
     assert!(text.contains("`+info`") && !text.contains("two"), "{text}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn user_without_get_takes_no_lock() {
     let servers =
         [(); 3].map(|()| RedisServer::builder().user("app", "word", "~* +@all -get").start());
     let url = url_of(&servers).replace("://", "://app:word@");
     let locks = LockManager::builder().connect_lazy(&url).expect("the URL is valid");
+
     for options in [PATIENT, ONCE] {
-        let error = guarded(locks.acquire_unfenced(KEY, &options)).await.expect_err("forbidden");
+        let error = locks.acquire_unfenced(KEY, &options).await.expect_err("forbidden");
         assert!(!error.is_retryable() && error.to_string().contains("`+get`"), "{error}");
     }
     assert!(servers.iter().all(|server| server.calls("set") == 0));
+
     servers.iter().for_each(|server| drop(server.cli(&["ACL", "SETUSER", "app", "+get"])));
-    guarded(async {
-        while locks.acquire_unfenced(KEY, &PATIENT).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    })
-    .await;
+    while locks.acquire_unfenced(KEY, &PATIENT).await.is_err() {
+        sleep(ms(10)).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

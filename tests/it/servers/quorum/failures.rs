@@ -4,43 +4,62 @@ use std::time::Duration;
 
 use cache_lock::{BackendErrorKind, LockManager, LostReason, ReleaseOutcome};
 use futures_util::future::join_all;
-use test_support::{Data, Direction, Fault, LONG_LEASE, Proxy, quorum_url, wait_until};
+use test_support::{Data, Direction, Fault, LONG_LEASE, Proxy, eventually, quorum_url};
+use tokio::time::{Instant, sleep};
 
 use super::{
-    KEY, Recorder, connect, execute, has_lock, kind, manager, occupy, servers, wait_until_free,
+    ATTEMPT, KEY, Recorder, connect, execute, has_lock, kind, manager, occupy, servers,
+    wait_until_free,
 };
 use crate::common::{
-    fleet::{ONCE, PATIENT, SHORT_LEASE, guarded, loss, release, url_of},
+    fleet::{ONCE, PATIENT, SHORT_LEASE, loss, release, url_of},
     log::Log,
+    simulated::{ms, simulated},
 };
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+simulated! {
+    alone:
+        stopped_server_builds_no_backlog_and_is_used_again,
+        server_that_drops_out_is_logged_once,
+        vote_falls_back_on_a_server_that_had_no_connection,
+        raise_falls_back_on_a_server_that_has_voted_late,
+        stopped_majority_ends_the_lease_and_grants_nothing,
+        exactly_one_of_ten_callers_that_do_not_wait_runs_while_a_server_is_down,
+        lasting_split_is_an_error_and_not_contention,
+        split_of_plain_sets_is_not_contention,
+        unconfirmed_extension_repairs_the_lock_and_a_missing_majority_ends_it,
+        vote_that_arrives_after_its_release_is_taken_back,
+        late_release_is_reported_although_one_server_still_has_the_record;
+}
+
 async fn stopped_server_builds_no_backlog_and_is_used_again() {
     let servers = servers();
     let [a, b, c] = &servers;
     let proxy = Proxy::start(c.port());
     let locks = connect([a.port(), b.port(), proxy.port()]).await;
+
     c.stop();
-    for _ in 0..3_000 {
+    for _ in 0..400 {
         release(locks.acquire(KEY, &PATIENT).await.expect("two servers run")).await;
     }
-    let (in_hand, commands) = (locks.in_hand(), proxy.commands());
-    assert!(in_hand.tasks < 2_000 && commands < 2_000, "{in_hand:?} after {commands} commands");
+
+    let in_hand = locks.in_hand();
+    let commands = proxy.commands();
+    assert!(in_hand.tasks < 200 && commands < 200, "{in_hand:?} after {commands} commands");
+
     c.cont();
-    wait_until("it has caught up", || locks.in_hand().tasks == 0);
-    wait_until_free(&servers);
+    eventually("it has caught up", || locks.in_hand().tasks == 0).await;
+    wait_until_free(&servers).await;
+
     let guard = locks.acquire(KEY, &PATIENT).await.expect("free");
-    guarded(async {
-        while !has_lock(c) {
-            guard.extend(LONG_LEASE).await.expect("it is held");
-        }
-    })
-    .await;
+    while !has_lock(c) {
+        guard.extend(LONG_LEASE).await.expect("it is held");
+    }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn server_that_drops_out_is_logged_once() {
-    let (servers, log) = (servers(), Log::record());
+    let servers = servers();
+    let log = Log::record();
     let locks = manager(&servers).await;
     let port = format!(":{}", servers[2].port());
     let count = |text: &str| {
@@ -50,13 +69,13 @@ async fn server_that_drops_out_is_logged_once() {
         .len()
     };
     servers[2].kill();
+
     for awaited in ["takes no part", "has rejoined"] {
-        guarded(async {
-            while count(awaited) == 0 {
-                release(locks.acquire(KEY, &PATIENT).await.expect("two run")).await;
-            }
-        })
-        .await;
+        while count(awaited) == 0 {
+            release(locks.acquire(KEY, &PATIENT).await.expect("two run")).await;
+            sleep(ms(50)).await;
+        }
+
         if !servers[2].is_running() {
             servers[2].restart(Data::Lose);
         }
@@ -64,62 +83,67 @@ async fn server_that_drops_out_is_logged_once() {
     assert_eq!(count("takes no part"), 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn vote_falls_back_on_a_server_that_had_no_connection() {
     let servers = servers();
     let [a, _, c] = &servers;
+
     c.kill();
-    // The first connection has to be made within the attempt, even on a busy machine.
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(60));
-    let locks = builder.connect(&url_of(&servers)).await.expect("two run");
+    let locks = LockManager::connect(&url_of(&servers)).await.expect("two run");
+
     c.restart(Data::Lose);
     a.stop();
-    let guard = guarded(locks.try_acquire(KEY, &PATIENT)).await.expect("two run");
+    let guard = locks.try_acquire(KEY, &PATIENT).await.expect("two run");
     assert!(guard.is_some() && has_lock(c));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn raise_falls_back_on_a_server_that_has_voted_late() {
     let [a, b, c] = &servers();
-    let (first, late) = (Proxy::start(a.port()), Proxy::start(c.port()));
+    let first = Proxy::start(a.port());
+    let late = Proxy::start(c.port());
     let url = quorum_url([first.port(), b.port(), late.port()], "0");
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(60));
-    let locks = builder.connect(&url).await.expect("they run");
+    let locks = LockManager::connect(&url).await.expect("they run");
     release(locks.acquire(KEY, &PATIENT).await.expect("free")).await;
-    wait_until("all servers are idle", || locks.in_hand().tasks == 0);
+    eventually("all servers are idle", || locks.in_hand().tasks == 0).await;
 
     [&first, &late].iter().for_each(|proxy| proxy.set(Direction::Replies, Fault::Hold));
     let caller = tokio::spawn(async move { (locks.try_acquire(KEY, &PATIENT).await, locks) });
-    wait_until("all have voted", || [a, b, c].into_iter().all(has_lock));
+    eventually("all have voted", || [a, b, c].into_iter().all(has_lock)).await;
+
     a.stop();
     let reads = b.calls("get");
     first.pass();
-    wait_until("the raise has begun", || b.calls("get") > reads);
+    eventually("the raise has begun", || b.calls("get") > reads).await;
+
     late.pass();
-    assert!(guarded(caller).await.expect("no panic").0.expect("two run").is_some());
+    assert!(caller.await.expect("no panic").0.expect("two run").is_some());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopped_majority_ends_the_lease_and_grants_nothing() {
     let servers = servers();
     let locks = manager(&servers).await;
+
+    let start = Instant::now();
     let guard = locks.acquire(KEY, &PATIENT.expire(Duration::from_secs(1))).await.expect("free");
     servers[..2].iter().for_each(|server| server.stop());
-    assert_eq!(guarded(guard.lost()).await, LostReason::Expired);
+    assert_eq!(guard.lost().await, LostReason::Expired);
+    // A lease ends 1% + 2 ms early, for clock drift.
+    assert_eq!(start.elapsed(), ms(1000 - 12));
+
+    let start = Instant::now();
     let error = locks.acquire("other", &ONCE).await.expect_err("one server is no majority");
+    // A vote ends before the attempt, so that its error can name a server.
+    assert_eq!(start.elapsed(), ATTEMPT * 9 / 10);
     assert!(error.is_retryable() && !error.is_contended(), "{error}");
     assert!(locks.ping().await.is_err() && locks.holder("other").await.is_err());
-    wait_until("the lone vote is released", || servers[2].cli(&["EXISTS", "other"]) == "0");
+    eventually("the lone vote is released", || servers[2].cli(&["EXISTS", "other"]) == "0").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exactly_one_of_ten_callers_that_do_not_wait_runs_while_a_server_is_down() {
     let servers = servers();
     servers[2].kill();
-    // A split is retried for one attempt, which has to be enough on a busy machine.
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
     let url = url_of(&servers);
-    let managers = join_all((0..10).map(|_| builder.clone().connect(&url))).await;
+    let managers = join_all((0..10).map(|_| LockManager::connect(&url))).await;
+
     for round in 0..20 {
         let key = format!("job:{round}");
         let tries = managers
@@ -130,37 +154,42 @@ async fn exactly_one_of_ten_callers_that_do_not_wait_runs_while_a_server_is_down
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lasting_split_is_an_error_and_not_contention() {
     let servers = servers();
     let locks = manager(&servers).await;
     occupy(&servers[0], "first");
     occupy(&servers[1], "second");
+
+    let start = Instant::now();
     let error = locks.try_acquire(KEY, &PATIENT).await.expect_err("no one holds it");
+    assert_eq!(start.elapsed(), ATTEMPT);
     assert!(
         error.is_retryable() && error.to_string().contains("no caller has the lock on a majority"),
         "{error}"
     );
     assert_eq!(locks.holder(KEY).await.expect("no failure"), None);
-    wait_until_free(&servers[2..]);
+    wait_until_free(&servers[2..]).await;
+
     occupy(&servers[1], "first");
     assert!(locks.try_acquire(KEY, &PATIENT).await.expect("it is held").is_none());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn split_of_plain_sets_is_not_contention() {
     let servers = servers();
     // The timeout ends before the first replies.
-    let (timeout, latency) = (Duration::from_millis(50), Duration::from_millis(50));
+    let timeout = ms(50);
+    let latency = ms(50);
     let proxies = servers.each_ref().map(|server| Proxy::with_latency(server.port(), latency));
     let locks = connect(proxies.each_ref().map(Proxy::port)).await;
     occupy(&servers[0], "first");
     occupy(&servers[1], "second");
+
+    let start = Instant::now();
     let error = locks.acquire_unfenced(KEY, &PATIENT.timeout(timeout)).await.expect_err("a split");
+    assert_eq!(start.elapsed(), ATTEMPT);
     assert!(error.is_retryable() && !error.is_contended(), "{error}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unconfirmed_extension_repairs_the_lock_and_a_missing_majority_ends_it() {
     let servers = servers();
     let [a, b, c] = &servers;
@@ -168,43 +197,48 @@ async fn unconfirmed_extension_repairs_the_lock_and_a_missing_majority_ends_it()
     let locks = connect([a.port(), b.port(), proxy.port()]).await;
     occupy(b, "rival");
     let guard = locks.acquire(KEY, &PATIENT).await.expect("two servers are free");
+
     proxy.set(Direction::Requests, Fault::Hold);
     b.cli(&["DEL", KEY]);
     let error = guard.extend(LONG_LEASE).await.expect_err("only one server confirms it");
     assert!(kind(&error) == Some(BackendErrorKind::Unavailable) && !guard.is_lost(), "{error}");
-    wait_until("it is repaired", || has_lock(b));
+    eventually("it is repaired", || has_lock(b)).await;
+
     guard.extend(LONG_LEASE).await.expect("the repaired record counts");
 
     proxy.pass();
     [a, b].iter().for_each(|server| drop(server.cli(&["DEL", KEY])));
     let error = guard.extend(LONG_LEASE).await.expect_err("a rival may have had the lock");
     assert_eq!(loss(&error), Some(LostReason::Gone));
-    wait_until_free(&servers);
+    wait_until_free(&servers).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn vote_that_arrives_after_its_release_is_taken_back() {
     let servers = servers();
     let [a, b, c] = &servers;
     let recorder = Recorder::before(c);
     let locks = connect([a.port(), b.port(), recorder.proxy.port()]).await;
     release(locks.acquire(KEY, &PATIENT).await.expect("free")).await;
-    wait_until("the third server knows the scripts", || {
+    eventually("the third server knows the scripts", || {
         c.calls("del") == 1 && locks.in_hand().tasks == 0
-    });
+    })
+    .await;
+
     recorder.scripts.lock().expect("no panic").clear();
     recorder.proxy.set(Direction::Requests, Fault::Swallow);
     let guard = locks.acquire(KEY, &PATIENT).await.expect("two servers reply");
-    wait_until("the vote is sent", || recorder.first(":fence").is_some());
+    eventually("the vote is sent", || recorder.first(":fence").is_some()).await;
+
     recorder.proxy.cut();
     recorder.proxy.pass();
     let reads = c.calls("get");
     release(guard).await;
-    wait_until("the release is executed", || c.calls("get") > reads);
+    eventually("the release is executed", || c.calls("get") > reads).await;
+
     let reservations = c.calls("time");
     execute(c, &recorder.first(":fence").expect("it was seen"));
     assert!(c.calls("time") > reservations, "the late vote is granted");
-    wait_until_free(&servers);
+    wait_until_free(&servers).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -220,27 +254,28 @@ async fn consecutive_configurations_exclude_each_other() {
             assert!(rival.acquire(KEY, &ONCE).await.expect_err("it is held").is_retryable());
             assert!(last.replace(guard.token()) < last);
             release(guard).await;
-            wait_until_free(&servers);
+            wait_until_free(&servers).await;
         }
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_release_is_reported_although_one_server_still_has_the_record() {
     let servers = servers();
     let [a, b, c] = &servers;
     let recorder = Recorder::before(a);
+
     // Without the third server, the first one has to vote. It is gone before the manager connects,
     // since a vote on a broken connection might have arrived, and would need a release.
     c.kill();
     let locks = connect([recorder.proxy.port(), b.port(), c.port()]).await;
-    let options = SHORT_LEASE.expire(Duration::from_secs(2));
-    let guard = locks.acquire(KEY, &options).await.expect("two servers run");
+    let guard = locks.acquire(KEY, &SHORT_LEASE).await.expect("two servers run");
     guard.lost().await;
-    wait_until_free(&servers[..2]);
+    wait_until_free(&servers[..2]).await;
+
     let scripts = recorder.scripts.lock().expect("no panic").clone();
     let raise = scripts.iter().rfind(|script| script[4].ends_with(":fence")).expect("it has won");
     occupy(a, &raise[5]);
+
     // Only the server with the record replies.
     b.stop();
     assert_eq!(guard.release().await.expect("two are done"), ReleaseOutcome::AlreadyExpired);

@@ -4,13 +4,23 @@ use std::{pin::pin, time::Duration};
 
 use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager, LockOptions};
 use futures_util::{FutureExt as _, future::join_all};
-use test_support::{RedisServer, quorum_url, wait_until};
+use test_support::{RedisServer, eventually, quorum_url, simulation::ROUND_TRIP};
+use tokio::time::Instant;
 
-use super::{KEY, Recorder, kind, manager, servers};
+use super::{ATTEMPT, KEY, Recorder, kind, manager, servers};
 use crate::common::{
-    fleet::{ONCE, PATIENT, guarded, records, release},
+    fleet::{ONCE, PATIENT, records, release},
+    simulated::{ms, simulated},
     waiters::{wait_until_clean, wait_until_idle},
 };
+
+simulated! {
+    alone:
+        caller_whose_attempt_has_not_started_gets_overloaded,
+        shutdown_withdraws_the_backlog_of_parked_callers,
+        pass_goes_ahead_of_the_backlog,
+        parked_caller_loses_the_lock_of_its_plain_set;
+}
 
 /// Locks and releases a key of its own. Every second caller is unfenced, and votes with a plain
 /// `SET` if it can wait.
@@ -28,7 +38,7 @@ async fn burst(locks: &LockManager, callers: usize, options: LockOptions) -> Vec
     join_all(tasks).await.into_iter().filter_map(|task| task.expect("no panic").err()).collect()
 }
 
-/// Its attempts outlast the test, so they stay under way while the servers are stopped.
+/// Its attempts outlast a burst on a busy machine.
 async fn manager_with_long_attempts(ports: impl IntoIterator<Item = u16>) -> LockManager {
     let builder = LockManager::builder().attempt_timeout(Duration::from_secs(60));
     builder.connect(&quorum_url(ports, "0")).await.expect("they run")
@@ -65,67 +75,80 @@ async fn burst_is_served_while_leases_are_renewed() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn caller_whose_attempt_has_not_started_gets_overloaded() {
     let servers = servers();
-    let locks = manager_with_long_attempts(servers.iter().map(RedisServer::port)).await;
+    let locks = manager(&servers).await;
     servers[1..].iter().for_each(RedisServer::stop);
     let mut parked = Vec::from_iter((0..512).map(|n| Box::pin(call(locks.clone(), n, PATIENT))));
     assert!(parked.iter_mut().all(|call| call.as_mut().now_or_never().is_none()));
-    wait_until("all have voted", || records(&servers[0]) == 512);
+    eventually("all have voted", || records(&servers[0]) == 512).await;
+
     let sets = servers[0].calls("set");
     // A short lease shortens the attempt.
     let options = ONCE.expire(Duration::from_secs(1));
-    let error = guarded(locks.acquire(KEY, &options)).await.expect_err("there is no room");
+
+    let start = Instant::now();
+    let error = locks.acquire(KEY, &options).await.expect_err("there is no room");
+    assert_eq!(start.elapsed(), ms(500));
     assert!(kind(&error) == Some(BackendErrorKind::Overloaded) && error.is_retryable(), "{error}");
     assert_eq!(servers[0].calls("set"), sets, "it has sent no vote");
+
     drop(parked);
     servers[1..].iter().for_each(RedisServer::cont);
     wait_until_idle(&locks).await;
+
     for server in &servers {
         wait_until_clean(server).await;
     }
-    guarded(call(locks, 0, PATIENT)).await.expect("the servers respond again");
+
+    call(locks, 0, PATIENT).await.expect("the servers respond again");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shutdown_withdraws_the_backlog_of_parked_callers() {
     let servers = servers();
-    let locks = manager_with_long_attempts(servers.iter().map(RedisServer::port)).await;
+    let locks = manager(&servers).await;
     servers[1..].iter().for_each(RedisServer::stop);
     let mut parked = Vec::from_iter((0..3_000).map(|n| Box::pin(call(locks.clone(), n, PATIENT))));
     assert!(parked.iter_mut().all(|call| call.as_mut().now_or_never().is_none()));
-    wait_until("votes are sent", || servers[0].calls("time") > 200);
+    eventually("votes are sent", || servers[0].calls("time") > 200).await;
+
     let mut shutdown = pin!(locks.shutdown());
     assert!(shutdown.as_mut().now_or_never().is_none());
+
     servers[1..].iter().for_each(RedisServer::cont);
-    wait_until("all attempts have ended", || locks.in_hand().keys == 0);
+    eventually("all attempts have ended", || locks.in_hand().keys == 0).await;
+
     for server in &servers {
         wait_until_clean(server).await;
     }
-    let results = guarded(join_all(parked)).await;
-    guarded(shutdown).await;
+
+    let results = join_all(parked).await;
+    shutdown.await;
     assert!(results.iter().all(|result| matches!(result, Err(LockError::ShutDown))));
+
     let votes = servers[0].calls("time");
     assert!(votes < 500, "{votes} fenced votes");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pass_goes_ahead_of_the_backlog() {
     let servers = servers();
     let recorder = Recorder::before(&servers[0]);
-    let locks = manager_with_long_attempts([recorder.proxy.port(), servers[1].port()]).await;
+    let url = quorum_url([recorder.proxy.port(), servers[1].port()], "0");
+    let locks = LockManager::connect(&url).await.expect("they run");
     let first = locks.acquire_unfenced(KEY, &PATIENT).await.expect("free");
+
     // It needs a fencing token, so it cannot be handed the lock.
     let mut next = pin!(locks.acquire(KEY, &PATIENT));
     assert!(next.as_mut().now_or_never().is_none());
+
     servers[1].stop();
     let acquire = |number| Box::pin(locks.acquire(LockKey::new("burst").part(number), &PATIENT));
     let mut parked = Vec::from_iter((0..4_000_usize).map(acquire));
     assert!(parked.iter_mut().all(|call| call.as_mut().now_or_never().is_none()));
+
     drop(first);
     servers[1].cont();
-    release(guarded(next).await.expect("two run")).await;
+    release(next.await.expect("two run")).await;
     let scripts = recorder.scripts.lock().expect("no panic");
     let position = scripts.iter().position(|script| script.iter().any(|word| word == KEY));
     assert!(
@@ -134,15 +157,24 @@ async fn pass_goes_ahead_of_the_backlog() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn parked_caller_loses_the_lock_of_its_plain_set() {
     let servers = servers();
-    let (locks, rival) = (manager(&servers).await, manager(&servers).await);
+    let locks = manager(&servers).await;
+    let rival = manager(&servers).await;
     let mut parked = pin!(locks.acquire_unfenced(KEY, &PATIENT));
     assert!(parked.as_mut().now_or_never().is_none());
-    wait_until("all have voted", || servers.iter().all(|server| server.calls("set") > 0));
-    let guard = guarded(rival.acquire(KEY, &PATIENT)).await.expect("it is released");
+    eventually("all have voted", || servers.iter().all(|server| server.calls("set") > 0)).await;
+
+    let start = Instant::now();
+    let guard = rival.acquire(KEY, &PATIENT).await.expect("it is released");
+    // The offer lasts one attempt, and the rival polls every 4 ms.
+    assert!(
+        (ATTEMPT..=ATTEMPT + ms(4) + 8 * ROUND_TRIP).contains(&start.elapsed()),
+        "{:?}",
+        start.elapsed()
+    );
     assert!(parked.as_mut().now_or_never().is_none());
+
     release(guard).await;
-    drop(guarded(parked).await.expect("it has requested the lock again"));
+    drop(parked.await.expect("it has requested the lock again"));
 }

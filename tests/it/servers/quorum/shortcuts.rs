@@ -5,14 +5,27 @@ use std::time::Duration;
 
 use cache_lock::{LockManager, LockOptions};
 use test_support::{
-    Data, Direction, Fault, LONG_LEASE, Proxy, RedisServer, quorum_url, wait_until,
+    Data, Direction, Fault, LONG_LEASE, Proxy, RedisServer, eventually, quorum_url,
+    simulation::ROUND_TRIP, wait_until,
 };
+use tokio::time::Instant;
 
 use super::{
     KEY, Recorder, connect, execute, has_lock, manager, manager_that_waits, occupy, servers,
     wait_until_free,
 };
-use crate::common::fleet::{PATIENT, guarded, release};
+use crate::common::{
+    fleet::{PATIENT, guarded, release},
+    simulated::{ms, simulated},
+};
+
+simulated! {
+    alone:
+        late_release_of_a_plain_set_leaves_the_next_vote_alone,
+        unanswered_vote_is_taken_back_only_after_its_token_has_ended,
+        holder_survives_a_rolling_restart_but_repairs_no_server_early,
+        short_lease_waits_for_the_longest_that_the_servers_may_have_forgotten;
+}
 
 const WAITING: LockOptions = LockOptions::new().timeout(Duration::from_secs(60));
 
@@ -41,52 +54,54 @@ async fn late_release_of_a_failed_attempt_leaves_the_next_vote_alone() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_release_of_a_plain_set_leaves_the_next_vote_alone() {
     let [a, b, c] = &servers();
-    let (recorder, late) = (Recorder::before(a), Proxy::start(b.port()));
+    let recorder = Recorder::before(a);
+    let late = Proxy::start(b.port());
     let url = quorum_url([recorder.proxy.port(), late.port(), c.port()], "0");
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(60));
-    let locks = builder.connect(&url).await.expect("they run");
+    let locks = LockManager::connect(&url).await.expect("they run");
     [b, c].into_iter().for_each(|server| occupy(server, "rival"));
+
     // Two servers refuse the `SET`, and one of them is free before the next attempt.
     [&recorder.proxy, &late].iter().for_each(|proxy| proxy.set(Direction::Replies, Fault::Hold));
     let waiter = tokio::spawn(async move { locks.acquire_unfenced(KEY, &PATIENT).await });
-    wait_until("all have voted", || has_lock(a) && b.calls("set") == 2);
+    eventually("all have voted", || has_lock(a) && b.calls("set") == 2).await;
+
     b.cli(&["DEL", KEY]);
     late.pass();
-    wait_until("the vote is released", || recorder.first(":waiting").is_some());
+    eventually("the vote is released", || recorder.first(":waiting").is_some()).await;
+
     recorder.proxy.pass();
-    let _guard = guarded(waiter).await.expect("no panic").expect("two servers are free");
+    let _guard = waiter.await.expect("no panic").expect("two servers are free");
     execute(a, &recorder.first(":waiting").expect("it was seen"));
     assert!(has_lock(a), "a rival could now win with the third server");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unanswered_vote_is_taken_back_only_after_its_token_has_ended() {
     let servers = servers();
     let [a, b, c] = &servers;
     let proxy = Proxy::start(c.port());
     let locks = connect([a.port(), b.port(), proxy.port()]).await;
     release(locks.acquire(KEY, &PATIENT).await.expect("free")).await;
-    wait_until("the third server knows the scripts", || {
+    eventually("the third server knows the scripts", || {
         c.calls("del") == 1 && locks.in_hand().tasks == 0
-    });
+    })
+    .await;
 
     proxy.set(Direction::Replies, Fault::Swallow);
     let guard = locks.acquire(KEY, &PATIENT).await.expect("two servers reply");
-    wait_until("the vote is executed", || has_lock(c));
+    eventually("the vote is executed", || has_lock(c)).await;
+
     proxy.pass();
     proxy.cut();
+
     b.kill();
     // From here on the lease relies on the record of the unanswered vote.
-    guarded(async {
-        while guard.extend(LONG_LEASE).await.is_err_and(|error| error.is_retryable()) {}
-    })
-    .await;
+    guard.extend(LONG_LEASE).await.expect("two servers have the lock");
     assert!(!guard.is_lost() && c.calls("del") == 1, "the record was deleted under its holder");
+
     drop(guard);
-    wait_until("it is released", || !has_lock(a) && !has_lock(c));
+    eventually("it is released", || !has_lock(a) && !has_lock(c)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -103,35 +118,49 @@ async fn late_vote_does_not_shorten_an_extended_lease() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn holder_survives_a_rolling_restart_but_repairs_no_server_early() {
     let servers = servers();
     let locks = manager_that_waits(&servers, "3s").await;
-    let guard = guarded(locks.acquire(KEY, &WAITING)).await.expect("the servers become ready");
-    wait_until("all servers have the lock", || servers.iter().all(has_lock));
+    let guard = locks.acquire(KEY, &WAITING).await.expect("the servers become ready");
+    eventually("all servers have the lock", || servers.iter().all(has_lock)).await;
+
     for server in &servers {
+        let start = Instant::now();
         server.restart(Data::Lose);
-        wait_until("its record is repaired", || has_lock(server) || guard.is_lost());
+        eventually("its record is repaired", || has_lock(server) || guard.is_lost()).await;
+        // The manual allows `restart_wait`, a third of the lease, and 2 s.
+        assert!(
+            (ms(3000)..=ms(3000 + 1000 + 2000)).contains(&start.elapsed()),
+            "{:?}",
+            start.elapsed()
+        );
         assert!(
             uptime(server) > 3,
             "the repair may have overwritten a vote that a rival still counts"
         );
     }
     assert!(!guard.is_lost());
+
     release(guard).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn short_lease_waits_for_the_longest_that_the_servers_may_have_forgotten() {
     let servers = servers();
-    let (holder, rival) =
-        (manager_that_waits(&servers, "3s").await, manager_that_waits(&servers, "3s").await);
-    let first = guarded(holder.acquire(KEY, &WAITING.renew(false)))
-        .await
-        .expect("the servers become ready");
+    let holder = manager_that_waits(&servers, "3s").await;
+    let rival = manager_that_waits(&servers, "3s").await;
+    let first = holder.acquire(KEY, &WAITING.renew(false)).await.expect("the servers become ready");
     servers.iter().for_each(|server| server.restart(Data::Lose));
-    let short = WAITING.expire(Duration::from_millis(300));
-    let second = guarded(rival.acquire(KEY, &short)).await.expect("the servers become ready");
+    let short = WAITING.expire(ms(300));
+
+    let start = Instant::now();
+    let second = rival.acquire(KEY, &short).await.expect("the servers become ready");
+    // Rounding adds up to a second to `restart_wait`. The manager then reconnects within 500 ms,
+    // and the caller retries within 64 ms.
+    assert!(
+        (ms(3000)..=ms(4000 + 500 + 64) + 6 * ROUND_TRIP).contains(&start.elapsed()),
+        "{:?}",
+        start.elapsed()
+    );
     assert!(servers.iter().filter(|server| uptime(server) > 3).count() >= 2);
     assert!(first.is_lost() && second.token() > first.token());
 }
@@ -144,7 +173,7 @@ async fn large_block_stays_below_the_tokens_after_a_restart() {
     occupy(c, "rival");
     let locks = connect([recorder.proxy.port(), b.port(), c.port()]).await;
     release(locks.acquire(KEY, &PATIENT).await.expect("two servers are free")).await;
-    wait_until_free(&servers[..2]);
+    wait_until_free(&servers[..2]).await;
     // As much as a million acquisitions with the largest block reserve.
     let mut vote = recorder.first(":fence").expect("it was seen");
     vote[7] = "1000000000".to_owned();

@@ -9,18 +9,25 @@ use std::{
 };
 
 use cache_lock::{LockManager, LostReason, ReleaseOutcome};
-use test_support::{Proxy, RedisServer, Verdict, quorum_url, wait_until};
+use test_support::{Proxy, RedisServer, Verdict, eventually, quorum_url, simulation::ROUND_TRIP};
+use tokio::time::{Instant, sleep};
 
 use super::{KEY, Recorder, connect, has_lock, manager, occupy, servers};
-use crate::common::fleet::{ONCE, PATIENT, guarded};
+use crate::common::{
+    fleet::{ONCE, PATIENT},
+    simulated::{ms, simulated},
+};
 
-/// Its requests do not time out on a busy machine.
-async fn patient(ports: [u16; 3]) -> LockManager {
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(20));
-    builder.connect(&quorum_url(ports, "0")).await.expect("they run")
+simulated! {
+    alone:
+        only_the_winner_of_a_tie_votes_again,
+        polls_leave_a_free_server_to_the_holder,
+        far_server_decides_beside_a_leftover_record,
+        first_try_succeeds_after_the_idle_connections_were_dropped,
+        address_that_moves_to_a_running_server_counts_as_a_restart,
+        forced_release_needs_the_whole_quorum;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_winner_of_a_tie_votes_again() {
     for (free, wins) in [(0, true), (2, false)] {
         let mut servers = servers();
@@ -28,14 +35,16 @@ async fn only_the_winner_of_a_tie_votes_again() {
             server.cli(&["INFO", "server"]).split_once("run_id:").map(|(_, id)| id.to_owned())
         });
         let recorder = Recorder::before(&servers[1]);
+
         // Each site may list its own server first.
         let locks =
-            patient([servers[free].port(), recorder.proxy.port(), servers[2 - free].port()]).await;
+            connect([servers[free].port(), recorder.proxy.port(), servers[2 - free].port()]).await;
         occupy(&servers[1], "one");
         occupy(&servers[2 - free], "other");
         let scripts = || recorder.scripts.lock().expect("no panic").clone();
         let call = tokio::spawn(async move { locks.acquire(KEY, &PATIENT).await.map(drop) });
-        wait_until("it polls", || scripts().iter().any(|script| script[2] == "1"));
+        eventually("it polls", || scripts().iter().any(|script| script[2] == "1")).await;
+
         let votes = Vec::from_iter(
             scripts()
                 .into_iter()
@@ -43,39 +52,43 @@ async fn only_the_winner_of_a_tie_votes_again() {
         );
         assert_eq!(votes.len() > 1, wins, "{votes:?}");
         assert!(votes.iter().all(|vote| vote[5] == votes[0][5]));
+
         servers[1].cli(&["DEL", KEY]);
-        guarded(call).await.expect("no panic").expect("a majority is free");
+        call.await.expect("no panic").expect("a majority is free");
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn polls_leave_a_free_server_to_the_holder() {
     let servers = servers();
     let [a, b, c] = &servers;
-    let locks = patient([a.port(), b.port(), c.port()]).await;
+    let locks = connect([a.port(), b.port(), c.port()]).await;
     occupy(a, "leader");
     occupy(b, "leader");
     let candidate = tokio::spawn(async move { locks.acquire(KEY, &PATIENT).await.map(drop) });
-    wait_until("it has polled", || c.calls("evalsha") > 20);
+    eventually("it has polled", || c.calls("evalsha") > 20).await;
+
     let writes = c.calls("set");
     b.stop();
     let polls = c.calls("evalsha");
-    wait_until("it has polled further", || c.calls("evalsha") > polls + 3);
+    eventually("it has polled further", || c.calls("evalsha") > polls + 3).await;
     assert_eq!(c.calls("set"), writes);
     assert!(!has_lock(c));
+
     candidate.abort();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn far_server_decides_beside_a_leftover_record() {
     let [a, b, c] = servers();
-    let far = Proxy::with_latency(c.port(), Duration::from_millis(80));
-    let locks = patient([a.port(), b.port(), far.port()]).await;
+    let far = Proxy::with_latency(c.port(), ms(80));
+    let locks = connect([a.port(), b.port(), far.port()]).await;
     occupy(&b, "leftover");
+
+    let start = Instant::now();
     drop(locks.acquire(KEY, &PATIENT).await.expect("two servers are free"));
+    // The vote and the raise are each sent twice, since the server does not know their scripts yet.
+    assert_eq!(start.elapsed(), 4 * (ms(160) + ROUND_TRIP));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn first_try_succeeds_after_the_idle_connections_were_dropped() {
     let servers = servers();
     let are_dropped = [(); 3].map(|()| Arc::new(AtomicBool::new(false)));
@@ -86,40 +99,41 @@ async fn first_try_succeeds_after_the_idle_connections_were_dropped() {
         })
     };
     let proxies = [0, 1, 2].map(nat);
-    let locks = patient(proxies.each_ref().map(Proxy::port)).await;
+    let locks = connect(proxies.each_ref().map(Proxy::port)).await;
     are_dropped.iter().for_each(|is_dropped| is_dropped.store(true, SeqCst));
     drop(locks.acquire(KEY, &ONCE).await.expect("the servers run"));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn address_that_moves_to_a_running_server_counts_as_a_restart() {
-    let ([a, b, c], other) = (servers(), RedisServer::start());
-    let uptime = |server: &RedisServer| {
-        let info = server.cli(&["INFO", "server"]);
-        info.lines()
-            .find_map(|line| line.strip_prefix("uptime_in_seconds:")?.trim().parse::<u64>().ok())
-    };
-    wait_until("all have run for longer than the wait", || uptime(&other) >= Some(5));
+    let [a, b, c] = servers();
+    let other = RedisServer::start();
+
+    // All servers have then run for longer than the wait.
+    sleep(Duration::from_secs(5)).await;
+
     let proxy = Proxy::start(c.port());
     let url = quorum_url([a.port(), b.port(), proxy.port()], "3s");
     let locks = LockManager::connect(&url).await.expect("they run");
+
     b.kill();
     let options = PATIENT.expire(Duration::from_secs(3));
     locks.acquire("before", &options).await.expect("two run").release().await.expect("two run");
-    let moved = std::time::Instant::now();
+    let moved = Instant::now();
+
     proxy.lead_to(other.port());
     proxy.cut();
-    drop(guarded(locks.acquire(KEY, &options)).await.expect("the wait ends"));
-    assert!(
-        moved.elapsed() >= Duration::from_secs(3),
-        "a promise of the old server may still hold"
-    );
+    drop(locks.acquire(KEY, &options).await.expect("the wait ends"));
+
+    // A promise of the old server may hold for `restart_wait`. The manager adds a second, and
+    // reconnects within 500 ms. The caller retries within 64 ms.
+    let latest = ms(4000 + 500 + 64) + 6 * ROUND_TRIP;
+    assert!((ms(4000)..=latest).contains(&moved.elapsed()), "{:?}", moved.elapsed());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn forced_release_needs_the_whole_quorum() {
     let servers = servers();
-    let (locks, operator) = (manager(&servers).await, manager(&servers).await);
+    let locks = manager(&servers).await;
+    let operator = manager(&servers).await;
     servers[2].kill();
     let guard = locks.acquire(KEY, &PATIENT.expire(Duration::from_secs(9))).await.expect("two run");
     let member = LockManager::connect(&servers[0].url()).await.expect("it runs");
@@ -130,7 +144,8 @@ async fn forced_release_needs_the_whole_quorum() {
     servers[0].cli(&["SET", "room:{room}:fence", "4000000000000000"]);
     let fence = operator.force_release(KEY).await.expect("two run").expect("it was held");
     assert_eq!(servers[1].cli(&["GET", "room:{room}:fence"]), fence.to_string());
-    assert_eq!(guarded(guard.lost()).await, LostReason::Gone);
+    assert_eq!(guard.lost().await, LostReason::Gone);
+
     let next = operator.acquire(KEY, &PATIENT).await.expect("it is free");
     assert!(guard.token() < fence && fence < next.token());
     assert_eq!(operator.force_release("free").await.ok(), Some(None));
