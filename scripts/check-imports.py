@@ -19,7 +19,14 @@ from pathlib import Path
 Module = tuple[str, ...]
 
 ROOT = Path(__file__).resolve().parent.parent
-CRATES = ["cache-lock-runtime", "cache-lock-macros", "cache-lock-cli", "tests/fault-lab", "benches/comparison/suite"]
+CRATES = [
+    "cache-lock-runtime",
+    "cache-lock-macros",
+    "cache-lock-cli",
+    "tests/fault-lab",
+    "tests/simulation",
+    "benches/comparison/suite",
+]
 TESTS = {"tests", "replay", "view", "snapshots", "loom_tests"}
 # The diagram of docs/internals/architecture.md, from the top.
 LAYERS = [

@@ -1,0 +1,88 @@
+//! Searches for a broken guarantee on simulated time. See `docs/internals/search.md`.
+//!
+//! A seed picks a `plan`. Its `calls` and faults run in a `world`, and leave a `history` that the
+//! `rules` judge.
+
+mod calls;
+mod history;
+mod plan;
+mod rules;
+mod search;
+mod seed;
+mod time;
+mod trace;
+mod world;
+
+use std::ops::RangeInclusive;
+use std::process::ExitCode;
+use std::thread::available_parallelism;
+use std::time::Instant;
+
+use clap::Parser;
+
+use crate::search::Search;
+use crate::seed::Mode;
+
+/// Runs seeded workloads and faults against Redis on simulated time, and checks the guarantees.
+#[derive(Parser)]
+struct Arguments {
+    /// The seeds to run, without the end
+    #[arg(long, value_name = "FIRST..END", default_value = "0..100", value_parser = parse_seeds)]
+    seeds: RangeInclusive<u64>,
+
+    /// Runs one seed, and prints its calls, faults, requests and replies
+    #[arg(long, value_name = "SEED", conflicts_with = "seeds")]
+    replay: Option<u64>,
+
+    /// How many seeds run at once [default: the number of cores]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=256))]
+    threads: Option<u16>,
+
+    /// Stops at the first seed that fails
+    #[arg(long)]
+    fail_fast: bool,
+}
+
+fn parse_seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
+    let (first, end) = text.split_once("..").ok_or("write a range, such as 0..1000")?;
+    let parse = |seed: &str| {
+        seed.parse::<u64>().map_err(|error| format!("`{seed}` is not a seed: {error}"))
+    };
+
+    let first = parse(first)?;
+    let end = parse(end)?;
+    if first >= end {
+        return Err("the range is empty; its end must be above its first seed".to_owned());
+    }
+    Ok(first..=end - 1)
+}
+
+fn main() -> ExitCode {
+    let Arguments { seeds, replay, threads, fail_fast } = Arguments::parse();
+    if !test_support::simulation::IS_SUPPORTED {
+        test_support::leave_out("simulated time needs Linux");
+        return ExitCode::SUCCESS;
+    }
+
+    let cores = available_parallelism().map_or(1, usize::from);
+    let search = Search {
+        seeds: replay.map_or(seeds, |seed| seed..=seed),
+        threads: threads.map_or(cores, usize::from),
+        mode: if replay.is_some() { Mode::Replay } else { Mode::Search },
+        fail_fast,
+    };
+
+    seed::watch_panics();
+    let began = Instant::now();
+    let has_passed = search.run();
+    eprintln!("took {:.1?}", began.elapsed());
+
+    match has_passed {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("error: cannot write the report: {error}");
+            ExitCode::from(2)
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Everything that a seed picks, before anything runs.
+
+mod faults;
+mod workload;
+
+use std::fmt;
+
+use fastrand::Rng;
+
+pub(crate) use self::faults::{Fault, FaultKind};
+pub(crate) use self::workload::{HOLD_AT_LEAST, Job, Key, Kind, Manner, RETAIN, Request, TTL};
+use crate::time::Millis;
+
+pub(crate) struct Plan {
+    pub(crate) setup: Setup,
+    pub(crate) jobs: Vec<Job>,
+    pub(crate) faults: Vec<Fault>,
+}
+
+impl Plan {
+    pub(crate) fn new(seed: u64) -> Self {
+        let mut random = Rng::with_seed(seed);
+        let setup = Setup::new(&mut random);
+        let jobs = workload::jobs(&setup, &mut random);
+        let faults = faults::schedule(&setup, &jobs, &mut random);
+
+        Self { setup, jobs, faults }
+    }
+}
+
+pub(crate) struct Setup {
+    pub(crate) servers: usize,
+    /// The one-way latency from each process to each server.
+    pub(crate) latencies: Vec<Vec<Millis>>,
+    /// A seed uses only a few kinds, so that one kind does not hide the faults of another.
+    pub(crate) kinds: Vec<Kind>,
+    /// The longest `expire` of any call, and a quorum's `restart_wait`.
+    pub(crate) lease: Millis,
+    pub(crate) permits: usize,
+}
+
+impl Setup {
+    fn new(random: &mut Rng) -> Self {
+        // Quorums are rare and small, since their polls take most of the search's time.
+        let servers = if one_in(random, 6) { pick(random, &[3, 3, 3, 5]) } else { 1 };
+        let processes =
+            if servers > 1 { random.usize(2..=3) } else { pick(random, &[1, 2, 3, 4, 6, 12]) };
+
+        let farthest = pick(random, if servers > 1 { &[5, 15, 30] } else { &[0, 5, 30] });
+        let latencies = (0..processes)
+            .map(|_| (0..servers).map(|_| random.u64(..=farthest)).collect())
+            .collect();
+
+        let mut kinds = Kind::EVERYWHERE.to_vec();
+        if servers == 1 {
+            kinds.extend(Kind::WITHOUT_QUORUM);
+        }
+        random.shuffle(&mut kinds);
+        kinds.truncate(random.usize(1..=3));
+
+        let lease = pick(random, if servers > 1 { &[2000, 3000] } else { &[1200, 3000, 10_000] });
+        Self { servers, latencies, kinds, lease, permits: pick(random, &[2, 3, 8]) }
+    }
+
+    pub(crate) fn processes(&self) -> usize {
+        self.latencies.len()
+    }
+
+    pub(crate) fn is_quorum(&self) -> bool {
+        self.servers > 1
+    }
+
+    /// The round trip of a process to its farthest server.
+    pub(crate) fn round_trip(&self, process: usize) -> Millis {
+        let latency = self.latencies[process].iter().max().unwrap_or(&0);
+        2 * latency + test_support::simulation::ROUND_TRIP.as_millis() as Millis
+    }
+}
+
+impl fmt::Display for Setup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { servers, latencies, kinds, lease, permits } = self;
+        write!(
+            f,
+            "{kinds:?}, servers {servers}, lease {lease}, permits {permits}, latencies {latencies:?}"
+        )
+    }
+}
+
+fn pick<T: Copy>(random: &mut Rng, choices: &[T]) -> T {
+    choices[random.usize(..choices.len())]
+}
+
+fn one_in(random: &mut Rng, times: u32) -> bool {
+    random.u32(..times) == 0
+}

@@ -1,0 +1,141 @@
+//! Picks the faults of a seed.
+
+use fastrand::Rng;
+
+use super::{Job, Setup, one_in, pick};
+use crate::time::{FOREVER, Span};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FaultKind {
+    /// The connections close once.
+    Cut,
+    /// The connections close, and so does each new one.
+    Refusal,
+    /// Nothing passes, and everything arrives at the end.
+    Stall,
+    /// Nothing passes, and the connections are reset at the end.
+    Silence,
+    LateReplies,
+    LostReplies,
+    /// Requests arrive after their connection has closed, and after those of the next one.
+    LateRequests,
+    /// The process dies, and the server sees its connections close.
+    Crash,
+    /// The process dies, and its connections stay open.
+    PowerLoss,
+    /// The length of this fault is the grace.
+    Drain,
+    Freeze,
+    ScriptFlush,
+    Restart,
+    EmptyRestart,
+    /// The server restarts from a snapshot that it took when the fault began.
+    Rollback,
+    /// The server loses its data, and keeps its connections.
+    Flush,
+}
+
+impl FaultKind {
+    const EVERYWHERE: [Self; 14] = [
+        Self::Cut,
+        Self::Refusal,
+        Self::Stall,
+        Self::Silence,
+        Self::LateReplies,
+        Self::LostReplies,
+        Self::LateRequests,
+        Self::Crash,
+        Self::PowerLoss,
+        Self::Drain,
+        Self::Freeze,
+        Self::ScriptFlush,
+        Self::Restart,
+        Self::EmptyRestart,
+    ];
+    const WITHOUT_QUORUM: [Self; 2] = [Self::Rollback, Self::Flush];
+
+    pub(crate) fn loses_data(self) -> bool {
+        matches!(self, Self::EmptyRestart | Self::Rollback | Self::Flush)
+    }
+
+    pub(crate) fn is_of_server(self) -> bool {
+        self.loses_data() || matches!(self, Self::Freeze | Self::ScriptFlush | Self::Restart)
+    }
+
+    pub(crate) fn kills(self) -> bool {
+        matches!(self, Self::Crash | Self::PowerLoss)
+    }
+
+    fn ends_process(self) -> bool {
+        self.kills() || self == Self::Drain
+    }
+}
+
+/// It affects the path from each of its processes to each of its servers.
+#[derive(Debug, Clone)]
+pub(crate) struct Fault {
+    pub(crate) kind: FaultKind,
+    pub(crate) span: Span,
+    pub(crate) processes: Vec<usize>,
+    pub(crate) servers: Vec<usize>,
+}
+
+impl Fault {
+    fn new(kind: FaultKind, setup: &Setup, job: &Job, random: &mut Rng) -> Self {
+        let process = job.request.process;
+
+        // Most mistakes need a fault at a certain step of a call.
+        let delay = pick(random, &[0, 0, job.request.hold, 300]);
+        let from = (job.at + delay + random.u64(..3 * setup.round_trip(process))).saturating_sub(2);
+        let length = match kind {
+            FaultKind::Cut | FaultKind::ScriptFlush | FaultKind::Flush => 0,
+            FaultKind::Crash | FaultKind::PowerLoss => FOREVER,
+            FaultKind::LateRequests => pick(random, &[300, 600]),
+            FaultKind::Silence | FaultKind::Stall => pick(random, &[100, 1500, 4000, 15_000]),
+            _ => pick(random, &[100, 700, 1500, 7000]),
+        };
+
+        let is_of_zone = one_in(random, 3);
+        let processes = (0..setup.processes())
+            .filter(|&other| kind.is_of_server() || other == process || is_of_zone && random.bool())
+            .collect();
+
+        let mut servers: Vec<_> = (0..setup.servers).collect();
+        if !kind.ends_process() {
+            random.shuffle(&mut servers);
+            servers.truncate(random.usize(1..=setup.servers));
+        }
+
+        Self { kind, span: Span::new(from, from + length), processes, servers }
+    }
+
+    /// Whether the end of one fault would also end the other, or a process would end twice.
+    fn conflicts_with(&self, other: &Self) -> bool {
+        let shares_process = self.processes.iter().any(|process| other.processes.contains(process));
+        let both_end = self.kind.ends_process() && other.kind.ends_process();
+        let same_layer = self.kind.is_of_server() == other.kind.is_of_server();
+
+        shares_process && (both_end || same_layer && self.span.overlaps(other.span))
+    }
+}
+
+pub(super) fn schedule(setup: &Setup, jobs: &[Job], random: &mut Rng) -> Vec<Fault> {
+    let mut kinds = FaultKind::EVERYWHERE.to_vec();
+    if !setup.is_quorum() {
+        kinds.extend(FaultKind::WITHOUT_QUORUM);
+    }
+    random.shuffle(&mut kinds);
+    kinds.truncate(2);
+
+    let mut faults: Vec<Fault> = Vec::new();
+    for _ in 0..pick(random, &[0, 1, 2, 3, 5]) {
+        let job = &jobs[random.usize(..jobs.len())];
+        let fault = Fault::new(pick(random, &kinds), setup, job, random);
+        if !faults.iter().any(|other| fault.conflicts_with(other)) {
+            faults.push(fault);
+        }
+    }
+
+    faults.sort_by_key(|fault| fault.span);
+    faults
+}

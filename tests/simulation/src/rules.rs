@@ -1,0 +1,49 @@
+//! Judges a history. `docs/internals/search.md` explains each rule and its bounds.
+
+mod bounds;
+mod excuses;
+mod findings;
+mod known_limits;
+mod occupancy;
+mod outcomes;
+mod progress;
+mod safety;
+
+pub(crate) use self::findings::{Findings, Rule};
+use crate::history::{Call, History, Section};
+use crate::plan::{Fault, Key, Kind, Plan, Setup};
+
+pub(crate) fn check(plan: &Plan, history: &History) -> Findings {
+    let run = Run { setup: &plan.setup, faults: &plan.faults, history };
+    let mut findings = Findings::default();
+
+    run.check_safety(&mut findings);
+    run.check_outcomes(&mut findings);
+    run.check_progress(&mut findings);
+    findings
+}
+
+struct Run<'a> {
+    setup: &'a Setup,
+    faults: &'a [Fault],
+    history: &'a History,
+}
+
+impl Run<'_> {
+    fn sections(&self, key: Key) -> impl Iterator<Item = &Section> {
+        self.history.sections.iter().filter(move |section| section.key == key)
+    }
+
+    fn calls(&self, key: Key) -> impl Iterator<Item = &Call> {
+        self.history.calls.iter().filter(move |call| call.request.keys.contains(&key))
+    }
+
+    /// How many conflicting holders it takes to keep a caller out.
+    fn capacity(&self, kind: Kind) -> usize {
+        if kind == Kind::Permit { self.setup.permits } else { 1 }
+    }
+}
+
+fn conflict(one: Kind, other: Kind) -> bool {
+    one != Kind::Read || other != Kind::Read
+}

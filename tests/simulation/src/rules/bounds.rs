@@ -1,0 +1,36 @@
+//! The times that the guarantees and the protocol promise.
+
+use super::Run;
+use crate::time::Millis;
+
+/// The default `attempt_timeout`.
+pub(super) const ATTEMPT: Millis = 1000;
+/// A waiter retries at least once a second, plus jitter.
+pub(super) const RETRY: Millis = 1070;
+/// How long a grant reserves the lock.
+pub(super) const GRANT: Millis = 500;
+/// How long a waiting writer keeps readers out after its last request.
+pub(super) const BAR: Millis = 2000;
+/// How long an offer reserves the lock, and how long a manager trusts its last reply.
+pub(super) const HEAD_START: Millis = 100;
+/// The longest pause between two polls.
+pub(super) const POLL: Millis = 64;
+/// When the members of a fleet group give up on a silent leader.
+pub(super) const SILENT_LEADER: Millis = 5200;
+/// After a fault, one attempt may still fail, and another replaces the connection.
+pub(super) const RECOVERY: Millis = 2 * ATTEMPT;
+/// Tokio rounds each timer up to a millisecond.
+pub(super) const ROUNDING: Millis = 2;
+
+impl Run<'_> {
+    /// The longest time that a lock needs to reach the next caller, who may have to open its inbox
+    /// and load scripts first.
+    pub(super) fn hand_off(&self) -> Millis {
+        let round_trips = (0..self.setup.processes()).map(|process| self.setup.round_trip(process));
+        let round_trip = round_trips.max().unwrap_or(0);
+
+        // The votes of a quorum may be split several times.
+        let count = if self.setup.is_quorum() { 16 } else { 8 };
+        count * round_trip + POLL + ROUNDING
+    }
+}

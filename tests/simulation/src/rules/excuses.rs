@@ -1,0 +1,169 @@
+//! What a fault excuses in the processes that it hits, and what it may cost the others.
+
+use super::Run;
+use super::bounds::{ATTEMPT, BAR, HEAD_START, RECOVERY, RETRY, ROUNDING, SILENT_LEADER};
+use crate::history::{Call, Section};
+use crate::plan::{Fault, FaultKind, Key, Kind, RETAIN};
+use crate::time::{Millis, Span};
+
+impl Run<'_> {
+    /// The faults that excuse anything.
+    pub(super) fn outages(&self) -> impl Iterator<Item = &Fault> {
+        self.faults
+            .iter()
+            .filter(|fault| !matches!(fault.kind, FaultKind::Drain | FaultKind::ScriptFlush))
+    }
+
+    /// A fault, and the time that its processes have to recover.
+    pub(super) fn aftermath(&self, fault: &Fault) -> Span {
+        // Either `restart_wait` must pass, or the leases from before the loss must end.
+        let takes_lease =
+            fault.kind.loses_data() || fault.kind == FaultKind::Restart && self.setup.is_quorum();
+        fault.span.extended(RECOVERY + if takes_lease { self.setup.lease } else { 0 })
+    }
+
+    pub(super) fn is_healthy(&self, process: usize, span: Span) -> bool {
+        !self
+            .outages()
+            .any(|fault| fault.processes.contains(&process) && self.aftermath(fault).overlaps(span))
+    }
+
+    pub(super) fn is_calm(&self, span: Span) -> bool {
+        !self.outages().any(|fault| self.aftermath(fault).overlaps(span))
+    }
+
+    /// The grace of a process's drain.
+    pub(super) fn grace(&self, process: usize) -> Option<Span> {
+        let mut drains = self.faults.iter().filter(|fault| fault.kind == FaultKind::Drain);
+        drains.find(|drain| drain.processes.contains(&process)).map(|drain| drain.span)
+    }
+
+    pub(super) fn is_shut_down(&self, process: usize, at: Millis) -> bool {
+        self.grace(process).is_some_and(|grace| grace.to <= at)
+    }
+
+    pub(super) fn data_losses(&self) -> impl Iterator<Item = Millis> {
+        self.faults.iter().filter(|fault| fault.kind.loses_data()).map(|fault| fault.span.to)
+    }
+
+    /// Whether a section may still rely on a record that a server has lost.
+    pub(super) fn predates_loss(&self, section: &Section, at: Millis) -> bool {
+        // A late reply, an offer or a retained lock can begin a section after the loss.
+        let parked = self.history.calls[section.call].parked().map_or(0, Span::length);
+        self.data_losses().any(|loss| {
+            section.span.from <= loss + ATTEMPT + parked
+                && (loss..=loss + self.setup.lease).contains(&at)
+        })
+    }
+
+    /// Whether a call may have joined a fleet group whose leader failed.
+    pub(super) fn may_have_lost_leader(&self, call: &Call) -> bool {
+        let mut leaders =
+            self.calls(call.request.keys[0]).filter(|other| other.request.kind == Kind::Fleet);
+
+        call.request.kind == Kind::Fleet
+            && leaders.any(|leader| {
+                let process = leader.request.process;
+                self.activity(leader).extended(SILENT_LEADER).overlaps(call.span)
+                    && (!self.is_healthy(process, call.span)
+                        || self.is_shut_down(process, call.span.to))
+            })
+    }
+
+    /// The time in which a call may cause requests, or have a record.
+    pub(super) fn activity(&self, call: &Call) -> Span {
+        let remains = match call.request.kind {
+            Kind::Retained => RETAIN,
+            // A posted call goes on without its caller.
+            Kind::Fleet => (call.span.from + call.request.timeout + HEAD_START)
+                .min(call.admitted.unwrap_or(Millis::MAX))
+                .saturating_sub(call.span.to),
+            _ => 0,
+        };
+        call.span.extended(remains + self.hand_off())
+    }
+
+    /// The calls on a key that a fault hits.
+    pub(super) fn victims(&self, fault: &Fault, key: Key) -> impl Iterator<Item = &Call> {
+        let span = self.with_earlier_faults(fault);
+        self.calls(key).filter(move |call| {
+            fault.processes.contains(&call.request.process) && self.activity(call).overlaps(span)
+        })
+    }
+
+    /// The periods in which a fault of other processes may keep a caller from a key.
+    pub(super) fn blocked_by(&self, fault: &Fault, key: Key, kind: Kind) -> Vec<Span> {
+        let recovered = self.aftermath(fault).to;
+        let mut spans = Vec::new();
+
+        let last_request = if self.stops_requests(fault) { fault.span.from } else { fault.span.to };
+        if self.may_hold(fault, key) {
+            let freed = recovered.min(last_request + self.setup.lease);
+            spans.push(Span::new(fault.span.from, freed + RETRY));
+        }
+
+        for victim in self.victims(fault, key) {
+            // The requests that were held up arrive now, and have to be taken back.
+            spans.push(Span::new(fault.span.to, recovered));
+
+            match (kind, victim.request.kind) {
+                (Kind::Fleet, Kind::Fleet) => {
+                    spans.push(Span::new(fault.span.from, last_request + SILENT_LEADER))
+                }
+                (Kind::Read, other) if other != Kind::Read => {
+                    spans.push(Span::new(fault.span.from, last_request + BAR))
+                }
+                _ => {}
+            }
+        }
+        spans
+    }
+
+    fn may_hold(&self, fault: &Fault, key: Key) -> bool {
+        let span = self.with_earlier_faults(fault);
+        let is_hit = |section: &Section| fault.processes.contains(&section.process);
+        if self
+            .sections(key)
+            .any(|section| is_hit(section) && section.span.extended(self.hand_off()).overlaps(span))
+        {
+            return true;
+        }
+        if !self.stops_requests(fault) {
+            return self.victims(fault, key).next().is_some();
+        }
+
+        // A waiter may have acquired the lock with its last request, unless another process had it.
+        let began = fault.span.from;
+        let was_taken = |kind| {
+            let holders = self.sections(key).filter(|section| {
+                super::conflict(kind, section.kind)
+                    && section.held().from <= began
+                    && began + ROUNDING <= section.held().to
+            });
+            holders.count() >= self.capacity(kind)
+        };
+        self.victims(fault, key)
+            .any(|call| call.span.from <= began && !was_taken(call.request.kind))
+    }
+
+    fn stops_requests(&self, fault: &Fault) -> bool {
+        let is_one_way = matches!(
+            fault.kind,
+            FaultKind::LateReplies | FaultKind::LostReplies | FaultKind::LateRequests
+        );
+        !is_one_way && fault.servers.len() == self.setup.servers
+    }
+
+    /// A process that has not recovered from an earlier fault may still have records from then.
+    fn with_earlier_faults(&self, fault: &Fault) -> Span {
+        let mut span = fault.span;
+        for earlier in self.faults.iter().rev() {
+            let shares_process =
+                earlier.processes.iter().any(|process| fault.processes.contains(process));
+            if shares_process && self.aftermath(earlier).overlaps(span) {
+                span.from = span.from.min(earlier.span.from);
+            }
+        }
+        span
+    }
+}

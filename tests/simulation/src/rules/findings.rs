@@ -1,0 +1,90 @@
+//! The rules, with their samples and violations in one run.
+
+use std::{collections::BTreeMap, fmt};
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Rule {
+    Exclusion,
+    Record,
+    Tokens,
+    Fence,
+    HoldAtLeast,
+    Items,
+    Flights,
+    Finish,
+    Drain,
+    Deadline,
+    Leases,
+    Errors,
+    Refusal,
+    Waiting,
+    Resumption,
+    Turns,
+    Leaks,
+    Completion,
+}
+
+impl Rule {
+    pub(crate) const ALL: [Self; 18] = [
+        Self::Exclusion,
+        Self::Record,
+        Self::Tokens,
+        Self::Fence,
+        Self::HoldAtLeast,
+        Self::Items,
+        Self::Flights,
+        Self::Finish,
+        Self::Drain,
+        Self::Deadline,
+        Self::Leases,
+        Self::Errors,
+        Self::Refusal,
+        Self::Waiting,
+        Self::Resumption,
+        Self::Turns,
+        Self::Leaks,
+        Self::Completion,
+    ];
+}
+
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Exclusion => "holders exclude each other",
+            Self::Record => "a record outlasts its lease",
+            Self::Tokens => "fencing tokens rise",
+            Self::Fence => "the fence covers the last token",
+            Self::HoldAtLeast => "hold_at_least keeps others out",
+            Self::Items => "an item runs at most once, for its own caller",
+            Self::Flights => "a single flight returns a fresh value of its key",
+            Self::Finish => "on_drop finishes a started body",
+            Self::Drain => "a drain refuses new calls and ends in time",
+            Self::Deadline => "a wait ends by its deadline",
+            Self::Leases => "a healthy process loses no lease",
+            Self::Errors => "a healthy process gets no error",
+            Self::Refusal => "a free lock is not refused",
+            Self::Waiting => "no caller waits for a free lock",
+            Self::Resumption => "the others resume after a fault of one process",
+            Self::Turns => "processes take turns",
+            Self::Leaks => "nothing is left behind",
+            Self::Completion => "nothing panics or hangs",
+        })
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Findings {
+    pub(crate) samples: BTreeMap<Rule, usize>,
+    /// The first violation of each rule.
+    pub(crate) violations: BTreeMap<Rule, String>,
+}
+
+impl Findings {
+    pub(crate) fn check(&mut self, rule: Rule, holds: bool, detail: impl FnOnce() -> String) {
+        *self.samples.entry(rule).or_default() += 1;
+
+        if !holds {
+            self.violations.entry(rule).or_insert_with(detail);
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! The periods in which a caller cannot expect to get a key.
+
+use super::bounds::{ATTEMPT, HEAD_START, RETRY};
+use super::{Run, conflict, known_limits};
+use crate::history::{Call, Section};
+use crate::plan::{HOLD_AT_LEAST, Key, Kind};
+use crate::time::{Millis, Span};
+
+impl Run<'_> {
+    /// Whether other calls or a fault explain a refusal.
+    pub(super) fn has_rivals(&self, call: &Call) -> bool {
+        let is_recent = |span: Span| span.extended(HEAD_START).overlaps(call.wait());
+
+        call.request.keys.iter().any(|&key| {
+            let rivals = self.rivals(call, key).filter(|rival| is_recent(self.activity(rival)));
+            let mut obstacles = self.held(call, key).into_iter().chain(self.disturbed(call, key));
+
+            rivals.count() >= self.capacity(call.request.kind)
+                || obstacles.any(|span| is_recent(span.extended(self.hand_off())))
+                || self.silent_waiters(key, call.wait()).next().is_some()
+        })
+    }
+
+    /// The parts of a call's wait that nothing explains.
+    pub(super) fn idle_periods(&self, call: &Call) -> Vec<Span> {
+        let mut covers = Vec::from_iter(call.parked());
+        covers.extend(known_limits::parked_flight_leaders(self, call));
+
+        for &key in &call.request.keys {
+            covers.extend(self.held(call, key));
+            covers.extend(self.reserved(call, key));
+            covers.extend(self.disturbed(call, key));
+        }
+        call.wait().without(covers)
+    }
+
+    fn rivals(&self, call: &Call, key: Key) -> impl Iterator<Item = &Call> {
+        self.calls(key)
+            .filter(|other| other.id != call.id && conflict(call.request.kind, other.request.kind))
+    }
+
+    /// When sections or tickets leave no room for the call.
+    fn held(&self, call: &Call, key: Key) -> Vec<Span> {
+        let kind = call.request.kind;
+        let sections = self.sections(key).filter(|section| conflict(kind, section.kind));
+        let taken: Vec<_> = sections.map(|section| self.taken_by(section)).collect();
+
+        let mut spans = Vec::new();
+        let mut ends = Vec::new();
+        for span in taken {
+            ends.push(span.to);
+            ends.retain(|&end| end >= span.from);
+            ends.sort_unstable();
+
+            if let Some(&end) = ends.iter().nth_back(self.capacity(kind) - 1) {
+                spans.push(Span::new(span.from, end));
+            }
+        }
+
+        let tickets = self.history.tickets.iter().filter(|(kept, _)| *kept == key);
+        spans.extend(tickets.map(|(_, span)| span.extended(RETRY)));
+        spans
+    }
+
+    /// A section, and the time until waiters notice its end if no push reports it.
+    fn taken_by(&self, section: &Section) -> Span {
+        if self.is_shut_down(section.process, section.span.to) {
+            return section.span.extended(self.setup.lease + RETRY);
+        }
+
+        match section.kind {
+            _ if section.lost_at.is_some() => section.held().extended(RETRY),
+            Kind::HoldAtLeast if section.span.length() <= HOLD_AT_LEAST => {
+                section.span.extended(HOLD_AT_LEAST + RETRY)
+            }
+            Kind::Ticket => section.span.extended(RETRY),
+            _ => section.span,
+        }
+    }
+
+    /// When the key may be on its way to another waiter.
+    fn reserved(&self, call: &Call, key: Key) -> Vec<Span> {
+        let mut spans = Vec::new();
+
+        for rival in self.rivals(call, key) {
+            let wait = rival.wait();
+            if rival.request.keys.last() != Some(&key) {
+                // A set holds its earlier keys while it waits.
+                spans.push(wait);
+            }
+            if call.request.kind == Kind::Read {
+                spans.push(Span::new(wait.from, wait.to.max(self.activity(rival).to) + HEAD_START));
+            }
+            if let Some(parked) = rival.parked()
+                && rival.request.kind == Kind::Set
+            {
+                spans.push(parked);
+            }
+
+            // A waiter that leaves may have to pass the lock on.
+            spans.push(Span::at(wait.to));
+        }
+        spans
+    }
+
+    /// How long the lock may be offered to parked callers during an idle period.
+    pub(super) fn offers(&self, call: &Call, idle: Span) -> Millis {
+        // On a quorum, a manager does not learn that another one waits.
+        let offer = if self.setup.is_quorum() { ATTEMPT } else { HEAD_START };
+
+        let others = call.request.keys.iter().flat_map(|&key| self.calls(key));
+        let parked = others.filter_map(Call::parked).filter(|parked| parked.overlaps(idle));
+        parked.count() as Millis * (offer + self.hand_off())
+    }
+
+    fn disturbed(&self, call: &Call, key: Key) -> Vec<Span> {
+        let mut spans = Vec::new();
+        for fault in self.outages() {
+            if fault.processes.contains(&call.request.process) {
+                spans.push(self.aftermath(fault));
+            }
+            spans.extend(self.blocked_by(fault, key, call.request.kind));
+        }
+        spans
+    }
+}

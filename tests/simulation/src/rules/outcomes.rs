@@ -1,0 +1,133 @@
+//! The rules on what a call returns, and when.
+
+use super::bounds::{ATTEMPT, HEAD_START, ROUNDING, SILENT_LEADER};
+use super::findings::{Findings, Rule};
+use super::{Run, known_limits};
+use crate::history::{Call, Outcome};
+use crate::plan::{Kind, TTL};
+use crate::time::{Millis, Span};
+
+impl Run<'_> {
+    pub(super) fn check_outcomes(&self, findings: &mut Findings) {
+        for call in &self.history.calls {
+            self.check_deadline(call, findings);
+            self.check_error(call, findings);
+
+            if call.request.kind.is_grouped() {
+                check_item(call, findings);
+            }
+            if call.request.kind.is_flight() {
+                self.check_flight(call, findings);
+            }
+        }
+
+        self.check_drains(findings);
+    }
+
+    fn check_deadline(&self, call: &Call, findings: &mut Findings) {
+        let timeout = call.request.timeout;
+        let attempt = ATTEMPT.min(call.request.expire / 2);
+        let bound = match call.request.kind {
+            Kind::Set => timeout + 2 * attempt,
+            kind if kind.is_flight() => {
+                timeout + ATTEMPT + known_limits::further_flight_attempts(kind)
+            }
+            Kind::Fleet => timeout + self.fleet_delay(call),
+            _ => timeout.max(attempt),
+        };
+
+        let bound = bound + call.parked().map_or(0, Span::length) + ROUNDING;
+        findings.check(Rule::Deadline, call.wait().length() <= bound, || {
+            format!("{call:?} waited more than {bound} ms")
+        });
+    }
+
+    /// How long a call with `fleet` may wait beyond its timeout.
+    fn fleet_delay(&self, call: &Call) -> Millis {
+        let usual = 3 * HEAD_START + ATTEMPT + self.hand_off();
+        if !self.may_have_lost_leader(call) {
+            return usual;
+        }
+
+        let groups = self
+            .calls(call.request.keys[0])
+            .map(|other| other.request.timeout + other.request.hold);
+        usual + SILENT_LEADER + groups.max().unwrap_or(0)
+    }
+
+    fn check_error(&self, call: &Call, findings: &mut Findings) {
+        let mut processes = vec![call.request.process];
+        if call.request.kind == Kind::Ticket {
+            processes.push((call.request.process + 1) % self.setup.processes());
+        }
+
+        let is_healthy = processes.iter().all(|&process| self.is_healthy(process, call.span));
+        if !is_healthy && call.outcome != Outcome::Unexpected {
+            return;
+        }
+
+        let mut graces = processes.iter().filter_map(|&process| self.grace(process));
+        let is_explained = match call.outcome {
+            Outcome::Done | Outcome::ValueOf(_) | Outcome::Dropped | Outcome::Contended => true,
+            Outcome::ShutDown => graces.any(|grace| grace.from <= call.span.to),
+            Outcome::Lost => graces.any(|grace| grace.to <= call.span.to),
+            Outcome::GroupFailed => self.may_have_lost_leader(call),
+            Outcome::Stalled => call.parked().is_some(),
+            Outcome::Unavailable if known_limits::is_misreported_stall(call) => true,
+            // Rivals can split the votes until the time runs out.
+            Outcome::Unavailable => self.setup.is_quorum() && self.has_rivals(call),
+            Outcome::Unexpected => false,
+        };
+        findings.check(Rule::Errors, is_explained, || format!("{call:?}"));
+    }
+
+    fn check_flight(&self, call: &Call, findings: &mut Findings) {
+        let Outcome::ValueOf(source) = call.outcome else { return };
+        if known_limits::parked_flight_leaders(self, call)
+            .iter()
+            .any(|parked| parked.overlaps(call.span))
+        {
+            return;
+        }
+
+        let ttl = if call.request.kind == Kind::RecordedFlight { TTL } else { 0 };
+        let is_fresh = self.sections(call.request.keys[0]).any(|section| {
+            let fresh = section.span.extended(ttl + self.hand_off());
+
+            // A fault may delay the write of a value, or the reply with it.
+            section.call == source
+                && section.is_complete
+                && (fresh.overlaps(call.span) || !self.is_calm(fresh))
+        });
+        findings.check(Rule::Flights, is_fresh, || format!("{call:?}"));
+    }
+
+    fn check_drains(&self, findings: &mut Findings) {
+        for &(process, drain) in &self.history.drains {
+            let grace = self.grace(process).expect("the drain was planned");
+            if self.is_healthy(process, drain) {
+                let is_in_time = drain.to <= grace.to + 2 * ATTEMPT + self.hand_off();
+                findings.check(Rule::Drain, is_in_time, || {
+                    format!("process {process} drained during {drain:?}")
+                });
+            }
+
+            for call in &self.history.calls {
+                if call.request.process == process && call.span.from > drain.from {
+                    findings.check(Rule::Drain, call.outcome == Outcome::ShutDown, || {
+                        format!("{call:?}")
+                    });
+                }
+            }
+        }
+    }
+}
+
+fn check_item(call: &Call, findings: &mut Findings) {
+    let is_right = match call.outcome {
+        Outcome::ValueOf(item) => item == call.id && call.runs == 1,
+        Outcome::Dropped | Outcome::Lost | Outcome::GroupFailed => call.runs <= 1,
+        _ => call.runs == 0,
+    };
+    findings.check(Rule::Items, is_right, || format!("{call:?}"));
+}

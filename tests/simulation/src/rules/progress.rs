@@ -1,0 +1,131 @@
+//! The rules on getting a lock that is free.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::bounds::{GRANT, HEAD_START, RETRY};
+use super::findings::{Findings, Rule};
+use super::{Run, known_limits};
+use crate::history::{Call, Outcome};
+use crate::plan::{Fault, Key, Kind};
+use crate::time::{Millis, Span};
+
+/// How many turns another process may take in a row while a process waits.
+const TURNS: usize = 12;
+
+impl Run<'_> {
+    pub(super) fn check_progress(&self, findings: &mut Findings) {
+        let mut stalls = BTreeMap::new();
+        for call in &self.history.calls {
+            self.check_refusal(call, findings);
+            self.check_waiting(call, &mut stalls, findings);
+            self.check_turns(call, findings);
+        }
+
+        for (key, stalls) in stalls {
+            self.check_stalls(key, &stalls, findings);
+        }
+    }
+
+    /// The faults whose processes may be on a key's waiting list, each with its number of entries.
+    pub(super) fn silent_waiters(
+        &self,
+        key: Key,
+        span: Span,
+    ) -> impl Iterator<Item = (&Fault, usize)> {
+        let faults = self.outages().filter(move |fault| self.aftermath(fault).overlaps(span));
+        let entries = move |fault| {
+            let lanes = self
+                .victims(fault, key)
+                .map(|call| (call.request.process, call.request.kind == Kind::Read));
+            (fault, lanes.collect::<BTreeSet<_>>().len())
+        };
+        faults.map(entries).filter(|&(_, entries)| entries > 0)
+    }
+
+    fn check_refusal(&self, call: &Call, findings: &mut Findings) {
+        let was_polled_in_time =
+            call.parked().is_none_or(|parked| parked.length() < call.request.timeout);
+        if call.outcome == Outcome::Contended
+            || call.outcome == Outcome::Stalled && was_polled_in_time
+        {
+            findings.check(Rule::Refusal, self.has_rivals(call), || format!("{call:?}"));
+        }
+    }
+
+    /// Collects the idle periods that silent waiters may have caused, and judges the others.
+    fn check_waiting(
+        &self,
+        call: &Call,
+        stalls: &mut BTreeMap<Key, Vec<Span>>,
+        findings: &mut Findings,
+    ) {
+        let keys = &call.request.keys;
+
+        for idle in self.idle_periods(call) {
+            let bound = self.hand_off() * keys.len() as Millis + self.offers(call, idle);
+            let is_short = idle.length() <= bound;
+
+            let silent = keys.iter().find(|&&key| self.silent_waiters(key, idle).next().is_some());
+            if !is_short && let Some(&key) = silent {
+                stalls.entry(key).or_default().push(Span::new(idle.from, idle.to - bound));
+                continue;
+            }
+
+            let rule = if self.is_calm(idle) { Rule::Waiting } else { Rule::Resumption };
+            findings.check(rule, is_short, || {
+                format!("{call:?} was idle during {idle:?}, for more than {bound} ms")
+            });
+        }
+    }
+
+    /// The silent waiters of one fault may cost a key one grant and one retry in total.
+    fn check_stalls(&self, key: Key, stalls: &[Span], findings: &mut Findings) {
+        let from = stalls.iter().map(|stall| stall.from).min().unwrap_or(0);
+        let to = stalls.iter().map(|stall| stall.to).max().unwrap_or(0);
+        let whole = Span::new(from, to);
+
+        let working: Millis = whole.without(stalls.to_vec()).into_iter().map(Span::length).sum();
+        let stalled = whole.length() - working;
+
+        let bound = self
+            .silent_waiters(key, whole)
+            .map(|(_, waiters)| GRANT + RETRY + known_limits::further_silent_waiters(waiters))
+            .sum();
+        findings.check(Rule::Resumption, stalled <= bound, || {
+            format!("{key:?} stalled for {stalled} ms of {whole:?}, more than {bound} ms")
+        });
+    }
+
+    fn check_turns(&self, call: &Call, findings: &mut Findings) {
+        let [key] = call.request.keys[..] else { return };
+        let process = call.request.process;
+        let wait = call.wait();
+        if call.parked().is_some() || !self.is_healthy(process, wait) {
+            return;
+        }
+
+        // Fair callers go by their age, and a kept lock goes to the first waiter that retries.
+        let sections: Vec<_> = self
+            .sections(key)
+            .filter(|section| wait.overlaps(Span::at(section.span.from)))
+            .collect();
+        if sections.iter().any(|section| {
+            matches!(section.kind, Kind::Fair | Kind::HoldAtLeast | Kind::Ticket | Kind::Fleet)
+        }) {
+            return;
+        }
+
+        for row in sections.chunk_by(|one, next| one.process == next.process) {
+            let busy = row[0].process;
+            if busy == process || known_limits::is_distant_visitor(self, process, busy) {
+                continue;
+            }
+
+            let turns: BTreeSet<_> =
+                row.iter().map(|section| section.span.from / HEAD_START).collect();
+            findings.check(Rule::Turns, turns.len() <= TURNS, || {
+                format!("process {busy} took {} turns before {call:?}", turns.len())
+            });
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! The rules on sections and records.
+
+use super::bounds::ATTEMPT;
+use super::findings::{Findings, Rule};
+use super::{Run, conflict};
+use crate::history::Section;
+use crate::plan::{HOLD_AT_LEAST, Kind};
+use crate::time::{FOREVER, Millis};
+
+impl Run<'_> {
+    pub(super) fn check_safety(&self, findings: &mut Findings) {
+        for (position, section) in self.history.sections.iter().enumerate() {
+            let earlier = self.history.sections[..position].iter();
+            let earlier: Vec<_> = earlier.filter(|other| other.key == section.key).collect();
+
+            self.check_exclusion(section, &earlier, findings);
+            self.check_token(section, &earlier, findings);
+            self.check_hold_at_least(section, &earlier, findings);
+            self.check_lease(section, findings);
+        }
+
+        self.check_records(findings);
+    }
+
+    /// A quorum keeps G1 and G2 when servers restart without their data.
+    fn is_unprotected(&self, section: &Section, at: Millis) -> bool {
+        !self.setup.is_quorum() && self.predates_loss(section, at)
+    }
+
+    fn check_exclusion(&self, section: &Section, earlier: &[&Section], findings: &mut Findings) {
+        let is_rival = |other: &&&Section| {
+            let is_enclosing = section.kind == Kind::Reentrant && other.call == section.call;
+            let overlap_ends = other.held().to.min(section.held().to);
+
+            other.held().to > section.span.from
+                && conflict(section.kind, other.kind)
+                && !is_enclosing
+                && !self.is_unprotected(section, overlap_ends)
+                && !self.is_unprotected(other, overlap_ends)
+        };
+
+        let rivals: Vec<_> = earlier.iter().filter(is_rival).collect();
+        let has_room = rivals.len() < self.capacity(section.kind);
+        findings.check(Rule::Exclusion, has_room, || format!("{section:?} ran beside {rivals:?}"));
+    }
+
+    fn check_token(&self, section: &Section, earlier: &[&Section], findings: &mut Findings) {
+        if section.token.is_none() {
+            return;
+        }
+
+        let may_fall = self.is_unprotected(section, section.span.from);
+        let offender = earlier
+            .iter()
+            .find(|other| other.token == section.token || other.token > section.token && !may_fall);
+        findings.check(Rule::Tokens, offender.is_none(), || {
+            format!("{section:?} followed {offender:?}")
+        });
+    }
+
+    fn check_hold_at_least(
+        &self,
+        section: &Section,
+        earlier: &[&Section],
+        findings: &mut Findings,
+    ) {
+        let Some(kept) = earlier.last().filter(|last| last.kind == Kind::HoldAtLeast) else {
+            return;
+        };
+        let at = section.span.from;
+        if kept.lost_at.is_some() || self.predates_loss(kept, at) || self.predates_loss(section, at)
+        {
+            return;
+        }
+
+        // The time counts from the request, and a fenced lock on a quorum takes further rounds.
+        let call = &self.history.calls[kept.call];
+        let is_prompt = call.parked().is_none() && self.is_healthy(kept.process, call.wait());
+        let rounds = if self.setup.is_quorum() { 6 } else { 2 };
+        let delay = if is_prompt { rounds * self.setup.round_trip(kept.process) } else { FOREVER };
+        let acquired =
+            kept.span.from.saturating_sub(delay).max(call.span.from.saturating_sub(ATTEMPT));
+
+        findings.check(Rule::HoldAtLeast, at >= acquired + HOLD_AT_LEAST, || {
+            format!("{section:?} followed {kept:?}")
+        });
+    }
+
+    fn check_lease(&self, section: &Section, findings: &mut Findings) {
+        let call = &self.history.calls[section.call];
+        let held = section.held();
+        if section.kind == Kind::FinishOnDrop
+            && call.span.to < section.span.from + call.request.hold
+        {
+            let has_finished = section.is_complete || section.lost_at.is_some();
+            findings.check(Rule::Finish, has_finished, || format!("{section:?}"));
+        }
+
+        // A hand-over and an offer may each have used a tenth of a lease that is not renewed.
+        let has_run_out = section.kind == Kind::Unrenewed
+            && held.length() + self.hand_off() >= call.request.expire * 3 / 4;
+        if self.is_healthy(section.process, held)
+            && !self.is_shut_down(section.process, held.to)
+            && !has_run_out
+        {
+            findings.check(Rule::Leases, section.lost_at.is_none(), || format!("{section:?}"));
+        }
+    }
+
+    fn check_records(&self, findings: &mut Findings) {
+        for probe in &self.history.probes {
+            let section = &self.history.sections[probe.section];
+            if !self.predates_loss(section, probe.at) {
+                let allows_for_drift = probe.record >= probe.lease + probe.lease / 100;
+                findings
+                    .check(Rule::Record, allows_for_drift, || format!("{probe:?} of {section:?}"));
+            }
+        }
+
+        for &(key, fence) in &self.history.fences {
+            let last = self.sections(key).filter(|section| section.token.is_some()).last();
+            if let Some(last) = last
+                && self.data_losses().all(|loss| loss + self.setup.lease < last.span.from)
+            {
+                findings.check(Rule::Fence, Some(fence) >= last.token, || {
+                    format!("the fence is {fence} after {last:?}")
+                });
+            }
+        }
+
+        let leftovers = &self.history.leftovers;
+        findings.check(Rule::Leaks, leftovers.is_empty(), || leftovers.join(", "));
+    }
+}
