@@ -9,13 +9,30 @@ use std::{
 use cache_lock::{
     BackendErrorKind, LockError, LockGuard, LockKey, LockManager, LockOptions, ReleaseOutcome,
 };
-use test_support::{Direction, Fault, Proxy, RedisServer, Verdict, wait_until};
+use test_support::{Direction, Fault, Proxy, RedisServer, Verdict, eventually};
+use tokio::time::Instant;
 
-use crate::common::{
-    fleet::{PATIENT, guarded, records},
-    poll::poll_once,
-    waiters::{wait_until_clean, wait_until_idle},
+use crate::{
+    common::{
+        fleet::{PATIENT, records},
+        poll::poll_once,
+        simulated::simulated,
+        waiters::{wait_until_clean, wait_until_idle},
+    },
+    exclusive::timing::{assert_within, pttl_of},
 };
+
+simulated! {
+    alone:
+        batch_works_with_the_minimal_rights,
+        forbidden_key_fails_only_its_caller,
+        bad_record_fails_only_its_caller,
+        cancelled_caller_leaves_the_others_their_locks,
+        batch_whose_reply_is_lost_is_taken_back_by_one_request,
+        full_server_releases_and_refuses_acquisitions,
+        each_caller_keeps_its_own_lease,
+        fence_has_the_configured_lifetime;
+}
 
 const CALLERS: usize = 100;
 const HOUR: Duration = Duration::from_secs(3600);
@@ -28,9 +45,8 @@ fn key(number: usize) -> LockKey {
     LockKey::new("batch").part(number)
 }
 
-fn manager_with_long_attempts(url: &str) -> LockManager {
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
-    builder.connect_timeout(Duration::from_secs(60)).connect_lazy(url).expect("it is a URL")
+fn cold_manager(url: &str) -> LockManager {
+    LockManager::builder().connect_lazy(url).expect("it is a URL")
 }
 
 /// Queues the requests while the server is stopped. A manager that has not connected yet sends them
@@ -59,8 +75,9 @@ fn all_keys() -> impl Iterator<Item = (LockKey, LockOptions)> {
 async fn results(calls: Vec<Call>) -> Vec<Acquired> {
     let mut results = Vec::new();
     for call in calls {
-        results.push(guarded(call).await);
+        results.push(call.await);
     }
+
     results
 }
 
@@ -75,38 +92,39 @@ fn failed(results: &[Acquired]) -> Vec<usize> {
     (0..results.len()).filter(|place| results[*place].is_err()).collect()
 }
 
-#[tokio::test]
 async fn batch_works_with_the_minimal_rights() {
     let rules = "resetchannels ~batch:* +eval +evalsha +set +get +del +pttl +pexpire +time";
     let server = RedisServer::builder().user("app", "word", rules).start();
-    let locks = manager_with_long_attempts(&server.url_of_user("app"));
+    let locks = cold_manager(&server.url_of_user("app"));
     let guards = results(queue(&server, &locks, all_keys()).await).await;
     assert_eq!(failed(&guards), [0; 0]);
+
     let stats = locks.stats();
     assert_eq!((stats.batches, stats.batched), (1, CALLERS as u64));
     assert_eq!(records(&server), CALLERS);
+
     drop(guards);
     wait_until_clean(&server).await;
 }
 
-#[tokio::test]
 async fn each_caller_keeps_its_own_lease() {
     let server = RedisServer::start();
-    let locks = manager_with_long_attempts(&server.url());
+    let locks = cold_manager(&server.url());
     let expire = |number: usize| if number.is_multiple_of(2) { HOUR } else { 10 * HOUR };
     let requests = (0..CALLERS).map(|number| (key(number), FOR_AN_HOUR.expire(expire(number))));
+    let start = Instant::now();
     let guards = results(queue(&server, &locks, requests).await).await;
     assert_eq!((failed(&guards).len(), locks.stats().batches), (0, 2));
+
     for number in 0..CALLERS {
-        let left = server.cli(&["PTTL", key(number).as_str()]).parse().expect("a number");
-        assert!((expire(number) / 2..=expire(number)).contains(&Duration::from_millis(left)));
+        let left = pttl_of(&server, key(number).as_str());
+        assert_within(left, expire(number) - start.elapsed()..=expire(number));
     }
 }
 
-#[tokio::test]
 async fn forbidden_key_fails_only_its_caller() {
     let server = RedisServer::builder().user("app", "word", "~batch:* &* +@all").start();
-    let locks = manager_with_long_attempts(&server.url_of_user("app"));
+    let locks = cold_manager(&server.url_of_user("app"));
     let requests = all_keys().chain([(LockKey::from("forbidden"), FOR_AN_HOUR)]);
     let results = results(queue(&server, &locks, requests).await).await;
     assert_eq!(failed(&results), [CALLERS]);
@@ -114,13 +132,13 @@ async fn forbidden_key_fails_only_its_caller() {
     assert_eq!(locks.stats().batched, CALLERS as u64 + 1);
 }
 
-#[tokio::test]
 async fn bad_record_fails_only_its_caller() {
     let server = RedisServer::start();
     server.cli(&["HSET", "batch:10", "not", "a lock"]);
+
     server.cli(&["SET", "batch:{batch:20}:fence", "not a number"]);
     server.cli(&["SET", "batch:30", "another library"]);
-    let locks = manager_with_long_attempts(&server.url());
+    let locks = cold_manager(&server.url());
     let results = results(queue(&server, &locks, all_keys()).await).await;
     assert_eq!((failed(&results), locks.stats().batches), (vec![10, 20, 30], 1));
     assert_eq!(
@@ -153,7 +171,7 @@ struct HeldReplies {
 impl HeldReplies {
     async fn before(server: &RedisServer) -> Self {
         // Load the script.
-        let other = manager_with_long_attempts(&server.url());
+        let other = cold_manager(&server.url());
         results(queue(server, &other, all_keys()).await).await;
         wait_until_clean(server).await;
         let (proxy, scripts) =
@@ -174,30 +192,31 @@ impl HeldReplies {
     }
 }
 
-#[tokio::test]
 async fn cancelled_caller_leaves_the_others_their_locks() {
     let server = RedisServer::start();
     let held = HeldReplies::before(&server).await;
-    let locks = manager_with_long_attempts(&server.url_through(held.front.port()));
+    let locks = cold_manager(&server.url_through(held.front.port()));
     let mut calls = queue(&server, &locks, all_keys()).await;
-    wait_until("the batch was executed", || records(&server) == CALLERS);
+    eventually("the batch was executed", || records(&server) == CALLERS).await;
+
     drop(calls.remove(7));
     held.proxy.pass();
     let guards = results(calls).await;
     assert_eq!(failed(&guards), [0; 0]);
-    wait_until("its lock is released", || server.cli(&["EXISTS", "batch:7"]) == "0");
+    eventually("its lock is released", || server.cli(&["EXISTS", "batch:7"]) == "0").await;
     assert_eq!(records(&server), CALLERS - 1);
 }
 
-#[tokio::test]
 async fn batch_whose_reply_is_lost_is_taken_back_by_one_request() {
     let server = RedisServer::start();
     let held = HeldReplies::before(&server).await;
+
     // The first key is held by someone else, so its record cannot show that the batch has arrived.
     server.cli(&["SET", "batch:0", "another library"]);
-    let locks = manager_with_long_attempts(&server.url_through(held.front.port()));
+    let locks = cold_manager(&server.url_through(held.front.port()));
     let calls = queue(&server, &locks, all_keys()).await;
-    wait_until("the batch was executed", || records(&server) == CALLERS);
+    eventually("the batch was executed", || records(&server) == CALLERS).await;
+
     drop(calls);
     held.proxy.cut();
     held.proxy.pass();
@@ -206,16 +225,18 @@ async fn batch_whose_reply_is_lost_is_taken_back_by_one_request() {
     assert_eq!(*held.scripts.lock().expect("no panic"), [3 * CALLERS, 2 * CALLERS]);
 }
 
-#[tokio::test]
 async fn full_server_releases_and_refuses_acquisitions() {
     let server = RedisServer::start();
-    let locks = manager_with_long_attempts(&server.url());
+    let locks = cold_manager(&server.url());
     let guards = results(queue(&server, &locks, all_keys()).await).await;
+
     server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
     // Releases and acquisitions are queued alternately, so a script that mixed them would write
     // after its first DEL.
     server.stop();
-    let (mut releases, mut calls) = (Vec::new(), Vec::new());
+    let mut releases = Vec::new();
+    let mut calls = Vec::new();
+
     for (number, guard) in guards.into_iter().enumerate() {
         let locks = locks.clone();
         let mut call: Call =
@@ -227,33 +248,36 @@ async fn full_server_releases_and_refuses_acquisitions() {
         releases.push(release);
         calls.push(call);
     }
+
     server.cont();
     for release in releases {
-        assert_eq!(guarded(release).await.expect("it is accepted"), ReleaseOutcome::Released);
+        assert_eq!(release.await.expect("it is accepted"), ReleaseOutcome::Released);
     }
+
     let mut refused = results(calls).await;
-    let other = manager_with_long_attempts(&server.url());
+    let other = cold_manager(&server.url());
     refused.extend(results(queue(&server, &other, all_keys()).await).await);
     assert!(refused.iter().all(|result| kind(result) == Some(BackendErrorKind::OutOfMemory)));
     assert_eq!((records(&server), other.stats().batches), (0, 1));
 }
 
-#[tokio::test]
 async fn fence_has_the_configured_lifetime() {
     let server = RedisServer::start();
-    let builder =
-        LockManager::builder().attempt_timeout(Duration::from_secs(30)).fence_lifetime(HOUR);
+    let builder = LockManager::builder().fence_lifetime(HOUR);
     let locks = builder.connect_lazy(&server.url()).expect("it is a URL");
+    let start = Instant::now();
     let _batch = results(queue(&server, &locks, all_keys()).await).await;
     let _alone = locks.acquire(key(200), &FOR_AN_HOUR).await.expect("it is free");
     let _set = locks.acquire_all([201, 202].map(key), &FOR_AN_HOUR).await.expect("they are free");
+
     server.cli(&["SET", "batch:203", "another library"]);
     locks.force_release(key(203)).await.expect("it is held");
+
     for number in [0, 200, 201, 203] {
-        let left = server.cli(&["PTTL", &format!("batch:{{batch:{number}}}:fence")]);
-        let left = Duration::from_millis(left.parse().expect("it has an expiry"));
-        assert!((HOUR / 2..=HOUR).contains(&left), "{number}: {left:?}");
+        let left = pttl_of(&server, &format!("batch:{{batch:{number}}}:fence"));
+        assert_within(left, HOUR - start.elapsed()..=HOUR);
     }
+
     let refused = LockManager::builder().fence_lifetime(Duration::ZERO).connect_lazy(&server.url());
     assert!(matches!(refused, Err(LockError::InvalidOption { option: "fence_lifetime", .. })));
 }

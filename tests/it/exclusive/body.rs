@@ -13,17 +13,27 @@ use std::{
 use cache_lock::{
     LockError, LockGuard, LockManager, LockManagerBuilder, LockOptions, OnLost, cache_lock,
 };
-use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
+use test_support::{Direction, Fault, Proxy, RedisServer, eventually, wait_until};
 
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_store, records};
+use crate::common::{
+    fleet::{Fleet, PATIENT, SHORT_LEASE, loss, on_each_store, records},
+    simulated::simulated,
+};
+
+simulated! {
+    alone:
+        release_that_fails_leaves_outcome_alone,
+        lock_or_its_manager_decides_whether_release_is_waited_for;
+    each_store:
+        value_of_body_that_was_late_is_returned,
+        no_body_without_lock;
+}
 
 on_each_store!(
-    value_of_body_that_was_late_is_returned,
     body_ends_before_its_lock,
     body_that_panics_ends_before_its_lock,
     body_that_is_dropped_ends_before_its_lock,
     body_that_is_cancelled_ends_before_its_lock,
-    no_body_without_lock,
 );
 
 /// What happens to the server while a body runs.
@@ -51,33 +61,27 @@ async fn run_without_release<T>(
     locks.run("job", &PATIENT, body).await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn release_that_fails_leaves_outcome_alone() {
-    guarded(async {
-        for fate in [Fate::Killed, Fate::Frozen] {
-            for background in [false, true] {
-                let builder = LockManager::builder()
-                    .attempt_timeout(Duration::from_millis(300))
-                    .background_release(background);
-                let value = run_without_release(&builder, fate, || 7).await;
-                assert!(matches!(value, Ok(7)), "{value:?}");
+    for fate in [Fate::Killed, Fate::Frozen] {
+        for background in [false, true] {
+            let builder = LockManager::builder().background_release(background);
+            let value = run_without_release(&builder, fate, || 7).await;
+            assert!(matches!(value, Ok(7)), "{value:?}");
 
-                let error = run_without_release(&builder, fate, || Err::<(), _>("sold out")).await;
-                assert!(matches!(error, Ok(Err("sold out"))), "{error:?}");
+            let error = run_without_release(&builder, fate, || Err::<(), _>("sold out")).await;
+            assert!(matches!(error, Ok(Err("sold out"))), "{error:?}");
 
-                let task = tokio::spawn(async move {
-                    run_without_release(&builder, fate, || panic!("on purpose")).await
-                });
-                let panic: Result<Result<(), _>, _> = task.await;
-                let panic = panic.expect_err("it goes on to the caller").into_panic();
-                assert_eq!(panic.downcast_ref(), Some(&"on purpose"));
-            }
+            let task = tokio::spawn(async move {
+                run_without_release(&builder, fate, || panic!("on purpose")).await
+            });
+            let panic: Result<Result<(), _>, _> = task.await;
+            let panic = panic.expect_err("it goes on to the caller").into_panic();
+            assert_eq!(panic.downcast_ref(), Some(&"on purpose"));
         }
-    })
-    .await;
+    }
 }
 
-/// A server behind a proxy, and a manager that waits a minute for a reply.
+/// A server behind a proxy, and a manager that connects through it.
 struct Distant {
     server: RedisServer,
     proxy: Proxy,
@@ -90,7 +94,7 @@ impl Distant {
         let server = RedisServer::start();
         let proxy = Proxy::start(server.port());
         let url = server.url_through(proxy.port());
-        let locks = builder.attempt_timeout(Duration::from_secs(60)).connect(&url).await;
+        let locks = builder.connect(&url).await;
         let locks = locks.expect("the server is there");
         // Load the scripts, so that a release takes a single request.
         locks.acquire("warm", &PATIENT).await.expect("free").release().await.expect("a reply");
@@ -120,7 +124,7 @@ impl Distant {
             None => call.await,
         };
         outcome.expect("the body ran");
-        wait_until("it is released", || records(&self.server) == 0);
+        eventually("it is released", || records(&self.server) == 0).await;
         waited
     }
 }
@@ -143,27 +147,27 @@ async fn released_by_manager_default(distant: &Distant) -> Result<(), LockError>
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lock_or_its_manager_decides_whether_release_is_waited_for() {
-    guarded(async {
-        for background in [false, true] {
-            let distant = || Distant::new(LockManager::builder().background_release(background));
-            let d = distant().await;
-            assert!(!d.is_waited_for(released_in_the_background(&d)).await);
-            let d = distant().await;
-            assert!(d.is_waited_for(released_before_the_return(&d)).await);
-            let d = distant().await;
-            assert_eq!(d.is_waited_for(released_by_manager_default(&d)).await, !background);
-        }
-    })
-    .await;
+    for background in [false, true] {
+        let distant = || Distant::new(LockManager::builder().background_release(background));
+        let d = distant().await;
+        assert!(!d.is_waited_for(released_in_the_background(&d)).await);
+
+        let d = distant().await;
+        assert!(d.is_waited_for(released_before_the_return(&d)).await);
+
+        let d = distant().await;
+        assert_eq!(d.is_waited_for(released_by_manager_default(&d)).await, !background);
+    }
 }
 
 async fn value_of_body_that_was_late_is_returned(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let body = async |_: &LockGuard| {
         // The first holder's release will find this new holder's record.
         let next = there.acquire("job", &PATIENT).await.expect("the lease ends");
+
         Ok::<_, ()>(next)
     };
     let options = SHORT_LEASE.on_lost(OnLost::Finish);
@@ -273,7 +277,8 @@ async fn refused(locks: &LockManager, key: &str, options: &LockOptions) -> LockE
 }
 
 async fn no_body_without_lock(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let once = PATIENT.timeout(Duration::ZERO);
     let body = async |_: &LockGuard| {
         let contended = refused(&there, "job", &once).await;

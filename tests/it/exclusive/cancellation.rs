@@ -8,14 +8,25 @@ use std::{
     time::Duration,
 };
 
-use cache_lock::{InHand, LockGuard, LockManager, LockOptions, ReleaseOutcome};
-use test_support::wait_until;
+use cache_lock::{LockGuard, LockManager, LockOptions, ReleaseOutcome};
+use test_support::eventually;
 
-use crate::common::fleet::{Fleet, on_each_store};
+use crate::{
+    common::{
+        fleet::{Fleet, on_each_store},
+        simulated::{ms, simulated},
+        waiters::wait_until_idle,
+    },
+    exclusive::timing::warm_manager,
+};
+
+simulated! {
+    each_store:
+        cancelled_acquire_of_held_lock_leaves_nothing;
+}
 
 on_each_store! {
     cancelled_acquire_of_free_lock_leaves_nothing,
-    cancelled_acquire_of_held_lock_leaves_nothing,
     cancelled_acquire_of_released_lock_leaves_nothing,
     cancelled_release_leaves_nothing,
     cancelled_acquire_of_several_locks_leaves_nothing,
@@ -75,18 +86,11 @@ async fn at_every_poll(mut round: impl AsyncFnMut(Cut) -> bool) {
     }
 }
 
-/// Waits until the manager has no state left except its connections.
-fn wait_until_idle(locks: &LockManager) {
-    wait_until("nothing is in hand", || {
-        let InHand { leases, tasks, timers, .. } = locks.in_hand();
-        (leases, tasks, timers) == (0, 0, 0)
-    });
-}
-
 /// Asserts that nothing is left behind, and that the lock can be acquired.
 async fn assert_clean(fleet: &Fleet, locks: &LockManager, what: impl std::fmt::Debug) {
-    wait_until(&format!("no record is left: {what:?}"), || fleet.records() == 0);
-    wait_until_idle(locks);
+    eventually(&format!("no record is left: {what:?}"), || fleet.records() == 0).await;
+    wait_until_idle(locks).await;
+
     let guard = locks.try_acquire("room", &OPTIONS).await;
     let guard = guard.unwrap_or_else(|error| panic!("{what:?}: {error}"));
     let guard = guard.unwrap_or_else(|| panic!("{what:?}: the lock is held"));
@@ -125,15 +129,17 @@ async fn cancelled_acquire_of_free_lock_leaves_nothing(fleet: Fleet) {
 }
 
 async fn cancelled_acquire_of_held_lock_leaves_nothing(fleet: Fleet) {
-    let (locks, holder) = (warm(&fleet).await, warm(&fleet).await);
+    let locks = warm_manager(&fleet).await;
+    let holder = warm_manager(&fleet).await;
     let guard = held(&holder).await;
+
     for polls in 1..6 {
         for cut in [Cut::After(polls), Cut::BeforeNext(polls)] {
             // A waiter that is never woken may not reach the cut. The timeout then ends the wait.
             let waiting = polled(cut, locks.acquire("room", &OPTIONS));
-            let waited = tokio::time::timeout(Duration::from_millis(20), waiting).await;
+            let waited = tokio::time::timeout(ms(20), waiting).await;
             assert!(waited.is_err() || matches!(waited, Ok(None)));
-            wait_until_idle(&locks);
+            wait_until_idle(&locks).await;
         }
     }
     assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::Released), "the lock is ours");
@@ -174,7 +180,7 @@ async fn cancelled_adoption_leaves_nothing(fleet: Fleet) {
         let adopted = polled(cut, locks.adopt(&ticket, &OPTIONS)).await;
         let done = adopted.is_some();
         drop(adopted);
-        wait_until_idle(&locks);
+        wait_until_idle(&locks).await;
         // If the request was never sent, the ticket is still valid.
         drop(locks.adopt(&ticket, &OPTIONS).await);
         assert_clean(&fleet, &locks, cut).await;

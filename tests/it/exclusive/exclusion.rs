@@ -1,22 +1,36 @@
 //! At most one holder per key.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicU64, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::Duration,
 };
 
 use cache_lock::{LockGuard, LockKey, LockManager, LockOptions, ReleaseOutcome};
-use test_support::wait_until;
+use test_support::{eventually, wait_until};
+use tokio::time::Instant;
 
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store};
+use crate::{
+    common::{
+        fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store},
+        simulated::{ms, simulated},
+    },
+    exclusive::timing::{assert_within, round_trip, warm_manager},
+};
+
+simulated! {
+    each_store:
+        try_acquire_does_not_wait,
+        contention_is_distinct_from_other_failures,
+        ended_lease_is_free_though_its_holder_is_there;
+}
 
 on_each_store!(
     critical_sections_neither_overlap_nor_lose_updates,
     keys_do_not_block_each_other,
-    try_acquire_does_not_wait,
-    contention_is_distinct_from_other_failures,
     lock_that_was_let_go_is_free,
-    ended_lease_is_free_though_its_holder_is_there,
     no_state_remains_when_nothing_is_held,
     background_release_is_release,
 );
@@ -70,7 +84,7 @@ async fn critical_sections_neither_overlap_nor_lose_updates(fleet: Fleet) {
 async fn keys_do_not_block_each_other(fleet: Fleet) {
     let locks = fleet.manager().await;
     let room = |number: u32| LockKey::new("room").part(number);
-    let once = PATIENT.timeout(std::time::Duration::ZERO);
+    let once = PATIENT.timeout(Duration::ZERO);
     let one = locks.acquire(room(1), &once).await.expect("free");
     let two = locks.acquire(room(2), &once).await.expect("another key");
     assert_eq!(fleet.records(), 2);
@@ -78,33 +92,41 @@ async fn keys_do_not_block_each_other(fleet: Fleet) {
 }
 
 async fn try_acquire_does_not_wait(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = warm_manager(&fleet).await;
+    let there = warm_manager(&fleet).await;
     let guard = here.try_acquire("job", &PATIENT).await.expect("no failure").expect("it is free");
-    for locks in [&here, &there] {
-        // `try_acquire` ignores the 60 s timeout in the options, or the test's hang guard would
-        // fire.
+
+    for (locks, time) in [(&here, Duration::ZERO), (&there, round_trip(&fleet))] {
+        let start = Instant::now();
         assert!(locks.try_acquire("job", &PATIENT).await.expect("no failure").is_none());
+        assert_eq!(start.elapsed(), time);
     }
     assert_eq!(guard.release().await.expect("no failure"), ReleaseOutcome::Released);
     assert!(there.try_acquire("job", &PATIENT).await.expect("no failure").is_some());
 }
 
 async fn contention_is_distinct_from_other_failures(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = warm_manager(&fleet).await;
+    let there = warm_manager(&fleet).await;
     let _guard = here.acquire("job", &PATIENT).await.expect("free");
-    let options = LockOptions::new().timeout(std::time::Duration::from_millis(50));
+    let options = LockOptions::new().timeout(ms(50));
+
+    let start = Instant::now();
     let error = there.acquire("job", &options).await.expect_err("held");
+    assert_within(start.elapsed(), ms(50)..=ms(50) + round_trip(&fleet));
     assert!(error.is_contended() && error.is_retryable() && !error.is_lost(), "{error}");
     assert_eq!(error.key().map(LockKey::as_str), Some("job"));
-    wait_until("it is off the waiting list", || {
+    eventually("it is off the waiting list", || {
         let hand = there.in_hand();
+
         (hand.keys, hand.leases, hand.tasks) == (0, 0, 0)
-    });
+    })
+    .await;
 }
 
 async fn lock_that_was_let_go_is_free(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
-    let once = PATIENT.timeout(std::time::Duration::ZERO);
+    let once = PATIENT.timeout(Duration::ZERO);
     for _ in 0..10 {
         let guard = here.acquire("job", &once).await.expect("the other has released it");
         assert_eq!(guard.release().await.expect("no failure"), ReleaseOutcome::Released);
@@ -118,7 +140,8 @@ async fn lock_that_was_let_go_is_free(fleet: Fleet) {
 }
 
 async fn ended_lease_is_free_though_its_holder_is_there(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let forgotten = here.acquire("job", &SHORT_LEASE).await.expect("free");
     let guard = there.acquire("job", &PATIENT).await.expect("it ends by itself");
     assert!(forgotten.is_lost(), "its holder lost it before the next one acquired it");

@@ -1,19 +1,37 @@
 //! `hold_at_least`: a lock stays taken for a minimum time, however short its section is.
 
-use std::{
-    pin::pin,
-    time::{Duration, Instant},
-};
+use std::{pin::pin, time::Duration};
 
 use cache_lock::{
     LockError, LockGuard, LockManager, LockOptions, OnLost, ReleaseOutcome, cache_lock,
 };
-use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
+use test_support::{Direction, Fault, Proxy, RedisServer, eventually, wait_until};
+use tokio::time::{Instant, sleep};
 
-use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store, release},
-    monitor::Monitor,
+use crate::{
+    common::{
+        fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store, release},
+        monitor::Monitor,
+        simulated::{ms, simulated},
+    },
+    exclusive::timing::{
+        LONGEST_RETRY, TICK, acquisition, assert_within, round_trip, warm_manager,
+    },
 };
+
+simulated! {
+    each_store:
+        waiters_get_lock_when_its_minimum_hold_ends,
+        local_waiters_follow_each_other_at_the_known_end,
+        lock_whose_minimum_hold_has_passed_is_free_after_its_section,
+        expired_minimum_hold_leaves_nothing,
+        lost_lease_keeps_nothing;
+    without_quorum:
+        waiter_tries_once_more_before_it_reports_contention;
+    alone:
+        call_waits_until_its_lock_is_kept_despite_background_release,
+        waiters_rarely_poll_kept_lock;
+}
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -21,13 +39,6 @@ on_each_store!(
     lock_is_taken_after_its_section,
     lock_is_taken_after_guard_was_dropped,
     lock_is_taken_after_shutdown_inside_its_section,
-    waiters_get_lock_when_its_minimum_hold_ends,
-    local_waiters_follow_each_other_at_the_known_end,
-    lock_whose_minimum_hold_has_passed_is_free_after_its_section,
-    expired_minimum_hold_leaves_nothing,
-    lost_lease_keeps_nothing;
-    without_quorum:
-    waiter_tries_once_more_before_it_reports_contention,
 );
 
 async fn lock_is_taken_after_its_section(fleet: Fleet) {
@@ -82,12 +93,14 @@ async fn assert_kept(locks: &LockManager, key: &str) {
 /// Two callers wait while the section runs: one in the same process, and one in another, which
 /// demands the lock.
 async fn waiters_get_lock_when_its_minimum_hold_ends(fleet: Fleet) {
-    const TIME: Duration = Duration::from_millis(700);
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    const TIME: Duration = ms(700);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let started = Instant::now();
     let guard = here.acquire("job", &PATIENT.hold_at_least(TIME)).await.expect("free");
     let waiters = [&here, &there].map(|locks| {
         let locks = locks.clone();
+
         tokio::spawn(async move {
             // The lease is far longer, so this fails unless the lock is kept for its own time.
             let soon = PATIENT.timeout(TIME * 15);
@@ -97,40 +110,52 @@ async fn waiters_get_lock_when_its_minimum_hold_ends(fleet: Fleet) {
             waited
         })
     });
-    wait_until("both wait", || here.in_hand().keys + there.in_hand().keys == 2);
-    tokio::time::sleep(Duration::from_millis(20)).await;
+    eventually("both wait", || here.in_hand().keys + there.in_hand().keys == 2).await;
+
+    sleep(ms(20)).await;
     release(guard).await;
+
     for waiter in waiters {
         let waited = waiter.await.expect("no panic");
-        assert!(waited >= TIME, "free after {waited:?}");
+        assert_within(waited, TIME..=TIME + LONGEST_RETRY);
     }
 }
 
-/// The timeout is ten times what the waiters need, but too short if each sleeps for a second.
 async fn local_waiters_follow_each_other_at_the_known_end(fleet: Fleet) {
-    let locks = fleet.manager().await;
-    let briefly = PATIENT.hold_at_least(Duration::from_millis(20)).timeout(Duration::from_secs(10));
+    let locks = warm_manager(&fleet).await;
+    let briefly = PATIENT.hold_at_least(ms(20)).timeout(Duration::from_secs(10));
+    let start = Instant::now();
     let mut callers = tokio::task::JoinSet::new();
+
     for _ in 0..40 {
         let locks = locks.clone();
         callers.spawn(async move { locks.run("job", &briefly, async |_| ()).await });
     }
+
     let failed = callers.join_all().await.into_iter().filter(Result::is_err).count();
     assert_eq!(failed, 0);
+
+    // A timer adds up to 2 ms of jitter to each hold.
+    let longest_turn = ms(22) + acquisition(&fleet) + 2 * round_trip(&fleet);
+    assert_within(start.elapsed(), 39 * ms(20)..=40 * longest_turn);
 }
 
 /// The waiter finds a ticket's record, and its timeout ends before its next regular retry.
 async fn waiter_tries_once_more_before_it_reports_contention(fleet: Fleet) {
-    let here = fleet.manager().await;
-    // On a busy machine the last response may be slow.
-    let there = fleet.build(LockManager::builder().attempt_timeout(HOUR / 60)).await;
+    let here = warm_manager(&fleet).await;
+    let there = warm_manager(&fleet).await;
     let ticket = here.acquire("job", &PATIENT).await.expect("free").into_ticket().await;
-    let soon = PATIENT.timeout(Duration::from_millis(900));
+    let soon = PATIENT.timeout(ms(900));
+
+    let start = Instant::now();
     let mut waiter = pin!(there.acquire("job", &soon));
-    let waited = tokio::time::timeout(Duration::from_millis(100), waiter.as_mut()).await;
+    let waited = tokio::time::timeout(ms(100), waiter.as_mut()).await;
     assert!(waited.is_err(), "the ticket keeps the lock");
+
     release(here.adopt(&ticket.expect("held"), &PATIENT).await.expect("it is valid")).await;
-    release(waiter.await.expect("the lock is free")).await;
+
+    let _guard = waiter.await.expect("the lock is free");
+    assert_eq!(start.elapsed(), ms(900) + round_trip(&fleet));
 }
 
 #[cache_lock(prefix = "job", keys = keys, options = options, release = "background", with = locks)]
@@ -146,14 +171,13 @@ async fn jobs(
 
 /// The program may exit when the call returns. If the lock were not kept by then, it would be free
 /// after its lease.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn call_waits_until_its_lock_is_kept_despite_background_release() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let builder = LockManager::builder().background_release(true).attempt_timeout(HOUR / 60);
+    let builder = LockManager::builder().background_release(true);
     let locks = builder.connect(&server.url_through(proxy.port())).await.expect("it runs");
     let once = PATIENT.hold_at_least(HOUR);
-    let delay = || proxy.set(Direction::Requests, Fault::Delay(Duration::from_millis(200)));
+    let delay = || proxy.set(Direction::Requests, Fault::Delay(ms(200)));
     let is_kept = |key| server.cli(&["TTL", key]).parse::<u64>().is_ok_and(|left| left > 1800);
 
     locks.run("job:1", &once, async |_| delay()).await.expect("free");
@@ -165,40 +189,46 @@ async fn call_waits_until_its_lock_is_kept_despite_background_release() {
 
 async fn lock_whose_minimum_hold_has_passed_is_free_after_its_section(fleet: Fleet) {
     let locks = fleet.manager().await;
-    let time = Duration::from_millis(1);
+    let time = ms(1);
     let guard = locks.acquire("job", &PATIENT.hold_at_least(time)).await.expect("free");
-    tokio::time::sleep(time * 2).await;
+
+    sleep(time * 2).await;
     release(guard).await;
     assert_eq!(fleet.records(), 0);
 }
 
 /// Nothing frees a kept lock early, so there is no need to poll for it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiters_rarely_poll_kept_lock() {
     let fleet = Fleet::redis();
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = warm_manager(&fleet).await;
+    let there = warm_manager(&fleet).await;
     let server = fleet.server().expect("it is one");
+
     release(here.acquire("job", &PATIENT.hold_at_least(HOUR)).await.expect("free")).await;
     let monitor = Monitor::of(server);
     let soon = PATIENT.timeout(Duration::from_secs(2));
     there.acquire("job", &soon).await.expect_err("it is kept");
     let calls = monitor.calls(server).len();
-    assert!(calls < 20, "{calls} calls");
+    assert_eq!(calls, 3, "the first request, one after a second, and the last try");
 }
 
 async fn expired_minimum_hold_leaves_nothing(fleet: Fleet) {
     let locks = fleet.manager().await;
-    let briefly = PATIENT.hold_at_least(Duration::from_millis(100));
+    let briefly = PATIENT.hold_at_least(ms(100));
+
     for job in 0..10 {
         release(locks.acquire(format!("job:{job}"), &briefly).await.expect("free")).await;
     }
-    wait_until("the times have expired", || fleet.records() == 0);
+    sleep(ms(100) + TICK).await;
+    assert_eq!(fleet.records(), 0);
 }
 
 async fn lost_lease_keeps_nothing(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let late = here.acquire("job", &SHORT_LEASE.hold_at_least(HOUR)).await.expect("free");
+
     late.lost().await;
-    release(late).await;
+    late.release().await.expect("no failure");
     release(there.acquire("job", &PATIENT).await.expect("the lease before ends")).await;
 }

@@ -13,7 +13,6 @@ use test_support::{Proxy, RedisServer};
 
 use crate::common::fleet::PATIENT;
 
-/// Short, but long enough that no renewal is missed if a core is blocked for a second.
 const EXPIRE: Duration = Duration::from_secs(2);
 const RENEWED: LockOptions = PATIENT.expire(EXPIRE);
 

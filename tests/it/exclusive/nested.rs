@@ -1,25 +1,30 @@
 //! A body that requests a lock that it already holds would wait for itself.
 
-use std::{panic::AssertUnwindSafe, time::Duration};
+use std::panic::AssertUnwindSafe;
 
 use cache_lock::{LockError, LockGuard, LockManager};
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::sleep};
 
 use crate::common::{
     fleet::{Fleet, PATIENT, on_each_store},
     log::Log,
+    simulated::{ms, simulated},
 };
+
+simulated! {
+    each_store:
+        siblings_are_not_nested,
+        body_that_was_dropped_encloses_nothing;
+}
 
 on_each_store!(
     same_lock_inside_of_its_body_is_error,
     opposite_orders_panic_in_strict_manager,
     nesting_against_the_order_of_sets_panics_in_strict_manager,
     lock_of_another_kind_inside_of_body_is_none,
-    siblings_are_not_nested,
     spawned_task_is_not_nested,
     guard_alone_encloses_nothing,
     body_that_panicked_encloses_nothing,
-    body_that_was_dropped_encloses_nothing,
 );
 
 async fn nested(locks: &LockManager, key: &str) -> bool {
@@ -110,7 +115,8 @@ async fn lock_of_another_kind_inside_of_body_is_none(fleet: Fleet) {
 async fn siblings_are_not_nested(fleet: Fleet) {
     let locks = fleet.manager().await;
     let section = async || {
-        let body = async |_: &LockGuard| tokio::time::sleep(Duration::from_millis(5)).await;
+        let body = async |_: &LockGuard| sleep(ms(5)).await;
+
         locks.run("job", &PATIENT, body).await
     };
     let (first, second, third) = tokio::join!(section(), section(), section());
@@ -155,7 +161,8 @@ async fn body_that_was_dropped_encloses_nothing(fleet: Fleet) {
     let locks = fleet.manager().await;
     let body = async |_: &LockGuard| std::future::pending::<()>().await;
     let run = locks.run("job", &PATIENT, body);
-    assert!(tokio::time::timeout(Duration::from_millis(50), run).await.is_err());
+    assert!(tokio::time::timeout(ms(50), run).await.is_err());
+
     drop(locks.acquire("job", &PATIENT).await.expect("not nested; released by its drop"));
 }
 

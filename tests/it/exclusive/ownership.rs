@@ -3,24 +3,33 @@
 use std::time::Duration;
 
 use cache_lock::{LockError, LockManager, LostReason, ReleaseOutcome};
-use test_support::{LONG_LEASE, RedisServer, wait_until};
+use test_support::{LONG_LEASE, RedisServer, eventually, simulation::ROUND_TRIP, wait_until};
+use tokio::time::{Instant, sleep};
 
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_store};
+use crate::{
+    common::{
+        fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_store},
+        simulated::{ms, simulated},
+    },
+    exclusive::timing::{pttl_of, validity, warm_manager},
+};
+
+simulated! {
+    each_store:
+        late_release_leaves_next_holder_alone,
+        late_drop_leaves_next_holder_alone,
+        late_extension_leaves_next_holder_alone,
+        release_after_end_is_quiet,
+        extension_never_makes_lease_shorter;
+}
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-on_each_store!(
-    late_release_leaves_next_holder_alone,
-    late_drop_leaves_next_holder_alone,
-    late_extension_leaves_next_holder_alone,
-    release_after_end_is_quiet,
-    extension_makes_lease_longer,
-    extension_never_makes_lease_shorter,
-    extension_has_limits,
-);
+on_each_store!(extension_makes_lease_longer, extension_has_limits,);
 
 async fn late_release_leaves_next_holder_alone(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let late = here.acquire("job", &SHORT_LEASE).await.expect("free");
     let next = there.acquire("job", &PATIENT).await.expect("the lease before ends");
     assert_eq!(late.release().await.expect("no failure"), ReleaseOutcome::AlreadyExpired);
@@ -29,25 +38,29 @@ async fn late_release_leaves_next_holder_alone(fleet: Fleet) {
 }
 
 async fn late_drop_leaves_next_holder_alone(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let late = here.acquire("job", &SHORT_LEASE).await.expect("free");
     let next = there.acquire("job", &PATIENT).await.expect("the lease before ends");
+
     drop(late);
-    wait_until("the drop has done its work", || here.in_hand().tasks == 0);
+    eventually("the drop has done its work", || here.in_hand().tasks == 0).await;
     assert!(here.try_acquire("job", &PATIENT).await.expect("no failure").is_none());
     assert_eq!(next.release().await.expect("no failure"), ReleaseOutcome::Released);
 }
 
 async fn late_extension_leaves_next_holder_alone(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let late = here.acquire("job", &SHORT_LEASE).await.expect("free");
     let next = there.acquire("job", &PATIENT).await.expect("the lease before ends");
     let error = late.extend(HOUR).await.expect_err("it has ended");
     assert_eq!(loss(&error), Some(LostReason::Expired));
     assert_eq!(late.remaining(), Duration::ZERO);
     assert!(!next.is_lost());
+
     if let Some(server) = fleet.server() {
-        let left = Duration::from_millis(pttl(server, "job").unsigned_abs());
+        let left = ms(pttl(server, "job").unsigned_abs());
         assert!(left <= LONG_LEASE, "the next holder's lease is as it was");
     }
 }
@@ -55,9 +68,10 @@ async fn late_extension_leaves_next_holder_alone(fleet: Fleet) {
 async fn release_after_end_is_quiet(fleet: Fleet) {
     let locks = fleet.manager().await;
     let guard = locks.acquire("job", &SHORT_LEASE).await.expect("free");
+
     guard.lost().await;
     if !fleet.is_in_memory() {
-        wait_until("the record is gone", || fleet.records() == 0);
+        eventually("the record is gone", || fleet.records() == 0).await;
     } else {
         // The memory store keeps an expired record until a request accesses it.
         drop(locks.acquire("job", &PATIENT).await.expect("the lease before ends"));
@@ -78,14 +92,18 @@ async fn extension_makes_lease_longer(fleet: Fleet) {
 }
 
 async fn extension_never_makes_lease_shorter(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = warm_manager(&fleet).await;
+    let there = warm_manager(&fleet).await;
+    let start = Instant::now();
     let guard = here.acquire("job", &SHORT_LEASE.expire(HOUR)).await.expect("free");
-    guard.extend(Duration::from_millis(100)).await.expect("held");
-    assert!(guard.remaining() > HOUR / 2, "{:?}", guard.remaining());
+
+    guard.extend(ms(100)).await.expect("held");
+    assert_eq!(start.elapsed() + guard.remaining(), validity(HOUR));
+
     if let Some(server) = fleet.server() {
-        assert!(pttl(server, "job") > 1_800_000);
+        assert_eq!(start.elapsed() + pttl_of(server, "job"), HOUR + ROUND_TRIP / 2);
     }
-    tokio::time::sleep(Duration::from_millis(150)).await;
+    sleep(ms(150)).await;
     assert!(there.try_acquire("job", &PATIENT).await.expect("no failure").is_none());
     assert!(!guard.is_lost());
 }

@@ -6,11 +6,16 @@ use cache_lock::{LockError, LockManager, LockOptions};
 use tokio::{task::JoinSet, time::sleep};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, on_each_store},
+    fleet::{Fleet, PATIENT},
     poll::slowly,
+    simulated::{ms, simulated},
 };
 
-on_each_store!(slow_writers_make_progress, slow_writers_of_sets_make_progress);
+simulated! {
+    each_store:
+        slow_writers_make_progress,
+        slow_writers_of_sets_make_progress;
+}
 
 /// Longer than a first turn.
 const DELAY: Duration = Duration::from_millis(250);
@@ -23,7 +28,8 @@ where
     // The callers queue behind a holder, so none finds the lock free in its first poll.
     let holder = locks.acquire("room", &OPTIONS).await.expect("it is free");
     let callers: JoinSet<_> = (0..16).map(|_| slowly(DELAY, call(locks.clone()))).collect();
-    sleep(Duration::from_millis(100)).await;
+
+    sleep(ms(100)).await;
     drop(holder);
     let failures: Vec<_> = callers.join_all().await.into_iter().filter_map(Result::err).collect();
     assert!(failures.is_empty(), "{} failed: {}", failures.len(), failures[0]);

@@ -8,11 +8,23 @@ use std::{
 
 use cache_lock::{BackendErrorKind, LockError, LockManager, LockOptions, cache_lock};
 use test_support::{Direction, Fault, Proxy, RedisServer};
+use tokio::time::Instant;
 
-use crate::common::{
-    fleet::{Fleet, PATIENT, guarded, on_each_store},
-    waiters::{wait_until_clean, wait_until_idle, wait_until_listed},
+use crate::{
+    common::{
+        fleet::{Fleet, PATIENT, guarded, on_each_store},
+        simulated::{ms, simulated},
+        waiters::{wait_until_clean, wait_until_idle, wait_until_listed},
+    },
+    exclusive::timing::ATTEMPT,
 };
+
+simulated! {
+    alone:
+        free_lock_costs_one_plain_command_and_one_script,
+        lock_that_is_taken_is_waited_for_in_list,
+        plain_command_without_reply_is_taken_back;
+}
 
 on_each_store!(
     sections_of_both_kinds_exclude_each_other,
@@ -98,14 +110,14 @@ fn cost(server: &RedisServer) -> [u64; 3] {
 }
 
 async fn cycle(locks: &LockManager) {
-    let guard = guarded(locks.acquire_unfenced("room", &HOUR)).await.expect("it is free");
-    guarded(guard.release()).await.expect("the server responds");
+    let guard = locks.acquire_unfenced("room", &HOUR).await.expect("it is free");
+    guard.release().await.expect("the server responds");
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn free_lock_costs_one_plain_command_and_one_script() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("it runs");
+
     cycle(&locks).await;
     server.cli(&["CONFIG", "RESETSTAT"]);
     cycle(&locks).await;
@@ -115,25 +127,29 @@ async fn free_lock_costs_one_plain_command_and_one_script() {
 
 /// The script that joins the list follows the plain command. The next acquisition is a plain
 /// command again.
-#[tokio::test(flavor = "multi_thread")]
 async fn lock_that_is_taken_is_waited_for_in_list() {
     let server = RedisServer::start();
     let connect = async || LockManager::connect(&server.url()).await.expect("it runs");
-    let (locks, other) = (connect().await, connect().await);
-    let holder = guarded(other.acquire("room", &HOUR)).await.expect("it is free");
+    let locks = connect().await;
+    let other = connect().await;
+    let holder = other.acquire("room", &HOUR).await.expect("it is free");
     let waiter = tokio::spawn({
         let locks = locks.clone();
+
         async move { locks.acquire_unfenced("room", &HOUR).await }
     });
     wait_until_listed(&server, 1).await;
-    guarded(holder.release()).await.expect("the server responds");
-    let guard = guarded(waiter).await.expect("no panic").expect("it is handed over");
-    guarded(guard.release()).await.expect("the server responds");
+
+    holder.release().await.expect("the server responds");
+    let guard = waiter.await.expect("no panic").expect("it is handed over");
+    guard.release().await.expect("the server responds");
+
     for locks in [&locks, &other] {
         // The inbox runs a script when it opens.
         assert!(locks.receives_pushes().await.expect("the server responds"));
         wait_until_idle(locks).await;
     }
+
     server.cli(&["CONFIG", "RESETSTAT"]);
     cycle(&locks).await;
     assert_eq!(cost(&server), [1, 1, 0]);
@@ -159,30 +175,27 @@ async fn attribute_takes_fencing_token_where_its_body_can_read_it() {
     assert_eq!(server.cli(&["GET", "room:{room}:fence"]), token.to_string());
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn plain_command_without_reply_is_taken_back() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let builder = LockManager::builder().attempt_timeout(Duration::from_millis(200));
-    let locks = builder.connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let locks = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
     cycle(&locks).await;
-    let options = HOUR.timeout(Duration::from_millis(100));
-    // On a busy machine the caller may be cancelled before its request is written.
-    for _ in 0..100 {
-        let executed = server.calls("set");
-        proxy.set(Direction::Replies, Fault::Hold);
-        let error = guarded(locks.acquire_unfenced("room", &options)).await;
-        let error = error.expect_err("there is no reply");
-        let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
-        assert_eq!(source.kind(), BackendErrorKind::Timeout, "{error}");
-        proxy.pass();
-        wait_until_idle(&locks).await;
-        wait_until_clean(&server).await;
-        if server.calls("set") > executed {
-            return;
-        }
-    }
-    panic!("it was never carried out");
+    let executed = server.calls("set");
+
+    proxy.set(Direction::Replies, Fault::Hold);
+    let start = Instant::now();
+    let error = locks
+        .acquire_unfenced("room", &HOUR.timeout(ms(100)))
+        .await
+        .expect_err("there is no reply");
+    let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
+    assert_eq!(source.kind(), BackendErrorKind::Timeout, "{error}");
+    assert_eq!(start.elapsed(), ATTEMPT);
+    assert_eq!(server.calls("set"), executed + 1);
+
+    proxy.pass();
+    wait_until_idle(&locks).await;
+    wait_until_clean(&server).await;
 }
 
 /// Such a user could not release the lock, since a release reads the record.

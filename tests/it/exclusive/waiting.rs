@@ -7,6 +7,7 @@ mod fair;
 mod fairness;
 mod foreign;
 mod leaks;
+mod liveness;
 mod local;
 mod mixed;
 mod offers;
@@ -17,12 +18,14 @@ mod unpolled;
 
 use std::{
     pin::Pin,
-    task::{Context, Waker},
+    sync::{Arc, OnceLock},
+    task::{Context, Wake, Waker},
     time::Duration,
 };
 
 use cache_lock::{LockError, LockGuard, LockManager, LockOptions};
 use test_support::RedisServer;
+use tokio::time::Instant;
 
 use crate::common::waiters::{listed, wait_until_clean, wait_until_idle, wait_until_listed};
 
@@ -43,6 +46,30 @@ fn acquiring(locks: &LockManager, options: LockOptions) -> Acquiring {
 fn poll_once(acquiring: &mut Acquiring) {
     let polled = acquiring.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     assert!(polled.is_pending(), "{polled:?}");
+}
+
+/// When a waiter was first woken, which is when the lock was offered to it.
+#[derive(Default)]
+struct Offer(OnceLock<Instant>);
+
+impl Offer {
+    /// Polls a wait once, and watches for its offer.
+    fn watch(acquiring: &mut Acquiring) -> Arc<Self> {
+        let offer = Arc::<Self>::default();
+        let waker = Waker::from(Arc::clone(&offer));
+        assert!(acquiring.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+        offer
+    }
+
+    fn age(&self) -> Duration {
+        self.0.get().expect("the lock was offered").elapsed()
+    }
+}
+
+impl Wake for Offer {
+    fn wake(self: Arc<Self>) {
+        self.0.get_or_init(Instant::now);
+    }
 }
 
 /// The inbox that a token names.

@@ -2,17 +2,37 @@
 
 use std::time::Duration;
 
-use cache_lock::{LockError, LockManager, LockManagerBuilder, LockOptions};
-use test_support::{LONG_LEASE, Proxy, RedisServer, wait_until};
-use tokio::task::JoinHandle;
+use cache_lock::{LockError, LockManager, LockOptions};
+use test_support::{LONG_LEASE, Proxy, RedisServer, eventually};
+use tokio::{task::JoinHandle, time::sleep};
 
-use crate::common::{
-    cases::at_once,
-    fleet::{guarded, release},
-    log::Log,
-    monitor::Monitor,
-    waiters::{listed, wait_until_clean, wait_until_idle, wait_until_listed},
+use crate::{
+    common::{
+        fleet::release,
+        log::Log,
+        monitor::Monitor,
+        simulated::{ms, simulated},
+        waiters::{listed, wait_until_clean, wait_until_idle, wait_until_listed},
+    },
+    exclusive::timing::TICK,
 };
+
+simulated! {
+    alone:
+        user_without_channels_takes_turns,
+        server_with_resp2_only_takes_turns,
+        user_that_may_only_subscribe_takes_turns,
+        user_that_may_only_publish_takes_turns,
+        user_with_channels_gets_pushes,
+        fleet_of_both_kinds_takes_turns,
+        waiter_without_pushes_gets_turns_beside_two_with_them,
+        waiter_with_pushes_gets_turns_beside_one_without_them,
+        waiter_whose_rights_are_given_while_it_waits_gets_its_turn,
+        user_without_lists_takes_turns,
+        no_script_ends_half_done,
+        closed_connections_do_not_downgrade_a_server,
+        waiter_gets_lock_though_its_pass_was_never_sent;
+}
 
 /// Longer than a test takes: no lease expires.
 const LONG: LockOptions =
@@ -26,18 +46,8 @@ fn limited(more: &str) -> RedisServer {
     RedisServer::builder().user("app", "word", &format!("resetchannels {RULES} {more}")).start()
 }
 
-fn builder() -> LockManagerBuilder {
-    LockManager::builder().attempt_timeout(Duration::from_millis(300))
-}
-
-/// A manager whose attempt timeout is longer than a busy machine blocks a core.
-async fn manager_with_long_attempts(url: &str) -> LockManager {
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(10));
-    builder.connect(url).await.expect("the user is let in")
-}
-
 async fn manager(url: &str) -> LockManager {
-    builder().connect(url).await.expect("the user is let in")
+    LockManager::connect(url).await.expect("the user is let in")
 }
 
 /// Counts the "no push notifications" warnings about the server on a port.
@@ -52,6 +62,7 @@ fn sections(locks: &LockManager, callers: usize, each: usize) -> Vec<JoinHandle<
             tokio::spawn(async move {
                 for _ in 0..each {
                     let guard = locks.acquire("room", &LONG).await.expect("it gets its turn");
+                    sleep(TICK).await;
                     release(guard).await;
                 }
             })
@@ -61,7 +72,7 @@ fn sections(locks: &LockManager, callers: usize, each: usize) -> Vec<JoinHandle<
 
 async fn all(callers: Vec<JoinHandle<()>>) {
     for caller in callers {
-        guarded(caller).await.expect("no panic");
+        caller.await.expect("no panic");
     }
 }
 
@@ -69,14 +80,17 @@ async fn all(callers: Vec<JoinHandle<()>>) {
 async fn takes_turns(server: &RedisServer, url: &str) {
     let log = Log::record();
     let managers = [manager(url).await, manager(url).await];
+
     for round in 0..4 {
         let [holder, waiter] = [&managers[round % 2], &managers[(round + 1) % 2]];
         let guard = holder.acquire("room", &LONG).await.expect("it is free");
         let callers = sections(waiter, 10, 2);
-        wait_until("they wait", || {
+        eventually("they wait", || {
             waiter.in_hand().keys == 1 && warnings(&log, server.port()) == round.min(1) + 1
-        });
+        })
+        .await;
         assert!(listed(server).is_empty(), "a waiter without pushes is not listed");
+
         release(guard).await;
         all(callers).await;
         if round == 2 {
@@ -85,54 +99,50 @@ async fn takes_turns(server: &RedisServer, url: &str) {
         }
     }
     wait_until_clean(server).await;
+
     for locks in &managers {
         wait_until_idle(locks).await;
     }
     assert_eq!(warnings(&log, server.port()), 2, "one for each manager");
 }
 
-#[test]
-fn user_without_channels_takes_turns() {
-    at_once(["", "+subscribe +publish"], async |more| {
+async fn user_without_channels_takes_turns() {
+    for more in ["", "+subscribe +publish"] {
         let server = limited(more);
         takes_turns(&server, &server.url_of_user("app")).await;
-    });
+    }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn user_that_may_only_subscribe_takes_turns() {
     let server = limited("&cl2:* +subscribe");
     takes_turns(&server, &server.url_of_user("app")).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn user_that_may_only_publish_takes_turns() {
     let server = limited("&cl2:* +publish");
     takes_turns(&server, &server.url_of_user("app")).await;
 }
 
-#[test]
-fn server_with_resp2_only_takes_turns() {
+async fn server_with_resp2_only_takes_turns() {
     let renamed = RedisServer::builder().config("rename-command", "HELLO \"\"");
-    at_once(
-        [(renamed, ""), (RedisServer::builder(), "?protocol=resp2")],
-        async |(builder, query)| {
-            let server = builder.start();
-            takes_turns(&server, &format!("{}{query}", server.url())).await;
-        },
-    );
+    for (builder, query) in [(renamed, ""), (RedisServer::builder(), "?protocol=resp2")] {
+        let server = builder.start();
+
+        takes_turns(&server, &format!("{}{query}", server.url())).await;
+    }
 }
 
 /// The rights that the warning names are enough for pushes.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn user_with_channels_gets_pushes() {
     let log = Log::record();
     let server = limited("&cl2:* +subscribe +publish");
     let url = server.url_of_user("app");
-    let (holder, locks) = (manager(&url).await, manager(&url).await);
+    let holder = manager(&url).await;
+    let locks = manager(&url).await;
     let guard = holder.acquire("room", &LONG).await.expect("it is free");
     let callers = sections(&locks, 1, 1);
     wait_until_listed(&server, 1).await;
+
     release(guard).await;
     all(callers).await;
     wait_until_clean(&server).await;
@@ -140,25 +150,28 @@ async fn user_with_channels_gets_pushes() {
 }
 
 /// One manager has pushes. The other cannot subscribe, cannot publish, or both.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fleet_of_both_kinds_takes_turns() {
     for more in ["", "&cl2:* +subscribe", "&cl2:* +publish"] {
         let server = limited(more);
-        let (notified, polling) =
-            (manager(&server.url()).await, manager(&server.url_of_user("app")).await);
+        let notified = manager(&server.url()).await;
+        let polling = manager(&server.url_of_user("app")).await;
+
         for [holder, waiter] in
             [[&notified, &polling], [&polling, &notified], [&notified, &polling]]
         {
             let guard = holder.acquire("room", &LONG).await.expect("it is free");
             let callers = sections(waiter, 5, 2);
-            wait_until("they wait", || waiter.in_hand().keys == 1);
+            eventually("they wait", || waiter.in_hand().keys == 1).await;
+
             release(guard).await;
             all(callers).await;
         }
+
         let mut callers = sections(&notified, 10, 20);
         callers.extend(sections(&polling, 10, 20));
         all(callers).await;
         wait_until_clean(&server).await;
+
         for locks in &[notified, polling] {
             wait_until_idle(locks).await;
         }
@@ -167,32 +180,30 @@ async fn fleet_of_both_kinds_takes_turns() {
 
 /// Managers with pushes hand the lock to each other. A waiter without pushes finds it free between
 /// them.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiter_without_pushes_gets_turns_beside_two_with_them() {
     let server = limited("");
     let managers = [manager(&server.url()).await, manager(&server.url()).await];
     let callers: Vec<_> =
         managers.iter().flat_map(|locks| sections(locks, 20, usize::MAX)).collect();
     let polling = manager(&server.url_of_user("app")).await;
+
     all(sections(&polling, 1, 3)).await;
     callers.iter().for_each(JoinHandle::abort);
 }
 
 /// The reverse case: the owner tokens of the manager without pushes show that it cannot publish.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiter_with_pushes_gets_turns_beside_one_without_them() {
     let server = limited("");
     let polling = manager(&server.url_of_user("app")).await;
     let callers = sections(&polling, 20, usize::MAX);
     let notified = manager(&server.url()).await;
-    guarded(async {
-        for _ in 0..50 {
-            all(sections(&notified, 1, 1)).await;
-            let so_far = polling.stats().acquired;
-            wait_until("the others go on", || polling.stats().acquired > so_far + 20);
-        }
-    })
-    .await;
+
+    for _ in 0..50 {
+        all(sections(&notified, 1, 1)).await;
+        let so_far = polling.stats().acquired;
+        eventually("the others go on", || polling.stats().acquired > so_far + 20).await;
+    }
+
     callers.iter().for_each(JoinHandle::abort);
 }
 
@@ -230,7 +241,8 @@ async fn owner_token_shows_that_holder_cannot_publish() {
 /// A manager that has already tried to subscribe. A later attempt would reset what it knows about
 /// the waiting lists.
 async fn connected(server: &RedisServer) -> LockManager {
-    let locks = manager_with_long_attempts(&server.url_of_user("app")).await;
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(10));
+    let locks = builder.connect(&server.url_of_user("app")).await.expect("the user is let in");
     locks.receives_pushes().await.expect("the server replies");
     locks
 }
@@ -262,34 +274,37 @@ fn what_is_known_of_lists_holds_for_all_runtimes() {
 }
 
 /// An owner token that is marked as without pushes gets no grant, so it joins no waiting list.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiter_whose_rights_are_given_while_it_waits_gets_its_turn() {
     let server = limited("");
     let url = server.url_of_user("app");
-    let (locks, other) =
-        (manager_with_long_attempts(&url).await, manager_with_long_attempts(&server.url()).await);
+    let locks = manager(&url).await;
+    let other = manager(&server.url()).await;
     let guard = other.acquire("room", &LONG).await.expect("it is free");
     let waiter = tokio::spawn({
         let locks = locks.clone();
+
         async move { locks.acquire("room", &LONG).await }
     });
     let monitor = Monitor::of(&server);
     let requests = || monitor.calls(&server).iter().filter(|call| call.is_acquire()).count();
-    wait_until("it sends a request", || requests() > 0);
+    eventually("it sends a request", || requests() > 0).await;
+
     server.cli(&["ACL", "SETUSER", "app", "&cl2:*", "+subscribe", "+publish"]);
     server.cli(&["CLIENT", "KILL", "USER", "app"]);
-    wait_until("it listens", || !server.cli(&["PUBSUB", "CHANNELS"]).is_empty());
+    eventually("it listens", || !server.cli(&["PUBSUB", "CHANNELS"]).is_empty()).await;
+
     let before = requests();
-    wait_until("it retries", || requests() >= before + 2);
+    eventually("it retries", || requests() >= before + 2).await;
+
     let list = server.cli(&["ZRANGE", "room:{room}:waiting", "0", "-1"]);
     assert!(!list.contains("cl0:"), "{list}");
+
     release(guard).await;
-    release(guarded(waiter).await.expect("no panic").expect("its turn")).await;
+    release(waiter.await.expect("no panic").expect("its turn")).await;
 }
 
 /// A pass is due while there is no connection, and the connection attempt outlasts the request's
 /// timeout. No push notifies the manager that it is waiting for its own lock.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiter_gets_lock_though_its_pass_was_never_sent() {
     let server = limited("");
     let proxy = Proxy::start(server.port());
@@ -298,18 +313,22 @@ async fn waiter_gets_lock_though_its_pass_was_never_sent() {
     let log = Log::record();
     let locks = manager(&url).await;
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
+
     // A different lease length than the holder's, so the waiter needs a request.
     let waiter = tokio::spawn({
         let locks = locks.clone();
         async move { locks.acquire("room", &LONG.expire(LONG_LEASE)).await }
     });
+
     let connections = |number| locks.in_hand().connections == number;
     // A connection that breaks during its setup is reopened without the manager noticing.
     let is_set_up = || warnings(&log, proxy.port()) == 1;
-    wait_until("it waits", || is_set_up() && connections(1) && proxy.open() == 1);
+    eventually("it waits", || is_set_up() && connections(1) && proxy.open() == 1).await;
+
     proxy.swallow();
     proxy.cut();
-    wait_until("the manager has noticed", || connections(0));
+    eventually("the manager has noticed", || connections(0)).await;
+
     drop(guard);
     let overdue = async {
         loop {
@@ -317,26 +336,28 @@ async fn waiter_gets_lock_though_its_pass_was_never_sent() {
                 Ok(guard) => assert!(guard.is_none(), "there is no server"),
                 Err(error) => break error,
             }
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            sleep(ms(10)).await;
         }
     };
-    let error = guarded(overdue).await;
+
+    let error = overdue.await;
     assert!(matches!(error, LockError::Backend { .. }), "{error:?}");
+
     proxy.pass();
     proxy.cut();
-    let guard = guarded(waiter).await.expect("no panic").expect("the lock that was passed on");
+    let guard = waiter.await.expect("no panic").expect("the lock that was passed on");
     release(guard).await;
     wait_until_clean(&server).await;
 }
 
 /// A user with access to channels, but not to waiting lists.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn user_without_lists_takes_turns() {
     let log = Log::record();
     let server = RedisServer::builder().user("app", "word", &without_lists()).start();
     let url = server.url_of_user("app");
     let managers = [manager(&url).await, manager(&url).await];
     let callers: Vec<_> = managers.iter().flat_map(|locks| sections(locks, 10, 5)).collect();
+
     all(callers).await;
     assert_eq!(server.cli(&["EXISTS", "room:{room}:waiting"]), "0");
     assert_eq!(warnings(&log, server.port()), 2, "one for each manager");
@@ -351,15 +372,15 @@ fn without_lists() -> String {
 /// A right is revoked while others wait. No script stops halfway, so the lock is either free or
 /// handed off, and never stays taken until its lease expires. (A release that may not read the lock
 /// does nothing.)
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_script_ends_half_done() {
     for taken in [
         "-set", "-pttl", "-pexpire", "-del", "-time", "-publish", "-zadd", "-zscore", "-zrange",
         "-zrem", "-zcard",
     ] {
         let server = limited("&cl2:* +subscribe +publish");
-        let (limited, other) =
-            (manager(&server.url_of_user("app")).await, manager(&server.url()).await);
+        let limited = manager(&server.url_of_user("app")).await;
+        let other = manager(&server.url()).await;
+
         for (holder, waiter) in [(&limited, &other), (&other, &limited)] {
             server.cli(&["ACL", "SETUSER", "app", &taken.replace('-', "+")]);
             let guard = holder.acquire("room", &LONG).await.expect("it is free");
@@ -371,21 +392,21 @@ async fn no_script_ends_half_done() {
                 }
             });
             wait_until_listed(&server, 1).await;
+
             server.cli(&["ACL", "SETUSER", "app", taken]);
             let released = guard.release().await;
-            let served = guarded(caller).await.expect("no panic");
+            let served = caller.await.expect("no panic");
             if std::ptr::eq(waiter, &other) {
                 served.unwrap_or_else(|error| panic!("{taken}: {error}, {released:?}"));
             }
-            wait_until(taken, || server.cli(&["EXISTS", "room"]) == "0");
-            wait_until(taken, || listed(&server).is_empty());
+            eventually(taken, || server.cli(&["EXISTS", "room"]) == "0").await;
+            eventually(taken, || listed(&server).is_empty()).await;
         }
     }
 }
 
 /// A TCP proxy accepts and closes connections while its server restarts, as a server without
 /// `HELLO` does.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn closed_connections_do_not_downgrade_a_server() {
     use std::sync::{
         Arc,
@@ -393,7 +414,8 @@ async fn closed_connections_do_not_downgrade_a_server() {
     };
 
     for (closes, was_connected) in [(2, false), (2, true), (3, true), (7, true)] {
-        let (server, to_close) = (RedisServer::start(), Arc::new(AtomicUsize::new(0)));
+        let server = RedisServer::start();
+        let to_close = Arc::new(AtomicUsize::new(0));
         let left = Arc::clone(&to_close);
         let front = Proxy::with_rule(server.port(), move |command, _| {
             let is_down = |left: usize| left.checked_sub(1);

@@ -1,86 +1,102 @@
 //! `max_hold`, the limit on renewals.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use cache_lock::{LockGuard, LockManager, LostReason};
-use test_support::{Direction, Fault, wait_until};
+use cache_lock::{LockGuard, LostReason};
+use test_support::{Direction, Fault, eventually, simulation::ROUND_TRIP};
+use tokio::time::{Instant, sleep};
 
 use super::{EXPIRE, RENEWED, extensions, proxied};
-use crate::common::fleet::{Fleet, PATIENT, guarded, loss, on_each_store};
+use crate::{
+    common::{
+        fleet::{Fleet, PATIENT, loss},
+        simulated::{ms, simulated},
+    },
+    exclusive::timing::{assert_within, pttl_of, validity, warm_manager, warm_up},
+};
 
-on_each_store!(hold_ends_at_its_bound, bound_of_one_lease_is_one_lease);
+simulated! {
+    each_store:
+        hold_ends_at_its_bound,
+        bound_of_one_lease_is_one_lease;
+    alone:
+        record_ends_at_bound,
+        slow_renewal_does_not_pass_bound;
+}
 
 async fn hold_ends_at_its_bound(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = warm_manager(&fleet).await;
+    let there = warm_manager(&fleet).await;
     let max_hold = 2 * EXPIRE;
     let mut renewed = false;
     let body = async |lock: &LockGuard| {
         let held_from = Instant::now();
+
         loop {
-            let (now, remaining) = (Instant::now(), lock.remaining());
+            let now = Instant::now();
+            let remaining = lock.remaining();
             assert!(now + remaining <= held_from + max_hold, "it would be held for too long");
+
             renewed |= now + remaining > held_from + EXPIRE;
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            sleep(ms(5)).await;
         }
     };
+
+    let start = Instant::now();
     let error = here.run("job", &RENEWED.max_hold(max_hold), body).await;
     let error = error.expect_err("the body has no end");
+    assert_within(start.elapsed(), validity(max_hold)..=max_hold);
     assert_eq!(loss(&error), Some(LostReason::MaxHold));
     assert!(renewed, "until then it was renewed");
+
     drop(there.acquire("job", &PATIENT).await.expect("it is free"));
 }
 
 async fn bound_of_one_lease_is_one_lease(fleet: Fleet) {
-    let locks = fleet.manager().await;
-    let expire = Duration::from_millis(200);
+    let locks = warm_manager(&fleet).await;
+    let expire = ms(200);
+    let before = fleet.server().map(extensions);
+
+    let start = Instant::now();
     let guard = locks.acquire("job", &PATIENT.expire(expire).max_hold(expire)).await;
     assert_eq!(guard.expect("free").lost().await, LostReason::MaxHold);
-    if let Some(server) = fleet.server() {
-        assert_eq!(extensions(server), 0);
-    }
+    assert_eq!(start.elapsed(), validity(expire));
+
+    assert_eq!(fleet.server().map(extensions), before);
 }
 
 /// The record on the server outlasts `max_hold` by at most the latency of the request that extended
 /// it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn record_ends_at_bound() {
-    const EXPIRE_LONG: Duration = Duration::from_secs(9);
-    const ATTEMPT: Duration = Duration::from_secs(1);
-    guarded(async {
-        let server = test_support::RedisServer::start();
-        let builder = LockManager::builder().attempt_timeout(ATTEMPT);
-        let locks = builder.connect(&server.url()).await.expect("the server is there");
-        // Renewed once, after 3 s: for no longer than the 6.3 s that are left.
-        let max_hold = EXPIRE_LONG + Duration::from_millis(300);
-        let options = PATIENT.expire(EXPIRE_LONG).max_hold(max_hold);
-        let _guard = locks.acquire("job", &options).await.expect("free");
-        let held_from = Instant::now();
-        wait_until("it is renewed", || extensions(&server) > 0);
-        let now = Instant::now();
-        let left = server.cli(&["PTTL", "job"]).parse().map(Duration::from_millis);
-        assert!(now + left.expect("it has an end") <= held_from + max_hold + ATTEMPT);
-    })
-    .await;
+    let (server, _proxy, locks) = proxied().await;
+    warm_up(&locks).await;
+    let expire = ms(9000);
+    let max_hold = expire + ms(300);
+
+    let start = Instant::now();
+    let _guard =
+        locks.acquire("job", &PATIENT.expire(expire).max_hold(max_hold)).await.expect("free");
+    sleep(expire / 2).await;
+    assert_eq!(start.elapsed() + pttl_of(&server, "job"), max_hold + ROUND_TRIP / 2);
 }
 
 /// A renewal that waits for its connection is sent some time after its lease length was computed.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_renewal_does_not_pass_bound() {
-    guarded(async {
-        let (server, proxy, locks) = proxied().await;
-        let expire = Duration::from_secs(6);
-        let max_hold = expire + Duration::from_millis(500);
-        let options = PATIENT.expire(expire).max_hold(max_hold);
-        let guard = locks.acquire("job", &options).await.expect("free");
-        let held_from = Instant::now();
-        // The first renewal has to open its connection.
-        proxy.set(Direction::Replies, Fault::Delay(Duration::from_millis(250)));
-        wait_until("it is renewed", || {
-            extensions(&server) > 0 && (locks.in_hand().tasks == 0 || guard.is_lost())
-        });
-        let (now, remaining) = (Instant::now(), guard.remaining());
-        assert!(now + remaining > held_from + expire, "it was renewed");
-        assert!(now + remaining <= held_from + max_hold, "{:?}", now + remaining - held_from);
+    let (server, proxy, locks) = proxied().await;
+    let expire = Duration::from_secs(6);
+    let max_hold = expire + ms(500);
+    let options = PATIENT.expire(expire).max_hold(max_hold);
+    let guard = locks.acquire("job", &options).await.expect("free");
+    let held_from = Instant::now();
+
+    // The first renewal has to open its connection.
+    proxy.set(Direction::Replies, Fault::Delay(ms(250)));
+    eventually("it is renewed", || {
+        extensions(&server) > 0 && (locks.in_hand().tasks == 0 || guard.is_lost())
     })
     .await;
+    let now = Instant::now();
+    let remaining = guard.remaining();
+    assert!(now + remaining > held_from + expire, "it was renewed");
+    assert!(now + remaining <= held_from + max_hold, "{:?}", now + remaining - held_from);
 }

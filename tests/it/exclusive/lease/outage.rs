@@ -3,108 +3,130 @@
 use std::time::Duration;
 
 use cache_lock::{LockGuard, LockManager, LockOptions, LostReason, ReleaseOutcome};
-use test_support::{Data, RedisServer, wait_until};
+use test_support::{Data, RedisServer, eventually, simulation::ROUND_TRIP, wait_until};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep},
+};
 
-use super::{RENEWED, extensions, proxied};
-use crate::common::fleet::{PATIENT, guarded, loss};
+use super::{EXPIRE, RENEWED, extensions, proxied};
+use crate::{
+    common::{
+        fleet::{PATIENT, loss},
+        simulated::simulated,
+    },
+    exclusive::timing::{ATTEMPT, validity, warm_up},
+};
+
+simulated! {
+    alone:
+        renewal_that_fails_is_tried_again,
+        server_may_restart_with_its_data,
+        server_may_freeze_for_while,
+        server_that_lost_its_data_is_noticed,
+        silent_server_costs_lease_at_its_end,
+        dead_server_costs_lease_at_its_end;
+}
 
 /// Long enough for several tries of a renewal.
 const LONG: LockOptions = PATIENT.expire(Duration::from_secs(6));
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn renewal_that_fails_is_tried_again() {
-    guarded(async {
-        let (server, proxy, locks) = proxied().await;
-        let guard = locks.acquire("job", &LONG).await.expect("free");
-        let before = proxy.accepted();
-        proxy.refuse();
-        wait_until("several tries have failed", || proxy.accepted() >= before + 3);
-        assert_eq!(extensions(&server), 0);
-        proxy.pass();
-        wait_until("one has come through", || extensions(&server) > 0);
-        assert!(!guard.is_lost());
-        wait_until("the renewal has ended", || locks.in_hand().tasks == 0);
-        assert_eq!(guard.release().await.expect("no failure"), ReleaseOutcome::Released);
-    })
-    .await;
+    let (server, proxy, locks) = proxied().await;
+    let guard = locks.acquire("job", &LONG).await.expect("free");
+    let before = proxy.accepted();
+
+    proxy.refuse();
+    eventually("several tries have failed", || proxy.accepted() >= before + 3).await;
+    assert_eq!(extensions(&server), 0);
+
+    proxy.pass();
+    eventually("one has come through", || extensions(&server) > 0).await;
+    assert!(!guard.is_lost());
+    eventually("the renewal has ended", || locks.in_hand().tasks == 0).await;
+    assert_eq!(guard.release().await.expect("no failure"), ReleaseOutcome::Released);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn server_may_freeze_for_while() {
-    guarded(async {
-        let server = RedisServer::start();
-        let builder = LockManager::builder().attempt_timeout(Duration::from_millis(200));
-        let locks = builder.connect(&server.url()).await.expect("the server is there");
-        let guard = locks.acquire("job", &LONG).await.expect("free");
-        wait_until("the acquisition has ended", || locks.in_hand().tasks == 0);
-        server.stop();
-        wait_until("a renewal has begun", || locks.in_hand().tasks > 0);
-        // For longer than one try.
-        tokio::time::sleep(Duration::from_millis(500)).await;
-        assert!(!guard.is_lost());
-        server.cont();
-        wait_until("the renewal has ended", || locks.in_hand().tasks == 0);
-        assert!(!guard.is_lost() && extensions(&server) > 0);
-    })
-    .await;
+    let server = RedisServer::start();
+    let locks = LockManager::connect(&server.url()).await.expect("the server is there");
+    let guard = locks.acquire("job", &LONG).await.expect("free");
+    eventually("the acquisition has ended", || locks.in_hand().tasks == 0).await;
+
+    server.stop();
+    eventually("a renewal has begun", || locks.in_hand().tasks > 0).await;
+
+    // For longer than one try.
+    sleep(ATTEMPT * 5 / 2).await;
+    assert!(!guard.is_lost());
+
+    server.cont();
+    eventually("the renewal has ended", || locks.in_hand().tasks == 0).await;
+    assert!(!guard.is_lost() && extensions(&server) > 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn server_may_restart_with_its_data() {
-    guarded(async {
-        let server = RedisServer::start();
-        let locks = LockManager::connect(&server.url()).await.expect("the server is there");
-        let guard = locks.acquire("job", &LONG).await.expect("free");
-        server.restart(Data::Keep);
-        // The restarted server has lost the scripts and the connections.
-        wait_until("it is renewed", || extensions(&server) > 0);
-        assert!(!guard.is_lost());
-        assert_eq!(guard.release().await.expect("no failure"), ReleaseOutcome::Released);
-    })
-    .await;
+    let server = RedisServer::start();
+    let locks = LockManager::connect(&server.url()).await.expect("the server is there");
+    let guard = locks.acquire("job", &LONG).await.expect("free");
+
+    server.restart(Data::Keep);
+    // The restarted server has lost the scripts and the connections.
+    eventually("it is renewed", || extensions(&server) > 0).await;
+    assert!(!guard.is_lost());
+    assert_eq!(guard.release().await.expect("no failure"), ReleaseOutcome::Released);
 }
 
 /// A server that has lost its data reports that the lock is gone, so the holder need not wait for
 /// its lease to expire.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn server_that_lost_its_data_is_noticed() {
-    guarded(async {
-        let server = RedisServer::start();
-        let locks = LockManager::connect(&server.url()).await.expect("the server is there");
-        let guard = locks.acquire("job", &LONG).await.expect("free");
-        server.restart(Data::Lose);
-        assert_eq!(guard.lost().await, LostReason::Gone);
-    })
-    .await;
+    let server = RedisServer::start();
+    let locks = LockManager::connect(&server.url()).await.expect("the server is there");
+    let guard = locks.acquire("job", &LONG).await.expect("free");
+
+    let start = Instant::now();
+    server.restart(Data::Lose);
+    assert_eq!(guard.lost().await, LostReason::Gone);
+    assert_eq!(start.elapsed(), 3 * ROUND_TRIP, "it reconnects, and checks its lease");
 }
 
 /// The server stays silent, so only this process's clock ends the lease.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_server_costs_lease_at_its_end() {
-    guarded(async {
-        let (_server, proxy, locks) = proxied().await;
-        let body = async |_: &LockGuard| {
-            proxy.swallow();
-            std::future::pending::<()>().await;
-        };
-        let error = locks.run("job", &RENEWED, body).await.expect_err("the body has no end");
-        assert_eq!(loss(&error), Some(LostReason::Expired));
-    })
-    .await;
+    let (_server, proxy, locks) = proxied().await;
+    warm_up(&locks).await;
+
+    let (sender, dropped) = oneshot::channel::<()>();
+    let body = async |_: &LockGuard| {
+        let _sender = sender;
+        proxy.swallow();
+
+        std::future::pending::<()>().await;
+    };
+
+    let start = Instant::now();
+    let (result, ()) = tokio::join!(locks.run("job", &RENEWED, body), async {
+        dropped.await.expect_err("the body is dropped");
+        assert_eq!(start.elapsed(), validity(EXPIRE));
+    });
+    assert_eq!(start.elapsed(), validity(EXPIRE) + ATTEMPT, "it waits for its release");
+
+    let error = result.expect_err("the body has no end");
+    assert_eq!(loss(&error), Some(LostReason::Expired));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_server_costs_lease_at_its_end() {
-    guarded(async {
-        let server = RedisServer::start();
-        let locks = LockManager::connect(&server.url()).await.expect("the server is there");
-        let guard = locks.acquire("job", &RENEWED).await.expect("free");
-        server.kill();
-        assert_eq!(guard.lost().await, LostReason::Expired);
-        assert!(guard.is_lost());
-        assert_eq!(guard.remaining(), Duration::ZERO);
-    })
-    .await;
+    let server = RedisServer::start();
+    let locks = LockManager::connect(&server.url()).await.expect("the server is there");
+    warm_up(&locks).await;
+
+    let start = Instant::now();
+    let guard = locks.acquire("job", &RENEWED).await.expect("free");
+
+    server.kill();
+    assert_eq!(guard.lost().await, LostReason::Expired);
+    assert_eq!(start.elapsed(), validity(EXPIRE));
+    assert!(guard.is_lost());
+    assert_eq!(guard.remaining(), Duration::ZERO);
 }
 
 /// The wait for the loss ends although nothing else runs on the waiter's runtime, and its timers

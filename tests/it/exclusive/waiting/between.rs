@@ -3,24 +3,49 @@
 use std::sync::{Arc, Mutex};
 
 use cache_lock::{LockGuard, LockManager};
-use test_support::{Data, Direction, Fault, PatternSubscriber, Proxy, RedisServer, wait_until};
-use tokio::task::JoinHandle;
+use test_support::{
+    Data, Direction, Fault, PatternSubscriber, Proxy, RedisServer, eventually,
+    simulation::ROUND_TRIP,
+};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
 
 use super::{
     LONG, SECOND, acquiring,
     crew::{Log, Member, Work},
     inbox, kill_inboxes, listed, wait_until_clean, wait_until_idle, wait_until_listed,
 };
-use crate::common::{
-    fleet::{expired, guarded, release},
-    monitor::{Call, Monitor},
+use crate::{
+    common::{
+        fleet::{expired, guarded, release},
+        monitor::{Call, Monitor},
+        simulated::simulated,
+    },
+    exclusive::timing::{LONGEST_RETRY, assert_within, pttl_of, warm_up},
 };
 
-/// A manager with short attempts, since the take-back of a request on a broken connection runs for
-/// ten attempts in the background.
+simulated! {
+    alone:
+        release_grants_to_manager_that_waits,
+        manager_is_listed_once_for_key,
+        managers_take_turns_in_order_of_their_coming,
+        manager_that_has_gone_is_skipped,
+        manager_that_has_gone_is_skipped_beside_pattern_subscriber,
+        right_to_count_subscribers_is_optional,
+        lost_pushes_cost_no_turn,
+        flushed_scripts_cost_no_turn,
+        server_that_comes_back_empty_serves_waiters,
+        unwanted_grants_go_back,
+        forged_push_begins_no_section,
+        lock_that_becomes_free_without_push_is_taken,
+        grant_lost_with_its_connection_is_found_again,
+        claim_shortens_a_lease_to_that_of_its_waiter;
+}
+
 async fn manager(server: &RedisServer) -> LockManager {
-    let builder = LockManager::builder().attempt_timeout(SECOND / 5);
-    builder.connect(&server.url()).await.expect("the server runs")
+    LockManager::connect(&server.url()).await.expect("the server runs")
 }
 
 async fn taken(locks: &LockManager) -> LockGuard {
@@ -49,36 +74,44 @@ fn after_release(calls: &[Call]) -> &[Call] {
     &calls[release + 1..]
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn release_grants_to_manager_that_waits() {
     let server = RedisServer::start();
-    let (holder, locks) = (manager(&server).await, manager(&server).await);
+    let holder = manager(&server).await;
+    let locks = manager(&server).await;
+    warm_up(&holder).await;
     let guard = taken(&holder).await;
     let waiter = listed_behind(&server, &locks, 0).await;
     let token = listed(&server).remove(0);
     let monitor = Monitor::of(&server);
+    let start = Instant::now();
+
     release(guard).await;
     // The lock is granted before the waiter's timer would have retried.
     assert_eq!(server.cli(&["GET", "room"]), token);
-    let guard = guarded(waiter).await.expect("no panic");
+
+    let guard = waiter.await.expect("no panic");
+    assert_eq!(start.elapsed(), 2 * ROUND_TRIP);
     let calls = monitor.calls(&server);
     let [call] = after_release(&calls) else { panic!("{calls:?}") };
     assert!(call.is_acquire() && call.owner == token, "{call:?}");
     assert_eq!(server.cli(&["GET", "room"]), token);
     assert!(listed(&server).is_empty());
+
     release(guard).await;
     wait_until_clean(&server).await;
     assert_eq!(expired(&server), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn managers_take_turns_in_order_of_their_coming() {
     let server = RedisServer::start();
     let holder = manager(&server).await;
     let guard = taken(&holder).await;
-    let (order, mut waiters) = (Arc::new(Mutex::new(Vec::new())), Vec::new());
+    let order = Arc::new(Mutex::new(Vec::new()));
+    let mut waiters = Vec::new();
+
     for number in 0..5 {
-        let (locks, order) = (manager(&server).await, Arc::clone(&order));
+        let locks = manager(&server).await;
+        let order = Arc::clone(&order);
         waiters.push(tokio::spawn(async move {
             let guard = taken(&locks).await;
             order.lock().expect("no panic").push(number);
@@ -86,9 +119,10 @@ async fn managers_take_turns_in_order_of_their_coming() {
         }));
         wait_until_listed(&server, number + 1).await;
     }
+
     release(guard).await;
     for waiter in waiters {
-        guarded(waiter).await.expect("no panic");
+        waiter.await.expect("no panic");
     }
     assert_eq!(*order.lock().expect("no panic"), [0, 1, 2, 3, 4]);
     wait_until_clean(&server).await;
@@ -97,10 +131,10 @@ async fn managers_take_turns_in_order_of_their_coming() {
 
 /// A manager has one entry on the list for all of its callers, and one connection for any number of
 /// keys.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn manager_is_listed_once_for_key() {
     let server = RedisServer::start();
-    let (holder, locks) = (manager(&server).await, manager(&server).await);
+    let holder = manager(&server).await;
+    let locks = manager(&server).await;
     let guard = taken(&holder).await;
     let one_section = || {
         let locks = locks.clone();
@@ -110,10 +144,10 @@ async fn manager_is_listed_once_for_key() {
     wait_until_listed(&server, 1).await;
     let before = server.calls("evalsha");
     let more: Vec<_> = (0..100).map(|_| one_section()).collect();
-    wait_until("all wait", || locks.in_hand().tasks >= 101);
+    eventually("all wait", || locks.in_hand().tasks >= 101).await;
     assert_eq!(listed(&server).len(), 1);
-    // Allow for timer retries if the test is slow.
-    assert!(server.calls("evalsha") - before < 50);
+    sleep(SECOND / 2).await;
+    assert_eq!(server.calls("evalsha"), before);
 
     let mut others = Vec::new();
     for key in 0..20 {
@@ -123,13 +157,13 @@ async fn manager_is_listed_once_for_key() {
         drop(tokio::spawn(waiting));
     }
     let waiting = || server.cli(&["KEYS", "*:waiting"]).lines().count();
-    wait_until("each key is waited for", || waiting() == 21);
+    eventually("each key is waited for", || waiting() == 21).await;
     assert!(super::inbox_connections(&server).len() <= 2);
     assert!(locks.in_hand().connections <= 2);
     drop(others);
     release(guard).await;
     for waiter in [first].into_iter().chain(more) {
-        guarded(waiter).await.expect("no panic");
+        waiter.await.expect("no panic");
     }
     wait_until_clean(&server).await;
     wait_until_idle(&locks).await;
@@ -140,23 +174,21 @@ async fn manager_is_listed_once_for_key() {
 const RULES: &str = "resetchannels ~room ~room:* +evalsha +eval +set +get +pttl +pexpire +del +time \
                      &cl2:* +subscribe +publish +zcard +zadd +zscore +zrange +zrem";
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn manager_that_has_gone_is_skipped() {
     gone_before_another(&RedisServer::start(), Watched(false), Costs(0)).await;
 }
 
 /// PUBLISH counts a monitoring tool among the receivers of a grant.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn manager_that_has_gone_is_skipped_beside_pattern_subscriber() {
     gone_before_another(&RedisServer::start(), Watched(true), Costs(0)).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn right_to_count_subscribers_is_optional() {
     let limited = |more: &str| {
         let rules = format!("{RULES} {more}");
         RedisServer::builder().user("app", "word", &rules).start()
     };
+
     gone_before_another(&limited("+pubsub|numsub"), Watched(true), Costs(0)).await;
     gone_before_another(&limited(""), Watched(false), Costs(0)).await;
     gone_before_another(&limited(""), Watched(true), Costs(1)).await;
@@ -171,11 +203,9 @@ async fn gone_before_another(server: &RedisServer, watched: Watched, costs: Cost
     let proxy = Proxy::start(server.port());
     let has_user = server.cli(&["ACL", "USERS"]).contains("app");
     let url = if has_user { server.url_of_user("app") } else { server.url() };
-    let connect = async |url: &str| {
-        let builder = LockManager::builder().attempt_timeout(SECOND / 5);
-        builder.connect(url).await.expect("the server runs")
-    };
-    let (holder, locks) = (connect(&url).await, connect(&url).await);
+    let connect = async |url: &str| LockManager::connect(url).await.expect("the server runs");
+    let holder = connect(&url).await;
+    let locks = connect(&url).await;
     let through = url.replace(&server.port().to_string(), &proxy.port().to_string());
     let gone = LockManager::connect(&through).await.expect("the server runs");
     let _watcher = watched.0.then(|| PatternSubscriber::of(server));
@@ -184,13 +214,14 @@ async fn gone_before_another(server: &RedisServer, watched: Watched, costs: Cost
     let waiter = listed_behind(server, &locks, 1).await;
     let token = listed(server).remove(0);
     proxy.refuse();
-    wait_until("it listens no more", || {
+    eventually("it listens no more", || {
         server.cli(&["PUBSUB", "NUMSUB", inbox(&token)]).ends_with('0')
-    });
+    })
+    .await;
     let token = listed(server).remove(1);
     let monitor = Monitor::of(server);
     release(guard).await;
-    let guard = guarded(waiter).await.expect("no panic");
+    let guard = waiter.await.expect("no panic");
     let calls = monitor.calls(server);
     if costs.0 == 0 {
         // The release made the grant, and the only request after it is the claim.
@@ -199,9 +230,10 @@ async fn gone_before_another(server: &RedisServer, watched: Watched, costs: Cost
         assert!(listed(server).is_empty(), "it was taken off the list");
     }
     assert_eq!(expired(server), costs.0, "claims that were waited for");
+
     proxy.pass();
     release(guard).await;
-    release(guarded(lost).await.expect("no panic")).await;
+    release(lost.await.expect("no panic")).await;
 }
 
 /// A stopped process is still subscribed. It delays the next waiter only until its grant expires.
@@ -228,15 +260,17 @@ async fn grant_of_stopped_process_passes_on() {
 }
 
 /// The manager opens a new connection, and its waiters retry.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_pushes_cost_no_turn() {
     let server = RedisServer::start();
-    let (holder, locks) = (manager(&server).await, manager(&server).await);
+    let holder = manager(&server).await;
+    let locks = manager(&server).await;
     let mut token = 0;
+
     for round in 0..20 {
         let guard = taken(&holder).await;
         let waiter = waiting(&locks);
         wait_until_listed(&server, 1).await;
+
         if round % 2 == 0 {
             kill_inboxes(&server);
             release(guard).await;
@@ -244,8 +278,10 @@ async fn lost_pushes_cost_no_turn() {
             release(guard).await;
             kill_inboxes(&server);
         }
-        let guard = guarded(waiter).await.expect("no panic");
+
+        let guard = waiter.await.expect("no panic");
         assert!(guard.token().as_i64() > token);
+
         token = guard.token().as_i64();
         release(guard).await;
         wait_until_clean(&server).await;
@@ -256,39 +292,44 @@ async fn lost_pushes_cost_no_turn() {
 }
 
 /// No push is resent, so the waiter's timer has to find the free lock.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lock_that_becomes_free_without_push_is_taken() {
     let server = RedisServer::start();
-    let (holder, locks) = (manager(&server).await, manager(&server).await);
+    let holder = manager(&server).await;
+    let locks = manager(&server).await;
     let guard = taken(&holder).await;
     let waiter = listed_behind(&server, &locks, 0).await;
+
     // The lease has an hour to go.
+    let start = Instant::now();
     server.cli(&["DEL", "room"]);
-    release(guarded(waiter).await.expect("no panic")).await;
+    let next = waiter.await.expect("no panic");
+    assert_within(start.elapsed(), SECOND..=LONGEST_RETRY + ROUND_TRIP * 3 / 2);
+
+    release(next).await;
     drop(guard);
     wait_until_clean(&server).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn flushed_scripts_cost_no_turn() {
     let server = RedisServer::start();
-    let (holder, locks) = (manager(&server).await, manager(&server).await);
+    let holder = manager(&server).await;
+    let locks = manager(&server).await;
+
     for _ in 0..5 {
         let guard = taken(&holder).await;
         let waiter = listed_behind(&server, &locks, 0).await;
         server.cli(&["SCRIPT", "FLUSH"]);
         release(guard).await;
-        let guard = guarded(waiter).await.expect("no panic");
+        let guard = waiter.await.expect("no panic");
         let waiter = listed_behind(&server, &holder, 0).await;
         server.cli(&["SCRIPT", "FLUSH"]);
         release(guard).await;
-        release(guarded(waiter).await.expect("no panic")).await;
+        release(waiter.await.expect("no panic")).await;
     }
     wait_until_clean(&server).await;
     assert_eq!(expired(&server), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn server_that_comes_back_empty_serves_waiters() {
     let server = RedisServer::start();
     let holder = manager(&server).await;
@@ -297,7 +338,9 @@ async fn server_that_comes_back_empty_serves_waiters() {
     let tokens = Arc::new(Mutex::new(vec![guard.token().as_i64()]));
     let waiters: Vec<_> = (0..150)
         .map(|number| {
-            let (locks, tokens) = (managers[number % 2].clone(), Arc::clone(&tokens));
+            let locks = managers[number % 2].clone();
+            let tokens = Arc::clone(&tokens);
+
             tokio::spawn(async move {
                 let guard = taken(&locks).await;
                 tokens.lock().expect("no panic").push(guard.token().as_i64());
@@ -306,30 +349,36 @@ async fn server_that_comes_back_empty_serves_waiters() {
         })
         .collect();
     wait_until_listed(&server, 2).await;
+
     server.restart(Data::Lose);
     for waiter in waiters {
-        guarded(waiter).await.expect("no panic");
+        waiter.await.expect("no panic");
     }
+
     let tokens = tokens.lock().expect("no panic").clone();
     assert_eq!(tokens.len(), 151);
     assert!(tokens.is_sorted_by(|before, after| before < after), "{tokens:?}");
+
     drop(guard);
     wait_until_clean(&server).await;
+
     for locks in &managers {
         wait_until_idle(locks).await;
     }
 }
 
 /// The manager releases an unwanted grant as soon as it receives the push.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unwanted_grants_go_back() {
     let server = RedisServer::start();
-    let (holder, locks) = (manager(&server).await, manager(&server).await);
+    let holder = manager(&server).await;
+    let locks = manager(&server).await;
     let guard = taken(&holder).await;
     let waiter = listed_behind(&server, &locks, 0).await;
     let token = listed(&server).remove(0);
+
     waiter.abort();
     wait_until_listed(&server, 0).await;
+
     release(guard).await;
     for what in ["grant", "demand"] {
         // The record that a late request would leave.
@@ -337,35 +386,35 @@ async fn unwanted_grants_go_back() {
         server.cli(&["PUBLISH", inbox(&token), &format!("{what} {token} room")]);
         wait_until_clean(&server).await;
     }
+
     // A waiter notifies the manager named in the holder's token, which knows nothing of this grant.
     server.cli(&["SET", "room", &token, "PX", "3600000"]);
-    release(guarded(waiting(&holder)).await.expect("no panic")).await;
+    release(waiting(&holder).await.expect("no panic")).await;
     wait_until_clean(&server).await;
 }
 
 /// The manager retries as soon as it has reconnected, and finds the grant.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn grant_lost_with_its_connection_is_found_again() {
-    const ROUNDS: u64 = 10;
     let server = RedisServer::start();
     let holder = manager(&server).await;
-    for _ in 0..ROUNDS {
-        let proxy = Proxy::start(server.port());
-        let locks = LockManager::connect(&server.url_through(proxy.port())).await;
-        let locks = locks.expect("the server runs");
-        let guard = taken(&holder).await;
-        let waiter = listed_behind(&server, &locks, 0).await;
-        let granted = listed(&server).remove(0);
-        proxy.set(Direction::Replies, Fault::Hold);
-        release(guard).await;
-        assert_eq!(server.cli(&["GET", "room"]), granted);
-        proxy.cut();
-        proxy.pass();
-        release(guarded(waiter).await.expect("no panic")).await;
-        wait_until_clean(&server).await;
-    }
-    // Every grant would expire if the waiters retried only on their timers.
-    assert!(expired(&server) < ROUNDS / 2, "the claims were waited for");
+
+    let proxy = Proxy::start(server.port());
+    let locks = LockManager::connect(&server.url_through(proxy.port())).await;
+    let locks = locks.expect("the server runs");
+    let guard = taken(&holder).await;
+    let waiter = listed_behind(&server, &locks, 0).await;
+    let granted = listed(&server).remove(0);
+    proxy.set(Direction::Replies, Fault::Hold);
+    release(guard).await;
+    assert_eq!(server.cli(&["GET", "room"]), granted);
+
+    proxy.cut();
+    proxy.pass();
+    release(waiter.await.expect("no panic")).await;
+    wait_until_clean(&server).await;
+
+    // The grant would have expired if the waiter retried only on its timer.
+    assert_eq!(expired(&server), 0);
 }
 
 /// On Redis 8.8 the clock stands still during a script, so a second fencing token would be ahead of
@@ -386,45 +435,52 @@ async fn free_lock_beside_waiting_list_reserves_one_fencing_token() {
 const SILENT: &str = "cl2:silent:00000000000000070r";
 
 /// The forger can read the records and publish. Release 07581bf also has a `transfer` push.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn forged_push_begins_no_section() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("the server runs");
+
     server.cli(&["SET", "room", SILENT, "PX", "3600000"]);
     let waiter = listed_behind(&server, &locks, 0).await;
     let token = listed(&server).remove(0);
     let monitor = Monitor::of(&server);
+
     for what in ["transfer:7:1:1", "yielded", "demand", "grant"] {
         let push = format!("{what} {token} room");
-        wait_until("the inbox gets it", || server.cli(&["PUBLISH", inbox(&token), &push]) == "1");
+        eventually("the inbox gets it", || server.cli(&["PUBLISH", inbox(&token), &push]) == "1")
+            .await;
     }
+
     // The manager reads its pushes in order, and the last one makes it claim. The request after
     // that shows that it still waits.
-    wait_until("it requests the lock twice", || monitor.calls(&server).len() >= 2);
+    eventually("it requests the lock twice", || monitor.calls(&server).len() >= 2).await;
     assert!(!waiter.is_finished());
     assert_eq!(locks.stats().acquired, 0);
+
     server.cli(&["DEL", "room"]);
-    release(guarded(waiter).await.expect("no panic")).await;
+    release(waiter.await.expect("no panic")).await;
 }
 
 /// The record looks as if it was acquired for one waiter, which a waiter with a shorter lease has
 /// since replaced.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn claim_shortens_a_lease_to_that_of_its_waiter() {
     const GIVE: &str = "redis.call('DEL', KEYS[2]) redis.call('SET', KEYS[1], ARGV[1], 'KEEPTTL')";
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("the server runs");
+
     for pushed in [true, false] {
         server.cli(&["SET", "room", SILENT, "PX", "3600000"]);
         let waiter = tokio::spawn(acquiring(&locks, LONG.expire(600 * SECOND)));
         wait_until_listed(&server, 1).await;
+
         let token = &listed(&server)[0];
         server.cli(&["EVAL", GIVE, "2", "room", "room:{room}:waiting", token]);
         if pushed {
             server.cli(&["PUBLISH", inbox(token), &format!("grant {token} room")]);
         }
+
         let guard = waiter.await.expect("no panic").expect("the record is its own");
-        assert!(server.cli(&["PTTL", "room"]).parse::<i64>().expect("an integer") <= 600_000);
+        assert_eq!(pttl_of(&server, "room"), 600 * SECOND - ROUND_TRIP / 2);
+
         release(guard).await;
     }
 }

@@ -8,13 +8,20 @@ use std::{
 };
 
 use cache_lock::{LockGuard, LockManager, ReleaseOutcome};
-use test_support::wait_until;
+use test_support::eventually;
 
 use super::{LONG, acquiring, poll_once, wait_until_idle};
-use crate::common::fleet::{Fleet, guarded, on_each_store};
+use crate::common::{
+    fleet::{Fleet, guarded, on_each_store},
+    simulated::simulated,
+};
+
+simulated! {
+    each_store:
+        waiter_cancelled_in_middle_of_line_leaves_nothing;
+}
 
 on_each_store! {
-    waiter_cancelled_in_middle_of_line_leaves_nothing,
     waiter_cancelled_during_its_request_leaves_nothing,
     waiter_cancelled_with_grant_leaves_nothing,
     waiter_cancelled_at_any_poll_of_hand_over_leaves_nothing,
@@ -27,7 +34,7 @@ async fn taken(locks: &LockManager) -> LockGuard {
 
 /// Asserts that nothing is left in the store or in the manager.
 async fn assert_clean(fleet: &Fleet, locks: &LockManager) {
-    wait_until("no record is left", || fleet.records() == 0);
+    eventually("no record is left", || fleet.records() == 0).await;
     wait_until_idle(locks).await;
 }
 
@@ -35,6 +42,7 @@ async fn waiter_cancelled_in_middle_of_line_leaves_nothing(fleet: Fleet) {
     let locks = fleet.manager().await;
     let guard = taken(&locks).await;
     let mut line: Vec<_> = (0..30).map(|number| (number, acquiring(&locks, LONG))).collect();
+
     line.iter_mut().for_each(|(_, waiting)| poll_once(waiting));
     line.retain(|(number, _)| number % 3 == 0);
     let order = Arc::new(Mutex::new(Vec::new()));
@@ -50,8 +58,9 @@ async fn waiter_cancelled_in_middle_of_line_leaves_nothing(fleet: Fleet) {
         })
         .collect();
     drop(guard);
+
     for waiting in line {
-        guarded(waiting).await.expect("no panic");
+        waiting.await.expect("no panic");
     }
     let order = order.lock().expect("no panic").clone();
     assert_eq!(order, (0..30).step_by(3).collect::<Vec<_>>());

@@ -6,15 +6,24 @@ use std::{
 };
 
 use cache_lock::{LockError, LockManager, cache_lock};
+use test_support::simulation::ROUND_TRIP;
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{LONG, wait_until_idle};
-use crate::common::{
-    fleet::{Fleet, on_each_store_but_quorum},
-    poll::poll_once,
+use crate::{
+    common::{
+        fleet::Fleet,
+        poll::poll_once,
+        simulated::{ms, simulated},
+    },
+    exclusive::timing::warm_manager,
 };
 
-on_each_store_but_quorum!(callers_are_served_by_arrival, cancelled_caller_keeps_no_position);
+simulated! {
+    without_quorum:
+        callers_are_served_by_arrival,
+        cancelled_caller_keeps_no_position;
+}
 
 type Served = Arc<Mutex<Vec<usize>>>;
 
@@ -27,24 +36,30 @@ async fn visit(locks: LockManager, served: Served, number: usize) -> Result<(), 
 }
 
 async fn managers(fleet: &Fleet) -> [LockManager; 3] {
-    [fleet.manager().await, fleet.manager().await, fleet.manager().await]
+    [warm_manager(fleet).await, warm_manager(fleet).await, warm_manager(fleet).await]
 }
 
 /// Without `fair`, the managers would take turns.
 async fn callers_are_served_by_arrival(fleet: Fleet) {
-    let (managers, served, mut calls) = (managers(&fleet).await, Served::default(), JoinSet::new());
+    let managers = managers(&fleet).await;
+    let served = Served::default();
+    let mut calls = JoinSet::new();
     let holder = managers[0].acquire("room", &LONG.fair(true)).await.expect("it is free");
     let arrivals = [1, 1, 1, 2, 0, 1, 2, 2];
+
     for (number, manager) in arrivals.into_iter().enumerate() {
         let mut call = Box::pin(visit(managers[manager].clone(), Arc::clone(&served), number));
         assert!(poll_once(call.as_mut()).await.is_none());
+
         calls.spawn(call);
         // A position is exact only up to the delay of its request.
-        sleep(Duration::from_millis(600)).await;
+        sleep(2 * ROUND_TRIP).await;
     }
+
     drop(holder);
     calls.join_all().await.into_iter().for_each(|call| call.expect("each gets its turn"));
     assert_eq!(*served.lock().expect("no panic"), Vec::from_iter(0..arrivals.len()));
+
     for locks in &managers {
         wait_until_idle(locks).await;
     }
@@ -52,11 +67,13 @@ async fn callers_are_served_by_arrival(fleet: Fleet) {
 }
 
 async fn cancelled_caller_keeps_no_position(fleet: Fleet) {
-    let ([first, second, third], fair) = (managers(&fleet).await, LONG.fair(true));
+    let [first, second, third] = managers(&fleet).await;
+    let fair = LONG.fair(true);
     let holder = first.acquire("room", &fair).await.expect("it is free");
-    let timed_out = second.acquire("room", &fair.timeout(Duration::from_millis(300))).await;
+    let timed_out = second.acquire("room", &fair.timeout(ms(300))).await;
     assert!(timed_out.is_err());
     wait_until_idle(&second).await;
+
     holder.release().await.expect("the store replies");
     assert!(third.try_acquire("room", &fair).await.expect("the store replies").is_some());
 }

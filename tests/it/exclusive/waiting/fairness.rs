@@ -12,12 +12,18 @@ use std::{
 
 use cache_lock::LockManager;
 use test_support::{LONG_LEASE, RedisServer, wait_until};
+use tokio::time::sleep;
 
 use super::{
     LONG, SECOND,
     crew::{Log, Member, Work, sections},
 };
-use crate::common::fleet::guarded;
+use crate::common::{fleet::release, simulated::simulated};
+
+simulated! {
+    alone:
+        caller_that_comes_again_at_once_leaves_turns_to_others;
+}
 
 /// The most sections of a cohort while another manager waits: the first, and one for each
 /// hand-over.
@@ -79,43 +85,29 @@ fn four_processes_take_turns_and_have_their_shares() {
     assert_fair(4);
 }
 
-/// The lead at which the test decides. If four turns in five go one way, the other way wins once in
-/// a million runs.
-const LEAD: i32 = 10;
-
-/// The number of one-section turns minus the number of longer turns. The last turn is ignored,
-/// since it may be incomplete.
-fn lead(holders: &[usize]) -> i32 {
-    let turns = holders.chunk_by(PartialEq::eq).rev().skip(1);
-    turns.map(|turn| if turn.len() == 1 { 1 } else { -1 }).sum()
-}
-
 /// Two managers of one caller each want the lock again as soon as they have released it. The
 /// sections are so long that a manager that has waited yields after each.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn caller_that_comes_again_at_once_leaves_turns_to_others() {
     let server = RedisServer::start();
     let holders = Arc::new(Mutex::new(Vec::new()));
     let mut callers = Vec::new();
+
     for id in 0..2 {
-        let builder = LockManager::builder().attempt_timeout(10 * SECOND);
-        let locks = builder.connect(&server.url()).await.expect("the server runs");
+        let locks = LockManager::connect(&server.url()).await.expect("the server runs");
         let holders = Arc::clone(&holders);
         callers.push(tokio::spawn(async move {
-            loop {
+            for _ in 0..10 {
                 let guard = locks.acquire("room", &LONG).await.expect("it gets its turn");
-                if lead(&holders.lock().expect("no panic")).abs() == LEAD {
-                    return guard.release().await.expect("the server responds");
-                }
                 holders.lock().expect("no panic").push(id);
-                tokio::time::sleep(SECOND * 3 / 10).await;
-                guard.release().await.expect("the server responds");
+                sleep(SECOND * 3 / 10).await;
+                release(guard).await;
             }
         }));
     }
+
     for caller in callers {
-        guarded(caller).await.expect("no panic");
+        caller.await.expect("no panic");
     }
     let holders = holders.lock().expect("no panic");
-    assert_eq!(lead(&holders), LEAD, "{holders:?}");
+    assert_eq!(*holders, [0, 1].repeat(10));
 }

@@ -1,29 +1,41 @@
 //! Holders and waiters that are not managers. They use a plain `SET key token NX PX`, as other
 //! libraries do.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    time::Duration,
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use cache_lock::{LockError, LockManager};
-use test_support::{RedisServer, wait_until};
-use tokio::task::JoinHandle;
+use test_support::{RedisServer, eventually};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
 
 use super::{LONG, acquiring, wait_until_clean, wait_until_idle};
-use crate::common::fleet::guarded;
+use crate::{
+    common::simulated::{ms, simulated},
+    exclusive::timing::TICK,
+};
+
+simulated! {
+    alone:
+        foreign_lock_is_waited_for,
+        lock_without_end_is_reported,
+        poller_gets_its_turn_beside_manager,
+        poller_gets_its_turn_beside_two_managers,
+        poller_gets_its_turn_beside_two_callers;
+}
 
 async fn manager(server: &RedisServer) -> LockManager {
     LockManager::connect(&server.url()).await.expect("the server runs")
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn foreign_lock_is_waited_for() {
     let server = RedisServer::start();
     let locks = manager(&server).await;
+
     // The foreign lock either expires or is deleted by its holder.
     for expire in [Some("300"), None] {
         match expire {
@@ -37,29 +49,32 @@ async fn foreign_lock_is_waited_for() {
             })
             .collect();
         if expire.is_none() {
-            tokio::time::sleep(Duration::from_millis(300)).await;
+            sleep(ms(300)).await;
             assert_eq!(server.cli(&["GET", "room"]), "theirs");
+
             let calls = server.calls("evalsha");
-            tokio::time::sleep(Duration::from_millis(300)).await;
+            sleep(ms(300)).await;
             let calls = server.calls("evalsha") - calls;
-            assert!(calls < 600, "{calls} calls of 20 callers in 300 ms");
+            // One caller polls for all, and pauses for 1 to 3 ms after each reply.
+            assert!((60..=100).contains(&calls), "{calls} calls of 20 callers in 300 ms");
+
             server.cli(&["DEL", "room"]);
         }
         for caller in callers {
-            guarded(caller).await.expect("no panic");
+            caller.await.expect("no panic");
         }
         wait_until_clean(&server).await;
     }
     wait_until_idle(&locks).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lock_without_end_is_reported() {
     let server = RedisServer::start();
     let locks = manager(&server).await;
+
     server.cli(&["SET", "room", "theirs", "NX"]);
-    let waiting = acquiring(&locks, LONG.timeout(Duration::from_millis(50)));
-    let error = guarded(waiting).await.expect_err("it is held");
+    let waiting = acquiring(&locks, LONG.timeout(ms(50)));
+    let error = waiting.await.expect_err("it is held");
     assert!(matches!(error, LockError::Contended { no_expiry: true, .. }), "{error:?}");
     wait_until_idle(&locks).await;
     assert_eq!(server.cli(&["DBSIZE"]), "1", "nothing but the foreign record");
@@ -74,11 +89,15 @@ fn hammer(
 ) -> Vec<JoinHandle<()>> {
     (0..callers)
         .map(|_| {
-            let (locks, ended, sections) = (locks.clone(), Arc::clone(ended), Arc::clone(sections));
+            let locks = locks.clone();
+            let ended = Arc::clone(ended);
+            let sections = Arc::clone(sections);
+
             tokio::spawn(async move {
                 while !ended.load(Ordering::SeqCst) {
                     let guard = acquiring(&locks, LONG).await.expect("it gets its turn");
                     sections.fetch_add(1, Ordering::SeqCst);
+                    sleep(TICK).await;
                     drop(guard);
                 }
             })
@@ -90,43 +109,46 @@ fn hammer(
 /// it.
 async fn a_poller_gets_its_turn(managers: usize, each: usize) {
     let server = RedisServer::start();
-    let (ended, sections) = (Arc::default(), Arc::default());
+    let ended = Arc::default();
+    let sections = Arc::default();
     let mut callers = Vec::new();
+
     for _ in 0..managers {
         callers.extend(hammer(&manager(&server).await, &ended, &sections, each));
     }
     for _ in 0..3 {
         let before = sections.load(Ordering::SeqCst);
-        wait_until("they run", || sections.load(Ordering::SeqCst) > before + 100);
-        let mut polls = 0;
-        wait_until("the poller has the lock", || {
-            polls += 1;
-            server.cli(&["SET", "room", "theirs", "NX", "PX", "60000"]) == "OK"
-        });
+        eventually("they run", || sections.load(Ordering::SeqCst) > before + 100).await;
+
+        let start = Instant::now();
+        while server.cli(&["SET", "room", "theirs", "NX", "PX", "60000"]) != "OK" {
+            assert!(start.elapsed() < ms(2000), "the lock is never left free");
+            sleep(TICK).await;
+        }
+
         let during = sections.load(Ordering::SeqCst);
-        tokio::time::sleep(Duration::from_millis(20)).await;
-        assert!(sections.load(Ordering::SeqCst) <= during + 1, "two hold it");
+        sleep(ms(20)).await;
+        assert_eq!(sections.load(Ordering::SeqCst), during, "two hold it");
+
         server.cli(&["DEL", "room"]);
     }
     ended.store(true, Ordering::SeqCst);
+
     for caller in callers {
-        guarded(caller).await.expect("no panic");
+        caller.await.expect("no panic");
     }
     wait_until_clean(&server).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn poller_gets_its_turn_beside_manager() {
     a_poller_gets_its_turn(1, 50).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn poller_gets_its_turn_beside_two_managers() {
     a_poller_gets_its_turn(2, 50).await;
 }
 
 /// The manager has no waiter of its own when it leaves the lock free.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn poller_gets_its_turn_beside_two_callers() {
     a_poller_gets_its_turn(2, 1).await;
 }

@@ -3,13 +3,20 @@
 use std::time::Duration;
 
 use cache_lock::{LockGuard, LockManager};
-use test_support::{RedisServer, wait_until};
+use test_support::RedisServer;
+use tokio::time::sleep;
 
 use super::{LONG, SECOND, wait_until_idle};
 use crate::common::{
     fleet::{Fleet, guarded, on_each_store},
+    simulated::simulated,
     waiters::assert_released,
 };
+
+simulated! {
+    alone:
+        many_leases_are_extended_together;
+}
 
 on_each_store! { idle_keys_leave_nothing }
 
@@ -68,26 +75,28 @@ async fn held_at_once(keys: usize, expire: Duration, rounds: u64) {
     let manager = locks.clone();
     let guards = in_tasks(keys, move |key| {
         let locks = manager.clone();
+
         async move { locks.acquire(format!("room:{key}"), &options).await.expect("it is free") }
     })
     .await;
     let counts = || (server.calls("pexpire"), server.calls("evalsha"));
     let (renewed, calls) = counts();
-    wait_until("all were extended", || counts().0 >= renewed + keys as u64 * rounds);
+    sleep(expire / 3 * rounds as u32 + expire / 6).await;
+
     let after = counts();
-    let (renewed, calls) = (after.0 - renewed, after.1 - calls);
-    eprintln!("{renewed} extensions by {calls} calls");
-    // How many are due at once depends on how fast they were acquired.
-    assert!(calls * 4 < renewed, "{renewed} extensions by {calls} calls");
+    let renewed = after.0 - renewed;
+    let calls = after.1 - calls;
+    assert_eq!(renewed, keys as u64 * rounds);
+    assert!(calls * TASKS as u64 / 2 <= renewed, "{renewed} extensions by {calls} calls");
     assert_eq!(guards.iter().filter(|guard| guard.is_lost()).count(), 0);
     assert_eq!(locks.in_hand().keys, keys);
-    // Leases that are due are briefly missing from the count while they are examined.
-    wait_until("all are looked after", || locks.in_hand().leases == keys);
+
+    assert_eq!(locks.in_hand().leases, keys);
+
     guards.into_iter().for_each(drop::<LockGuard>);
     assert_released(&locks, &server).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_leases_are_extended_together() {
     held_at_once(10_000, 12 * SECOND, 2).await;
 }

@@ -1,21 +1,29 @@
 //! The local queue of one process: order, cost and fencing tokens.
 
 use std::{
-    future::poll_fn,
     sync::{Arc, Mutex},
-    task::Poll,
+    time::Duration,
 };
 
 use cache_lock::{LockGuard, LockManager};
 use test_support::RedisServer;
-use tokio::task::JoinHandle;
+use tokio::{task::JoinHandle, time::Instant};
 
 use super::{LONG, SECOND, acquiring, poll_once, wait_until_idle};
-use crate::common::fleet::{Fleet, guarded, on_each_store};
+use crate::{
+    common::{
+        fleet::{Fleet, guarded},
+        simulated::simulated,
+    },
+    exclusive::timing::warm_up,
+};
 
-on_each_store! {
-    first_caller_is_served_first,
-    zero_timeouts_end_at_once,
+simulated! {
+    each_store:
+        first_caller_is_served_first,
+        zero_timeouts_end_at_once;
+    alone:
+        hundreds_of_sections_cost_few_commands;
 }
 
 /// The caller's index and the fencing token of each section, in order.
@@ -65,21 +73,13 @@ async fn first_caller_is_served_first(fleet: Fleet) {
     let locks = fleet.manager().await;
     let sections = Sections::default();
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
-    let section = async |number| {
-        let guard = acquiring(&locks, LONG).await.expect("it gets its turn");
-        note(&sections, number, &guard);
-        guard.release().await.expect("the store responds");
-    };
-    let mut line: Vec<_> = (0..300).map(|number| Box::pin(section(number))).collect();
-    // One task polls all callers, since a caller whose thread is delayed would lose its turn.
-    let mut guard = Some(guard);
-    poll_fn(|context| {
-        line.retain_mut(|caller| caller.as_mut().poll(context).is_pending());
-        drop(guard.take());
-        if line.is_empty() { Poll::Ready(()) } else { Poll::Pending }
-    })
-    .await;
+
+    let line = line(&locks, 300, &sections);
+    drop(guard);
+    all(line).await;
+
     assert_rising(&sections, 300);
+
     let order: Vec<_> =
         sections.lock().expect("no panic").iter().map(|&(number, _)| number).collect();
     assert!(order.is_sorted(), "{order:?}");
@@ -91,32 +91,40 @@ async fn first_caller_is_served_first(fleet: Fleet) {
 async fn zero_timeouts_end_at_once(fleet: Fleet) {
     let locks = fleet.manager().await;
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
+
     // Each request starts as EVALSHA. EVAL is not counted, since it also probes new connections.
     let calls = || fleet.server().map(|server| server.calls("evalsha"));
+    let start = Instant::now();
     let before = calls();
+
     for _ in 0..100 {
         let taken = locks.try_acquire("room", &LONG).await.expect("the store is not needed");
         assert!(taken.is_none(), "two hold it");
     }
     assert_eq!(calls(), before);
+    assert_eq!(start.elapsed(), Duration::ZERO);
+
     drop(guard);
     wait_until_idle(&locks).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hundreds_of_sections_cost_few_commands() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("the server runs");
+    warm_up(&locks).await;
     let sections = Sections::default();
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
     let line = line(&locks, 1000, &sections);
     let before = server.calls("evalsha");
+
     drop(guard);
     all(line).await;
     wait_until_idle(&locks).await;
     assert_rising(&sections, 1000);
+
     let calls = server.calls("evalsha") - before;
-    assert!(calls < 50, "{calls} calls for 1000 sections");
+    assert_eq!(calls, 2, "one pass reserves the fencing tokens, and one request releases");
+
     let (fence, time) = fence_and_time(&server);
     assert!(fence <= time, "{fence} is ahead of the time {time}");
 }

@@ -3,15 +3,24 @@
 use std::time::Duration;
 
 use cache_lock::{LockManager, LockOptions};
-use test_support::wait_until;
-use tokio::task::JoinSet;
+use test_support::eventually;
+use tokio::{task::JoinSet, time::Instant};
 
 use super::{LONG, SECOND, acquiring, listed, poll_once, wait_until_idle};
-use crate::common::fleet::{Fleet, guarded, on_each_store};
+use crate::{
+    common::{
+        fleet::Fleet,
+        simulated::{ms, simulated},
+    },
+    exclusive::timing::{assert_within, pttl_of, round_trip, validity, warm_manager},
+};
 
-on_each_store! {
-    each_gets_lease_that_it_requests,
-    each_waits_for_its_own_timeout,
+simulated! {
+    each_store:
+        each_gets_lease_that_it_requests,
+        each_waits_for_its_own_timeout;
+    alone:
+        waiter_that_gives_up_leaves_list;
 }
 
 const EXPIRES: [Duration; 5] = [
@@ -26,46 +35,42 @@ async fn each_gets_lease_that_it_requests(fleet: Fleet) {
     let locks = fleet.manager().await;
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
     let mut line = JoinSet::new();
+
     for number in 0..60 {
-        let (expire, renew) = (EXPIRES[number % 5], number % 2 == 0);
+        let expire = EXPIRES[number % 5];
+        let renew = number % 2 == 0;
         let mut options = LONG.expire(expire).renew(renew);
         if number % 4 == 0 {
             options = options.max_hold(expire * 3);
         }
+
         let mut waiting = acquiring(&locks, options);
         poll_once(&mut waiting);
         line.spawn(async move { (expire, renew, waiting.await) });
     }
+
     drop(guard);
-    // Join in the order of the grants: a waiter that a busy core does not poll in time is queued
-    // again.
-    while let Some(waited) = guarded(line.join_next()).await {
+    while let Some(waited) = line.join_next().await {
         let (expire, renew, acquired) = waited.expect("no panic");
         let guard = acquired.expect("it gets its turn");
-        let remaining = guard.remaining();
-        let ratio = remaining.as_secs_f64() / expire.as_secs_f64();
-        // A core may be blocked for a second before this check, and a short lease may have expired
-        // by then.
-        let least = match (renew, expire < 10 * SECOND) {
-            (_, true) => -1.0,
-            (true, false) => 0.4,
-            (false, false) => 0.8,
-        };
-        assert!(ratio > least, "{remaining:?} of {expire:?}, renew {renew}");
-        assert!(ratio <= 1.0, "{remaining:?} of {expire:?}");
+        let least = if renew { expire / 2 } else { expire * 9 / 10 };
+        assert_within(guard.remaining(), least..=validity(expire));
+
         if let Some(server) = fleet.server() {
             // The record is about as long as this holder's lease, which bounds the wait of others
             // if the holder dies now.
-            let left: f64 = server.cli(&["PTTL", "room"]).parse().expect("a number");
-            assert!(left / 1000.0 <= expire.as_secs_f64() * 1.02 + 0.01, "{left} of {expire:?}");
+            assert_within(pttl_of(server, "room"), guard.remaining()..=expire);
         }
+
         drop(guard);
     }
     wait_until_idle(&locks).await;
 }
 
 async fn each_waits_for_its_own_timeout(fleet: Fleet) {
-    let (locks, holder) = (fleet.manager().await, fleet.manager().await);
+    let locks = warm_manager(&fleet).await;
+    let holder = warm_manager(&fleet).await;
+
     // In the first round another manager holds the lock, and in the second the waiters' own does.
     for holder in [&holder, &locks] {
         let guard = holder.acquire("room", &LONG).await.expect("it is free");
@@ -73,25 +78,34 @@ async fn each_waits_for_its_own_timeout(fleet: Fleet) {
         let short_waits: Vec<_> = timeouts
             .into_iter()
             .map(|timeout| {
-                let options = LONG.timeout(Duration::from_millis(timeout));
-                tokio::spawn(acquiring(&locks, options))
+                let timeout = ms(timeout);
+                let latest = timeout + 2 * round_trip(&fleet);
+                let waiting = acquiring(&locks, LONG.timeout(timeout));
+                tokio::spawn(async move {
+                    let start = Instant::now();
+                    let result = waiting.await;
+                    assert_within(start.elapsed(), timeout..=latest);
+                    result
+                })
             })
             .collect();
         let long_waits: Vec<_> =
             (0..5).map(|_| tokio::spawn(one_section(locks.clone(), LONG))).collect();
         for waiting in short_waits {
-            let error = guarded(waiting).await.expect("no panic").expect_err("it is held");
+            let error = waiting.await.expect("no panic").expect_err("it is held");
             assert!(error.is_contended(), "{error}");
         }
         assert_eq!(locks.in_hand().keys, 1);
+
         drop(guard);
         for waiting in long_waits {
-            guarded(waiting).await.expect("no panic");
+            waiting.await.expect("no panic");
         }
         wait_until_idle(&locks).await;
     }
+
     if let Some(server) = fleet.server() {
-        wait_until("the waiting list is empty", || listed(server).is_empty());
+        eventually("the waiting list is empty", || listed(server).is_empty()).await;
     }
 }
 
@@ -101,15 +115,15 @@ async fn one_section(locks: LockManager, options: LockOptions) {
 }
 
 /// The waiter's last request, at its deadline, does not join the waiting list.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiter_that_gives_up_leaves_list() {
     let fleet = Fleet::redis();
     let server = fleet.server().expect("it is one");
     let locks = fleet.manager().await;
+
     server.cli(&["SET", "room", "theirs", "NX"]);
     for timeout in 1..100 {
-        let options = LONG.timeout(Duration::from_millis(timeout));
-        let error = guarded(acquiring(&locks, options)).await.expect_err("it is held");
+        let options = LONG.timeout(ms(timeout));
+        let error = acquiring(&locks, options).await.expect_err("it is held");
         assert!(error.is_contended(), "{error}");
         wait_until_idle(&locks).await;
         assert!(listed(server).is_empty(), "after {timeout} ms");

@@ -4,20 +4,25 @@ use std::time::Duration;
 
 use cache_lock::{LockError, LockManager, LockOptions};
 use futures_util::{StreamExt as _, stream};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use super::{LONG, SECOND, acquiring, poll_once};
-use crate::common::{
-    fleet::{Fleet, on_each_store},
-    poll::slowly,
+use super::{LONG, Offer, SECOND, acquiring, poll_once};
+use crate::{
+    common::{
+        fleet::Fleet,
+        poll::slowly,
+        simulated::{ms, simulated},
+    },
+    exclusive::timing::{ATTEMPT, HEAD_START, assert_within, warm_manager},
 };
 
-on_each_store! {
-    consumer_of_buffered_calls_takes_their_lock,
-    call_passes_many_parked_waiters,
-    slow_caller_alone_gets_its_lock_with_most_of_its_lease,
-    rarely_polled_caller_keeps_no_other_manager_out,
-    parked_inner_call_blocks_no_other,
+simulated! {
+    each_store:
+        consumer_of_buffered_calls_takes_their_lock,
+        slow_caller_alone_gets_its_lock_with_most_of_its_lease,
+        parked_inner_call_blocks_no_other,
+        rarely_polled_caller_keeps_no_other_manager_out,
+        call_passes_many_parked_waiters;
 }
 
 async fn section(locks: &LockManager, options: LockOptions) -> Result<(), LockError> {
@@ -27,20 +32,26 @@ async fn section(locks: &LockManager, options: LockOptions) -> Result<(), LockEr
 async fn consumer_of_buffered_calls_takes_their_lock(fleet: Fleet) {
     let locks = fleet.manager().await;
     let mut calls = stream::iter(0..12).map(|_| locks.acquire("room", &LONG)).buffer_unordered(12);
+
     while let Some(guard) = calls.next().await {
         drop(guard.expect("no section runs for long"));
         section(&locks, LONG).await.expect("no section runs");
     }
 }
 
-/// A turn of 100 ms for each would outlast the timeout.
+/// After the head start, 1, 2, 4 and so on waiters are called every 20 ms. The tenth round reaches
+/// the last one.
 async fn call_passes_many_parked_waiters(fleet: Fleet) {
-    let locks = fleet.manager().await;
+    let locks = warm_manager(&fleet).await;
     let holder = locks.acquire("room", &LONG).await.expect("it is free");
     let mut parked: Vec<_> = (0..1000).map(|_| acquiring(&locks, LONG)).collect();
+
     parked.iter_mut().for_each(poll_once);
+
+    let offer = Offer::watch(&mut parked[0]);
     drop(holder);
-    section(&locks, LONG).await.expect("no section runs");
+    let _guard = locks.acquire("room", &LONG).await.expect("no section runs");
+    assert_eq!(offer.age(), HEAD_START + 9 * ms(20));
 }
 
 /// Its delay is longer than any offer.
@@ -50,6 +61,7 @@ async fn slow_caller_alone_gets_its_lock_with_most_of_its_lease(fleet: Fleet) {
         let guard = slowly(SECOND * 2, locks.acquire(key, &options)).await.expect("it is free");
         assert!(guard.remaining() > SECOND * 3, "{key}: {:?}", guard.remaining());
     };
+
     let options = LONG.expire(SECOND * 5);
     tokio::join!(call("renewed", options), call("unrenewed", options.renew(false)));
 }
@@ -57,28 +69,37 @@ async fn slow_caller_alone_gets_its_lock_with_most_of_its_lease(fleet: Fleet) {
 /// The caller is polled only when the test says so. Growing turns would soon outlast the other
 /// manager's timeout.
 async fn rarely_polled_caller_keeps_no_other_manager_out(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let mut rare = acquiring(&here, LONG.timeout(Duration::MAX));
+
     for _ in 0..6 {
+        let start = Instant::now();
         let holder = there.acquire("room", &LONG).await.expect("no section runs");
+        assert_within(start.elapsed(), Duration::ZERO..=ATTEMPT);
+
         poll_once(&mut rare);
         drop(holder);
+
         // Time for the offer.
-        sleep(Duration::from_millis(200)).await;
+        sleep(ms(200)).await;
     }
     section(&there, LONG).await.expect("no section runs");
 }
 
 async fn parked_inner_call_blocks_no_other(fleet: Fleet) {
-    let (locks, options) = (fleet.manager().await, LONG.reentrant(true));
+    let locks = fleet.manager().await;
+    let options = LONG.reentrant(true);
     let body = async |_: &_| {
         let mut first = Box::pin(section(&locks, options));
         let mut parked = Box::pin(section(&locks, options));
         assert!(crate::common::poll::poll_once(first.as_mut()).await.is_none());
         assert!(crate::common::poll::poll_once(parked.as_mut()).await.is_none());
+
         first.await?;
         section(&locks, options).await?;
         parked.await
     };
+
     locks.run("room", &options, body).await.expect("it is free").expect("each gets its turn");
 }

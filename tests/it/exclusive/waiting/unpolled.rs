@@ -10,36 +10,52 @@ use std::{
     time::Duration,
 };
 
-use cache_lock::{BackendErrorKind, LockError, LockGuard, LockManager, LockOptions};
-use test_support::{RedisServer, wait_until};
-use tokio::sync::oneshot;
+use cache_lock::{
+    BackendErrorKind, LockError, LockGuard, LockManager, LockOptions, ReleaseOutcome,
+};
+use test_support::{RedisServer, eventually, simulation::ROUND_TRIP, wait_until};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep},
+};
 
 use super::{
-    Acquiring, LONG, SECOND, acquiring, poll_once, wait_until_clean, wait_until_idle,
+    Acquiring, LONG, Offer, SECOND, acquiring, poll_once, wait_until_clean, wait_until_idle,
     wait_until_listed,
 };
-use crate::common::{
-    fleet::{Fleet, guarded, on_each_store},
-    monitor::Monitor,
+use crate::{
+    common::{
+        fleet::{Fleet, guarded, on_store},
+        monitor::Monitor,
+        simulated::{ms, simulated},
+    },
+    exclusive::timing::{ATTEMPT, HEAD_START, assert_within, round_trip, warm_manager},
 };
 
-on_each_store! {
-    grant_to_unpolled_waiter_passes_on,
-    grant_to_unpolled_waiter_passes_to_other_manager,
-    unpolled_waiters_stop_no_later_waiter,
-    waiter_polled_after_its_timeout_is_stalled;
+simulated! {
+    each_store:
+        grant_to_unpolled_waiter_passes_on,
+        grant_to_unpolled_waiter_passes_to_other_manager,
+        waiter_polled_after_its_timeout_is_stalled,
+        unpolled_waiters_stop_no_later_waiter;
     with_requests:
-    unpolled_request_stops_no_other_caller,
-    unpolled_release_stops_no_other_caller,
-    blocked_thread_stops_no_other_caller,
+        unpolled_request_stops_no_other_caller,
+        unpolled_release_stops_no_other_caller;
+    alone:
+        grant_by_push_to_unpolled_waiter_passes_on,
+        lease_of_unpolled_waiter_is_not_extended;
 }
+
+on_store!(redis: blocked_thread_stops_no_other_caller);
+on_store!(cluster: blocked_thread_stops_no_other_caller);
+on_store!(quorum: blocked_thread_stops_no_other_caller);
 
 async fn taken(locks: &LockManager) -> LockGuard {
     locks.acquire("room", &LONG).await.expect("the lock is free")
 }
 
 async fn release(guard: LockGuard) {
-    guard.release().await.expect("the store responds");
+    assert_eq!(guard.release().await.expect("the store responds"), ReleaseOutcome::Released);
 }
 
 /// A caller that was left unpolled gets the lock when it is polled again.
@@ -49,24 +65,30 @@ async fn comes_back(unpolled: Acquiring, locks: &LockManager) {
 }
 
 async fn grant_to_unpolled_waiter_passes_on(fleet: Fleet) {
-    let locks = fleet.manager().await;
+    let locks = warm_manager(&fleet).await;
     let guard = taken(&locks).await;
     let mut unpolled = acquiring(&locks, LONG);
-    poll_once(&mut unpolled);
+
+    let offer = Offer::watch(&mut unpolled);
+
     release(guard).await;
-    release(taken(&locks).await).await;
+    let guard = taken(&locks).await;
+    assert_eq!(offer.age(), HEAD_START);
+
+    release(guard).await;
     comes_back(unpolled, &locks).await;
 }
 
 /// The server is not at fault, and the error says so.
 async fn waiter_polled_after_its_timeout_is_stalled(fleet: Fleet) {
-    let locks = fleet.build(LockManager::builder().attempt_timeout(SECOND)).await;
+    let locks = fleet.manager().await;
     let guard = taken(&locks).await;
     let mut unpolled = acquiring(&locks, LONG.timeout(SECOND * 3 / 2));
+
     poll_once(&mut unpolled);
     release(guard).await;
     release(taken(&locks).await).await;
-    tokio::time::sleep(SECOND * 5 / 2).await;
+    sleep(SECOND * 5 / 2).await;
     let error = unpolled.await.expect_err("its time has expired");
     let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
     assert_eq!(source.kind(), BackendErrorKind::Stalled, "{error}");
@@ -74,12 +96,24 @@ async fn waiter_polled_after_its_timeout_is_stalled(fleet: Fleet) {
 }
 
 async fn grant_to_unpolled_waiter_passes_to_other_manager(fleet: Fleet) {
-    let (locks, other) = (fleet.manager().await, fleet.manager().await);
+    let locks = warm_manager(&fleet).await;
+    let other = warm_manager(&fleet).await;
     let guard = taken(&locks).await;
     let mut unpolled = acquiring(&locks, LONG);
-    poll_once(&mut unpolled);
+
+    let offer = Offer::watch(&mut unpolled);
+
     release(guard).await;
-    release(taken(&other).await).await;
+    sleep(HEAD_START / 2).await;
+    let guard = taken(&other).await;
+    if fleet.is_in_memory() || fleet.is_quorum() {
+        // No demand arrives, so the offer lasts an attempt. Polls are up to 4 ms apart.
+        assert_within(offer.age(), HEAD_START..=ATTEMPT + ms(4) + 4 * round_trip(&fleet));
+    } else {
+        assert_eq!(offer.age(), HEAD_START + 2 * ROUND_TRIP, "a release and a claim follow");
+    }
+
+    release(guard).await;
     comes_back(unpolled, &locks).await;
     wait_until_idle(&other).await;
 }
@@ -88,10 +122,12 @@ async fn unpolled_waiters_stop_no_later_waiter(fleet: Fleet) {
     let locks = fleet.manager().await;
     let guard = taken(&locks).await;
     let mut unpolled: Vec<_> = (0..10).map(|_| acquiring(&locks, LONG)).collect();
+
     unpolled.iter_mut().for_each(poll_once);
     let last = acquiring(&locks, LONG);
     release(guard).await;
     release(last.await.expect("the lock is free")).await;
+
     for waiter in unpolled {
         release(waiter.await.expect("the lock is free")).await;
     }
@@ -106,17 +142,21 @@ fn in_flight(locks: &LockManager) -> Acquiring {
 }
 
 async fn unpolled_request_stops_no_other_caller(fleet: Fleet) {
-    let (locks, other) = (fleet.manager().await, fleet.manager().await);
+    let locks = fleet.manager().await;
+    let other = fleet.manager().await;
     let unpolled = in_flight(&locks);
+
     release(taken(&other).await).await;
     release(taken(&locks).await).await;
     comes_back(unpolled, &locks).await;
 }
 
 async fn unpolled_release_stops_no_other_caller(fleet: Fleet) {
-    let (locks, other) = (fleet.manager().await, fleet.manager().await);
+    let locks = fleet.manager().await;
+    let other = fleet.manager().await;
     let mut releasing = Box::pin(taken(&locks).await.release());
     assert!(releasing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+
     let mut unpolled = acquiring(&locks, LONG);
     poll_once(&mut unpolled);
     release(taken(&other).await).await;
@@ -151,27 +191,35 @@ async fn blocked_thread_stops_no_other_caller(fleet: Fleet) {
 }
 
 /// A manager whose only waiter is left unpolled is granted the lock, by push.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn grant_by_push_to_unpolled_waiter_passes_on() {
     let fleet = Fleet::redis();
     let server = fleet.server().expect("it is one");
-    let (holder, locks, other) =
-        (fleet.manager().await, fleet.manager().await, fleet.manager().await);
+    let holder = warm_manager(&fleet).await;
+    let locks = warm_manager(&fleet).await;
+    let other = warm_manager(&fleet).await;
     let guard = taken(&holder).await;
     let mut unpolled = acquiring(&locks, LONG);
+
     poll_once(&mut unpolled);
     wait_until_listed(server, 1).await;
+
     let waiting = tokio::spawn(acquiring(&other, LONG));
     wait_until_listed(server, 2).await;
+
+    // Each of the two managers gets the lock by a release and a claim. A yield may add 4 ms.
+    let start = Instant::now();
     release(guard).await;
-    release(waiting.await.expect("no panic").expect("the lock is free")).await;
+    let guard = waiting.await.expect("no panic").expect("the lock is free");
+    let earliest = HEAD_START + 4 * ROUND_TRIP;
+    assert_within(start.elapsed(), earliest..=earliest + ms(4));
+
+    release(guard).await;
     comes_back(unpolled, &locks).await;
     wait_until_clean(server).await;
 }
 
 /// A lease of which more than a third is used up is extended as soon as its section begins, and not
 /// before.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lease_of_unpolled_waiter_is_not_extended() {
     const EXPIRE: LockOptions = LONG.expire(SECOND.saturating_mul(6));
     let fleet = Fleet::redis();
@@ -180,7 +228,7 @@ async fn lease_of_unpolled_waiter_is_not_extended() {
     let guard = locks.acquire("room", &EXPIRE.renew(false)).await.expect("it is free");
     let mut unpolled = acquiring(&locks, EXPIRE);
     poll_once(&mut unpolled);
-    tokio::time::sleep(SECOND * 5 / 2).await;
+    sleep(SECOND * 5 / 2).await;
     let monitor = Monitor::of(server);
     release(guard).await;
     // The lease is passed on, and released because there is no other waiter.
@@ -192,10 +240,10 @@ async fn lease_of_unpolled_waiter_is_not_extended() {
     // The same with a caller that is polled.
     let guard = locks.acquire("room", &EXPIRE.renew(false)).await.expect("it is free");
     let waiting = tokio::spawn(acquiring(&locks, EXPIRE));
-    tokio::time::sleep(SECOND * 5 / 2).await;
+    sleep(SECOND * 5 / 2).await;
     release(guard).await;
     let guard = waiting.await.expect("no panic").expect("it is free");
-    wait_until("it is extended", || monitor.calls(server).iter().any(|call| call.keys == 1));
+    eventually("it is extended", || monitor.calls(server).iter().any(|call| call.keys == 1)).await;
     release(guard).await;
     comes_back(unpolled, &locks).await;
 }
@@ -277,7 +325,7 @@ async fn without_driver<T>(locks: &LockManager, meanwhile: impl Future<Output = 
     while !brake.is_held.load(Ordering::SeqCst) {
         let mut waiter = Box::pin(locks.acquire("hall", &options));
         let _ = waiter.as_mut().poll(&mut Context::from_waker(&waker));
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        sleep(Duration::from_millis(50)).await;
     }
     let outcome = meanwhile.await;
     brake.go_on.wait();
