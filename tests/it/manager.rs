@@ -13,4 +13,5 @@ mod prefixes;
 mod runtimes;
 mod scope;
 mod shutdown;
+pub(crate) mod timing;
 mod tracing;

@@ -14,7 +14,6 @@ use std::{
 };
 
 use cache_lock::{LockError, LockManager, LockOptions, LostReason, OnLost, cache_lock};
-use test_support::wait_until;
 use tokio::sync::{Notify, Semaphore};
 
 use crate::common::{
@@ -103,6 +102,7 @@ impl Job {
     /// Polls a call until its body has started.
     async fn start(&self, mut call: Call) -> Call {
         tokio::select! {
+            biased;
             ended = &mut call => panic!("the call has ended: {ended:?}"),
             () = self.started.notified() => call,
         }

@@ -1,6 +1,13 @@
 //! The arguments of the attribute.
 
+use tokio::time::Instant;
+
 use super::*;
+use crate::{common::simulated::simulated, manager::timing::validity};
+
+simulated! {
+    alone: on_lost_cancels_or_lets_finish;
+}
 
 #[cache_lock(prefix = "when", when = { evaluations.fetch_add(1, Ordering::Relaxed); locked }, bind = lock)]
 async fn when(locked: bool, evaluations: &AtomicUsize) -> Result<bool, LockError> {
@@ -147,14 +154,19 @@ impl From<LockError> for Early {
     }
 }
 
-#[tokio::test]
 async fn on_lost_cancels_or_lets_finish() {
-    let (locks, ended) = (LockManager::in_memory(), AtomicUsize::new(0));
+    let locks = LockManager::in_memory();
+    let ended = AtomicUsize::new(0);
+
+    let start = Instant::now();
     assert!(locks.scope(cancelled(&ended)).await.expect_err("lost").is_lost());
+    assert_eq!(start.elapsed(), validity(SHORT));
     assert_eq!(ended.load(Ordering::Relaxed), 0);
+
     assert!(locks.scope(finished(&ended)).await.expect("finished"));
     assert_eq!(ended.load(Ordering::Relaxed), 1);
     assert_eq!(locks.scope(cancelled_with_closure()).await, Err(Early));
+
     for locked in [true, false] {
         let ran = locks.scope(finished_perhaps_without_a_lock(locked)).await;
         assert_eq!(ran.expect("free"), locked);

@@ -1,6 +1,13 @@
 //! When and how the key is built.
 
+use tokio::time::Instant;
+
 use super::*;
+use crate::common::simulated::{ms, simulated};
+
+simulated! {
+    alone: key_is_evaluated_once_despite_retries;
+}
 
 /// A key part that counts how often it is evaluated.
 struct Counted<'a>(&'a AtomicUsize);
@@ -18,14 +25,16 @@ async fn once(id: Counted<'_>) -> Result<String, LockError> {
     Ok(lock.key().to_string())
 }
 
-#[tokio::test]
 async fn key_is_evaluated_once_despite_retries() {
     let locks = LockManager::in_memory();
     let evaluations = AtomicUsize::new(0);
     assert_eq!(locks.scope(once(Counted(&evaluations))).await.expect("free"), "once:x");
     assert_eq!(evaluations.load(Ordering::Relaxed), 1);
+
     let _held = locks.acquire("once:x", &LockOptions::new()).await.expect("free");
+    let start = Instant::now();
     assert!(locks.scope(once(Counted(&evaluations))).await.expect_err("held").is_contended());
+    assert_eq!(start.elapsed(), ms(20));
     assert_eq!(evaluations.load(Ordering::Relaxed), 2);
 }
 

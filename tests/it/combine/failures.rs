@@ -4,22 +4,33 @@ use std::time::Duration;
 
 use cache_lock::{LostReason, OnLost};
 use test_support::wait_until;
+use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::common::fleet::{loss, on_each_store};
+use crate::{
+    common::{
+        fleet::{loss, on_each_store},
+        simulated::{ms, simulated},
+    },
+    manager::timing::validity,
+};
 
 on_each_store!(
-    call_that_leaves_before_its_group_is_not_processed,
-    started_group_outlasts_timeouts_and_dropped_callers,
     body_is_cancelled_with_its_last_caller,
     last_caller_cancels_the_body_without_its_runtime,
     oldest_waiting_caller_gets_the_error,
     oldest_caller_gets_the_panic,
     wrong_number_of_results_fails_all,
-    loss_reaches_the_whole_group,
     shutdown_refuses_waiting_calls,
-    settings_that_contradict_a_group_are_refused,
+    settings_that_contradict_a_group_are_refused
 );
+
+simulated! {
+    each_store:
+        call_that_leaves_before_its_group_is_not_processed,
+        started_group_outlasts_timeouts_and_dropped_callers,
+        loss_reaches_the_whole_group;
+}
 
 const BRIEF: LockOptions = PATIENT.timeout(Duration::from_millis(300));
 
@@ -36,13 +47,20 @@ fn assert_group_failed(sold: Sold, text: &str) {
 async fn call_that_leaves_before_its_group_is_not_processed(fleet: Fleet) {
     let shop = Shop::open(&fleet).await;
     let holder = shop.hold().await;
-    let (staying, dropped) = (shop.call(&[1]).await, shop.call(&[2]).await);
-    let (parked, polled) = (shop.call_with(BRIEF, &[3]).await, shop.call_with(BRIEF, &[4]).await);
+
+    let start = Instant::now();
+    let staying = shop.call(&[1]).await;
+    let dropped = shop.call(&[2]).await;
+    let parked = shop.call_with(BRIEF, &[3]).await;
+    let polled = shop.call_with(BRIEF, &[4]).await;
     drop(dropped);
     assert!(lock_error(polled.await).is_contended());
+    assert_eq!(start.elapsed(), ms(300));
+
     drop(holder);
     staying.await.expect("it is sold");
     assert_eq!(shop.groups(), [[1]], "the parked call's time has run out");
+
     // The parked call may get the free lock, like any caller that is polled late.
     let is_sold = parked.await.is_ok();
     assert_eq!(shop.groups().len(), 1 + usize::from(is_sold));
@@ -53,8 +71,9 @@ async fn started_group_outlasts_timeouts_and_dropped_callers(fleet: Fleet) {
     let calls = shop.group_of(PATIENT.timeout(Duration::from_secs(2)), &[1, 2]).await;
     let [first, second] = calls.try_into().expect("there are two");
     shop.wait_for_groups(1).await;
+
     first.abort();
-    tokio::time::sleep(Duration::from_millis(2100)).await;
+    sleep(ms(2100)).await;
     shop.gate.add_permits(1);
     assert_eq!(second.await.expect("no panic").expect("it is sold"), [4]);
     assert_eq!(shop.groups(), [[1, 2]]);
@@ -122,7 +141,10 @@ async fn loss_reaches_the_whole_group(fleet: Fleet) {
         let options = PATIENT.expire(Duration::from_secs(1)).renew(false).on_lost(on_lost);
         let calls = shop.group_of(options, &[1, 2]).await;
         shop.wait_for_groups(1).await;
-        wait_until("the lease has ended", || shop.locks.in_hand().leases == 0);
+
+        sleep(validity(ms(1000))).await;
+        assert_eq!(shop.locks.in_hand().leases, 0, "the lease has ended");
+
         shop.gate.add_permits(1);
         for call in calls {
             match (on_lost, call.await.expect("no panic")) {

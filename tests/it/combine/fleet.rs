@@ -10,20 +10,30 @@ use std::{
 };
 
 use cache_lock::{LockError, LockGuard, LockManager, LockOptions, cache_lock};
-use test_support::{LONG_LEASE, RedisServer, Reply, wait_until};
-use tokio::{sync::Semaphore, task::JoinHandle};
+use test_support::{LONG_LEASE, RedisServer, Reply, eventually};
+use tokio::{sync::Semaphore, task::JoinHandle, time::sleep};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, on_store},
+    fleet::{Fleet, PATIENT},
+    simulated::simulated,
     waiters::wait_until_idle,
 };
 
-on_store!(redis: calls_of_all_managers_share_a_group, full_group_is_followed_by_another, drain_waits_for_posted_calls);
-on_store!(cluster: calls_of_all_managers_share_a_group, full_group_is_followed_by_another, drain_waits_for_posted_calls);
+simulated! {
+    [redis, cluster]:
+        calls_of_all_managers_share_a_group,
+        full_group_is_followed_by_another,
+        drain_waits_for_posted_calls;
+    alone:
+        namespaces_have_their_own_groups,
+        dropped_member_keeps_its_enclosing_lock_until_the_verdict;
+}
 
 const KEY: &str = "stock:7";
 /// The body fails for this item.
 const BAD: u32 = 666;
+/// How long a group's record outlasts its last renewal or its verdict.
+const GROUP_LIFETIME: Duration = Duration::from_secs(5);
 
 /// Each body waits for a permit of `gate`.
 struct Shop {
@@ -87,7 +97,7 @@ impl Shop {
 
     /// Returns once the groups on the server have this many places left, so the call has been
     /// posted.
-    fn post(
+    async fn post(
         self: &Arc<Self>,
         server: &RedisServer,
         locks: &LockManager,
@@ -95,16 +105,16 @@ impl Shop {
         room: i64,
     ) -> JoinHandle<Sold> {
         let call = tokio::spawn(self.call(locks, buyers));
-        wait_for_room(server, room);
+        wait_for_room(server, room).await;
         call
     }
 }
 
-fn wait_for_room(server: &RedisServer, room: i64) {
+async fn wait_for_room(server: &RedisServer, room: i64) {
     const SUM: &str = "local sum = 0 for _, key in ipairs(redis.call('KEYS', '*.group:result')) do \
         sum = sum + math.max(redis.call('HGET', key, 'room') or 0, 0) end return sum";
     let key = ["EVAL", SUM, "1", KEY];
-    wait_until("the call is posted", || server.command(&key) == Ok(Reply::Integer(room)));
+    eventually("the call is posted", || server.command(&key) == Ok(Reply::Integer(room))).await;
 }
 
 fn server_of(fleet: &Fleet) -> &RedisServer {
@@ -114,19 +124,14 @@ fn server_of(fleet: &Fleet) -> &RedisServer {
     }
 }
 
-/// Its requests do not time out on a busy machine.
-async fn manager(fleet: &Fleet) -> LockManager {
-    fleet.build(builder()).await
-}
-
 fn builder() -> cache_lock::LockManagerBuilder {
-    LockManager::builder().expire(LONG_LEASE).attempt_timeout(Duration::from_secs(20))
+    LockManager::builder().expire(LONG_LEASE)
 }
 
 /// Three managers, and a lock of a fourth behind which their calls gather.
 async fn gathering(fleet: &Fleet) -> ([LockManager; 3], LockGuard) {
-    let holder = manager(fleet).await.lock(KEY).await.expect("it is free");
-    ([manager(fleet).await, manager(fleet).await, manager(fleet).await], holder)
+    let holder = fleet.manager().await.lock(KEY).await.expect("it is free");
+    ([fleet.manager().await, fleet.manager().await, fleet.manager().await], holder)
 }
 
 async fn sold(call: JoinHandle<Sold>) -> Vec<u32> {
@@ -134,12 +139,15 @@ async fn sold(call: JoinHandle<Sold>) -> Vec<u32> {
 }
 
 async fn calls_of_all_managers_share_a_group(fleet: Fleet) {
-    let ((managers, holder), shop, server) =
-        (gathering(&fleet).await, Shop::open(), server_of(&fleet));
-    let first = shop.post(server, &managers[0], &[1], 4);
-    let second = shop.post(server, &managers[1], &[2, 3], 2);
-    let third = shop.post(server, &managers[2], &[4], 1);
-    let fourth = shop.post(server, &managers[0], &[5], 0);
+    let (managers, holder) = gathering(&fleet).await;
+    let shop = Shop::open();
+    let server = server_of(&fleet);
+
+    let first = shop.post(server, &managers[0], &[1], 4).await;
+    let second = shop.post(server, &managers[1], &[2, 3], 2).await;
+    let third = shop.post(server, &managers[2], &[4], 1).await;
+    let fourth = shop.post(server, &managers[0], &[5], 0).await;
+
     drop(holder);
     let results = [sold(first).await, sold(second).await, sold(third).await, sold(fourth).await];
     assert_eq!(results, [vec![10], vec![20, 30], vec![40], vec![50]]);
@@ -148,33 +156,43 @@ async fn calls_of_all_managers_share_a_group(fleet: Fleet) {
         managers.each_ref().map(|locks| (locks.stats().groups, locks.stats().went_local)),
         [(1, 0), (0, 0), (0, 0)]
     );
+
     for locks in &managers {
         wait_until_idle(locks).await;
     }
     assert_eq!(Arc::strong_count(&shop), 1);
-    wait_until("the group's record has expired", || fleet.records() == 0);
+
+    sleep(GROUP_LIFETIME).await;
+    assert_eq!(fleet.records(), 0, "the group's record has expired");
 }
 
 async fn full_group_is_followed_by_another(fleet: Fleet) {
-    let ((managers, holder), shop, server) =
-        (gathering(&fleet).await, Shop::open(), server_of(&fleet));
-    let first = shop.post(server, &managers[0], &[1, 2, 3, 4], 1);
-    let second = shop.post(server, &managers[1], &[5, 6], 4);
-    let third = shop.post(server, &managers[2], &[7], 3);
+    let (managers, holder) = gathering(&fleet).await;
+    let shop = Shop::open();
+    let server = server_of(&fleet);
+
+    let first = shop.post(server, &managers[0], &[1, 2, 3, 4], 1).await;
+    let second = shop.post(server, &managers[1], &[5, 6], 4).await;
+    let third = shop.post(server, &managers[2], &[7], 3).await;
+
     drop(holder);
     assert_eq!(
         [sold(first).await.len(), sold(second).await.len(), sold(third).await.len()],
         [4, 2, 1]
     );
+
     let mut groups = shop.groups();
     groups.sort();
     assert_eq!(groups, [vec![1, 2, 3, 4], vec![5, 6, 7]]);
 }
 
 async fn drain_waits_for_posted_calls(fleet: Fleet) {
-    let (([leader, member, _], holder), shop, server) =
-        (gathering(&fleet).await, Shop::open(), server_of(&fleet));
-    let calls = [shop.post(server, &leader, &[1], 4), shop.post(server, &member, &[2], 3)];
+    let ([leader, member, _], holder) = gathering(&fleet).await;
+    let shop = Shop::open();
+    let server = server_of(&fleet);
+    let calls =
+        [shop.post(server, &leader, &[1], 4).await, shop.post(server, &member, &[2], 3).await];
+
     let drains = [&leader, &member].map(|locks| {
         let locks = locks.clone();
         tokio::spawn(async move { locks.drain(Duration::MAX).await })
@@ -183,6 +201,7 @@ async fn drain_waits_for_posted_calls(fleet: Fleet) {
         while locks.ping().await.is_ok() {}
         assert!(matches!(shop.call(locks, &[3]).await, Err(Error::Lock(LockError::ShutDown))));
     }
+
     drop(holder);
     for (call, drain) in calls.into_iter().zip(drains) {
         assert_eq!((sold(call).await.len(), drain.await.ok()), (1, Some(0)));
@@ -190,15 +209,20 @@ async fn drain_waits_for_posted_calls(fleet: Fleet) {
     assert_eq!(shop.groups(), [[1, 2]]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn namespaces_have_their_own_groups() {
-    let (fleet, shop) = (Fleet::redis(), Shop::open());
-    let (server, of) =
-        (server_of(&fleet), async |name| fleet.build(builder().namespace(name)).await);
-    let (leader, member, other) = (of("a").await, of("a").await, of("b").await);
+    let fleet = Fleet::redis();
+    let shop = Shop::open();
+    let server = server_of(&fleet);
+    let of = async |name| fleet.build(builder().namespace(name)).await;
+    let leader = of("a").await;
+    let member = of("a").await;
+    let other = of("b").await;
+
     let holder = leader.lock(KEY).await.expect("it is free");
-    let calls = [shop.post(server, &leader, &[1], 4), shop.post(server, &member, &[2], 3)];
+    let calls =
+        [shop.post(server, &leader, &[1], 4).await, shop.post(server, &member, &[2], 3).await];
     assert_eq!(shop.call(&other, &[3]).await.ok(), Some(vec![30]));
+
     drop(holder);
     for call in calls {
         sold(call).await;
@@ -211,18 +235,22 @@ async fn as_user(locks: LockManager, shop: Arc<Shop>) -> Sold {
     shop.call(&locks, &[2]).await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dropped_member_keeps_its_enclosing_lock_until_the_verdict() {
-    let (fleet, shop) = (Fleet::redis(), Shop::open());
-    let (([leader, member, other], holder), server) = (gathering(&fleet).await, server_of(&fleet));
-    let first = shop.post(server, &leader, &[1], 4);
+    let fleet = Fleet::redis();
+    let shop = Shop::open();
+    let ([leader, member, other], holder) = gathering(&fleet).await;
+    let server = server_of(&fleet);
+
+    let first = shop.post(server, &leader, &[1], 4).await;
     let dropped = tokio::spawn(as_user(member.clone(), Arc::clone(&shop)));
-    wait_for_room(server, 3);
+    wait_for_room(server, 3).await;
+
     for call in [first, dropped] {
         call.abort();
         assert!(call.await.is_err());
     }
     assert!(other.try_lock("user").await.expect("the server runs").is_none());
+
     drop(holder);
     drop(other.acquire("user", &PATIENT).await.expect("it is released"));
     assert_eq!(shop.groups(), [[1, 2]]);

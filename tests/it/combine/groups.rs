@@ -6,48 +6,64 @@ use std::{
 };
 
 use cache_lock::FencingToken;
+use tokio::time::Instant;
 
 use super::*;
-use crate::common::{
-    fleet::{on_each_store, release},
-    waiters::wait_until_idle,
+use crate::{
+    common::{
+        fleet::{on_each_store, release},
+        simulated::simulated,
+        waiters::wait_until_idle,
+    },
+    manager::timing::{HEAD_START, first_script_call},
 };
 
 on_each_store!(
-    waiting_calls_share_a_section_in_order,
-    calls_are_not_split_and_groups_are_limited,
     parked_callers_get_no_turn_at_the_lock,
-    call_that_does_not_fit_waits_again,
     other_callers_get_their_turns_between_groups,
     arguments_are_dropped_before_the_release,
     body_sees_its_token_its_scope_and_only_its_own_lock,
-    functions_and_keys_have_separate_groups,
+    functions_and_keys_have_separate_groups
 );
+
+simulated! {
+    each_store:
+        call_that_does_not_fit_waits_again,
+        waiting_calls_share_a_section_in_order,
+        calls_are_not_split_and_groups_are_limited;
+}
 
 async fn waiting_calls_share_a_section_in_order(fleet: Fleet) {
     let shop = Shop::open(&fleet).await;
     let holder = shop.hold().await;
-    let (first, second, third) =
-        (shop.call(&[1]).await, shop.call(&[2, 3]).await, shop.call(&[4]).await);
+    let first = shop.call(&[1]).await;
+    let second = shop.call(&[2, 3]).await;
+    let third = shop.call(&[4]).await;
     assert!(
         Arc::clone(&shop).sell(PATIENT, Vec::new()).await.expect("it needs no lock").is_empty()
     );
+
     drop(holder);
     let sold = tokio::try_join!(third, first, second).expect("all are sold");
     assert_eq!((sold, shop.groups()), ((vec![8], vec![2], vec![4, 6]), vec![vec![1, 2, 3, 4]]));
     assert_eq!(fleet.records(), 0, "the results come after the release");
+
     let stats = shop.locks.stats();
     assert_eq!((stats.groups, stats.group_items, stats.acquired, stats.contended), (1, 4, 2, 0));
+
     wait_until_idle(&shop.locks).await;
     assert_eq!(shop.locks.in_hand().flights, 0);
 }
 
 async fn calls_are_not_split_and_groups_are_limited(fleet: Fleet) {
     let shop = Shop::open(&fleet).await;
-    let (holder, mut calls) = (shop.hold().await, Vec::new());
+    let holder = shop.hold().await;
+    let mut calls = Vec::new();
+
     for items in [&[1, 1, 1][..], &[2, 2], &[3, 3, 3], &[4; 7], &[5], &[6]] {
         calls.push((items.len(), tokio::spawn(shop.call(items).await)));
     }
+
     drop(holder);
     for (items, call) in calls {
         assert_eq!(call.await.expect("no panic").expect("it is sold").len(), items);
@@ -69,9 +85,17 @@ async fn call_that_does_not_fit_waits_again(fleet: Fleet) {
     let shop = Shop::open(&fleet).await;
     let holder = shop.hold().await;
     // The first call loses its turn, so the second one runs it.
-    let (parked, active) = (shop.call(&[1; 5]).await, shop.call(&[2]).await);
+    let parked = shop.call(&[1; 5]).await;
+    let active = shop.call(&[2]).await;
+
+    let start = Instant::now();
     drop(holder);
     assert_eq!(active.await.expect("it is sold"), [4]);
+
+    // A quorum adds the random pause of a yield.
+    if !fleet.is_quorum() {
+        assert_eq!(start.elapsed(), HEAD_START + 2 * first_script_call(&fleet));
+    }
     assert_eq!(shop.groups(), [&[1; 5][..], &[2]]);
     assert_eq!(parked.await.expect("it was sold").len(), 5);
 }

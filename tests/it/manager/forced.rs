@@ -1,28 +1,35 @@
 //! Holders learn of a forced release without a renewal.
 
-use std::time::Duration;
-
 use cache_lock::{LockManager, LostReason};
 use test_support::RedisServer;
+use tokio::time::{Instant, sleep};
 
-use crate::common::fleet::{Fleet, PATIENT, on_each_store_but_quorum, release};
+use crate::{
+    common::{
+        fleet::{Fleet, PATIENT, release},
+        simulated::{ms, simulated},
+    },
+    manager::timing::first_script_call,
+};
 
-on_each_store_but_quorum!(
-    readers_are_notified,
-    permits_are_notified,
-    exclusive_holder_is_notified,
-    adopter_is_notified,
-);
+simulated! {
+    without_quorum:
+        readers_are_notified,
+        permits_are_notified,
+        exclusive_holder_is_notified,
+        adopter_is_notified;
+}
 
 /// A manager whose inbox is open on the server of `room`.
 async fn listening(fleet: &Fleet) -> LockManager {
     let locks = fleet.manager().await;
-    let retained = PATIENT.retain(Duration::from_millis(1));
+    let retained = PATIENT.retain(ms(1));
     // A lock is retained only while pushes arrive.
     while !fleet.is_in_memory() && locks.stats().retained == 0 {
         release(locks.acquire("room", &retained).await.expect("it is free")).await;
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        sleep(ms(5)).await;
     }
+
     locks
 }
 
@@ -32,11 +39,13 @@ async fn force(fleet: &Fleet) {
 }
 
 async fn readers_are_notified(fleet: Fleet) {
-    let (here, there) = (listening(&fleet).await, listening(&fleet).await);
+    let here = listening(&fleet).await;
+    let there = listening(&fleet).await;
     let mut readers = Vec::new();
     for locks in [&here, &here, &there] {
         readers.push(locks.acquire_read("room", &PATIENT).await.expect("it is shared"));
     }
+
     force(&fleet).await;
     let _writer = fleet.manager().await.acquire("room", &PATIENT).await.expect("it is free");
     for reader in &readers {
@@ -49,14 +58,20 @@ async fn permits_are_notified(fleet: Fleet) {
     let locks = listening(&fleet).await;
     let permit = || locks.acquire_permit("room", 2, &PATIENT);
     let (first, second) = tokio::try_join!(permit(), permit()).expect("there are two");
+
     force(&fleet).await;
+    let start = Instant::now();
     assert_eq!(tokio::join!(first.lost(), second.lost()), (LostReason::Gone, LostReason::Gone));
+    assert_eq!(start.elapsed(), first_script_call(&fleet));
 }
 
 async fn exclusive_holder_is_notified(fleet: Fleet) {
     let guard = listening(&fleet).await.acquire("room", &PATIENT).await.expect("it is free");
+
     force(&fleet).await;
+    let start = Instant::now();
     assert_eq!(guard.lost().await, LostReason::Gone);
+    assert_eq!(start.elapsed(), first_script_call(&fleet));
 }
 
 async fn adopter_is_notified(fleet: Fleet) {
@@ -64,8 +79,11 @@ async fn adopter_is_notified(fleet: Fleet) {
     let guard = fleet.manager().await.acquire("room", &PATIENT).await.expect("it is free");
     let ticket = guard.into_ticket().await.expect("it is held");
     let guard = locks.adopt(&ticket, &PATIENT).await.expect("the ticket is valid");
+
     force(&fleet).await;
+    let start = Instant::now();
     assert_eq!(guard.lost().await, LostReason::Gone);
+    assert_eq!(start.elapsed(), first_script_call(&fleet));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -12,12 +12,17 @@ use std::{
 use cache_lock::{
     FencingToken, LockError, LockKey, LockManager, LockOptions, LockTicket, LostReason, MemoryStore,
 };
-use test_support::{Data, Proxy, RedisServer, Verdict, wait_until};
+use test_support::{Data, Proxy, RedisServer, Verdict, eventually};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, guarded, on_each_store_but_quorum, release},
+    fleet::{Fleet, PATIENT, on_each_store_but_quorum, release},
     log::Log,
+    simulated::{ms, simulated},
 };
+
+simulated! {
+    alone: candidate_warns_once_for_each_outage_and_learns_of_a_shutdown;
+}
 
 async fn refusal(url: &str) -> String {
     let error = LockManager::connect(url).await.expect_err(url).to_string();
@@ -198,18 +203,17 @@ async fn lock_is_lost_as_soon_as_the_memory_store_loses_it() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn candidate_warns_once_for_each_outage_and_learns_of_a_shutdown() {
-    let (log, server, key) = (
-        Log::record(),
-        RedisServer::builder().config("appendonly", "yes").start(),
-        LockKey::from("chair-of-outages"),
-    );
+    let log = Log::record();
+    let server = RedisServer::builder().config("appendonly", "yes").start();
+    let key = LockKey::from("chair-of-outages");
     server.cli(&["SET", key.as_str(), "another library"]);
     let locks = LockManager::connect(&server.url()).await.expect("it runs");
+
     let has_led = Arc::new(AtomicBool::new(false));
     let campaign = |key: LockKey| {
-        let (locks, has_led) = (locks.clone(), Arc::clone(&has_led));
+        let locks = locks.clone();
+        let has_led = Arc::clone(&has_led);
         tokio::spawn(async move {
             locks
                 .lead(key, &PATIENT, async move |_| {
@@ -226,22 +230,23 @@ async fn candidate_warns_once_for_each_outage_and_learns_of_a_shutdown() {
             .filter(|record| record.message().contains("waiting for the server"))
             .count()
     };
+
     for outage in 1..=2 {
-        wait_until("it polls", || server.calls("pttl") > 2);
+        eventually("it polls", || server.calls("pttl") > 2).await;
         assert_eq!(warnings(), outage - 1);
+
         server.kill();
-        wait_until("it has warned", || warnings() >= outage);
+        eventually("it has warned", || warnings() >= outage).await;
+
         // Many retries fail meanwhile.
-        locks
-            .acquire("other", &PATIENT.timeout(Duration::from_millis(300)))
-            .await
-            .expect_err("it is down");
+        locks.acquire("other", &PATIENT.timeout(ms(300))).await.expect_err("it is down");
         server.restart(Data::Keep);
         assert_eq!(warnings(), outage);
     }
+
     let leader = campaign("free-chair".into());
-    wait_until("it leads", || has_led.load(SeqCst) && locks.in_hand().leases == 1);
-    guarded(locks.shutdown()).await;
+    eventually("it leads", || has_led.load(SeqCst) && locks.in_hand().leases == 1).await;
+    locks.shutdown().await;
     assert!(matches!(candidate.await.expect("no panic"), Err(LockError::ShutDown)));
     assert!(matches!(leader.await.expect("no panic"), Err(LockError::Lost { .. })));
 }

@@ -4,16 +4,22 @@ use std::time::Duration;
 
 use cache_lock::{KeyProblem, LockError, LockGuard, LockManager, LockOptions, MemoryStore};
 
-use crate::common::fleet::{Fleet, PATIENT, on_each_store, release};
+use crate::{
+    common::{
+        fleet::{Fleet, PATIENT, on_each_store, release},
+        simulated::simulated,
+    },
+    manager::timing::validity,
+};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const MS: Duration = Duration::from_millis(1);
 
-on_each_store!(
-    options_out_of_range_are_refused,
-    options_at_their_limits_are_taken,
-    keys_that_cannot_be_used_are_refused,
-);
+on_each_store!(options_out_of_range_are_refused, keys_that_cannot_be_used_are_refused);
+
+simulated! {
+    each_store: options_at_their_limits_are_taken;
+}
 
 async fn options_out_of_range_are_refused(fleet: Fleet) {
     let locks = fleet.manager().await;
@@ -38,13 +44,17 @@ async fn options_out_of_range_are_refused(fleet: Fleet) {
 
 async fn options_at_their_limits_are_taken(fleet: Fleet) {
     let locks = fleet.manager().await;
-    // The shortest lease leaves 50 ms for a request, so its caller must be able to try again.
-    for (expire, timeout) in
-        [(DAY, Duration::ZERO), (DAY, Duration::MAX), (100 * MS, Duration::MAX)]
-    {
+
+    for (expire, timeout) in [
+        (DAY, Duration::ZERO),
+        (DAY, Duration::MAX),
+        (100 * MS, Duration::ZERO),
+        (100 * MS, Duration::MAX),
+    ] {
         let options = PATIENT.expire(expire).timeout(timeout);
         let guard = locks.acquire("job", &options).await.expect("within the limits");
-        assert!(guard.remaining() <= expire);
+        assert!(guard.remaining() <= validity(expire));
+
         release(guard).await;
     }
 }

@@ -14,21 +14,36 @@ use metrics::{
     set_default_local_recorder,
 };
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
-use test_support::{RedisServer, wait_until};
+use test_support::{RedisServer, eventually};
+use tokio::time::{Instant, sleep};
 
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, on_each_store, release};
+use crate::{
+    common::{
+        fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, on_each_store, release},
+        simulated::{ms, simulated},
+    },
+    manager::timing::{ATTEMPT, validity},
+};
 
 on_each_store!(
-    calls_count_by_their_outcomes,
-    waiters_and_hand_overs_count,
     cancelled_waiter_leaves_the_gauge,
     groups_count_with_their_items,
     shutdown_leaves_no_waiter_and_counts_lost_locks,
-    renewals_count_by_their_outcomes,
     label_values_are_bounded;
     without_quorum:
     shares_count_by_their_kind,
 );
+
+simulated! {
+    each_store:
+        calls_count_by_their_outcomes,
+        waiters_and_hand_overs_count,
+        renewals_count_by_their_outcomes;
+    alone:
+        requests_and_connections_leave_their_gauges,
+        retained_leases_count_as_in_the_statistics,
+        failed_sets_and_adoptions_count;
+}
 
 /// A real recorder, which each test installs for its own thread only.
 fn recorder() -> PrometheusRecorder {
@@ -67,14 +82,17 @@ async fn calls_count_by_their_outcomes(fleet: Fleet) {
     let recorder = recorder();
     let _local = set_default_local_recorder(&recorder);
     let locks = fleet.manager().await;
+
     let guard = locks.acquire("job:1", &PATIENT).await.expect("it is free");
-    let soon = LockOptions::new().timeout(Duration::from_millis(10));
+    let soon = LockOptions::new().timeout(ms(10));
     let error = locks.acquire("job:1", &soon).await.expect_err("it is held");
     assert!(error.is_contended(), "{error}");
     assert!(locks.try_acquire("job:1", &PATIENT).await.expect("no failure").is_none());
+
     release(guard).await;
     let guard = locks.acquire("job:2", &SHORT_LEASE).await.expect("it is free");
-    wait_until("the lease has expired", || guard.is_lost());
+    sleep(validity(SHORT)).await;
+    assert!(guard.is_lost());
     drop(guard);
 
     let expected = [
@@ -95,20 +113,18 @@ async fn waiters_and_hand_overs_count(fleet: Fleet) {
     let recorder = recorder();
     let _local = set_default_local_recorder(&recorder);
     let locks = fleet.manager().await;
-    // A section ends without a hand-over if it takes long, or if the manager happens to yield the
-    // lock.
-    while locks.stats().handed_over == 0 {
-        let guard = locks.acquire_unfenced("job:1", &PATIENT).await.expect("it is free");
-        let second = locks.acquire_unfenced("job:1", &PATIENT);
-        // The second caller is polled first.
-        let (second, waiters) = tokio::join!(second, async {
-            let waiters = number(&recorder, WAITERS);
-            drop(guard);
-            waiters
-        });
-        drop(second.expect("its turn has come"));
-        assert_eq!(waiters, 1.0);
-    }
+
+    let guard = locks.acquire_unfenced("job:1", &PATIENT).await.expect("it is free");
+    let second = locks.acquire_unfenced("job:1", &PATIENT);
+    // The second caller is polled first.
+    let (second, waiters) = tokio::join!(second, async {
+        let waiters = number(&recorder, WAITERS);
+        drop(guard);
+        waiters
+    });
+    drop(second.expect("its turn has come"));
+    assert_eq!(waiters, 1.0);
+
     let numbers = numbers(&recorder);
     assert_eq!(numbers.get(WAITERS), None);
     assert_eq!(numbers.get("cache_lock_handed_over_total{prefix=job}"), Some(&1.0));
@@ -179,20 +195,26 @@ async fn renewals_count_by_their_outcomes(fleet: Fleet) {
     let recorder = recorder();
     let _local = set_default_local_recorder(&recorder);
     let locks = fleet.manager().await;
-    let lease = PATIENT.expire(Duration::from_millis(600));
+    let lease = PATIENT.expire(ms(600));
     let guard = locks.acquire("job:1", &lease).await.expect("it is free");
     let count = |outcome| {
         number(&recorder, &format!("cache_lock_renewals_total{{prefix=job,outcome={outcome}}}"))
     };
-    wait_until("it is renewed", || count("renewed") > 0.0);
+
+    // A renewal is due after a third of the lease.
+    sleep(ms(300)).await;
+    assert_eq!((count("renewed"), count("failed")), (1.0, 0.0));
+
     match &fleet {
         Fleet::Memory(store) => store.fail(),
         Fleet::Redis(server) => server.kill(),
         Fleet::Quorum(servers) => servers.iter().for_each(RedisServer::kill),
         Fleet::Cluster(cluster) => cluster.nodes().iter().for_each(RedisServer::kill),
     }
-    wait_until("it is not renewed", || count("failed") > 0.0);
-    drop(guard);
+
+    guard.lost().await;
+    assert_eq!(count("renewed"), 1.0);
+    assert!(count("failed") > 0.0);
 }
 
 async fn label_values_are_bounded(fleet: Fleet) {
@@ -211,7 +233,6 @@ async fn label_values_are_bounded(fleet: Fleet) {
     assert_eq!((acquired("job-100"), acquired("other")), (None, Some(&100.0)));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_and_connections_leave_their_gauges() {
     const CALLS: usize = 1000;
     let recorder = recorder();
@@ -228,22 +249,25 @@ async fn requests_and_connections_leave_their_gauges() {
     for call in &mut calls {
         assert!(poll_once(call.as_mut()).is_pending());
     }
-    let (in_flight, in_backlog) = (of("requests_in_flight"), of("requests_in_backlog"));
+
+    let in_flight = of("requests_in_flight");
+    let in_backlog = of("requests_in_backlog");
     assert!(in_flight > 0.0 && in_backlog > 0.0, "{in_flight} and {in_backlog}");
     assert_eq!(in_flight + in_backlog, CALLS as f64);
+
     drop(calls);
     server.cont();
-    wait_until("all are answered or taken back", || {
+    eventually("all are answered or taken back", || {
         of("requests_in_flight") == 0.0 && of("requests_in_backlog") == 0.0
-    });
+    })
+    .await;
 
-    guarded(locks.shutdown()).await;
+    locks.shutdown().await;
     drop(locks);
-    wait_until("the connections are closed", || of("connections") == 0.0);
+    eventually("the connections are closed", || of("connections") == 0.0).await;
 }
 
 /// Covers the metrics that need another process, or a second acquisition of a key.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retained_leases_count_as_in_the_statistics() {
     const RETAINED: LockOptions = PATIENT.retain(Duration::from_secs(1));
     let recorder = recorder();
@@ -251,15 +275,15 @@ async fn retained_leases_count_as_in_the_statistics() {
     let server = RedisServer::start();
     let here = LockManager::connect(&server.url()).await.expect("it runs");
     let there = LockManager::connect(&server.url()).await.expect("it runs");
-    let demanded = async {
-        while here.stats().demanded == 0 || here.stats().reused == 0 {
-            for _ in 0..10 {
-                release(here.acquire("job:1", &RETAINED).await.expect("it gets its turn")).await;
-            }
-            release(there.acquire("job:1", &PATIENT).await.expect("it gets its turn")).await;
-        }
-    };
-    guarded(demanded).await;
+    assert!(here.receives_pushes().await.expect("it runs"));
+
+    for _ in 0..10 {
+        release(here.acquire("job:1", &RETAINED).await.expect("it gets its turn")).await;
+    }
+    release(there.acquire("job:1", &PATIENT).await.expect("it gets its turn")).await;
+    assert!(here.stats().reused > 0);
+    assert_eq!(here.stats().demanded, 1);
+
     let stats = [here.stats(), there.stats()];
     let numbers = numbers(&recorder);
     let of = |name: &str| numbers.get(&format!("cache_lock_{name}_total{{prefix=job}}")).copied();
@@ -284,7 +308,6 @@ async fn failed_calls_count() {
 }
 
 /// Sets and adoptions have their own kinds of request.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_sets_and_adoptions_count() {
     let recorder = recorder();
     let _local = set_default_local_recorder(&recorder);
@@ -293,12 +316,18 @@ async fn failed_sets_and_adoptions_count() {
     let guard = locks.acquire("job:1", &PATIENT).await.expect("it is free");
     let ticket = guard.into_ticket().await.expect("it is held");
     let failed = || number(&recorder, "cache_lock_acquisitions_total{prefix=job,outcome=failed}");
+
+    let start = Instant::now();
     server.stop();
     let soon = LockOptions::new().timeout(Duration::ZERO);
     locks.acquire_all(["job:2", "job:3"], &soon).await.expect_err("the server is silent");
     assert_eq!(failed(), 1.0);
+    assert_eq!(start.elapsed(), ATTEMPT);
+
     locks.adopt(&ticket, &soon).await.expect_err("the server is silent");
     assert_eq!(failed(), 2.0);
+    assert_eq!(start.elapsed(), 2 * ATTEMPT);
+
     server.cont();
 }
 

@@ -1,14 +1,15 @@
 //! G12: a namespace covers all records of a manager, and appears nowhere in its API.
 
-use std::time::Duration;
-
 use cache_lock::{
     Contention, LockError, LockManager, LockManagerBuilder, LockOptions, LockTicket, LostReason,
     MemoryStore,
 };
 use test_support::{LONG_LEASE, RedisServer, wait_until};
 
-use crate::common::fleet::{Fleet, ONCE, PATIENT, guarded, loss, on_each_store, release};
+use crate::common::{
+    fleet::{Fleet, ONCE, PATIENT, guarded, loss, on_each_store, release},
+    simulated::{ms, simulated},
+};
 
 on_each_store!(
     namespaces_exclude_only_themselves,
@@ -17,6 +18,10 @@ on_each_store!(
     without_quorum:
     ticket_is_adopted_only_in_its_namespace,
 );
+
+simulated! {
+    alone: cached_value_is_reported_as_other_data;
+}
 
 fn within(namespace: &str) -> LockManagerBuilder {
     LockManager::builder().expire(LONG_LEASE).namespace(namespace)
@@ -113,12 +118,12 @@ async fn one_acl_pattern_covers_every_record_and_pushes_arrive() {
     assert!(!["user:7", "gateway", "rates"].iter().any(|key| refusals.contains(key)), "{refusals}");
 }
 
-#[tokio::test]
 async fn cached_value_is_reported_as_other_data() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("it runs");
     server.cli(&["SET", "user:7", "{\"name\": \"Ann\"}", "EX", "3600"]);
-    for options in [ONCE, PATIENT.timeout(Duration::from_millis(300))] {
+
+    for options in [ONCE, PATIENT.timeout(ms(300))] {
         let unfenced = locks.acquire_unfenced("user:7", &options).await.expect_err("taken");
         for error in [unfenced, locks.acquire_read("user:7", &options).await.expect_err("taken")] {
             assert!(
@@ -128,6 +133,7 @@ async fn cached_value_is_reported_as_other_data() {
             assert!(error.to_string().contains("the key holds other data"), "{error}");
         }
     }
+
     // The holder of a ticket's lock grants it to no one, but is not foreign.
     let ticket = locks.lock("order").await.expect("free").into_ticket().await.expect("no failure");
     let _adopted = locks.adopt(&ticket, &PATIENT).await.expect("it is kept");

@@ -1,24 +1,35 @@
 //! Statistics and health checks.
 
-use std::time::{Duration, Instant};
-
 use cache_lock::{LockError, LockManager, LockOptions, LockStats};
-use test_support::{RedisServer, wait_until};
+use test_support::RedisServer;
+use tokio::time::{Instant, sleep};
 
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store};
+use crate::{
+    common::{
+        fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, on_each_store},
+        simulated::{ms, simulated},
+    },
+    manager::timing::validity,
+};
 
-on_each_store!(how_calls_end_is_counted, guard_knows_how_long_it_was_waited_for, store_is_there);
+on_each_store!(store_is_there);
+
+simulated! {
+    each_store: how_calls_end_is_counted, guard_knows_how_long_it_was_waited_for;
+}
 
 async fn how_calls_end_is_counted(fleet: Fleet) {
     let locks = fleet.manager().await;
     let guard = locks.acquire("job", &PATIENT).await.expect("it is free");
-    let soon = LockOptions::new().timeout(Duration::from_millis(10));
+    let soon = LockOptions::new().timeout(ms(10));
     let error = locks.acquire("job", &soon).await.expect_err("it is held");
     assert!(error.is_contended(), "{error}");
+
     guard.release().await.expect("the store responds");
 
     let guard = locks.acquire("job", &SHORT_LEASE).await.expect("it is free");
-    wait_until("the lease has expired", || guard.is_lost());
+    sleep(validity(SHORT)).await;
+    assert!(guard.is_lost());
     drop(guard);
 
     let LockStats { acquired, contended, failed, lost, .. } = locks.stats();
@@ -28,14 +39,16 @@ async fn how_calls_end_is_counted(fleet: Fleet) {
 async fn guard_knows_how_long_it_was_waited_for(fleet: Fleet) {
     let locks = fleet.manager().await;
     let guard = locks.acquire("job", &PATIENT).await.expect("it is free");
-    let begun = Instant::now();
+
+    let start = Instant::now();
     let second = locks.acquire("job", &PATIENT);
     let second = tokio::join!(second, async {
-        tokio::time::sleep(Duration::from_millis(30)).await;
+        sleep(ms(30)).await;
         drop(guard);
     });
     let waited = second.0.expect("its turn has come").waited();
-    assert!(waited >= Duration::from_millis(30) && waited <= begun.elapsed(), "{waited:?}");
+    assert_eq!(waited, start.elapsed());
+    assert!(waited >= ms(30), "{waited:?}");
 }
 
 async fn store_is_there(fleet: Fleet) {

@@ -3,21 +3,22 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use cache_lock::{LockOptions, LostReason};
-use test_support::wait_until;
+use test_support::eventually;
 
-use crate::common::fleet::{Fleet, PATIENT, on_each_store, release};
+use crate::common::{
+    fleet::{Fleet, PATIENT, on_each_store, release},
+    simulated::simulated,
+};
 
 /// Renewed often, so that the holder soon notices a forced release.
 const WATCHED: LockOptions = PATIENT.expire(Duration::from_millis(600));
 
-on_each_store!(
-    holder_is_found,
-    callee_sees_that_its_lock_is_held,
-    leader_is_followed,
-    leader_that_lost_its_lock_stands_again;
-    without_quorum:
-    lock_is_taken_away_from_its_holder,
-);
+on_each_store!(holder_is_found, callee_sees_that_its_lock_is_held, leader_is_followed);
+
+simulated! {
+    without_quorum: lock_is_taken_away_from_its_holder;
+    each_store: leader_that_lost_its_lock_stands_again;
+}
 
 async fn holder_is_found(fleet: Fleet) {
     let (here, there) = (fleet.manager().await, fleet.manager().await);
@@ -44,19 +45,23 @@ async fn holder_is_found(fleet: Fleet) {
 }
 
 async fn lock_is_taken_away_from_its_holder(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     assert_eq!(there.force_release("job").await.expect("no failure"), None);
+
     let guard = here.acquire("job", &WATCHED).await.expect("free");
     let waiter = tokio::spawn({
         let there = there.clone();
         async move { there.acquire("job", &PATIENT).await.expect("it is taken away") }
     });
-    wait_until("it waits", || there.in_hand().keys == 1);
+    eventually("it waits", || there.in_hand().keys == 1).await;
+
     let number = there.force_release("job").await.expect("no failure").expect("it was held");
     let next = waiter.await.expect("no panic");
     assert!(guard.token() < number && number < next.token(), "{number} after {guard:?}, {next:?}");
     assert_eq!(guard.lost().await, LostReason::Gone);
     assert!(!next.is_lost());
+
     drop(guard);
     release(next).await;
 }
@@ -99,7 +104,9 @@ async fn leader_is_followed(fleet: Fleet) {
 }
 
 async fn leader_that_lost_its_lock_stands_again(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
+
     let mut terms = 0;
     let led = here.lead("scheduler", &WATCHED, async |_| {
         terms += 1;

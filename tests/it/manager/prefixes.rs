@@ -5,17 +5,22 @@ use std::time::Duration;
 use cache_lock::{
     LockError, LockManager, LockOptions, MemoryStore, SingleFlight, SingleFlightError,
 };
+use tokio::time::Instant;
 
-use crate::common::{
-    fleet::{Fleet, PATIENT, on_each_store},
-    log::Log,
+use crate::{
+    common::{
+        fleet::{Fleet, PATIENT, on_each_store},
+        log::Log,
+        simulated::{ms, simulated},
+    },
+    manager::timing::round_trip,
 };
 
-on_each_store!(
-    longest_prefix_sets_the_lease,
-    timeout_of_prefix_bounds_each_kind_of_wait,
-    lock_waits_and_try_lock_does_not
-);
+on_each_store!(longest_prefix_sets_the_lease, lock_waits_and_try_lock_does_not);
+
+simulated! {
+    each_store: timeout_of_prefix_bounds_each_kind_of_wait;
+}
 
 const NONE: LockOptions = LockOptions::new();
 
@@ -45,15 +50,31 @@ async fn longest_prefix_sets_the_lease(fleet: Fleet) {
 
 /// With the manager's own timeout each call would hang.
 async fn timeout_of_prefix_bounds_each_kind_of_wait(fleet: Fleet) {
-    let soon = NONE.timeout(Duration::from_millis(50));
-    let here = fleet.build(LockManager::builder().timeout(hours(1)).options_for("room", soon));
-    let (here, there) = (here.await, fleet.manager().await);
+    let soon = NONE.timeout(ms(50));
+    let builder = LockManager::builder().timeout(hours(1)).options_for("room", soon);
+    let here = fleet.build(builder).await;
+    let there = fleet.manager().await;
     let _taken = there.acquire("room:1", &PATIENT).await.expect("free");
+
+    let assert_timed_out = |start: Instant| {
+        // One last request may follow the timeout.
+        let waited = start.elapsed();
+        assert!((ms(50)..=ms(50) + round_trip(&fleet)).contains(&waited), "{waited:?}");
+    };
+
+    let start = Instant::now();
     assert!(here.acquire("room:1", &NONE).await.expect_err("taken").is_contended());
+    assert_timed_out(start);
+
+    let start = Instant::now();
     assert!(here.acquire_all(["room:1", "room:2"], &NONE).await.expect_err("taken").is_contended());
+    assert_timed_out(start);
+
+    let start = Instant::now();
     let flight = SingleFlight::new();
     let computed = here.single_flight("room:1", &flight, async || Ok::<_, ()>(1)).await;
     assert!(matches!(computed, Err(SingleFlightError::Lock(LockError::Contended { .. }))));
+    assert_timed_out(start);
 }
 
 /// With the manager's timeout `try_lock` would hang, and without it `lock` would fail.

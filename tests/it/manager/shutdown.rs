@@ -13,37 +13,52 @@ use std::{
 use cache_lock::{
     LockError, LockGuard, LockKey, LockManager, LockOptions, LostReason, OnLost, cache_lock,
 };
-use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
+use test_support::{
+    Direction, Fault, Proxy, RedisServer, eventually, simulation::ROUND_TRIP, wait_until,
+};
+use tokio::time::{Instant, sleep};
 
-use crate::common::{
-    fleet::{Fleet, PATIENT, guarded, loss, on_each_store, records, release},
-    poll::poll_once,
-    waiters::wait_until_idle,
+use crate::{
+    common::{
+        fleet::{Fleet, ONCE, PATIENT, loss, on_each_store, records, release},
+        poll::poll_once,
+        simulated::{ms, simulated},
+        waiters::wait_until_idle,
+    },
+    manager::timing::{ATTEMPT, first_script_call},
 };
 
-/// Longer than any test, so a timeout of this length never fires.
-const LONG: Duration = Duration::from_secs(30);
-
 on_each_store!(
-    body_that_runs_is_cancelled,
-    body_that_is_to_finish_does,
-    term_that_drains_keeps_its_lock,
     plain_fn_keeps_its_lock,
     body_that_blocks_keeps_its_lock,
-    body_of_set_that_drains_keeps_its_locks,
-    body_that_is_not_polled_loses_its_lock,
-    guard_in_use_is_lost,
-    cancelled_shutdown_still_releases_guards,
     waiters_are_sent_away,
-    nothing_is_acquired_any_more,
+    nothing_is_acquired_any_more
 );
 
+simulated! {
+    each_store:
+        body_that_runs_is_cancelled,
+        body_that_is_to_finish_does,
+        term_that_drains_keeps_its_lock,
+        body_of_set_that_drains_keeps_its_locks,
+        body_that_is_not_polled_loses_its_lock,
+        guard_in_use_is_lost,
+        cancelled_shutdown_still_releases_guards;
+    alone:
+        pending_releases_are_waited_for,
+        lease_that_is_being_renewed_is_lost_too,
+        lock_that_comes_too_late_is_given_back,
+        shutdown_ends_though_server_is_silent;
+}
+
 async fn body_that_runs_is_cancelled(fleet: Fleet) {
-    // However busy the machine is, the body ends before the shutdown takes its lock away.
-    let locks = fleet.build(LockManager::builder().attempt_timeout(LONG)).await;
-    let (started, dropped) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
+    let locks = fleet.manager().await;
+    let started = Arc::new(AtomicBool::new(false));
+    let dropped = Arc::new(AtomicBool::new(false));
     let task = tokio::spawn({
-        let (locks, started, dropped) = (locks.clone(), Arc::clone(&started), Arc::clone(&dropped));
+        let locks = locks.clone();
+        let started = Arc::clone(&started);
+        let dropped = Arc::clone(&dropped);
         async move {
             let body = async |_: &LockGuard| {
                 let _flag = SetOnDrop(dropped);
@@ -53,25 +68,30 @@ async fn body_that_runs_is_cancelled(fleet: Fleet) {
             locks.run("job", &PATIENT, body).await
         }
     });
-    wait_until("the body runs", || started.load(Ordering::SeqCst));
+    eventually("the body runs", || started.load(Ordering::SeqCst)).await;
+
+    let start = Instant::now();
     locks.shutdown().await;
+    assert_eq!(start.elapsed(), first_script_call(&fleet));
     assert_eq!(fleet.records(), 0);
     assert!(dropped.load(Ordering::SeqCst));
+
     let error = task.await.expect("no panic").expect_err("cancelled");
     assert_eq!(loss(&error), Some(LostReason::ShutDown));
 }
 
 async fn body_that_is_to_finish_does(fleet: Fleet) {
-    let locks = fleet.build(LockManager::builder().attempt_timeout(LONG)).await;
+    let locks = fleet.manager().await;
     let body = async |lock: &LockGuard| {
         let (reason, ()) = tokio::join!(lock.lost(), async {
             // The shutdown waits up to one attempt for the body to end, which is longer than this
             // timeout.
             let shutdown = locks.shutdown();
-            assert!(tokio::time::timeout(Duration::from_millis(100), shutdown).await.is_err());
+            assert!(tokio::time::timeout(ms(100), shutdown).await.is_err());
         });
         reason
     };
+
     let reason = locks.run("job", &PATIENT.on_lost(OnLost::Finish), body).await;
     assert_eq!(reason.expect("it finishes"), LostReason::ShutDown);
     assert_eq!(fleet.records(), 0);
@@ -99,7 +119,7 @@ impl Section {
 
     async fn drain(&self, is_lost: impl Fn() -> bool) {
         while !self.step(is_lost()) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            sleep(Duration::from_millis(5)).await;
         }
     }
 
@@ -111,9 +131,9 @@ impl Section {
     /// afterwards.
     async fn assert_outlasts_shutdown(&self, here: &LockManager, fleet: &Fleet) {
         let there = fleet.manager().await;
-        wait_until("the section runs", || self.started.load(Ordering::SeqCst));
+        eventually("the section runs", || self.started.load(Ordering::SeqCst)).await;
         here.shutdown().await;
-        wait_until("the section is signalled", || self.signalled.load(Ordering::SeqCst));
+        eventually("the section is signalled", || self.signalled.load(Ordering::SeqCst)).await;
         let second = there.acquire("job:1", &PATIENT.timeout(LEASE + LEASE / 4)).await;
         let is_contended = second.is_err_and(|error| error.is_contended());
         wait_until_idle(&there).await;
@@ -126,15 +146,18 @@ impl Section {
 }
 
 async fn term_that_drains_keeps_its_lock(fleet: Fleet) {
-    let (locks, section) = (fleet.manager().await, Section::default());
+    let locks = fleet.manager().await;
+    let section = Section::default();
     let leader = tokio::spawn({
-        let (locks, section) = (locks.clone(), section.clone());
+        let locks = locks.clone();
+        let section = section.clone();
         let term = async move |lock: &LockGuard| {
             section.drain(|| lock.is_lost()).await;
             ControlFlow::Break(lock.lost().await)
         };
         async move { locks.lead("job:1", &DRAINING, term).await }
     });
+
     section.assert_outlasts_shutdown(&locks, &fleet).await;
     assert_eq!(leader.await.expect("no panic").expect("it finishes"), LostReason::ShutDown);
 }
@@ -176,36 +199,48 @@ async fn both_jobs(locks: LockManager, section: Section) -> Result<(), LockError
 }
 
 async fn body_of_set_that_drains_keeps_its_locks(fleet: Fleet) {
-    let (locks, section) = (fleet.manager().await, Section::default());
+    let locks = fleet.manager().await;
+    let section = Section::default();
     let task = tokio::spawn(both_jobs(locks.clone(), section.clone()));
+
     section.assert_outlasts_shutdown(&locks, &fleet).await;
     task.await.expect("no panic").expect("it finishes");
 }
 
 /// Such a body is never polled again, so it has stopped.
 async fn body_that_is_not_polled_loses_its_lock(fleet: Fleet) {
-    let (locks, section) = (fleet.manager().await, Section::default());
+    let locks = fleet.manager().await;
+    let section = Section::default();
     let body = async |lock: &LockGuard| section.drain(|| lock.is_lost()).await;
     let mut run = pin!(locks.run("job", &PATIENT, body));
     while !section.started.load(Ordering::SeqCst) {
         assert!(poll_once(run.as_mut()).await.is_none());
-        tokio::task::yield_now().await;
+
+        sleep(ms(1)).await;
     }
+
+    let start = Instant::now();
     locks.shutdown().await;
+    assert_eq!(start.elapsed(), ATTEMPT + first_script_call(&fleet));
+
     let there = fleet.manager().await;
-    release(there.acquire("job", &PATIENT.timeout(LONG)).await.expect("it was released")).await;
+    release(there.acquire("job", &ONCE).await.expect("it was released")).await;
     assert_eq!(loss(&run.await.expect_err("cancelled")), Some(LostReason::ShutDown));
 }
 
 async fn guard_in_use_is_lost(fleet: Fleet) {
-    let builder = LockManager::builder().attempt_timeout(Duration::from_millis(500));
-    let locks = fleet.build(builder).await;
+    let locks = fleet.manager().await;
     let guard = locks.acquire("job", &PATIENT).await.expect("free");
+
+    let start = Instant::now();
     locks.shutdown().await;
+    assert_eq!(start.elapsed(), ATTEMPT + first_script_call(&fleet));
     assert_eq!(fleet.records(), 0, "it was taken from its holder");
     assert_eq!(guard.lost().await, LostReason::ShutDown);
-    let extended = guard.extend(LONG).await.expect_err("lost");
+
+    let extended = guard.extend(LEASE).await.expect_err("lost");
     assert_eq!(loss(&extended), Some(LostReason::ShutDown));
+
     drop(guard);
     assert_eq!(locks.in_hand().leases, 0);
 }
@@ -214,7 +249,12 @@ async fn cancelled_shutdown_still_releases_guards(fleet: Fleet) {
     let locks = fleet.manager().await;
     let _guard = locks.acquire("job", &PATIENT).await.expect("free");
     assert!(poll_once(pin!(locks.shutdown())).await.is_none());
-    wait_until("the lock is released", || fleet.records() == 0);
+
+    sleep(ATTEMPT - ms(1)).await;
+    assert_eq!(fleet.records(), 1, "the holder has one attempt to drop its guard");
+
+    sleep(ms(2) + first_script_call(&fleet)).await;
+    assert_eq!(fleet.records(), 0);
 }
 
 async fn waiters_are_sent_away(fleet: Fleet) {
@@ -243,105 +283,99 @@ async fn nothing_is_acquired_any_more(fleet: Fleet) {
     assert_eq!(fleet.records(), 0);
 }
 
-/// A server behind a proxy, and a manager whose requests may take long.
-async fn slow() -> (RedisServer, Proxy, LockManager) {
+/// A server behind a proxy, and a manager that connects through it.
+async fn behind_proxy() -> (RedisServer, Proxy, LockManager) {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
-    let builder = LockManager::builder().attempt_timeout(LONG);
-    let locks = builder.connect(&server.url_through(proxy.port())).await;
+    let locks = LockManager::connect(&server.url_through(proxy.port())).await;
     (server, proxy, locks.expect("the server is there"))
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pending_releases_are_waited_for() {
-    guarded(async {
-        let (server, proxy, locks) = slow().await;
-        let mut guards = Vec::new();
-        for number in 0..20 {
-            let key = LockKey::new("room").part(number);
-            guards.push(locks.acquire(key, &PATIENT).await.expect("free"));
-        }
-        proxy.set(Direction::Requests, Fault::Hold);
-        drop(guards);
-        let mut shutdown = Box::pin(locks.shutdown());
-        let early = tokio::time::timeout(Duration::from_millis(200), &mut shutdown).await;
-        assert!(early.is_err(), "the server has not received anything yet");
-        proxy.pass();
-        shutdown.await;
-        assert_eq!(records(&server), 0);
-    })
-    .await;
+    let (server, proxy, locks) = behind_proxy().await;
+    let mut guards = Vec::new();
+    for number in 0..20 {
+        let key = LockKey::new("room").part(number);
+        guards.push(locks.acquire(key, &PATIENT).await.expect("free"));
+    }
+
+    proxy.set(Direction::Requests, Fault::Hold);
+    drop(guards);
+    let mut shutdown = Box::pin(locks.shutdown());
+    let early = tokio::time::timeout(ms(200), &mut shutdown).await;
+    assert!(early.is_err(), "the server has not received anything yet");
+
+    let start = Instant::now();
+    proxy.pass();
+    shutdown.await;
+    assert_eq!(start.elapsed(), 2 * ROUND_TRIP, "the script has to be loaded");
+    assert_eq!(records(&server), 0);
 }
 
 /// A lease counts as held while its renewal is in flight.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lease_that_is_being_renewed_is_lost_too() {
-    guarded(async {
-        let server = RedisServer::start();
-        let proxy = Proxy::start(server.port());
-        let builder = LockManager::builder().attempt_timeout(Duration::from_secs(3));
-        let locks = builder.connect(&server.url_through(proxy.port())).await;
-        let locks = locks.expect("the server is there");
-        let options = PATIENT.expire(Duration::from_secs(10));
-        let guard = locks.acquire("job", &options).await.expect("free");
-        wait_until("the acquisition has ended", || locks.in_hand().tasks == 0);
-        proxy.set(Direction::Replies, Fault::Hold);
-        wait_until("the renewal is under way", || locks.in_hand().tasks > 0);
-        let (reason, ()) = tokio::join!(guard.lost(), async {
-            let shutdown = locks.shutdown();
-            tokio::pin!(shutdown);
-            let early = tokio::time::timeout(Duration::from_millis(100), &mut shutdown).await;
-            proxy.pass();
-            if early.is_err() {
-                shutdown.await;
-            }
-        });
-        assert_eq!(reason, LostReason::ShutDown);
-        assert_eq!(records(&server), 0, "it was taken from its holder");
-    })
-    .await;
+    let (server, proxy, locks) = behind_proxy().await;
+    let options = PATIENT.expire(Duration::from_secs(10));
+    let guard = locks.acquire("job", &options).await.expect("free");
+    eventually("the acquisition has ended", || locks.in_hand().tasks == 0).await;
+
+    proxy.set(Direction::Replies, Fault::Hold);
+    eventually("the renewal is under way", || locks.in_hand().tasks > 0).await;
+
+    let (reason, ()) = tokio::join!(guard.lost(), async {
+        let shutdown = locks.shutdown();
+        tokio::pin!(shutdown);
+        let early = tokio::time::timeout(ms(100), &mut shutdown).await;
+        assert!(early.is_err(), "the guard is still in use");
+
+        proxy.pass();
+        shutdown.await;
+    });
+    assert_eq!(reason, LostReason::ShutDown);
+    assert_eq!(records(&server), 0, "it was taken from its holder");
 }
 
 /// A response that arrives after the shutdown is discarded, and the lock that it granted is
 /// released.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lock_that_comes_too_late_is_given_back() {
-    guarded(async {
-        let (server, proxy, locks) = slow().await;
-        // Open a connection and load the script.
-        drop(locks.acquire("other", &PATIENT).await.expect("free"));
-        wait_until("it is released", || records(&server) == 0);
-        proxy.set(Direction::Replies, Fault::Hold);
-        let task = tokio::spawn({
-            let locks = locks.clone();
-            async move { locks.try_acquire("job", &PATIENT).await }
-        });
-        wait_until("it is granted", || records(&server) == 1);
-        let mut shutdown = Box::pin(locks.shutdown());
-        let early = tokio::time::timeout(Duration::from_millis(200), &mut shutdown).await;
-        assert!(early.is_err(), "the acquisition is still under way");
-        proxy.pass();
-        shutdown.await;
-        assert_eq!(records(&server), 0, "it is given back");
-        let acquired = task.await.expect("no panic");
-        assert!(matches!(acquired, Err(LockError::ShutDown)), "{acquired:?}");
-    })
-    .await;
+    let (server, proxy, locks) = behind_proxy().await;
+    // Open a connection and load the script.
+    drop(locks.acquire("other", &PATIENT).await.expect("free"));
+    wait_until_idle(&locks).await;
+
+    proxy.set(Direction::Replies, Fault::Hold);
+    let task = tokio::spawn({
+        let locks = locks.clone();
+        async move { locks.try_acquire("job", &PATIENT).await }
+    });
+    eventually("it is granted", || records(&server) == 1).await;
+
+    let mut shutdown = Box::pin(locks.shutdown());
+    let early = tokio::time::timeout(ms(200), &mut shutdown).await;
+    assert!(early.is_err(), "the acquisition is still under way");
+
+    let start = Instant::now();
+    proxy.pass();
+    shutdown.await;
+    assert_eq!(start.elapsed(), ROUND_TRIP);
+    assert_eq!(records(&server), 0, "it is given back");
+
+    let acquired = task.await.expect("no panic");
+    assert!(matches!(acquired, Err(LockError::ShutDown)), "{acquired:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shutdown_ends_though_server_is_silent() {
-    guarded(async {
-        let server = RedisServer::start();
-        let locks = LockManager::connect(&server.url()).await.expect("the server is there");
-        let held = locks.acquire("held", &PATIENT).await.expect("free");
-        let dropped = locks.acquire("dropped", &PATIENT).await.expect("free");
-        server.stop();
-        drop(dropped);
-        locks.shutdown().await;
-        assert_eq!(held.lost().await, LostReason::ShutDown);
-    })
-    .await;
+    let server = RedisServer::start();
+    let locks = LockManager::connect(&server.url()).await.expect("the server is there");
+    let held = locks.acquire("held", &PATIENT).await.expect("free");
+    let dropped = locks.acquire("dropped", &PATIENT).await.expect("free");
+
+    let start = Instant::now();
+    server.stop();
+    drop(dropped);
+    locks.shutdown().await;
+    assert_eq!(start.elapsed(), 3 * ATTEMPT);
+    assert_eq!(held.lost().await, LostReason::ShutDown);
 }
 
 struct SetOnDrop(Arc<AtomicBool>);

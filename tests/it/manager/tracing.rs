@@ -4,11 +4,18 @@
 use std::time::Duration;
 
 use cache_lock::{LockKey, LockManager, LockOptions, LostReason};
-use test_support::{RedisServer, wait_until};
+use test_support::{RedisServer, eventually, wait_until};
 use tracing::Level;
 
-use crate::common::fleet::ONCE;
-use crate::common::log::{Log, Record};
+use crate::common::{
+    fleet::ONCE,
+    log::{Log, Record},
+    simulated::{ms, simulated},
+};
+
+simulated! {
+    alone: cancelled_acquisition_has_no_outcome, dead_server_is_warning;
+}
 
 /// Starts recording the log, and a server whose locks belong to one test.
 async fn start(test: &str) -> (Log, RedisServer, LockManager, LockKey) {
@@ -71,13 +78,13 @@ async fn healthy_lock_logs_nothing_above_debug() {
     assert_eq!(body[0].within, [""; 0], "no span of ours covers the body");
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn cancelled_acquisition_has_no_outcome() {
     let (log, _server, locks, key) = start("cancelled").await;
     let _guard = locks.acquire(key.clone(), &ONCE).await.expect("it is free");
+
     let long_wait = LockOptions::new().timeout(Duration::from_secs(60));
     let waiting = locks.acquire(key.clone(), &long_wait);
-    assert!(tokio::time::timeout(Duration::from_millis(50), waiting).await.is_err());
+    assert!(tokio::time::timeout(ms(50), waiting).await.is_err());
     assert_eq!(spans(&log, "cache_lock.acquire", &key)[1].field("outcome"), "");
 }
 
@@ -92,13 +99,13 @@ async fn lost_lock_is_warning() {
     assert_eq!(lost.field("fence"), guard.token().to_string());
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn dead_server_is_warning() {
     let (log, server, locks, key) = start("dead").await;
     let options = ONCE.expire(Duration::from_secs(1));
     let first = locks.acquire(key.clone(), &options).await.expect("it is free");
     let second = key.clone().part(2);
     let second_guard = locks.acquire(second.clone(), &options).await.expect("it is free");
+
     server.kill();
     let third = key.clone().part(3);
     locks.acquire(third.clone(), &options).await.expect_err("the server is dead");
@@ -114,20 +121,24 @@ async fn dead_server_is_warning() {
     let unreleased = unreleased.expect("the failure is logged");
     assert_eq!(unreleased.level, Level::DEBUG, "the caller has the error");
     assert_eq!(unreleased.within, ["cache_lock.release"]);
-    wait_until("the next try fails", || {
+
+    eventually("the next try fails", || {
         let message = "lock not released yet; trying again";
         log.about(&second).iter().any(|record| record.message() == message)
-    });
+    })
+    .await;
     assert_eq!(event(&log, "lock not released yet; trying again", &second).level, Level::WARN);
     assert_eq!(spans(&log, "cache_lock.release", &second)[0].field("outcome"), r#""failed""#);
 
     first.lost().await;
     // The holder is notified before the event is logged.
-    wait_until("it is logged", || {
+    eventually("it is logged", || {
         log.about(&key).iter().any(|record| record.message().starts_with("lock lost: "))
-    });
+    })
+    .await;
     assert_eq!(event(&log, "lock not renewed yet", &key).level, Level::WARN);
     assert_eq!(event(&log, "lock lost: ", &key).level, Level::WARN);
+
     // A lasting fault is logged once, and not on every retry.
     let renewals =
         log.about(&key).into_iter().filter(|record| record.message().contains("renewed yet"));

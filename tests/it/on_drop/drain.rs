@@ -2,13 +2,19 @@
 
 use std::pin::pin;
 
-use super::*;
+use tokio::time::Instant;
 
-on_each_store!(
-    running_body_ends_while_other_calls_are_refused,
-    running_body_still_acquires_locks,
-    sections_that_outlast_the_grace_are_counted_and_cancelled,
-);
+use super::*;
+use crate::{
+    common::simulated::{ms, simulated},
+    manager::timing::{ATTEMPT, first_script_call, round_trip},
+};
+
+on_each_store!(running_body_ends_while_other_calls_are_refused, running_body_still_acquires_locks);
+
+simulated! {
+    each_store: sections_that_outlast_the_grace_are_counted_and_cancelled;
+}
 
 async fn running_body_ends_while_other_calls_are_refused(fleet: Fleet) {
     for kind in kinds(&fleet) {
@@ -58,7 +64,13 @@ async fn sections_that_outlast_the_grace_are_counted_and_cancelled(fleet: Fleet)
     let job = Job::new(fleet.manager().await, PATIENT);
     let guard = job.locks.acquire("user", &PATIENT).await.expect("the lock is free");
     let call = job.start(job.call(Kind::Set)).await;
-    assert_eq!(job.locks.drain(Duration::from_millis(20)).await, 2);
+
+    let start = Instant::now();
+    assert_eq!(job.locks.drain(ms(20)).await, 2);
+
+    // The shutdown gives the guard one attempt to be dropped.
+    let waited = start.elapsed() - ms(20) - ATTEMPT;
+    assert!((round_trip(&fleet)..=first_script_call(&fleet)).contains(&waited), "{waited:?}");
     assert_eq!(call.await.map_err(|error| loss(&error)), Err(Some(LostReason::ShutDown)));
     assert!(guard.is_lost());
     assert_eq!(fleet.records(), 0);

@@ -1,12 +1,21 @@
 //! Lost leases, failing bodies, and runtimes that do not run the task.
 
 use cache_lock::{BackendErrorKind, MemoryStore};
+use tokio::time::sleep;
 
 use super::*;
-use crate::common::{
-    fleet::{ONCE, guarded},
-    log::Log,
+use crate::{
+    common::{
+        fleet::{ONCE, guarded},
+        log::Log,
+        simulated::{ms, simulated},
+    },
+    manager::timing::validity,
 };
+
+simulated! {
+    alone: max_hold_ends_a_body_without_a_caller;
+}
 
 #[tokio::test]
 async fn lost_lease_acts_as_on_lost_says() {
@@ -25,12 +34,16 @@ async fn lost_lease_acts_as_on_lost_says() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn max_hold_ends_a_body_without_a_caller() {
     let limit = Duration::from_secs(2);
     let job = Job::new(LockManager::in_memory(), PATIENT.expire(limit).max_hold(limit));
     drop(job.start(job.call(Kind::Exclusive)).await);
-    wait_until("the body is dropped", || Arc::strong_count(&job) == 1);
+
+    sleep(validity(limit) - ms(1)).await;
+    assert_eq!(Arc::strong_count(&job), 2, "the body still runs");
+
+    sleep(limit - validity(limit) + ms(1)).await;
+    assert_eq!(Arc::strong_count(&job), 1, "the body is dropped");
     assert_eq!(job.finished.load(SeqCst), 0);
 }
 

@@ -11,28 +11,36 @@ use std::{
 use cache_lock::{LockError, LockKind, LockManager, LockOptions, LostReason, SharedGuard};
 use tokio::{
     task::{JoinHandle, JoinSet},
-    time::sleep,
+    time::{Instant, sleep},
 };
 
-use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, on_each_store_but_quorum, release},
-    waiters::wait_until_idle,
+use crate::{
+    common::{
+        fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, on_each_store_but_quorum, release},
+        simulated::{ms, simulated},
+        waiters::wait_until_idle,
+    },
+    manager::timing::{first_script_call, round_trip, validity},
 };
 
 on_each_store_but_quorum!(
     readers_overlap_and_exclude_a_writer,
     permits_stay_within_their_bound,
-    dead_share_ends_while_another_is_renewed,
-    short_lease_does_not_shorten_a_long_one,
     writer_gets_in_under_steady_readers,
-    waiting_readers_enter_together_after_a_writer,
-    cancelled_writer_lifts_its_bar,
-    freed_permits_go_to_as_many_waiters,
-    callers_without_a_permit_time_out_as_contended,
-    forced_release_ends_all_shares,
-    shutdown_ends_shares_and_waits,
-    invalid_options_are_refused,
+    invalid_options_are_refused
 );
+
+simulated! {
+    without_quorum:
+        dead_share_ends_while_another_is_renewed,
+        short_lease_does_not_shorten_a_long_one,
+        waiting_readers_enter_together_after_a_writer,
+        cancelled_writer_lifts_its_bar,
+        freed_permits_go_to_as_many_waiters,
+        callers_without_a_permit_time_out_as_contended,
+        forced_release_ends_all_shares,
+        shutdown_ends_shares_and_waits;
+}
 
 const KEY: &str = "doc:1";
 const BRIEF: LockOptions = PATIENT.timeout(Duration::from_millis(150));
@@ -122,30 +130,39 @@ async fn permits_stay_within_their_bound(fleet: Fleet) {
 
 /// A guard that is neither renewed nor dropped simulates a crashed process.
 async fn dead_share_ends_while_another_is_renewed(fleet: Fleet) {
-    let (dead, living) = (fleet.manager().await, fleet.manager().await);
+    let dead = fleet.manager().await;
+    let living = fleet.manager().await;
     let renewed = permit(&living, 2, &PATIENT.expire(Duration::from_secs(2))).await;
     let _dead = permit(&dead, 2, &SHORT_LEASE.expire(Duration::from_secs(1))).await;
+
+    let start = Instant::now();
     let _next = permit(&living, 2, &PATIENT).await;
+    let waited = start.elapsed();
+    assert!((validity(ms(1000))..=ms(1000)).contains(&waited), "{waited:?}");
     assert!(!renewed.is_lost());
     assert_eq!(holders(&living).await, Some((LockKind::Permit, 2)));
 }
 
 async fn short_lease_does_not_shorten_a_long_one(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let long = read(&here, &PATIENT.renew(false)).await;
+
     for locks in [&here, &there] {
         let short = read(locks, &SHORT_LEASE).await;
-        assert!(short.remaining() <= SHORT);
+        assert!(short.remaining() <= validity(SHORT));
         assert_eq!(short.lost().await, LostReason::Expired);
     }
-    sleep(Duration::from_millis(20)).await;
+
+    sleep(ms(20)).await;
     assert!(!can_write(&there).await && !long.is_lost());
+
     // The other way round, the share is extended for the reader that joins.
     drop(long);
     let short = read(&there, &SHORT_LEASE).await;
     let long = read(&there, &PATIENT.renew(false)).await;
     short.lost().await;
-    sleep(Duration::from_millis(20)).await;
+    sleep(ms(20)).await;
     assert!(!can_write(&here).await && !long.is_lost());
 }
 
@@ -184,73 +201,103 @@ async fn waiting_readers_enter_together_after_a_writer(fleet: Fleet) {
     for locks in managers.clone().into_iter().cycle().take(12) {
         readers.spawn(async move { read(&locks, &PATIENT).await });
     }
-    sleep(Duration::from_millis(100)).await;
+
+    sleep(ms(100)).await;
     assert!(readers.try_join_next().is_none());
+
+    let start = Instant::now();
     release(writing).await;
     // No reader leaves before the last has entered.
     assert_eq!(readers.join_all().await.len(), 12);
+
+    // The first reader claims its grant, and then the others claim theirs.
+    assert_eq!(start.elapsed(), first_script_call(&fleet) + 2 * round_trip(&fleet));
 }
 
 async fn cancelled_writer_lifts_its_bar(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let _reading = read(&here, &PATIENT).await;
     let writer = fleet.manager().await;
+
+    let start = Instant::now();
     let error = writer.acquire(KEY, &BRIEF).await.expect_err("a reader stays");
+    assert_eq!(start.elapsed(), ms(150) + round_trip(&fleet));
     assert!(error.is_contended(), "{error}");
+
     wait_until_idle(&writer).await;
     assert!(can_read(&there).await);
 
     let writer = waiting_writer(&fleet, &there).await;
     let error = here.acquire_read(KEY, &BRIEF).await.map(drop);
     assert!(error.is_err_and(|error| error.is_contended()), "local readers wait as well");
+
+    let start = Instant::now();
     writer.abort();
     let _joined = read(&here, &PATIENT).await;
+    // Behind a bar, readers repeat their extension every 100 ms.
+    assert!(start.elapsed() <= ms(100) + round_trip(&fleet), "{:?}", start.elapsed());
 }
 
 async fn freed_permits_go_to_as_many_waiters(fleet: Fleet) {
-    let (here, mut held) = (fleet.manager().await, Vec::new());
+    let here = fleet.manager().await;
+    let mut held = Vec::new();
     for _ in 0..4 {
         held.push(permit(&here, 4, &PATIENT).await);
     }
+
     let mut waiters = JoinSet::new();
     for locks in [here.clone(), fleet.manager().await, fleet.manager().await] {
         waiters.spawn(async move { permit(&locks, 4, &PATIENT).await });
     }
-    sleep(Duration::from_millis(100)).await;
+
+    sleep(ms(100)).await;
     assert!(waiters.try_join_next().is_none());
+
+    let start = Instant::now();
     held.truncate(1);
     let _all = waiters.join_all().await;
+    assert_eq!(start.elapsed(), first_script_call(&fleet) + round_trip(&fleet));
     assert_eq!(holders(&here).await, Some((LockKind::Permit, 4)));
 }
 
 async fn callers_without_a_permit_time_out_as_contended(fleet: Fleet) {
     let locks = fleet.manager().await;
     let held = permit(&locks, 1, &PATIENT).await;
+
+    let start = Instant::now();
     let mut callers = JoinSet::new();
     for locks in vec![locks.clone(); 20] {
         callers.spawn(async move { locks.acquire_permit(KEY, 1, &BRIEF).await.map(drop) });
     }
+
     for refused in callers.join_all().await {
         assert!(refused.as_ref().is_err_and(LockError::is_contended), "{refused:?}");
     }
+    assert_eq!(start.elapsed(), ms(150));
+
     drop(held);
     wait_until_empty(&fleet).await;
     wait_until_idle(&locks).await;
 }
 
 async fn forced_release_ends_all_shares(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let readers = [read(&here, &PATIENT).await, read(&here, &PATIENT).await];
     let late = read(&there, &PATIENT).await;
+
     assert!(there.force_release(KEY).await.expect("the store responds").is_some());
+
     let _other = read(&fleet.manager().await, &PATIENT).await;
     // A late renewal does not take the share again, and its result reaches all readers of the
     // manager.
     let error = readers[0].extend(Duration::from_secs(60)).await.expect_err("the share is gone");
     assert!(error.is_lost() && readers[1].is_lost(), "{error}");
     assert_eq!(holders(&here).await, Some((LockKind::Read, 1)));
+
     // A new reader does not rely on an old reply.
-    sleep(Duration::from_millis(110)).await;
+    sleep(ms(100)).await;
     let new = read(&there, &PATIENT).await;
     assert!(late.is_lost() && !new.is_lost());
 }
@@ -262,13 +309,17 @@ async fn shutdown_ends_shares_and_waits(fleet: Fleet) {
     for locks in vec![locks.clone(); 3] {
         waiters.spawn(async move { locks.acquire_permit(KEY, 1, &PATIENT).await.map(drop) });
     }
-    sleep(Duration::from_millis(50)).await;
+
+    sleep(ms(50)).await;
+
+    let start = Instant::now();
     let holder = async { assert_eq!({ held }.lost().await, LostReason::ShutDown) };
     tokio::join!(locks.shutdown(), holder);
+    assert_eq!(start.elapsed(), first_script_call(&fleet));
     assert!(
         waiters.join_all().await.iter().all(|waiter| matches!(waiter, Err(LockError::ShutDown)))
     );
-    wait_until_empty(&fleet).await;
+    assert_eq!(fleet.records(), 0);
 }
 
 async fn invalid_options_are_refused(fleet: Fleet) {

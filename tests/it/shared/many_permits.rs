@@ -9,15 +9,15 @@ use test_support::{Cluster, LONG_LEASE, RedisServer};
 use crate::common::{
     fleet::{PATIENT, guarded},
     poll::poll_once,
+    simulated::simulated,
     waiters::assert_released,
 };
 
-const KEY: &str = "room";
-
-/// A slow machine must not make a request time out, and so be repeated.
-fn builder() -> cache_lock::LockManagerBuilder {
-    LockManager::builder().attempt_timeout(Duration::from_secs(30))
+simulated! {
+    alone: leases_of_different_lengths_share_a_request, releases_share_a_script_under_a_namespace;
 }
+
+const KEY: &str = "room";
 
 /// All callers arrive before the first reply. Every second one has a longer lease.
 async fn acquire(locks: &LockManager, server: &RedisServer, permits: u32) -> Vec<SharedGuard> {
@@ -33,12 +33,13 @@ async fn acquire(locks: &LockManager, server: &RedisServer, permits: u32) -> Vec
     guarded(try_join_all(calls)).await.expect("there are enough permits")
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leases_of_different_lengths_share_a_request() {
     let server = RedisServer::start();
-    let locks = builder().connect(&server.url()).await.expect("the server runs");
+    let locks = LockManager::connect(&server.url()).await.expect("the server runs");
+
     let held = acquire(&locks, &server, 200).await;
-    assert!(server.calls("evalsha") < 20, "{}", server.calls("evalsha"));
+    assert_eq!(server.calls("evalsha"), 3);
+
     let record = server.cli(&["GET", KEY]);
     let ends = record.split(' ').filter_map(|entry| entry.split_once('=')?.1.parse::<u64>().ok());
     let ends: Vec<_> = ends.collect();
@@ -49,23 +50,26 @@ async fn leases_of_different_lengths_share_a_request() {
     assert_eq!(held.iter().filter(|permit| permit.remaining() > LONG_LEASE).count(), 100);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn releases_share_a_script_under_a_namespace() {
     let server = RedisServer::start();
-    let locks = builder().namespace("shop").connect(&server.url()).await.expect("the server runs");
+    let builder = LockManager::builder().namespace("shop");
+    let locks = builder.connect(&server.url()).await.expect("the server runs");
     let held = acquire(&locks, &server, 1000).await;
+
     let before = server.calls("evalsha");
     server.stop();
     drop(held);
     server.cont();
     assert_released(&locks, &server).await;
-    assert!(server.calls("evalsha") - before < 500, "{}", server.calls("evalsha") - before);
+    assert_eq!(server.calls("evalsha") - before, 11);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_of_a_cluster_confirm_the_permits_of_a_key_together() {
     let cluster = Cluster::with(1, 1, RedisServer::builder);
-    let locks = builder().replicas(1).connect(&cluster.url()).await.expect("the cluster runs");
+    // On real time, a slow machine must not make a request time out, and so be repeated.
+    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
+    let locks = builder.replicas(1).connect(&cluster.url()).await.expect("the cluster runs");
     let primary = cluster.primary(cluster.slot(KEY));
     let held = acquire(&locks, primary, 1000).await;
     assert!(primary.calls("eval") < 50, "{}", primary.calls("eval"));

@@ -3,14 +3,29 @@
 use std::{sync::Arc, time::Duration};
 
 use cache_lock::{LockManager, LockOptions};
-use test_support::{LONG_LEASE, Proxy, RedisServer, wait_until};
-use tokio::{sync::Barrier, task::JoinSet, time::sleep};
+use test_support::{
+    LONG_LEASE, Proxy, RedisServer, eventually, simulation::ROUND_TRIP, wait_until,
+};
+use tokio::{
+    sync::Barrier,
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 
 use crate::common::{
     child,
     fleet::{PATIENT, guarded, release},
+    simulated::{ms, simulated},
     waiters::{assert_released, wait_until_clean, wait_until_listed},
 };
+
+simulated! {
+    alone:
+        first_reader_after_a_writer_admits_the_others_and_bars_for_the_next_writer,
+        overlapping_readers_share_one_entry_and_its_renewals,
+        waiters_send_few_requests,
+        writer_without_pushes_keeps_its_turn;
+}
 
 const SECOND: LockOptions = PATIENT.expire(Duration::from_secs(1));
 
@@ -89,88 +104,102 @@ async fn bar_of_a_killed_writer_ends() {
 }
 
 /// The waiters' own timers would admit them too, so the test reads the record.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn first_reader_after_a_writer_admits_the_others_and_bars_for_the_next_writer() {
     let server = RedisServer::start();
     let locks = listening(&server.url()).await;
     let writing = locks.acquire("room", &PATIENT).await.expect("it is free");
+
     let mut readers = JoinSet::new();
     for listed in 1..=3 {
         let reader = listening(&server.url()).await;
         readers.spawn(async move { reader.acquire_read("room", &PATIENT).await });
         wait_until_listed(&server, listed).await;
     }
+
     let writer = listening(&server.url()).await;
     let writer = tokio::spawn(async move { writer.acquire("room", &PATIENT).await });
     wait_until_listed(&server, 4).await;
+
+    let start = Instant::now();
     release(writing).await;
-    let first = guarded(readers.join_next()).await;
+    let first = readers.join_next().await;
+    assert_eq!(start.elapsed(), 3 * ROUND_TRIP, "NOSCRIPT, the release and the claim");
     assert_eq!(entries(&server), 3);
     assert!(locks.try_acquire_read("room", &PATIENT).await.expect("the server runs").is_none());
+
     drop((first, readers.join_all().await));
-    release(guarded(writer).await.expect("it does not panic").expect("it is next")).await;
+    release(writer.await.expect("it does not panic").expect("it is next")).await;
     wait_until_clean(&server).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn overlapping_readers_share_one_entry_and_its_renewals() {
     const READERS: usize = 1000;
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
     let locks = listening(&server.url_through(proxy.port())).await;
-    let (all, mut readers) = (Arc::new(Barrier::new(READERS + 1)), JoinSet::new());
+    let all = Arc::new(Barrier::new(READERS + 1));
+    let mut readers = JoinSet::new();
+
     let before = proxy.commands();
     for _ in 0..READERS {
-        let (locks, all) = (locks.clone(), Arc::clone(&all));
+        let locks = locks.clone();
+        let all = Arc::clone(&all);
         readers.spawn(async move {
             let reading = locks.acquire_read("room", &PATIENT.expire(Duration::from_secs(3))).await;
             all.wait().await;
-            sleep(Duration::from_millis(1500)).await;
+            sleep(ms(1500)).await;
             assert!(!reading.expect("there is no writer").is_lost());
         });
     }
+
     all.wait().await;
     assert_eq!(entries(&server), 1);
+
     readers.join_all().await;
     assert_released(&locks, &server).await;
-    let requests = proxy.commands() - before;
-    assert!(requests <= 50, "{requests}");
-    assert!(server.calls("get") <= 60, "a renewal names the share once");
+    assert_eq!(proxy.commands() - before, 6);
+    assert_eq!(server.calls("get"), 6, "a renewal names the share once");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiters_send_few_requests() {
     let server = RedisServer::start();
-    let (proxy, holder) = (Proxy::start(server.port()), manager(&server.url()).await);
+    let proxy = Proxy::start(server.port());
+    let holder = manager(&server.url()).await;
     let locks = listening(&server.url_through(proxy.port())).await;
     let held =
         (holder.acquire("doc", &PATIENT).await, holder.acquire_permit("gate", 1, &PATIENT).await);
-    let (before, started, mut waiters) =
-        (proxy.commands(), std::time::Instant::now(), JoinSet::new());
+
+    let before = proxy.commands();
+
+    let mut waiters = JoinSet::new();
     for locks in vec![locks; 200] {
         let reader = locks.clone();
         waiters.spawn(async move { reader.acquire_read("doc", &PATIENT).await.map(drop) });
         waiters.spawn(async move { locks.acquire_permit("gate", 1, &PATIENT).await.map(drop) });
     }
-    sleep(Duration::from_millis(1500)).await;
-    // One request a second for each key, and one to load the script.
-    let requests = proxy.commands() - before;
-    assert!(requests <= 2 * (3 + started.elapsed().as_secs()), "{requests}");
+
+    sleep(ms(1500)).await;
+    // One request a second for each key.
+    assert_eq!(proxy.commands() - before, 2 * 2);
+
     drop(held);
-    assert!(guarded(waiters.join_all()).await.iter().all(Result::is_ok));
+    assert!(waiters.join_all().await.iter().all(Result::is_ok));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writer_without_pushes_keeps_its_turn() {
     let server = RedisServer::start();
     server.cli(&["ACL", "SETUSER", "default", "-subscribe", "-publish"]);
-    let (readers, writer) = (manager(&server.url()).await, manager(&server.url()).await);
+    let readers = manager(&server.url()).await;
+    let writer = manager(&server.url()).await;
+
     let reading = readers.acquire_read("room", &PATIENT).await.expect("it is free");
     let writer = tokio::spawn(async move { writer.acquire("room", &PATIENT).await });
-    wait_until("the writer has barred", || !server.cli(&["GET", "room"]).contains(", "));
+    eventually("the writer has barred", || !server.cli(&["GET", "room"]).contains(", ")).await;
+
     reading.release().await.expect("the server runs");
     assert!(readers.try_acquire_read("room", &PATIENT).await.expect("the server runs").is_none());
-    release(guarded(writer).await.expect("it does not panic").expect("it is next")).await;
+
+    release(writer.await.expect("it does not panic").expect("it is next")).await;
     wait_until_clean(&server).await;
 }
 

@@ -11,26 +11,45 @@ use std::{
 
 use cache_lock::{Contention, LockError, LockManager, LockOptions, LostReason, SharedGuard};
 use futures_util::{FutureExt as _, future::join_all};
-use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
-use tokio::{task::JoinSet, time::sleep};
+use test_support::{Direction, Fault, Proxy, RedisServer, eventually, simulation::ROUND_TRIP};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 
-use crate::common::{
-    fleet::{Fleet, ONCE, PATIENT, guarded, on_each_store_but_quorum},
-    waiters::{assert_released, listed, wait_until_idle, wait_until_listed},
+use crate::{
+    common::{
+        fleet::{Fleet, ONCE, PATIENT, guarded, on_each_store_but_quorum},
+        simulated::{ms, simulated},
+        waiters::{assert_released, listed, wait_until_idle, wait_until_listed},
+    },
+    manager::timing::{HEAD_START, round_trip, validity},
 };
 
 on_each_store_but_quorum!(
-    parked_callers_lose_their_turns,
-    callers_are_served_in_order,
-    raised_limit_applies_to_earlier_waiters,
-    slow_caller_does_not_undo_a_raised_limit,
-    lowered_limit_ends_hand_overs,
     writer_gets_in_between_hand_overs,
-    expired_permit_is_replaced_while_its_guard_lives,
     forced_release_ends_all_permits,
     refusals_name_their_cause,
-    shutdown_refuses_the_queue_and_leaves_nothing,
+    shutdown_refuses_the_queue_and_leaves_nothing
 );
+
+simulated! {
+    without_quorum:
+        parked_callers_lose_their_turns,
+        callers_are_served_in_order,
+        raised_limit_applies_to_earlier_waiters,
+        slow_caller_does_not_undo_a_raised_limit,
+        lowered_limit_ends_hand_overs,
+        expired_permit_is_replaced_while_its_guard_lives;
+    alone:
+        overload_is_contention_and_costs_no_script_per_caller,
+        permits_are_handed_over_without_requests,
+        each_manager_waits_once_and_freed_permits_go_round,
+        thousand_permits_are_acquired_and_renewed_together,
+        renewal_keeps_leases_of_different_lengths_in_order,
+        manager_without_channels_gets_turns,
+        unanswered_request_for_several_permits_is_taken_back;
+}
 
 const KEY: &str = "room";
 const TICK: Duration = Duration::from_millis(2);
@@ -96,46 +115,67 @@ async fn parked_callers_lose_their_turns(fleet: Fleet) {
     let held = all_permits(&locks, 3).await;
     let mut parked = [(); 3].map(|()| Box::pin(locks.acquire_permit(KEY, 3, &PATIENT)));
     assert!(parked.iter_mut().all(|call| call.now_or_never().is_none()));
+
+    let start = Instant::now();
     drop(held);
     drop(all_permits(&locks, 3).await);
+    assert_eq!(start.elapsed(), HEAD_START + 3 * round_trip(&fleet));
+
     for call in parked {
         drop(call.await.expect("it queues again"));
     }
 }
 
 async fn callers_are_served_in_order(fleet: Fleet) {
-    let (locks, served) = (fleet.manager().await, AtomicUsize::new(0));
+    let locks = fleet.manager().await;
+    let served = AtomicUsize::new(0);
     let mut held = all_permits(&locks, 2).await;
     let call = async |number| {
         let _permit = permit(&locks, 2).await;
         assert_eq!(served.fetch_add(1, SeqCst), number);
     };
+
     let mut calls = pin!(join_all((0..25).map(call)));
     assert!(calls.as_mut().now_or_never().is_none());
+
     held.pop();
     calls.await;
 }
 
 async fn raised_limit_applies_to_earlier_waiters(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let _held = all_permits(&there, 2).await;
     let mut earlier = pin!(join_all((0..5).map(|_| permit(&here, 2))));
     assert!(earlier.as_mut().now_or_never().is_none());
-    sleep(Duration::from_millis(50)).await;
+
+    sleep(ms(50)).await;
+
+    let start = Instant::now();
     let _all = tokio::join!(earlier, permit(&here, 8));
+    assert_eq!(start.elapsed(), round_trip(&fleet));
     assert_eq!(here.holder(KEY).await.expect("it responds").map(|holder| holder.count), Some(8));
 }
 
 async fn slow_caller_does_not_undo_a_raised_limit(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let _held = all_permits(&there, 2).await;
+    // On a cluster, this opens the connection.
+    here.holder(KEY).await.expect("it responds");
+
+    let start = Instant::now();
     let mut slow = pin!(permit(&here, 2));
     assert!(slow.as_mut().now_or_never().is_none());
+
     // The later caller gets the only free permit once the slow one has missed its turn.
     let later = permit(&here, 3).await;
+    assert_eq!(start.elapsed(), HEAD_START + 5 * round_trip(&fleet));
+
     let mut next = pin!(permit(&here, 3));
     assert!(next.as_mut().now_or_never().is_none());
     assert!(slow.as_mut().now_or_never().is_none());
+
     drop(later);
     tokio::join!(async { drop(slow.await) }, async { drop(next.await) });
 }
@@ -145,10 +185,14 @@ async fn lowered_limit_ends_hand_overs(fleet: Fleet) {
     let mut held = all_permits(&locks, 4).await;
     let mut waiter = pin!(permit(&locks, 2));
     assert!(waiter.as_mut().now_or_never().is_none());
+
     held.truncate(2);
-    assert!(tokio::time::timeout(Duration::from_millis(50), &mut waiter).await.is_err());
+    assert!(tokio::time::timeout(ms(50), &mut waiter).await.is_err());
+
+    let start = Instant::now();
     held.pop();
     drop(waiter.await);
+    assert_eq!(start.elapsed(), round_trip(&fleet));
 }
 
 async fn writer_gets_in_between_hand_overs(fleet: Fleet) {
@@ -166,10 +210,15 @@ async fn writer_gets_in_between_hand_overs(fleet: Fleet) {
 
 async fn expired_permit_is_replaced_while_its_guard_lives(fleet: Fleet) {
     let locks = fleet.manager().await;
-    let short = PATIENT.expire(Duration::from_millis(500)).renew(false);
+    let short = PATIENT.expire(ms(500)).renew(false);
     let expired = locks.acquire_permit(KEY, 1, &short).await.expect("it is free");
+
+    let start = Instant::now();
     let next = permit(&locks, 1).await;
+    let waited = start.elapsed();
+    assert!((validity(ms(500))..=ms(500)).contains(&waited), "{waited:?}");
     assert!(expired.is_lost());
+
     drop(expired);
     assert!(locks.try_acquire_permit(KEY, 1, &PATIENT).await.expect("it responds").is_none());
     assert!(!next.is_lost());
@@ -230,11 +279,12 @@ async fn shutdown_refuses_the_queue_and_leaves_nothing(fleet: Fleet) {
     assert_eq!(fleet.records(), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn overload_is_contention_and_costs_no_script_per_caller() {
     let server = RedisServer::start();
-    let (holder, mut callers) = (listening(&server.url()).await, JoinSet::new());
+    let holder = listening(&server.url()).await;
+    let mut callers = JoinSet::new();
     let _held = all_permits(&holder, 8).await;
+
     let before = scripts(&server);
     for _ in 0..4 {
         for locks in vec![listening(&server.url()).await; 1250] {
@@ -242,123 +292,138 @@ async fn overload_is_contention_and_costs_no_script_per_caller() {
             callers.spawn(async move { locks.acquire_permit(KEY, 8, &options).await.map(drop) });
         }
     }
+
     for refused in callers.join_all().await {
         assert!(refused.as_ref().is_err_and(LockError::is_contended), "{refused:?}");
     }
-    assert!(scripts(&server) - before < 250, "{}", scripts(&server) - before);
+    assert_eq!(scripts(&server) - before, 4 * 6);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn permits_are_handed_over_without_requests() {
     let server = RedisServer::start();
     let locks = listening(&server.url()).await;
     let held = all_permits(&locks, 4).await;
     let mut callers = pin!(join_all((0..2000).map(async |_| drop(permit(&locks, 4).await))));
     assert!(callers.as_mut().now_or_never().is_none());
+
+    let start = Instant::now();
     drop(held);
     callers.await;
+    assert_eq!(start.elapsed(), Duration::ZERO);
     assert_released(&locks, &server).await;
-    assert!(scripts(&server) < 500, "{}", scripts(&server));
+    assert_eq!(scripts(&server), 14);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_manager_waits_once_and_freed_permits_go_round() {
     let server = RedisServer::start();
     let holder = listening(&server.url()).await;
-    let (mut held, mut callers) = (all_permits(&holder, 4).await, JoinSet::new());
+    let mut held = all_permits(&holder, 4).await;
+    let mut callers = JoinSet::new();
+
     for manager in 0..2 {
         for locks in vec![listening(&server.url()).await; 10] {
             callers.spawn(async move { (manager, permit(&locks, 4).await) });
         }
         wait_until_listed(&server, manager + 1).await;
     }
+
     let mut served = Vec::new();
     for expected in [0, 1, 0, 1] {
+        let start = Instant::now();
         held.pop();
         let (manager, permit) = callers.join_next().await.expect("one waits").expect("no panic");
         assert_eq!((manager, listed(&server).len()), (expected, 2));
+
+        // A release and a claim. The first release also loads its script.
+        assert_eq!(start.elapsed(), if served.is_empty() { 3 } else { 2 } * ROUND_TRIP);
         served.push(permit);
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn thousand_permits_are_acquired_and_renewed_together() {
     let server = RedisServer::start();
-    let (locks, options) = (listening(&server.url()).await, PATIENT.expire(Duration::from_secs(4)));
+    let locks = listening(&server.url()).await;
+    let options = PATIENT.expire(Duration::from_secs(4));
+
     let mut held = Vec::new();
     // At different times, so that their renewals are not due together.
     for _ in 0..10 {
-        let mut calls = pin!(join_all((0..100).map(|_| locks.acquire_permit(KEY, 1000, &options))));
-        // The calls queue behind the first one.
-        server.stop();
-        assert!(calls.as_mut().now_or_never().is_none());
-        server.cont();
+        let calls = join_all((0..100).map(|_| locks.acquire_permit(KEY, 1000, &options)));
+
         held.extend(calls.await);
         sleep(10 * TICK).await;
     }
-    let acquisitions = scripts(&server);
-    assert!(acquisitions <= 100, "{acquisitions}");
-    let (reads, started) = (server.calls("get"), std::time::Instant::now());
-    sleep(Duration::from_millis(4500)).await;
+    assert_eq!(scripts(&server), 23);
+
+    let reads = server.calls("get");
+    sleep(ms(4500)).await;
     // A renewal is due every 1.3 s.
-    let reads = server.calls("get") - reads;
-    assert!(reads <= 1 + started.elapsed().as_secs(), "{reads}");
+    assert_eq!(server.calls("get") - reads, 3);
     assert!(held.iter().all(|permit| permit.as_ref().is_ok_and(|permit| !permit.is_lost())));
+
     // The renewals may have raised the connection's limit so far that no release has to queue. So
     // `many_permits` counts the scripts of releases.
     drop(held);
     assert_released(&locks, &server).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn renewal_keeps_leases_of_different_lengths_in_order() {
     let server = RedisServer::start();
     let locks = listening(&server.url()).await;
-    let of = |millis| PATIENT.expire(Duration::from_millis(millis));
+    let of = |millis| PATIENT.expire(ms(millis));
+
     let mut held = Vec::new();
     for options in [of(3400), of(60_000), of(3000), of(3200), of(40_000)] {
         held.push(locks.acquire_permit(KEY, 8, &options).await.expect("one is free"));
     }
+
     let reads = server.calls("get");
-    wait_until("the short leases are renewed twice", || server.calls("get") >= reads + 2);
+    eventually("the short leases are renewed twice", || server.calls("get") >= reads + 2).await;
+
     let record = server.cli(&["GET", KEY]);
     let ends = record.split(' ').filter_map(|entry| entry.split_once('=')?.1.parse::<u64>().ok());
     let ends: Vec<_> = ends.collect();
     assert!(record.starts_with("cl3:p5,") && ends.len() == 5 && ends.is_sorted(), "{record}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn manager_without_channels_gets_turns() {
     let server = RedisServer::builder().user("silent", "silent", "~* +@all").start();
     let mut load = Load::default();
     for _ in 0..3 {
         load.add(&listening(&server.url()).await, 24, 8);
     }
+
     let silent = LockManager::connect(&server.url_of_user("silent")).await.expect("it runs");
+
     for _ in 0..5 {
         load.wait_for(100).await;
         drop(permit(&silent, 8).await);
     }
+
     load.end().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unanswered_request_for_several_permits_is_taken_back() {
     let server = RedisServer::start();
-    let (proxy, holder) = (Proxy::start(server.port()), listening(&server.url()).await);
+    let proxy = Proxy::start(server.port());
+    let holder = listening(&server.url()).await;
     let locks = listening(&server.url_through(proxy.port())).await;
     let writing = holder.acquire(KEY, &PATIENT).await.expect("it is free");
+
     let mut callers = JoinSet::new();
     for locks in vec![locks.clone(); 5] {
         callers.spawn(async move { permit(&locks, 8).await });
     }
+
     wait_until_listed(&server, 1).await;
+
     // The manager's timer sends the next request, since the push is held up too.
     proxy.set(Direction::Replies, Fault::Hold);
     drop(writing);
-    wait_until("it has five permits", || server.cli(&["GET", KEY]).starts_with("cl3:p5,"));
+    eventually("it has five permits", || server.cli(&["GET", KEY]).starts_with("cl3:p5,")).await;
+
     callers.shutdown().await;
-    wait_until("they are taken back", || server.cli(&["EXISTS", KEY]) == "0");
+    eventually("they are taken back", || server.cli(&["EXISTS", KEY]) == "0").await;
     proxy.pass();
     wait_until_idle(&locks).await;
 }

@@ -6,20 +6,27 @@ use std::{
 };
 
 use cache_lock::{FencingToken, LockError, LockKind, LockManager, LostReason, cache_lock};
+use tokio::time::{Instant, sleep};
 
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, loss, on_each_store};
+use crate::common::{
+    fleet::{Fleet, PATIENT, SHORT_LEASE, loss, on_each_store},
+    simulated::{ms, simulated},
+};
 
 on_each_store!(
     inner_call_shares_the_lease_and_its_token,
     inner_calls_take_turns_at_each_depth,
-    inner_call_names_a_missing_token,
-    loss_cancels_a_reentrant_body;
+    inner_call_names_a_missing_token;
     without_quorum:
     reader_cannot_become_a_writer,
-    inner_reader_ignores_a_waiting_writer,
     inner_call_uses_the_outer_permit,
     plain_functions_have_all_kinds,
 );
+
+simulated! {
+    without_quorum: inner_reader_ignores_a_waiting_writer;
+    each_store: loss_cancels_a_reentrant_body;
+}
 
 type Outcome<T = ()> = Result<T, LockError>;
 
@@ -100,16 +107,21 @@ async fn reader_cannot_become_a_writer(fleet: Fleet) {
 }
 
 async fn inner_reader_ignores_a_waiting_writer(fleet: Fleet) {
-    let (locks, other) = (fleet.manager().await, fleet.manager().await);
+    let locks = fleet.manager().await;
+    let other = fleet.manager().await;
+
     let body = async {
         let writer = other.clone();
         let writer = tokio::spawn(async move { write(&writer, async { Ok(()) }).await });
         while other.try_acquire_read("cart", &PATIENT).await?.is_some() {
-            tokio::time::sleep(Duration::from_millis(2)).await;
+            sleep(ms(2)).await;
         }
-        tokio::time::sleep(Duration::from_millis(110)).await;
+
+        // After 100 ms, a new reader no longer relies on the last reply.
+        sleep(ms(100)).await;
         read(&locks, async { Ok(writer) }).await
     };
+
     let writer = read(&locks, body).await.expect("the inner reader does not wait");
     writer.await.expect("it does not panic").expect("the reader has left");
 }
@@ -130,9 +142,14 @@ async fn inner_call_names_a_missing_token(fleet: Fleet) {
 
 async fn loss_cancels_a_reentrant_body(fleet: Fleet) {
     let locks = fleet.manager().await;
-    let options =
-        SHORT_LEASE.expire(Duration::from_millis(500)).on_lost(cache_lock::OnLost::Finish);
-    let inner = async |_: &_| write(&locks, std::future::pending::<Outcome>()).await;
+    let options = SHORT_LEASE.expire(ms(500)).on_lost(cache_lock::OnLost::Finish);
+
+    let inner = async |lock: &cache_lock::LockGuard| {
+        let deadline = Instant::now() + lock.remaining();
+        let outcome = write(&locks, std::future::pending::<Outcome>()).await;
+        assert_eq!(Instant::now(), deadline);
+        outcome
+    };
     let inner = locks.run("cart", &options, inner).await.expect("the outer body finishes");
     assert_eq!(loss(&inner.expect_err("the lease ends")), Some(LostReason::Expired));
 }

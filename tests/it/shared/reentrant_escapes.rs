@@ -14,29 +14,37 @@ use tokio::{
     runtime::Builder,
     sync::oneshot,
     task::{spawn_blocking, yield_now},
-    time::sleep,
+    time::{Instant, sleep},
 };
 
-use crate::common::{
-    fleet::{Fleet, PATIENT, loss, on_each_store, release},
-    poll::poll_once,
+use crate::{
+    common::{
+        fleet::{Fleet, ONCE, PATIENT, loss, on_each_store, release},
+        poll::poll_once,
+        simulated::{ms, simulated},
+    },
+    manager::timing::{ATTEMPT, first_script_call},
 };
 
 on_each_store!(
     returned_inner_body_does_not_run_after_the_release,
-    spawned_inner_body_is_cancelled_at_the_release,
-    inner_body_that_finishes_defers_the_release,
     dropped_inner_body_ends_the_deferral,
     inner_call_that_waits_for_its_turn_is_lost,
     escaped_body_keeps_the_turn_of_its_caller,
     release_waits_for_a_poll_on_another_thread,
     set_defers_only_the_lock_of_the_inner_body,
     spawned_body_of_another_key_is_not_enclosed,
-    other_tasks_under_a_plain_fn_are_not_enclosed,
-    finishing_body_reenters_after_a_shutdown,
-    shutdown_keeps_the_lock_of_an_escaped_body,
-    loss_during_a_shutdown_cancels_the_inner_body,
+    other_tasks_under_a_plain_fn_are_not_enclosed
 );
+
+simulated! {
+    each_store:
+        spawned_inner_body_is_cancelled_at_the_release,
+        inner_body_that_finishes_defers_the_release,
+        finishing_body_reenters_after_a_shutdown,
+        shutdown_keeps_the_lock_of_an_escaped_body,
+        loss_during_a_shutdown_cancels_the_inner_body;
+}
 
 type Outcome<T = ()> = Result<T, LockError>;
 type Boxed<T = ()> = Pin<Box<dyn Future<Output = Outcome<T>> + Send>>;
@@ -89,34 +97,41 @@ async fn spawned_inner_body_is_cancelled_at_the_release(fleet: Fleet) {
     let (_gate, _, body) = gated();
     let outer = async {
         let inner = tokio::spawn(started(cancelled(locks.clone(), body)).await?);
-        sleep(Duration::from_millis(20)).await;
+        sleep(ms(20)).await;
         Ok([inner])
     };
+
     let [inner] = cancelled(locks.clone(), outer).await.expect("it is free");
     let error = inner.await.expect("it does not panic").expect_err("the outer body has ended");
     assert_eq!(loss(&error), Some(LostReason::Released));
 }
 
 async fn inner_body_that_finishes_defers_the_release(fleet: Fleet) {
-    let (locks, other) = (fleet.manager().await, fleet.manager().await);
+    let locks = fleet.manager().await;
+    let other = fleet.manager().await;
     let (gate, has_run, body) = gated();
     let nested = cancelled(locks.clone(), async {
         yield_now().await;
         Ok(())
     });
     let inner = finishing(locks.clone(), async { body.await.and(nested.await) });
+
     let short = PATIENT.expire(Duration::from_secs(2));
     let inner = locks.run("cart", &short, async |_| started(inner).await).await;
     let inner = inner.expect("it is free").expect("it is held");
-    sleep(Duration::from_millis(2500)).await;
+
+    sleep(ms(2500)).await;
     assert!(
         other.try_acquire("cart", &PATIENT).await.expect("no failure").is_none(),
         "it is renewed"
     );
+
     drop(gate);
     inner.await.expect("it still has the lock, also for its own inner call");
     assert!(has_run.load(SeqCst));
-    release(other.acquire("cart", &PATIENT).await.expect("it is released")).await;
+
+    sleep(first_script_call(&fleet)).await;
+    release(other.acquire("cart", &ONCE).await.expect("it is released")).await;
     assert_eq!(locks.stats().lost, 0);
 }
 
@@ -246,12 +261,12 @@ async fn other_tasks_under_a_plain_fn_are_not_enclosed(fleet: Fleet) {
 }
 
 async fn finishing_body_reenters_after_a_shutdown(fleet: Fleet) {
-    let locks =
-        fleet.build(LockManager::builder().attempt_timeout(Duration::from_millis(500))).await;
+    let locks = fleet.manager().await;
     let pause = || async {
         yield_now().await;
         Ok(())
     };
+
     let outer = async {
         cancelled(locks.clone(), async {
             locks.shutdown().await;
@@ -268,22 +283,27 @@ async fn finishing_body_reenters_after_a_shutdown(fleet: Fleet) {
 }
 
 async fn shutdown_keeps_the_lock_of_an_escaped_body(fleet: Fleet) {
-    let locks =
-        fleet.build(LockManager::builder().attempt_timeout(Duration::from_millis(500))).await;
-    let (other, (gate, _, body)) = (fleet.manager().await, gated());
+    let locks = fleet.manager().await;
+    let other = fleet.manager().await;
+    let (gate, _, body) = gated();
     let inner = cancelled(locks.clone(), started(finishing(locks.clone(), body))).await;
+
+    let start = Instant::now();
     locks.shutdown().await;
+    assert_eq!(start.elapsed(), ATTEMPT);
     assert!(is_taken(&other, "cart").await);
+
     drop(gate);
     inner.expect("it was free").await.expect("it runs to its end");
     release(other.acquire("cart", &PATIENT).await.expect("it is released")).await;
 }
 
 async fn loss_during_a_shutdown_cancels_the_inner_body(fleet: Fleet) {
-    let locks =
-        fleet.build(LockManager::builder().attempt_timeout(Duration::from_millis(500))).await;
-    let (other, (_gate, _, body)) = (fleet.manager().await, gated());
+    let locks = fleet.manager().await;
+    let other = fleet.manager().await;
+    let (_gate, _, body) = gated();
     let options = PATIENT.expire(Duration::from_secs(6)).on_lost(OnLost::Finish);
+
     let outer = async |_: &_| {
         locks.shutdown().await;
         let inner = started(cancelled(locks.clone(), body)).await?;

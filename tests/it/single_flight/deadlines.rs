@@ -3,43 +3,65 @@
 use std::time::Duration;
 
 use cache_lock::{LockError, LockManager, OnLost, SingleFlightError};
-use test_support::{Data, wait_until};
+use test_support::{Data, eventually, wait_until};
+use tokio::time::{Instant, sleep};
 
 use super::{LOCAL, LOCKED, Outcome, PATIENT, RECORDED, Work, call, calling, is_contended};
-use crate::common::fleet::{Fleet, guarded, on_each_store};
+use crate::{
+    common::{
+        fleet::{Fleet, guarded, on_each_store},
+        simulated::{ms, simulated},
+    },
+    manager::timing::{ATTEMPT, round_trip},
+};
 
 on_each_store!(
     shutdown_ends_local_flights;
     without_quorum:
-    waiter_gives_up_at_its_deadline,
     caller_with_no_time_tries_once,
     manager_that_was_shut_down_computes_nothing,
 );
+
+simulated! {
+    without_quorum: waiter_gives_up_at_its_deadline;
+    alone: server_that_comes_back_serves_waiters, dead_server_is_named;
+}
 
 const SOON: Duration = Duration::from_millis(50);
 
 /// A waiter in the process that computes, and a waiter for the lock.
 async fn waiter_gives_up_at_its_deadline(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let work = Work::that_waits();
     let computing = tokio::spawn(call(here.clone(), RECORDED, work.clone()));
-    wait_until("the first computes", || work.begun() == 1);
+    eventually("the first computes", || work.begun() == 1).await;
+
     for timeout in [SOON, Duration::ZERO] {
         let options = RECORDED.lock(PATIENT.timeout(timeout));
-        for locks in [&here, &there] {
+        // In the other process, one last try follows the timeout. So does the lookup of the record
+        // if the timeout is zero.
+        let late_requests = if timeout.is_zero() { 2 } else { 1 };
+        for (locks, requests) in [(&here, 0), (&there, late_requests)] {
+            let start = Instant::now();
             let outcome = call(locks.clone(), options, work.clone()).await;
             assert!(is_contended(&outcome), "{outcome:?}");
+            assert_eq!(start.elapsed(), timeout + requests * round_trip(&fleet));
+
             if let Err(SingleFlightError::Lock(LockError::Contended { waited, .. })) = outcome {
-                assert!(waited >= timeout, "{waited:?}");
+                assert!((timeout..=start.elapsed()).contains(&waited), "{waited:?}");
             }
         }
     }
+
     computing.abort();
 
     let local = LOCAL.lock(PATIENT.timeout(SOON));
     let computing = calling(&here, LOCAL, &work);
+    let start = Instant::now();
     let outcome = call(here.clone(), local, work.clone()).await;
     assert!(is_contended(&outcome), "{outcome:?}");
+    assert_eq!(start.elapsed(), SOON);
     drop(computing);
 }
 
@@ -133,28 +155,31 @@ async fn dead_server_keeps_no_caller() {
 }
 
 /// Waiters for a flight outlast the outage, as waiters for a lock do.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn server_that_comes_back_serves_waiters() {
     let fleet = Fleet::redis();
     let locks = fleet.manager().await;
     let server = fleet.server().expect("it is on Redis");
+
     server.kill();
     let work = Work::that_is_done();
     let calls: Vec<_> = (0..50).map(|_| calling(&locks, RECORDED, &work)).collect();
     let outcomes = tokio::spawn(super::all(calls));
+
+    sleep(3 * ATTEMPT).await;
     server.restart(Data::Lose);
-    let outcomes = guarded(outcomes).await.expect("no panic");
+    let outcomes = outcomes.await.expect("no panic");
     assert_eq!(super::sorted(&outcomes).0, [1; 50]);
 }
 
 /// A waiter behind a caller that waits for a dead server gets the server's error, not contention.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_server_is_named() {
     let fleet = Fleet::redis();
     let locks = fleet.manager().await;
     fleet.server().expect("it is on Redis").kill();
     let work = Work::that_is_done();
     let with_timeout = |time| LOCKED.lock(PATIENT.timeout(time));
+
+    let start = Instant::now();
     let first = calling(&locks, with_timeout(Duration::from_secs(1)), &work);
     let unpolled = calling(&locks, with_timeout(Duration::from_secs(1)), &work);
     let second = tokio::spawn(calling(&locks, with_timeout(Duration::from_secs(3600)), &work));
@@ -162,7 +187,11 @@ async fn dead_server_is_named() {
         matches!(outcome, Err(SingleFlightError::Lock(LockError::Backend { .. })))
     };
     assert!(is_backend(first.await));
-    wait_until("the second waits for the server", || locks.in_hand().keys == 1);
-    assert!(is_backend(guarded(unpolled).await));
+    assert_eq!(start.elapsed(), ms(1000));
+
+    eventually("the second waits for the server", || locks.in_hand().keys == 1).await;
+    assert!(is_backend(unpolled.await));
+    assert!(start.elapsed() <= ms(1000) + ATTEMPT, "{:?}", start.elapsed());
+
     second.abort();
 }

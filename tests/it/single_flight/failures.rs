@@ -11,10 +11,12 @@ use std::{
 
 use cache_lock::{LockManager, OnLost, SingleFlight, SingleFlightError, single_flight::Kind};
 use test_support::wait_until;
+use tokio::time::sleep;
 
 use super::{Failed, LOCAL, LOCKED, RECORDED, Work, all, call, calling, never, sorted};
 use crate::common::{
     fleet::{Fleet, SHORT, SHORT_LEASE, on_each_store},
+    simulated::simulated,
     waiters::wait_until_idle,
 };
 
@@ -27,10 +29,13 @@ on_each_store!(
     error_stays_in_its_process,
     panic_is_its_callers_alone,
     next_computes_when_first_is_dropped,
-    unpolled_caller_holds_up_no_other,
     ten_thousand_callers_that_give_up_leave_nothing,
-    lost_lock_is_its_callers_alone,
 );
+
+simulated! {
+    without_quorum: unpolled_caller_holds_up_no_other, lost_lock_is_its_callers_alone;
+    alone: many_failures_wake_each_waiter_few_times;
+}
 
 /// Runs a test with each kind of flight.
 async fn of_each_kind(fleet: &Fleet, test: impl AsyncFn(LockManager, &str)) {
@@ -204,10 +209,14 @@ async fn unpolled_caller_holds_up_no_other(fleet: Fleet) {
         let work = Work::that_waits().failing(1);
         let mut calls = calls(&locks, kind, &work, 3).into_iter();
         let mut next = || calls.next().expect("there are three");
-        let (first, unpolled, last) = (next(), next(), next());
+        let first = next();
+        let unpolled = next();
+        let last = next();
+
         work.let_go();
         let (values, errors) = sorted(&all([first, last]).await);
         assert_eq!((values, errors), (vec![2], vec![1]), "{kind}");
+
         let (values, _) = sorted(&all([unpolled]).await);
         assert_eq!(values, [2], "{kind}");
     })
@@ -238,6 +247,7 @@ async fn lost_lock_is_its_callers_alone(fleet: Fleet) {
         tokio::task::yield_now().await;
         calling(&locks, RECORDED, &work).await
     };
+
     let (lost, value) = tokio::join!(hangs, waits);
     assert!(matches!(&lost, Err(SingleFlightError::Lock(error)) if error.is_lost()), "{lost:?}");
     assert_eq!(value.ok(), Some(1));
@@ -245,7 +255,7 @@ async fn lost_lock_is_its_callers_alone(fleet: Fleet) {
     // With `OnLost::Finish`, a late computation returns its value.
     let finishes = SingleFlight::new().lock(SHORT_LEASE.on_lost(OnLost::Finish));
     let late = locks.single_flight("late", &finishes, || async {
-        tokio::time::sleep(2 * SHORT).await;
+        sleep(2 * SHORT).await;
         Ok::<_, Infallible>(1)
     });
     assert_eq!(late.await.ok(), Some(1));
@@ -253,13 +263,14 @@ async fn lost_lock_is_its_callers_alone(fleet: Fleet) {
 
 /// Each waiter fails in its turn. On one thread, so that all woken waiters are polled between two
 /// failures.
-#[tokio::test]
 async fn many_failures_wake_each_waiter_few_times() {
     const CALLERS: usize = 1000;
     let locks = LockManager::in_memory();
     let polls = Arc::new(AtomicUsize::new(0));
+
     let calls = (0..CALLERS).map(|number| {
-        let (locks, polls) = (locks.clone(), Arc::clone(&polls));
+        let locks = locks.clone();
+        let polls = Arc::clone(&polls);
         let mut calling = Box::pin(async move {
             let compute = async || {
                 tokio::task::yield_now().await;
@@ -273,10 +284,11 @@ async fn many_failures_wake_each_waiter_few_times() {
         });
         Box::pin(counted) as super::Calling
     });
+
     let (values, errors) = sorted(&all(calls).await);
     assert_eq!((values.len(), errors.len()), (0, CALLERS));
+
     let polls = polls.load(Ordering::Relaxed);
-    // There would be half a million polls if each failure woke all waiters. A stalled machine adds
-    // a few rounds.
-    assert!(polls < 50 * CALLERS, "{polls}");
+    // There would be half a million polls if each failure woke all waiters.
+    assert_eq!(polls, 3 * CALLERS - 1);
 }

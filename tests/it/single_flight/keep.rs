@@ -3,11 +3,19 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use cache_lock::{LockKey, LockManager};
+use tokio::time::sleep;
 
 use super::{HOUR, LOCAL, LOCKED, Work, all, call, calling, sorted};
-use crate::common::fleet::{Fleet, on_each_store};
+use crate::common::{
+    fleet::{Fleet, on_each_store},
+    simulated::{ms, simulated},
+};
 
 on_each_store!(value_is_kept, each_process_keeps_its_own);
+
+simulated! {
+    alone: expired_value_is_dropped;
+}
 
 async fn value_is_kept(fleet: Fleet) {
     let locks = fleet.manager().await;
@@ -47,17 +55,18 @@ async fn error_is_not_kept() {
     }
 }
 
-#[tokio::test]
 async fn expired_value_is_dropped() {
     let locks = LockManager::in_memory();
     let value = Arc::new(());
-    let brief = LOCAL.keep(Duration::from_millis(1));
+    let brief = LOCAL.keep(ms(1));
+
     for number in 0..10_000_u32 {
         let key = LockKey::new("room").part(number);
         let kept = locks.single_flight(key, &brief, async || Ok::<_, Infallible>(value.clone()));
         kept.await.expect("no error");
     }
-    tokio::time::sleep(Duration::from_millis(5)).await;
+
+    sleep(ms(1)).await;
     let work = Work::that_is_done();
     assert_eq!(call(locks.clone(), LOCAL, work.clone()).await.ok(), Some(1));
     assert_eq!(locks.in_hand().flights, 0);
@@ -65,6 +74,7 @@ async fn expired_value_is_dropped() {
 
     // The value is computed again.
     assert_eq!(call(locks.clone(), brief, work.clone()).await.ok(), Some(2));
-    tokio::time::sleep(Duration::from_millis(5)).await;
+
+    sleep(ms(1)).await;
     assert_eq!(call(locks.clone(), brief, work.clone()).await.ok(), Some(3));
 }

@@ -3,18 +3,28 @@
 use std::{convert::Infallible, time::Duration};
 
 use cache_lock::{LockError, LockManager, OnLost, SingleFlight, SingleFlightError};
-use test_support::wait_until;
+use test_support::simulation::ROUND_TRIP;
+use tokio::time::sleep;
 
 use super::{HOUR, RECORDED, Work, all, call, calling, sorted};
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store_but_quorum};
+use crate::{
+    common::{
+        fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store_but_quorum},
+        simulated::{ms, simulated},
+    },
+    manager::timing::first_script_call,
+};
 
 on_each_store_but_quorum!(
     record_is_found_by_others,
-    record_ends_with_its_time,
     value_that_is_too_large_is_not_recorded,
-    late_holder_records_nothing,
-    options_out_of_range_are_refused,
+    options_out_of_range_are_refused
 );
+
+simulated! {
+    without_quorum: record_ends_with_its_time, late_holder_records_nothing;
+    alone: record_is_json_with_expiry_of_its_ttl, round_trips_are_those_of_docs;
+}
 
 async fn record_is_found_by_others(fleet: Fleet) {
     let work = Work::that_is_done();
@@ -30,10 +40,15 @@ async fn record_is_found_by_others(fleet: Fleet) {
 async fn record_ends_with_its_time(fleet: Fleet) {
     let locks = fleet.manager().await;
     let work = Work::that_is_done();
-    let brief = SingleFlight::new().record(Duration::from_millis(1));
+    let brief = SingleFlight::new().record(ms(100));
+
     for number in 1..4 {
         assert_eq!(call(locks.clone(), brief, work.clone()).await.ok(), Some(number));
-        tokio::time::sleep(Duration::from_millis(5)).await;
+
+        sleep(ms(90)).await;
+        assert_eq!(call(locks.clone(), brief, work.clone()).await.ok(), Some(number));
+
+        sleep(ms(10)).await;
     }
 }
 
@@ -57,9 +72,11 @@ async fn value_that_is_too_large_is_not_recorded(fleet: Fleet) {
 
 /// A holder is stopped for longer than its lease, and then finishes its work.
 async fn late_holder_records_nothing(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let options = SingleFlight::new().lock(SHORT_LEASE.on_lost(OnLost::Finish)).record(HOUR);
     let work = Work::that_is_done();
+
     let late = here.single_flight("room", &options, async || {
         // This call waits until the lease expires.
         assert_eq!(call(there.clone(), RECORDED, work.clone()).await.ok(), Some(1));
@@ -93,7 +110,6 @@ async fn options_out_of_range_are_refused(fleet: Fleet) {
     assert_eq!(work.begun(), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn record_is_json_with_expiry_of_its_ttl() {
     let fleet = Fleet::redis();
     let server = fleet.server().expect("it is on Redis");
@@ -101,22 +117,24 @@ async fn record_is_json_with_expiry_of_its_ttl() {
     let values = async || Ok::<_, Infallible>(vec![1, 2]);
     let options = RECORDED.stale(HOUR);
     locks.single_flight("house:room", &options, values).await.expect("no error");
+
     let name = "house:{house:room}:result";
     assert_eq!(server.cli(&["GET", name]), "[1,2]");
+
     let left: u64 = server.cli(&["PTTL", name]).parse().expect("it has an end");
-    assert!(left <= 2 * 3_600_000 && left > 3_600_000, "{left}");
-    wait_until("the lock is free", || server.cli(&["EXISTS", "house:room"]) == "0");
+    // The reply to the write and the release have taken time since.
+    assert_eq!(ms(left), 2 * HOUR - ROUND_TRIP / 2 - first_script_call(&fleet));
+    assert_eq!(server.cli(&["EXISTS", "house:room"]), "0");
 }
 
-/// Checks the counts in docs/single-flight.md. It uses one thread, so that no reply is read before
-/// all calls have started.
-#[tokio::test]
+/// Checks the counts in docs/single-flight.md.
 async fn round_trips_are_those_of_docs() {
     let fleet = Fleet::redis();
     let server = fleet.server().expect("it is on Redis");
     let locks = fleet.manager().await;
     let work = Work::that_is_done();
     call(locks.clone(), RECORDED, work.clone()).await.expect("no error");
+
     // Counts the scripts that the callers send, and the GETs, including those in scripts.
     let cost = async |options, callers: usize| {
         server.cli(&["CONFIG", "RESETSTAT"]);

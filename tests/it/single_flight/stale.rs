@@ -3,18 +3,28 @@
 use std::time::Duration;
 
 use cache_lock::{LockManager, SingleFlight, single_flight::Recorded};
-use test_support::{Direction, Fault, Proxy, wait_until};
+use test_support::{Direction, Fault, Proxy, eventually, wait_until};
+use tokio::time::{Instant, sleep};
 
 use super::{HOUR, LOCKED, RECORDED, Work, call, calling};
-use crate::common::fleet::{Fleet, PATIENT, on_each_store_but_quorum};
+use crate::{
+    common::{
+        fleet::{Fleet, PATIENT, on_each_store_but_quorum},
+        simulated::{ms, simulated},
+    },
+    manager::timing::round_trip,
+};
 
 on_each_store_but_quorum!(
-    one_refreshes_and_others_do_not_wait,
     refresh_that_fails_leaves_stale_value,
     refresh_that_is_dropped_leaves_stale_value,
-    refresh_ignores_hold_at_least,
-    expired_value_is_not_returned,
+    refresh_ignores_hold_at_least
 );
+
+simulated! {
+    without_quorum: expired_value_is_not_returned, one_refreshes_and_others_do_not_wait;
+    alone: late_refresh_gets_new_value;
+}
 
 /// Records a value for two hours, and treats it as stale after one.
 const STALE: SingleFlight<Recorded> = RECORDED.stale(HOUR);
@@ -28,21 +38,27 @@ async fn recorded(locks: &LockManager, work: &Work) {
 }
 
 async fn one_refreshes_and_others_do_not_wait(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let work = Work::that_waits();
     recorded(&here, &work).await;
+
     let refreshing = tokio::spawn(call(here.clone(), STALE, work.clone()));
-    wait_until("one computes", || work.begun() == 2);
+    eventually("one computes", || work.begun() == 2).await;
     for locks in [&here, &there, &here, &there] {
         assert_eq!(call(locks.clone(), STALE, work.clone()).await.ok(), Some(1));
     }
+
     // A caller knows without a lock request that its own process is refreshing the value.
     let scripts = || fleet.server().map_or(0, |server| server.calls("evalsha"));
     let before = scripts();
+    let start = Instant::now();
     assert_eq!(call(here.clone(), STALE, work.clone()).await.ok(), Some(1));
-    assert!(scripts() <= before + 1, "{before}, {}", scripts());
+    assert_eq!(start.elapsed(), round_trip(&fleet));
+    assert_eq!(scripts() - before, u64::from(fleet.server().is_some()));
     work.let_go();
     assert_eq!(refreshing.await.expect("no panic").ok(), Some(2));
+
     for locks in [&here, &there] {
         assert_eq!(call(locks.clone(), STALE, work.clone()).await.ok(), Some(2));
     }
@@ -92,37 +108,39 @@ async fn refresh_that_is_dropped_leaves_stale_value(fleet: Fleet) {
 async fn expired_value_is_not_returned(fleet: Fleet) {
     let locks = fleet.manager().await;
     let work = Work::that_is_done();
-    let brief = LOCKED.record(Duration::from_millis(1)).stale(Duration::from_millis(1));
+    let brief = LOCKED.record(ms(1)).stale(ms(1));
     assert_eq!(call(locks.clone(), brief, work.clone()).await.ok(), Some(1));
-    tokio::time::sleep(Duration::from_millis(10)).await;
+
+    sleep(ms(2)).await;
     let failing = Work::that_is_done().failing(1);
     assert!(call(locks.clone(), brief, failing).await.is_err());
 }
 
 /// Another caller records a new value after this one has read the stale value, and before it gets
 /// the lock.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_refresh_gets_new_value() {
     let fleet = Fleet::redis();
     let server = fleet.server().expect("it is on Redis");
     let proxy = Proxy::start(server.port());
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
-    let late = builder.connect(&server.url_through(proxy.port())).await.expect("it is there");
+    let late = LockManager::connect(&server.url_through(proxy.port())).await.expect("it is there");
     let here = fleet.manager().await;
     let work = Work::that_waits();
     recorded(&here, &work).await;
+
     // Load the script and open a connection.
     for locks in [&here, &late] {
         let fresh = RECORDED.stale(Duration::from_secs(60));
         assert_eq!(call(locks.clone(), fresh, work.clone()).await.ok(), Some(1));
     }
+
     work.let_go();
 
     proxy.set(Direction::Replies, Fault::Hold);
     let before = server.calls("evalsha");
     let refreshing = tokio::spawn(call(late, STALE, work.clone()));
-    wait_until("it has looked", || server.calls("evalsha") > before);
+    eventually("it has looked", || server.calls("evalsha") > before).await;
     assert_eq!(call(here, STALE, work.clone()).await.ok(), Some(2));
+
     proxy.set(Direction::Replies, Fault::Pass);
     assert_eq!(refreshing.await.expect("no panic").ok(), Some(2));
     assert_eq!(work.begun(), 2);

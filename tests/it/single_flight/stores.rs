@@ -3,8 +3,14 @@
 use std::{convert::Infallible, time::Duration};
 
 use cache_lock::{LockKey, LockManager, MemoryStore, SingleFlight};
+use tokio::time::sleep;
 
-#[tokio::test]
+use crate::common::simulated::{ms, simulated};
+
+simulated! {
+    alone: expired_records_are_removed;
+}
+
 async fn expired_records_are_removed() {
     let store = MemoryStore::new();
     let locks = LockManager::builder().in_memory(store.clone()).expect("the settings are valid");
@@ -14,10 +20,12 @@ async fn expired_records_are_removed() {
         let value = locks.single_flight(key, &options, async || Ok::<_, Infallible>(number));
         assert_eq!(value.await.ok(), Some(number));
     };
+
     for number in 0..10_000 {
-        record(number, Duration::from_millis(1)).await;
+        record(number, ms(1)).await;
     }
-    tokio::time::sleep(Duration::from_millis(5)).await;
+
+    sleep(ms(1)).await;
     record(0, Duration::from_secs(3600)).await;
     assert_eq!(store.results(), 1);
     assert!(store.is_empty(), "no lock is held");

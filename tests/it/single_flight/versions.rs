@@ -3,21 +3,26 @@
 use std::{
     convert::Infallible,
     sync::atomic::{AtomicUsize, Ordering},
-    time::Duration,
 };
 
 use cache_lock::{LockManager, SingleFlight, single_flight::Recorded};
+use tokio::time::sleep;
 
 use super::{HOUR, RECORDED, Work, call};
-use crate::common::fleet::{Fleet, on_each_store_but_quorum};
+use crate::common::{
+    fleet::{Fleet, on_each_store_but_quorum},
+    simulated::{ms, simulated},
+};
 
 on_each_store_but_quorum!(
     each_program_computes_once_beside_record_it_cannot_read,
     each_program_computes_once_beside_stale_record_it_cannot_read,
-    own_value_lasts_no_longer_than_record,
-    own_value_lasts_no_longer_than_its_ttl,
-    each_version_has_its_own_record,
+    each_version_has_its_own_record
 );
+
+simulated! {
+    without_quorum: own_value_lasts_no_longer_than_record, own_value_lasts_no_longer_than_its_ttl;
+}
 
 /// The options from docs/single-flight.md.
 const RATES: SingleFlight<Recorded> = SingleFlight::new().record(HOUR).version(2);
@@ -61,27 +66,32 @@ async fn each_program_computes_once_beside_stale_record_it_cannot_read(fleet: Fl
 
 async fn own_value_lasts_no_longer_than_record(fleet: Fleet) {
     let texts = AtomicUsize::new(0);
-    let (old, new) = (fleet.manager().await, fleet.manager().await);
-    text(&old, SingleFlight::new().record(Duration::from_millis(500)), &texts).await;
+    let old = fleet.manager().await;
+    let new = fleet.manager().await;
+    text(&old, SingleFlight::new().record(ms(500)), &texts).await;
+
     let work = Work::that_is_done();
-    call(new.clone(), RECORDED, work.clone()).await.expect("no error");
-    tokio::time::sleep(Duration::from_millis(600)).await;
-    // Whichever record came first, the current one is the new program's.
-    call(new.clone(), RECORDED, work.clone()).await.expect("no error");
-    let computed = work.begun();
+    assert_eq!(call(new.clone(), RECORDED, work.clone()).await.ok(), Some(1));
+
+    sleep(ms(500)).await;
+    assert_eq!(call(new.clone(), RECORDED, work.clone()).await.ok(), Some(2));
+
+    // The record is now the new program's.
     let other = fleet.manager().await;
-    assert_eq!(call(other, RECORDED, work.clone()).await.ok(), Some(computed));
+    assert_eq!(call(other, RECORDED, work.clone()).await.ok(), Some(2));
 }
 
 async fn own_value_lasts_no_longer_than_its_ttl(fleet: Fleet) {
     let texts = AtomicUsize::new(0);
     let locks = fleet.manager().await;
     text(&locks, RECORDED, &texts).await;
+
     let work = Work::that_is_done();
-    let brief = SingleFlight::new().record(Duration::from_millis(1));
+    let brief = SingleFlight::new().record(ms(1));
     for number in 1..4 {
         assert_eq!(call(locks.clone(), brief, work.clone()).await.ok(), Some(number));
-        tokio::time::sleep(Duration::from_millis(5)).await;
+
+        sleep(ms(1)).await;
     }
 }
 

@@ -1,19 +1,33 @@
 //! Bodies that fail, leaders that give up or disappear, and replies that are lost.
 
-use test_support::Proxy;
+use test_support::{Proxy, simulation::ROUND_TRIP};
+use tokio::time::Instant;
 
 use super::*;
-use crate::common::{fleet::guarded, log::Log, poll::poll_once};
+use crate::common::{fleet::guarded, log::Log, poll::poll_once, simulated::ms};
+
+simulated! {
+    alone:
+        error_of_the_body_goes_only_to_a_lone_call,
+        members_of_a_leader_that_shuts_down_go_local,
+        calls_that_time_out_are_refused_and_never_run,
+        members_of_a_leader_that_disappears_fail_and_do_not_run_again,
+        join_whose_reply_is_lost_is_not_repeated,
+        store_without_groups_is_reported_once_and_calls_go_local;
+}
 
 fn is_group_failed(sold: &Sold, text: &str) -> bool {
     matches!(sold, Err(Error::Lock(LockError::GroupFailed { reason, .. })) if reason.contains(text))
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn error_of_the_body_goes_only_to_a_lone_call() {
-    let (fleet, shop) = (Fleet::redis(), Shop::open());
-    let (([leader, member, _], holder), server) = (gathering(&fleet).await, server_of(&fleet));
-    let calls = [shop.post(server, &leader, &[1], 4), shop.post(server, &member, &[BAD], 3)];
+    let fleet = Fleet::redis();
+    let shop = Shop::open();
+    let ([leader, member, _], holder) = gathering(&fleet).await;
+    let server = server_of(&fleet);
+    let calls =
+        [shop.post(server, &leader, &[1], 4).await, shop.post(server, &member, &[BAD], 3).await];
+
     drop(holder);
     for call in calls {
         assert!(is_group_failed(&call.await.expect("no panic"), "BadItem"));
@@ -27,15 +41,18 @@ async fn error_of_the_body_goes_only_to_a_lone_call() {
     assert!(is_group_failed(&first, "BadItem") && is_group_failed(&second, "BadItem"));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_of_a_leader_that_shuts_down_go_local() {
-    let (fleet, shop) = (Fleet::redis(), Shop::open());
-    let (([leader, member, _], holder), server) = (gathering(&fleet).await, server_of(&fleet));
-    let (refused, returned) =
-        (shop.post(server, &leader, &[1], 4), shop.post(server, &member, &[2], 3));
+    let fleet = Fleet::redis();
+    let shop = Shop::open();
+    let ([leader, member, _], holder) = gathering(&fleet).await;
+    let server = server_of(&fleet);
+    let refused = shop.post(server, &leader, &[1], 4).await;
+    let returned = shop.post(server, &member, &[2], 3).await;
+
     leader.shutdown().await;
     assert!(matches!(refused.await, Ok(Err(Error::Lock(LockError::ShutDown)))));
-    wait_until("it has gone local", || member.stats().went_local == 1);
+
+    eventually("it has gone local", || member.stats().went_local == 1).await;
     drop(holder);
     assert_eq!((sold(returned).await, shop.groups()), (vec![20], vec![vec![2]]));
 }
@@ -44,7 +61,11 @@ async fn members_of_a_leader_that_shuts_down_go_local() {
 async fn calls_go_local_if_the_runtime_of_their_leader_is_blocked_or_gone() {
     for is_gone in [false, true] {
         let (fleet, shop) = (Fleet::redis(), Shop::open());
-        let (([_, member, _], holder), server) = (gathering(&fleet).await, server_of(&fleet));
+        let server = server_of(&fleet);
+        // On real time, a busy machine must not make a request time out.
+        let patient = builder().attempt_timeout(Duration::from_secs(20));
+        let holder = fleet.build(patient.clone()).await.lock(KEY).await.expect("it is free");
+        let member = fleet.build(patient).await;
         let leader = fleet.build(builder().attempt_timeout(Duration::from_secs(3))).await;
         let ((resume, resumed), mut call) = (std::sync::mpsc::channel(), shop.call(&leader, &[1]));
         let thread = std::thread::spawn(move || {
@@ -54,8 +75,8 @@ async fn calls_go_local_if_the_runtime_of_their_leader_is_blocked_or_gone() {
             resumed.recv().expect("the test goes on");
             runtime.map(|runtime| runtime.block_on(call).expect("the lock is free"))
         });
-        wait_for_room(server, 4);
-        let returned = shop.post(server, &member, &[2], 3);
+        wait_for_room(server, 4).await;
+        let returned = shop.post(server, &member, &[2], 3).await;
         drop(holder);
         assert_eq!((guarded(sold(returned)).await, shop.groups()), (vec![20], vec![vec![2]]));
         resume.send(()).expect("the thread waits");
@@ -63,16 +84,22 @@ async fn calls_go_local_if_the_runtime_of_their_leader_is_blocked_or_gone() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_that_time_out_are_refused_and_never_run() {
-    let (fleet, shop) = (Fleet::redis(), Shop::open());
+    let fleet = Fleet::redis();
+    let shop = Shop::open();
     let (managers, holder) = gathering(&fleet).await;
-    let options = PATIENT.timeout(Duration::from_millis(700));
+    let options = PATIENT.timeout(ms(700));
     let calls =
         managers.iter().map(|locks| sell(locks.clone(), options, Arc::clone(&shop), vec![1]));
-    for refused in guarded(futures_util::future::join_all(calls)).await {
+
+    let start = Instant::now();
+    for refused in futures_util::future::join_all(calls).await {
         assert!(matches!(refused, Err(Error::Lock(LockError::Contended { .. }))), "{refused:?}");
     }
+
+    // The leader may give up as much as 100 ms late.
+    let waited = start.elapsed();
+    assert!((ms(700)..=ms(800)).contains(&waited), "{waited:?}");
     drop(holder);
     for locks in &managers {
         wait_until_idle(locks).await;
@@ -80,34 +107,48 @@ async fn calls_that_time_out_are_refused_and_never_run() {
     assert_eq!(shop.groups().len(), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_of_a_leader_that_disappears_fail_and_do_not_run_again() {
-    let (fleet, shop) = (Fleet::redis(), Shop::open());
-    let (([_, member, _], holder), server) = (gathering(&fleet).await, server_of(&fleet));
+    let fleet = Fleet::redis();
+    let shop = Shop::open();
+    let ([_, member, _], holder) = gathering(&fleet).await;
+    let server = server_of(&fleet);
     let proxy = Proxy::start(server.port());
     let leader = builder().connect(&server.url_through(proxy.port())).await.expect("it runs");
+
     let closed = shop.gate.acquire().await;
-    let (own, other) = (shop.post(server, &leader, &[1], 4), shop.post(server, &member, &[2], 3));
+    let own = shop.post(server, &leader, &[1], 4).await;
+    let other = shop.post(server, &member, &[2], 3).await;
     drop(holder);
-    wait_until("the body runs", || !shop.groups().is_empty());
+    eventually("the body runs", || !shop.groups().is_empty()).await;
+
+    let start = Instant::now();
     proxy.refuse();
     drop(closed);
     assert_eq!(sold(own).await, [10]);
-    assert!(is_group_failed(&guarded(other).await.expect("no panic"), "its leader"));
+    assert!(is_group_failed(&other.await.expect("no panic"), "its leader"));
+
+    // A member reads the group every 200 ms.
+    let waited = start.elapsed();
+    assert!(waited.abs_diff(GROUP_LIFETIME) <= ms(200), "{waited:?}");
     assert_eq!(shop.groups(), [[1, 2]]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn join_whose_reply_is_lost_is_not_repeated() {
-    let (fleet, shop) = (Fleet::redis(), Shop::open());
-    let (([leader, ..], holder), server) = (gathering(&fleet).await, server_of(&fleet));
+    let fleet = Fleet::redis();
+    let shop = Shop::open();
+    let ([leader, ..], holder) = gathering(&fleet).await;
+    let server = server_of(&fleet);
     let proxy = Proxy::start(server.port());
     let member = builder().connect(&server.url_through(proxy.port())).await.expect("it runs");
-    let first = shop.post(server, &leader, &[1], 4);
+    let first = shop.post(server, &leader, &[1], 4).await;
+
     // Only a request that names the group can join it.
     let pointer = server.cli(&["GET", "stock:{stock:7}:sell-v1.open:result"]);
     proxy.swallow_replies_from(String::leak(pointer));
-    let second = shop.post(server, &member, &[2], 3);
+    let second = shop.post(server, &member, &[2], 3).await;
+
+    // The reply has to reach the proxy.
+    sleep(ROUND_TRIP).await;
     proxy.pass();
     proxy.cut();
     drop(holder);
@@ -115,23 +156,26 @@ async fn join_whose_reply_is_lost_is_not_repeated() {
     assert_eq!(shop.groups(), [[1, 2]]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_without_groups_is_reported_once_and_calls_go_local() {
     let without = |rule| {
         let fleet = Fleet::redis();
         server_of(&fleet).cli(&["ACL", "SETUSER", "default", rule]);
         fleet
     };
+
     for (fleet, reason) in [
         (without("-hset"), "+hset"),
         (without("-subscribe"), "notifications"),
         (Fleet::quorum(), "quorum"),
     ] {
-        let (locks, shop, log) = (manager(&fleet).await, Shop::open(), Log::record());
+        let locks = fleet.manager().await;
+        let shop = Shop::open();
+        let log = Log::record();
         locks.receives_pushes().await.expect("the server runs");
         for _ in 0..3 {
             assert_eq!(shop.call(&locks, &[1]).await.ok(), Some(vec![10]));
         }
+
         let warnings = log.matching(|record| {
             record.field("fleet") == "sell-v1" && record.field("reason").contains(reason)
         });
