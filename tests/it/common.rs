@@ -9,4 +9,5 @@ pub(crate) mod log;
 pub(crate) mod monitor;
 pub(crate) mod poll;
 pub(crate) mod simulated;
+pub(crate) mod timing;
 pub(crate) mod waiters;

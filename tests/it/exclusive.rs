@@ -13,7 +13,6 @@ mod nested;
 mod ownership;
 mod processes;
 mod slow_callers;
-mod timing;
 mod unfenced;
 mod waiting;
 mod without_pushes;

@@ -11,8 +11,7 @@ mod wakers;
 
 use std::time::Duration;
 
-/// The default `attempt_timeout`.
-const ATTEMPT: Duration = Duration::from_secs(1);
+use crate::common::timing::ATTEMPT;
 
 /// How long a request waits for a connection. It ends before the attempt, so that its error can
 /// name the cause.

@@ -13,5 +13,4 @@ mod prefixes;
 mod runtimes;
 mod scope;
 mod shutdown;
-pub(crate) mod timing;
 mod tracing;

@@ -4,7 +4,4 @@ mod adoption;
 mod faults;
 mod take_back;
 
-use std::time::Duration;
-
-/// The default `attempt_timeout`.
-const ATTEMPT: Duration = Duration::from_secs(1);
+use crate::common::timing::ATTEMPT;

@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 
 use super::*;
-use crate::{common::simulated::simulated, manager::timing::validity};
+use crate::common::{simulated::simulated, timing::validity};
 
 simulated! {
     alone: on_lost_cancels_or_lets_finish;

@@ -7,12 +7,10 @@ use test_support::wait_until;
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::{
-    common::{
-        fleet::{loss, on_each_store},
-        simulated::{ms, simulated},
-    },
-    manager::timing::validity,
+use crate::common::{
+    fleet::{loss, on_each_store},
+    simulated::{ms, simulated},
+    timing::validity,
 };
 
 on_each_store!(

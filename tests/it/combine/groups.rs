@@ -9,13 +9,11 @@ use cache_lock::FencingToken;
 use tokio::time::Instant;
 
 use super::*;
-use crate::{
-    common::{
-        fleet::{on_each_store, release},
-        simulated::simulated,
-        waiters::wait_until_idle,
-    },
-    manager::timing::{HEAD_START, first_script_call},
+use crate::common::{
+    fleet::{on_each_store, release},
+    simulated::simulated,
+    timing::{HEAD_START, first_script_call},
+    waiters::wait_until_idle,
 };
 
 on_each_store!(

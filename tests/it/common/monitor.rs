@@ -11,8 +11,6 @@ use test_support::{RedisServer, wait_until};
 /// A script call that a client sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Call {
-    /// The client's address.
-    pub(crate) client: String,
     /// The number of keys: three for an acquisition, two for a release.
     pub(crate) keys: usize,
     pub(crate) owner: String,
@@ -30,8 +28,7 @@ impl Call {
 
     /// Reads a line of MONITOR: `+1700000000.1 [0 127.0.0.1:50000] "evalsha" "hash" "1" "key" ..`.
     fn parse(line: &str) -> Option<Self> {
-        let (head, command) = line.split_once("] ")?;
-        let client = head.rsplit(' ').next()?.to_owned();
+        let (_, command) = line.split_once("] ")?;
         // A script's source has quotes of its own, escaped; the arguments here have none.
         let words: Vec<_> = command.trim().trim_matches('"').split("\" \"").collect();
         if !words[0].eq_ignore_ascii_case("evalsha") && !words[0].eq_ignore_ascii_case("eval") {
@@ -40,7 +37,7 @@ impl Call {
         let keys: usize = words.get(2)?.parse().ok()?;
         let arguments = words.get(3 + keys..)?;
         let owner = (*arguments.first()?).to_owned();
-        Some(Self { client, keys, owner, arguments: arguments.len() })
+        Some(Self { keys, owner, arguments: arguments.len() })
     }
 }
 

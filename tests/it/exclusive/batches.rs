@@ -12,14 +12,12 @@ use cache_lock::{
 use test_support::{Direction, Fault, Proxy, RedisServer, Verdict, eventually};
 use tokio::time::Instant;
 
-use crate::{
-    common::{
-        fleet::{PATIENT, records},
-        poll::poll_once,
-        simulated::simulated,
-        waiters::{wait_until_clean, wait_until_idle},
-    },
-    exclusive::timing::{assert_within, pttl_of},
+use crate::common::{
+    fleet::{PATIENT, records},
+    poll::poll_once,
+    simulated::simulated,
+    timing::{assert_within, pttl_of},
+    waiters::{wait_until_clean, wait_until_idle},
 };
 
 simulated! {

@@ -11,13 +11,11 @@ use std::{
 use cache_lock::{LockGuard, LockManager, LockOptions, ReleaseOutcome};
 use test_support::eventually;
 
-use crate::{
-    common::{
-        fleet::{Fleet, on_each_store},
-        simulated::{ms, simulated},
-        waiters::wait_until_idle,
-    },
-    exclusive::timing::warm_manager,
+use crate::common::{
+    fleet::{Fleet, on_each_store},
+    simulated::{ms, simulated},
+    timing::warm_manager,
+    waiters::wait_until_idle,
 };
 
 simulated! {

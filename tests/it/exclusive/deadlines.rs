@@ -6,9 +6,9 @@ use cache_lock::{BackendErrorKind, LockError, LockGuard, LockManager, LockOption
 use test_support::{Direction, Fault, Proxy, RedisServer, eventually, simulation::ROUND_TRIP};
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    common::simulated::{ms, simulated},
-    exclusive::timing::ATTEMPT,
+use crate::common::{
+    simulated::{ms, simulated},
+    timing::ATTEMPT,
 };
 
 simulated! {

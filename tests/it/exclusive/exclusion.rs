@@ -12,12 +12,10 @@ use cache_lock::{LockGuard, LockKey, LockManager, LockOptions, ReleaseOutcome};
 use test_support::{eventually, wait_until};
 use tokio::time::Instant;
 
-use crate::{
-    common::{
-        fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store},
-        simulated::{ms, simulated},
-    },
-    exclusive::timing::{assert_within, round_trip, warm_manager},
+use crate::common::{
+    fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store},
+    simulated::{ms, simulated},
+    timing::{assert_within, round_trip, warm_manager},
 };
 
 simulated! {

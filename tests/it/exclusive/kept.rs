@@ -8,15 +8,11 @@ use cache_lock::{
 use test_support::{Direction, Fault, Proxy, RedisServer, eventually, wait_until};
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    common::{
-        fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store, release},
-        monitor::Monitor,
-        simulated::{ms, simulated},
-    },
-    exclusive::timing::{
-        LONGEST_RETRY, TICK, acquisition, assert_within, round_trip, warm_manager,
-    },
+use crate::common::{
+    fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store, release},
+    monitor::Monitor,
+    simulated::{ms, simulated},
+    timing::{LONGEST_RETRY, TICK, acquisition, assert_within, round_trip, warm_manager},
 };
 
 simulated! {

@@ -6,12 +6,10 @@ use cache_lock::{LockError, LockManager, LostReason, ReleaseOutcome};
 use test_support::{LONG_LEASE, RedisServer, eventually, simulation::ROUND_TRIP, wait_until};
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    common::{
-        fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_store},
-        simulated::{ms, simulated},
-    },
-    exclusive::timing::{pttl_of, validity, warm_manager},
+use crate::common::{
+    fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_store},
+    simulated::{ms, simulated},
+    timing::{pttl_of, validity, warm_manager},
 };
 
 simulated! {

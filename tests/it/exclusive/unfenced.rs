@@ -10,13 +10,11 @@ use cache_lock::{BackendErrorKind, LockError, LockManager, LockOptions, cache_lo
 use test_support::{Direction, Fault, Proxy, RedisServer};
 use tokio::time::Instant;
 
-use crate::{
-    common::{
-        fleet::{Fleet, PATIENT, guarded, on_each_store},
-        simulated::{ms, simulated},
-        waiters::{wait_until_clean, wait_until_idle, wait_until_listed},
-    },
-    exclusive::timing::ATTEMPT,
+use crate::common::{
+    fleet::{Fleet, PATIENT, guarded, on_each_store},
+    simulated::{ms, simulated},
+    timing::ATTEMPT,
+    waiters::{wait_until_clean, wait_until_idle, wait_until_listed},
 };
 
 simulated! {

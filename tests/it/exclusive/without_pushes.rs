@@ -6,15 +6,13 @@ use cache_lock::{LockError, LockManager, LockOptions};
 use test_support::{LONG_LEASE, Proxy, RedisServer, eventually};
 use tokio::{task::JoinHandle, time::sleep};
 
-use crate::{
-    common::{
-        fleet::release,
-        log::Log,
-        monitor::Monitor,
-        simulated::{ms, simulated},
-        waiters::{listed, wait_until_clean, wait_until_idle, wait_until_listed},
-    },
-    exclusive::timing::TICK,
+use crate::common::{
+    fleet::release,
+    log::Log,
+    monitor::Monitor,
+    simulated::{ms, simulated},
+    timing::TICK,
+    waiters::{listed, wait_until_clean, wait_until_idle, wait_until_listed},
 };
 
 simulated! {

@@ -146,9 +146,14 @@ async fn slow_set_ends_within_timeout_and_two_attempts() {
     let request = ATTEMPT - ms(1);
     proxy.set(Direction::Replies, Fault::Delay(request - ROUND_TRIP));
 
-    let options = PATIENT.timeout(2 * ATTEMPT);
-    let set = locks.acquire_all((0..10).map(|id| LockKey::new("account").part(id)), &options);
-    assert_eq!(time_to_fail(set).await, 4 * request);
+    for (timeout, requests) in [(2 * ATTEMPT, 4), (Duration::ZERO, 3)] {
+        let options = PATIENT.timeout(timeout);
+        let set = locks.acquire_all((0..10).map(|id| LockKey::new("account").part(id)), &options);
+        assert_eq!(time_to_fail(set).await, requests * request);
+
+        // The releases would delay the next set.
+        sleep(10 * ATTEMPT).await;
+    }
 }
 
 /// The server has reported the lock as taken, and goes silent some time before the timeout.

@@ -4,12 +4,10 @@ use cache_lock::{LockManager, LostReason};
 use test_support::RedisServer;
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    common::{
-        fleet::{Fleet, PATIENT, release},
-        simulated::{ms, simulated},
-    },
-    manager::timing::first_script_call,
+use crate::common::{
+    fleet::{Fleet, PATIENT, release},
+    simulated::{ms, simulated},
+    timing::first_script_call,
 };
 
 simulated! {

@@ -4,12 +4,10 @@ use std::time::Duration;
 
 use cache_lock::{KeyProblem, LockError, LockGuard, LockManager, LockOptions, MemoryStore};
 
-use crate::{
-    common::{
-        fleet::{Fleet, PATIENT, on_each_store, release},
-        simulated::simulated,
-    },
-    manager::timing::validity,
+use crate::common::{
+    fleet::{Fleet, PATIENT, on_each_store, release},
+    simulated::simulated,
+    timing::validity,
 };
 
 const DAY: Duration = Duration::from_secs(24 * 3600);

@@ -17,12 +17,10 @@ use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 use test_support::{RedisServer, eventually};
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    common::{
-        fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, on_each_store, release},
-        simulated::{ms, simulated},
-    },
-    manager::timing::{ATTEMPT, validity},
+use crate::common::{
+    fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, on_each_store, release},
+    simulated::{ms, simulated},
+    timing::{ATTEMPT, validity},
 };
 
 on_each_store!(

@@ -4,12 +4,10 @@ use cache_lock::{LockError, LockManager, LockOptions, LockStats};
 use test_support::RedisServer;
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    common::{
-        fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, on_each_store},
-        simulated::{ms, simulated},
-    },
-    manager::timing::validity,
+use crate::common::{
+    fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, on_each_store},
+    simulated::{ms, simulated},
+    timing::validity,
 };
 
 on_each_store!(store_is_there);

@@ -7,13 +7,11 @@ use cache_lock::{
 };
 use tokio::time::Instant;
 
-use crate::{
-    common::{
-        fleet::{Fleet, PATIENT, on_each_store},
-        log::Log,
-        simulated::{ms, simulated},
-    },
-    manager::timing::round_trip,
+use crate::common::{
+    fleet::{Fleet, PATIENT, on_each_store},
+    log::Log,
+    simulated::{ms, simulated},
+    timing::round_trip,
 };
 
 on_each_store!(longest_prefix_sets_the_lease, lock_waits_and_try_lock_does_not);

@@ -18,14 +18,12 @@ use test_support::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    common::{
-        fleet::{Fleet, ONCE, PATIENT, loss, on_each_store, records, release},
-        poll::poll_once,
-        simulated::{ms, simulated},
-        waiters::wait_until_idle,
-    },
-    manager::timing::{ATTEMPT, first_script_call},
+use crate::common::{
+    fleet::{Fleet, ONCE, PATIENT, loss, on_each_store, records, release},
+    poll::poll_once,
+    simulated::{ms, simulated},
+    timing::{ATTEMPT, first_script_call},
+    waiters::wait_until_idle,
 };
 
 on_each_store!(

@@ -5,9 +5,9 @@ use std::pin::pin;
 use tokio::time::Instant;
 
 use super::*;
-use crate::{
-    common::simulated::{ms, simulated},
-    manager::timing::{ATTEMPT, first_script_call, round_trip},
+use crate::common::{
+    simulated::{ms, simulated},
+    timing::{ATTEMPT, first_script_call, round_trip},
 };
 
 on_each_store!(running_body_ends_while_other_calls_are_refused, running_body_still_acquires_locks);

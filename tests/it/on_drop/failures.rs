@@ -4,13 +4,11 @@ use cache_lock::{BackendErrorKind, MemoryStore};
 use tokio::time::sleep;
 
 use super::*;
-use crate::{
-    common::{
-        fleet::{ONCE, guarded},
-        log::Log,
-        simulated::{ms, simulated},
-    },
-    manager::timing::validity,
+use crate::common::{
+    fleet::{ONCE, guarded},
+    log::Log,
+    simulated::{ms, simulated},
+    timing::validity,
 };
 
 simulated! {

@@ -14,8 +14,7 @@ use std::{
 use cache_lock::{BackendErrorKind, LockError, LockManager};
 use test_support::{LONG_LEASE, Proxy, RedisServer, Verdict, eventually, quorum_url};
 
-/// The default `attempt_timeout`.
-const ATTEMPT: Duration = Duration::from_secs(1);
+use crate::common::timing::ATTEMPT;
 
 const KEY: &str = "room";
 

@@ -3,13 +3,14 @@
 use std::{pin::pin, time::Duration};
 
 use cache_lock::{LockKey, LockManager};
-use test_support::{LONG_LEASE, RedisServer, eventually, simulation::ROUND_TRIP, wait_until};
+use test_support::{LONG_LEASE, RedisServer, eventually, simulation::ROUND_TRIP};
 use tokio::time::Instant;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, on_store, release},
+    fleet::{Fleet, PATIENT, release},
     poll::{poll_once, slowly},
     simulated::{ms, simulated},
+    timing::LONGEST_RETRY,
 };
 
 simulated! {
@@ -17,11 +18,8 @@ simulated! {
         uncontended_set_of_a_slow_caller_takes_one_request,
         unrenewed_set_of_a_slow_caller_is_acquired,
         parked_set_gives_way_to_a_demand_after_its_head_start;
+    with_requests: parked_set_gives_way_to_another_manager;
 }
-
-on_store!(redis: parked_set_gives_way_to_another_manager);
-on_store!(cluster: parked_set_gives_way_to_another_manager);
-on_store!(quorum: parked_set_gives_way_to_another_manager);
 
 /// Longer than an ordinary turn, which lasts one attempt.
 const DELAY: Duration = ms(1300);
@@ -54,13 +52,20 @@ async fn unrenewed_set_of_a_slow_caller_is_acquired() {
     assert_eq!(set.expect("the locks are free").len(), 100);
 }
 
+/// The manager has no inbox yet, so it misses the first demand.
 async fn parked_set_gives_way_to_another_manager(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let here = fleet.manager().await;
+    let there = fleet.manager().await;
     let options = PATIENT.timeout(LONG_LEASE);
     let mut parked = pin!(here.acquire_all(accounts(), &options));
     assert!(poll_once(parked.as_mut()).await.is_none());
-    wait_until("the set's request has a reply", || here.in_hand().tasks == 1);
-    release(there.acquire("account:0", &PATIENT).await.expect("no section runs")).await;
+    eventually("the set's request has a reply", || here.in_hand().tasks == 1).await;
+
+    let start = Instant::now();
+    let guard = there.acquire("account:0", &PATIENT).await.expect("no section runs");
+    assert!(start.elapsed() <= LONGEST_RETRY + 10 * ROUND_TRIP, "{:?}", start.elapsed());
+
+    release(guard).await;
     assert_eq!(parked.await.expect("the locks are free").len(), 100);
 }
 

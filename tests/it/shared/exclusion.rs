@@ -14,13 +14,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{
-    common::{
-        fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, on_each_store_but_quorum, release},
-        simulated::{ms, simulated},
-        waiters::wait_until_idle,
-    },
-    manager::timing::{first_script_call, round_trip, validity},
+use crate::common::{
+    fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, on_each_store_but_quorum, release},
+    simulated::{ms, simulated},
+    timing::{first_script_call, round_trip, validity},
+    waiters::wait_until_idle,
 };
 
 on_each_store_but_quorum!(
@@ -128,7 +126,7 @@ async fn permits_stay_within_their_bound(fleet: Fleet) {
     }
 }
 
-/// A guard that is neither renewed nor dropped simulates a crashed process.
+/// The guard of one permit is neither renewed nor dropped.
 async fn dead_share_ends_while_another_is_renewed(fleet: Fleet) {
     let dead = fleet.manager().await;
     let living = fleet.manager().await;

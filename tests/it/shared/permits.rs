@@ -17,13 +17,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{
-    common::{
-        fleet::{Fleet, ONCE, PATIENT, guarded, on_each_store_but_quorum},
-        simulated::{ms, simulated},
-        waiters::{assert_released, listed, wait_until_idle, wait_until_listed},
-    },
-    manager::timing::{HEAD_START, round_trip, validity},
+use crate::common::{
+    fleet::{Fleet, ONCE, PATIENT, guarded, on_each_store_but_quorum},
+    simulated::{ms, simulated},
+    timing::{HEAD_START, round_trip, validity},
+    waiters::{assert_released, listed, wait_until_idle, wait_until_listed},
 };
 
 on_each_store_but_quorum!(

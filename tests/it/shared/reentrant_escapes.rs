@@ -17,13 +17,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{
-    common::{
-        fleet::{Fleet, ONCE, PATIENT, loss, on_each_store, release},
-        poll::poll_once,
-        simulated::{ms, simulated},
-    },
-    manager::timing::{ATTEMPT, first_script_call},
+use crate::common::{
+    fleet::{Fleet, ONCE, PATIENT, loss, on_each_store, release},
+    poll::poll_once,
+    simulated::{ms, simulated},
+    timing::{ATTEMPT, first_script_call},
 };
 
 on_each_store!(

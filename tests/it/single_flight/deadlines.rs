@@ -7,12 +7,10 @@ use test_support::{Data, eventually, wait_until};
 use tokio::time::{Instant, sleep};
 
 use super::{LOCAL, LOCKED, Outcome, PATIENT, RECORDED, Work, call, calling, is_contended};
-use crate::{
-    common::{
-        fleet::{Fleet, guarded, on_each_store},
-        simulated::{ms, simulated},
-    },
-    manager::timing::{ATTEMPT, round_trip},
+use crate::common::{
+    fleet::{Fleet, guarded, on_each_store},
+    simulated::{ms, simulated},
+    timing::{ATTEMPT, round_trip},
 };
 
 on_each_store!(
@@ -24,7 +22,7 @@ on_each_store!(
 
 simulated! {
     without_quorum: waiter_gives_up_at_its_deadline;
-    alone: server_that_comes_back_serves_waiters, dead_server_is_named;
+    alone: dead_server_keeps_no_caller, server_that_comes_back_serves_waiters, dead_server_is_named;
 }
 
 const SOON: Duration = Duration::from_millis(50);
@@ -125,12 +123,10 @@ async fn shutdown_ends_local_flights(fleet: Fleet) {
     }
 }
 
-/// Each waiter gets an error that names the cause, within its timeout.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// The lookup of the recorded value and the acquisition each get one attempt.
 async fn dead_server_keeps_no_caller() {
     let fleet = Fleet::redis();
-    let builder = LockManager::builder().attempt_timeout(Duration::from_millis(200));
-    let locks = fleet.build(builder).await;
+    let locks = fleet.manager().await;
     let server = fleet.server().expect("it is on Redis");
     for stop in [true, false] {
         if stop {
@@ -141,7 +137,11 @@ async fn dead_server_keeps_no_caller() {
         let work = Work::that_is_done();
         let options = RECORDED.lock(PATIENT.timeout(Duration::from_millis(500)));
         let calls: Vec<_> = (0..200).map(|_| calling(&locks, options, &work)).collect();
-        let outcomes = guarded(super::all(calls)).await;
+
+        let start = Instant::now();
+        let outcomes = super::all(calls).await;
+        assert!(start.elapsed() <= 2 * ATTEMPT, "{:?}", start.elapsed());
+
         let is_backend = |outcome: &Option<Outcome>| {
             matches!(outcome, Some(Err(SingleFlightError::Lock(LockError::Backend { .. }))))
         };

@@ -7,12 +7,10 @@ use test_support::simulation::ROUND_TRIP;
 use tokio::time::sleep;
 
 use super::{HOUR, RECORDED, Work, all, call, calling, sorted};
-use crate::{
-    common::{
-        fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store_but_quorum},
-        simulated::{ms, simulated},
-    },
-    manager::timing::first_script_call,
+use crate::common::{
+    fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store_but_quorum},
+    simulated::{ms, simulated},
+    timing::first_script_call,
 };
 
 on_each_store_but_quorum!(

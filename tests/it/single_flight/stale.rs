@@ -7,12 +7,10 @@ use test_support::{Direction, Fault, Proxy, eventually, wait_until};
 use tokio::time::{Instant, sleep};
 
 use super::{HOUR, LOCKED, RECORDED, Work, call, calling};
-use crate::{
-    common::{
-        fleet::{Fleet, PATIENT, on_each_store_but_quorum},
-        simulated::{ms, simulated},
-    },
-    manager::timing::round_trip,
+use crate::common::{
+    fleet::{Fleet, PATIENT, on_each_store_but_quorum},
+    simulated::{ms, simulated},
+    timing::round_trip,
 };
 
 on_each_store_but_quorum!(

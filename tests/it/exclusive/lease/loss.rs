@@ -13,12 +13,10 @@ use cache_lock::{LockGuard, LockManager, LockOptions, LostReason, OnLost};
 use test_support::{LONG_LEASE, RedisServer, simulation::ROUND_TRIP};
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    common::{
-        fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, loss, on_each_store},
-        simulated::{ms, simulated},
-    },
-    exclusive::timing::{acquisition, round_trip, validity, warm_manager, warm_up},
+use crate::common::{
+    fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, loss, on_each_store},
+    simulated::{ms, simulated},
+    timing::{acquisition, round_trip, validity, warm_manager, warm_up},
 };
 
 simulated! {

@@ -7,12 +7,10 @@ use test_support::{Direction, Fault, eventually, simulation::ROUND_TRIP};
 use tokio::time::{Instant, sleep};
 
 use super::{EXPIRE, RENEWED, extensions, proxied};
-use crate::{
-    common::{
-        fleet::{Fleet, PATIENT, loss},
-        simulated::{ms, simulated},
-    },
-    exclusive::timing::{assert_within, pttl_of, validity, warm_manager, warm_up},
+use crate::common::{
+    fleet::{Fleet, PATIENT, loss},
+    simulated::{ms, simulated},
+    timing::{assert_within, pttl_of, validity, warm_manager, warm_up},
 };
 
 simulated! {

@@ -10,12 +10,10 @@ use tokio::{
 };
 
 use super::{EXPIRE, RENEWED, extensions, proxied};
-use crate::{
-    common::{
-        fleet::{PATIENT, loss},
-        simulated::simulated,
-    },
-    exclusive::timing::{ATTEMPT, validity, warm_up},
+use crate::common::{
+    fleet::{PATIENT, loss},
+    simulated::simulated,
+    timing::{ATTEMPT, validity, warm_up},
 };
 
 simulated! {

@@ -9,13 +9,11 @@ use tokio::{
 };
 
 use super::{EXPIRE, RENEWED, extensions};
-use crate::{
-    common::{
-        fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, expired, loss, release},
-        simulated::{ms, simulated},
-        waiters::wait_until_idle,
-    },
-    exclusive::timing::{round_trip, validity, warm_manager, warm_up},
+use crate::common::{
+    fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, expired, loss, release},
+    simulated::{ms, simulated},
+    timing::{round_trip, validity, warm_manager, warm_up},
+    waiters::wait_until_idle,
 };
 
 simulated! {

@@ -8,13 +8,11 @@ use test_support::{Direction, Fault, eventually, simulation::ROUND_TRIP};
 use tokio::time::{Instant, sleep};
 
 use super::proxied;
-use crate::{
-    common::{
-        fleet::{PATIENT, records},
-        poll::poll_once,
-        simulated::{ms, simulated},
-    },
-    exclusive::timing::{validity, warm_up},
+use crate::common::{
+    fleet::{PATIENT, records},
+    poll::poll_once,
+    simulated::{ms, simulated},
+    timing::{validity, warm_up},
 };
 
 simulated! {

@@ -17,13 +17,11 @@ use super::{
     crew::{Log, Member, Work},
     inbox, kill_inboxes, listed, wait_until_clean, wait_until_idle, wait_until_listed,
 };
-use crate::{
-    common::{
-        fleet::{expired, guarded, release},
-        monitor::{Call, Monitor},
-        simulated::simulated,
-    },
-    exclusive::timing::{LONGEST_RETRY, assert_within, pttl_of, warm_up},
+use crate::common::{
+    fleet::{expired, guarded, release},
+    monitor::{Call, Monitor},
+    simulated::simulated,
+    timing::{LONGEST_RETRY, assert_within, pttl_of, warm_up},
 };
 
 simulated! {

@@ -10,13 +10,11 @@ use test_support::simulation::ROUND_TRIP;
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{LONG, wait_until_idle};
-use crate::{
-    common::{
-        fleet::Fleet,
-        poll::poll_once,
-        simulated::{ms, simulated},
-    },
-    exclusive::timing::warm_manager,
+use crate::common::{
+    fleet::Fleet,
+    poll::poll_once,
+    simulated::{ms, simulated},
+    timing::warm_manager,
 };
 
 simulated! {

@@ -14,9 +14,9 @@ use tokio::{
 };
 
 use super::{LONG, acquiring, wait_until_clean, wait_until_idle};
-use crate::{
-    common::simulated::{ms, simulated},
-    exclusive::timing::TICK,
+use crate::common::{
+    simulated::{ms, simulated},
+    timing::TICK,
 };
 
 simulated! {

@@ -16,16 +16,14 @@ use tokio::{
 };
 
 use super::{LONG, Offer, SECOND, acquiring, poll_once, wait_until_listed};
-use crate::{
-    common::{
-        fleet::{Fleet, SHORT},
-        simulated::{ms, simulated},
-        waiters::wait_until_idle,
-    },
-    exclusive::timing::{
+use crate::common::{
+    fleet::{Fleet, SHORT},
+    simulated::{ms, simulated},
+    timing::{
         ATTEMPT, HEAD_START, LONGEST_RETRY, TICK, acquisition, assert_within, pttl_of, round_trip,
         warm_manager,
     },
+    waiters::wait_until_idle,
 };
 
 simulated! {

@@ -10,12 +10,10 @@ use test_support::RedisServer;
 use tokio::{task::JoinHandle, time::Instant};
 
 use super::{LONG, SECOND, acquiring, poll_once, wait_until_idle};
-use crate::{
-    common::{
-        fleet::{Fleet, guarded},
-        simulated::simulated,
-    },
-    exclusive::timing::warm_up,
+use crate::common::{
+    fleet::{Fleet, guarded},
+    simulated::simulated,
+    timing::warm_up,
 };
 
 simulated! {

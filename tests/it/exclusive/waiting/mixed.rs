@@ -7,12 +7,10 @@ use test_support::eventually;
 use tokio::{task::JoinSet, time::Instant};
 
 use super::{LONG, SECOND, acquiring, listed, poll_once, wait_until_idle};
-use crate::{
-    common::{
-        fleet::Fleet,
-        simulated::{ms, simulated},
-    },
-    exclusive::timing::{assert_within, pttl_of, round_trip, validity, warm_manager},
+use crate::common::{
+    fleet::Fleet,
+    simulated::{ms, simulated},
+    timing::{assert_within, pttl_of, round_trip, validity, warm_manager},
 };
 
 simulated! {

@@ -7,13 +7,11 @@ use futures_util::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 
 use super::{LONG, Offer, SECOND, acquiring, poll_once};
-use crate::{
-    common::{
-        fleet::Fleet,
-        poll::slowly,
-        simulated::{ms, simulated},
-    },
-    exclusive::timing::{ATTEMPT, HEAD_START, assert_within, warm_manager},
+use crate::common::{
+    fleet::Fleet,
+    poll::slowly,
+    simulated::{ms, simulated},
+    timing::{ATTEMPT, HEAD_START, assert_within, warm_manager},
 };
 
 simulated! {

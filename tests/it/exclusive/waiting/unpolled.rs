@@ -23,13 +23,11 @@ use super::{
     Acquiring, LONG, Offer, SECOND, acquiring, poll_once, wait_until_clean, wait_until_idle,
     wait_until_listed,
 };
-use crate::{
-    common::{
-        fleet::{Fleet, guarded, on_store},
-        monitor::Monitor,
-        simulated::{ms, simulated},
-    },
-    exclusive::timing::{ATTEMPT, HEAD_START, assert_within, round_trip, warm_manager},
+use crate::common::{
+    fleet::{Fleet, guarded, on_store},
+    monitor::Monitor,
+    simulated::{ms, simulated},
+    timing::{ATTEMPT, HEAD_START, assert_within, round_trip, warm_manager},
 };
 
 simulated! {

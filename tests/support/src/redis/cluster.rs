@@ -64,9 +64,9 @@ impl Cluster {
         let cluster = Self::launch(primaries, replicas, node);
         if simulation::is_on() {
             cluster.skip_start();
+        } else {
+            cluster.wait_until_settled();
         }
-
-        cluster.wait_until_settled();
         cluster
     }
 
@@ -104,6 +104,11 @@ impl Cluster {
         wait_until("the nodes have met", || self.nodes.iter().all(has_met_all));
 
         simulation::move_server_clocks(Duration::from_secs(3));
+        self.wait_until_settled();
+
+        for node in &self.nodes {
+            node.cli(&["CONFIG", "SET", "hz", "10"]);
+        }
     }
 
     fn launch(primaries: usize, replicas: usize, node: impl Fn() -> RedisBuilder) -> Self {
@@ -332,6 +337,8 @@ fn start_node(mut node: RedisBuilder) -> RedisServer {
     if simulation::is_on() {
         // The nodes gossip in real time, so on the simulated clock each would seem to have failed.
         node = node.config("cluster-node-timeout", "2000000000");
+        // While the clock stands still, a node pings another only at every tenth run of its timer.
+        node = node.config("hz", "200");
     }
 
     let node = node.config("cluster-enabled", "yes").config("repl-diskless-sync-delay", "0");

@@ -12,30 +12,30 @@ use crate::common::{
 };
 
 /// The default `attempt_timeout`.
-pub(super) const ATTEMPT: Duration = ms(1000);
+pub(crate) const ATTEMPT: Duration = ms(1000);
 /// How long a lock is reserved for a caller that is not polled.
-pub(super) const HEAD_START: Duration = ms(100);
+pub(crate) const HEAD_START: Duration = ms(100);
 /// The longest pause of a manager on the waiting list: a second, and 6.25% of jitter.
-pub(super) const LONGEST_RETRY: Duration = ms(1063);
+pub(crate) const LONGEST_RETRY: Duration = ms(1063);
 /// The resolution of tokio's timers and of the server's expiries.
-pub(super) const TICK: Duration = ms(1);
+pub(crate) const TICK: Duration = ms(1);
 
 /// How long a lease is valid after its request was sent (G1).
-pub(super) fn validity(expire: Duration) -> Duration {
+pub(crate) fn validity(expire: Duration) -> Duration {
     expire - expire / 100 - ms(2)
 }
 
-pub(super) fn round_trip(fleet: &Fleet) -> Duration {
+pub(crate) fn round_trip(fleet: &Fleet) -> Duration {
     if fleet.is_in_memory() { Duration::ZERO } else { ROUND_TRIP }
 }
 
 /// How long a fenced acquisition of a free lock takes. A quorum votes, and then raises the fence.
-pub(super) fn acquisition(fleet: &Fleet) -> Duration {
+pub(crate) fn acquisition(fleet: &Fleet) -> Duration {
     if fleet.is_quorum() { 2 * ROUND_TRIP } else { round_trip(fleet) }
 }
 
 /// Opens the connections and loads the scripts, which would add round trips to a measured time.
-pub(super) async fn warm_up(locks: &LockManager) {
+pub(crate) async fn warm_up(locks: &LockManager) {
     for key in ["job", "room"] {
         let guard = locks.acquire(key, &PATIENT).await.expect("it is free");
         guard.extend(LONG_LEASE).await.expect("it is held");
@@ -51,18 +51,24 @@ pub(super) async fn warm_up(locks: &LockManager) {
     sleep(ms(20)).await;
 }
 
-pub(super) async fn warm_manager(fleet: &Fleet) -> LockManager {
+pub(crate) async fn warm_manager(fleet: &Fleet) -> LockManager {
     let locks = fleet.manager().await;
     warm_up(&locks).await;
     locks
 }
 
 /// The time until a record expires.
-pub(super) fn pttl_of(server: &RedisServer, key: &str) -> Duration {
+pub(crate) fn pttl_of(server: &RedisServer, key: &str) -> Duration {
     ms(server.cli(&["PTTL", key]).parse().expect("the record has an expiry"))
 }
 
 #[track_caller]
-pub(super) fn assert_within(time: Duration, range: RangeInclusive<Duration>) {
+pub(crate) fn assert_within(time: Duration, range: RangeInclusive<Duration>) {
     assert!(range.contains(&time), "{time:?} is not within {range:?}");
+}
+
+/// The time that the first call of a script takes. The server replies `NOSCRIPT`, and the manager
+/// then sends the source.
+pub(crate) fn first_script_call(fleet: &Fleet) -> Duration {
+    2 * round_trip(fleet)
 }
