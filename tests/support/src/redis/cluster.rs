@@ -1,9 +1,9 @@
 mod changes;
 mod scaling;
+mod simulated;
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
-use std::time::Duration;
 
 use super::{RedisBuilder, RedisServer};
 use crate::resp::Reply;
@@ -62,11 +62,7 @@ impl Cluster {
     #[must_use]
     pub fn with(primaries: usize, replicas: usize, node: impl Fn() -> RedisBuilder) -> Self {
         let cluster = Self::launch(primaries, replicas, node);
-        if simulation::is_on() {
-            cluster.skip_start();
-        } else {
-            cluster.wait_until_settled();
-        }
+        cluster.wait_until_settled();
         cluster
     }
 
@@ -97,21 +93,12 @@ impl Cluster {
         }
     }
 
-    /// A new node refuses requests for 2 s, which do not pass while a simulation waits for it.
-    fn skip_start(&self) {
-        let all_slots = format!("cluster_slots_assigned:{SLOTS}");
-        let has_met_all = |node| query(node, &["CLUSTER", "INFO"]).contains(&all_slots);
-        wait_until("the nodes have met", || self.nodes.iter().all(has_met_all));
-
-        simulation::move_server_clocks(Duration::from_secs(3));
-        self.wait_until_settled();
-
-        for node in &self.nodes {
-            node.cli(&["CONFIG", "SET", "hz", "10"]);
-        }
-    }
-
     fn launch(primaries: usize, replicas: usize, node: impl Fn() -> RedisBuilder) -> Self {
+        if simulation::is_on() {
+            assert_eq!(replicas, 0, "replication cannot be simulated");
+            return Self::launch_simulated(primaries, node);
+        }
+
         let nodes: Vec<_> = (0..primaries * (1 + replicas)).map(|_| start_node(node())).collect();
         let ids: Vec<_> = nodes.iter().map(|node| node.cli(&["CLUSTER", "MYID"])).collect();
         // The slots are listed one by one, since Redis 6.2 has no command for ranges.
@@ -333,14 +320,7 @@ impl Cluster {
     }
 }
 
-fn start_node(mut node: RedisBuilder) -> RedisServer {
-    if simulation::is_on() {
-        // The nodes gossip in real time, so on the simulated clock each would seem to have failed.
-        node = node.config("cluster-node-timeout", "2000000000");
-        // While the clock stands still, a node pings another only at every tenth run of its timer.
-        node = node.config("hz", "200");
-    }
-
+fn start_node(node: RedisBuilder) -> RedisServer {
     let node = node.config("cluster-enabled", "yes").config("repl-diskless-sync-delay", "0");
     // A replica never migrates to another primary, and may fail over however stale its data is.
     node.config("cluster-allow-replica-migration", "no")

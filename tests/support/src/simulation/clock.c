@@ -37,10 +37,14 @@ time_t time(time_t *result) {
     return seconds;
 }
 
-// The server derives its run ID from this file, and a quorum breaks ties by those IDs.
 static FILE *open_with(const char *function, const char *path, const char *mode) {
     FILE *(*real)(const char *, const char *) = dlsym(RTLD_NEXT, function);
+
+    // The server derives its run ID from this file, and a quorum breaks ties by those IDs.
     if (strcmp(path, "/dev/urandom") == 0) path = getenv("SIMULATED_RANDOM");
+    // If this file shows a usable cycle counter, Valkey derives its wall clock from that.
+    if (strcmp(path, "/proc/cpuinfo") == 0) path = "/dev/null";
+
     return real(path, mode);
 }
 
