@@ -1,4 +1,4 @@
-//! Makes a job's calls in the manner of its caller, and records their outcomes.
+//! Makes a call in the manner of its caller, and records its outcome.
 
 mod bodies;
 mod guards;

@@ -51,6 +51,11 @@ impl Call {
         Span::new(self.span.from, self.span.to.min(self.admitted.unwrap_or(Millis::MAX)))
     }
 
+    /// Tells the queues of a key apart. The readers of a process have their own.
+    pub(crate) fn queue(&self) -> (usize, bool) {
+        (self.request.process, self.request.kind == Kind::Read)
+    }
+
     pub(crate) fn parked(&self) -> Option<Span> {
         match self.request.manner {
             Manner::ParksFor(time) => Some(Span::at(self.span.from).extended(time)),

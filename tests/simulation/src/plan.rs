@@ -1,6 +1,7 @@
 //! Everything that a seed picks, before anything runs.
 
 mod faults;
+mod shapes;
 mod workload;
 
 use std::fmt;
@@ -24,7 +25,13 @@ impl Plan {
         let jobs = workload::jobs(&setup, &mut random);
         let faults = faults::schedule(&setup, &jobs, &mut random);
 
-        Self { setup, jobs, faults }
+        let mut plan = Self { setup, jobs, faults };
+        match seed % 40 {
+            38 if !plan.setup.is_quorum() => plan.make_crowd(&mut random),
+            38 | 39 => plan.make_visit(&mut random),
+            _ => {}
+        }
+        plan
     }
 }
 

@@ -106,6 +106,13 @@ impl Run<'_> {
             // The requests that were held up arrive now, and have to be taken back.
             spans.push(Span::new(fault.span.to, recovered));
 
+            // A vote that arrives after its last take-back leaves an orphan.
+            let delays_votes = self.setup.is_quorum()
+                && matches!(fault.kind, FaultKind::Freeze | FaultKind::Stall);
+            if delays_votes && fault.span.length() > victim.request.expire {
+                spans.push(Span::at(fault.span.to).extended(victim.request.expire));
+            }
+
             match (kind, victim.request.kind) {
                 (Kind::Fleet, Kind::Fleet) => {
                     spans.push(Span::new(fault.span.from, last_request + SILENT_LEADER))

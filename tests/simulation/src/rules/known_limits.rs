@@ -20,13 +20,14 @@ pub(super) fn is_distant_visitor(run: &Run<'_>, visitor: usize, busy: usize) -> 
 }
 
 /// The leader of a single flight keeps that role while it is not polled, even before it has the
-/// lock. The other callers of its process wait for it, and may get a value that it read long ago.
+/// lock. The other callers of its process wait for it, and may get its error or an old value.
 pub(super) fn parked_flight_leaders(run: &Run<'_>, call: &Call) -> Vec<Span> {
     run.calls(call.request.keys[0])
         .filter(|other| {
             other.request.kind.is_flight() && other.request.process == call.request.process
         })
         .filter_map(Call::parked)
+        .filter(|parked| parked.overlaps(call.span))
         .collect()
 }
 
@@ -39,4 +40,10 @@ pub(super) fn further_flight_attempts(kind: Kind) -> Millis {
 /// A set that is polled too late reports that it has too many keys, instead of `Stalled`.
 pub(super) fn is_misreported_stall(call: &Call) -> bool {
     call.request.kind == Kind::Set && call.parked().is_some()
+}
+
+/// A manager that has not opened its inbox misses the demand that would end a parked caller's
+/// offer. Only the callers in the same queue need no demand.
+pub(super) fn may_miss_demand(parked: &Call, waiter: &Call) -> bool {
+    parked.queue() != waiter.queue()
 }

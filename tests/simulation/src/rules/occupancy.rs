@@ -105,12 +105,17 @@ impl Run<'_> {
 
     /// How long the lock may be offered to parked callers during an idle period.
     pub(super) fn offers(&self, call: &Call, idle: Span) -> Millis {
-        // On a quorum, a manager does not learn that another one waits.
-        let offer = if self.setup.is_quorum() { ATTEMPT } else { HEAD_START };
+        let offer = |parked| {
+            // On a quorum, a manager does not learn that another one waits.
+            let is_unaware = self.setup.is_quorum() || known_limits::may_miss_demand(parked, call);
+            self.hand_off() + if is_unaware { ATTEMPT } else { HEAD_START }
+        };
 
         let others = call.request.keys.iter().flat_map(|&key| self.calls(key));
-        let parked = others.filter_map(Call::parked).filter(|parked| parked.overlaps(idle));
-        parked.count() as Millis * (offer + self.hand_off())
+        others
+            .filter(|other| other.parked().is_some_and(|parked| parked.overlaps(idle)))
+            .map(offer)
+            .sum()
     }
 
     fn disturbed(&self, call: &Call, key: Key) -> Vec<Span> {

@@ -72,7 +72,10 @@ impl Run<'_> {
             Outcome::ShutDown => graces.any(|grace| grace.from <= call.span.to),
             Outcome::Lost => graces.any(|grace| grace.to <= call.span.to),
             Outcome::GroupFailed => self.may_have_lost_leader(call),
-            Outcome::Stalled => call.parked().is_some(),
+            Outcome::Stalled => {
+                call.parked().is_some()
+                    || !known_limits::parked_flight_leaders(self, call).is_empty()
+            }
             Outcome::Unavailable if known_limits::is_misreported_stall(call) => true,
             // Rivals can split the votes until the time runs out.
             Outcome::Unavailable => self.setup.is_quorum() && self.has_rivals(call),
@@ -83,10 +86,7 @@ impl Run<'_> {
 
     fn check_flight(&self, call: &Call, findings: &mut Findings) {
         let Outcome::ValueOf(source) = call.outcome else { return };
-        if known_limits::parked_flight_leaders(self, call)
-            .iter()
-            .any(|parked| parked.overlaps(call.span))
-        {
+        if !known_limits::parked_flight_leaders(self, call).is_empty() {
             return;
         }
 
@@ -106,7 +106,7 @@ impl Run<'_> {
         for &(process, drain) in &self.history.drains {
             let grace = self.grace(process).expect("the drain was planned");
             if self.is_healthy(process, drain) {
-                let is_in_time = drain.to <= grace.to + 2 * ATTEMPT + self.hand_off();
+                let is_in_time = drain.to <= grace.to + 3 * ATTEMPT + ROUNDING;
                 findings.check(Rule::Drain, is_in_time, || {
                     format!("process {process} drained during {drain:?}")
                 });

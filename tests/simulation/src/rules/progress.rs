@@ -34,9 +34,7 @@ impl Run<'_> {
     ) -> impl Iterator<Item = (&Fault, usize)> {
         let faults = self.outages().filter(move |fault| self.aftermath(fault).overlaps(span));
         let entries = move |fault| {
-            let lanes = self
-                .victims(fault, key)
-                .map(|call| (call.request.process, call.request.kind == Kind::Read));
+            let lanes = self.victims(fault, key).map(Call::queue);
             (fault, lanes.collect::<BTreeSet<_>>().len())
         };
         faults.map(entries).filter(|&(_, entries)| entries > 0)

@@ -1,0 +1,44 @@
+//! Situations that independent choices would hardly ever produce.
+
+use fastrand::Rng;
+
+use super::{Fault, FaultKind, Job, Manner, Plan, Request, pick};
+use crate::time::Span;
+
+impl Plan {
+    /// Many processes wait for one key, and half of them lose their network together.
+    pub(super) fn make_crowd(&mut self, random: &mut Rng) {
+        let processes = random.usize(16..=24);
+        self.setup.latencies = (0..processes).map(|_| vec![random.u64(..=2)]).collect();
+
+        self.jobs = (0..processes)
+            .map(|process| {
+                let request = Request { hold: 120, ..self.patient_request(process) };
+                Job { at: random.u64(..100), times: 4, request }
+            })
+            .collect();
+
+        self.faults = vec![Fault {
+            kind: pick(random, &[FaultKind::Silence, FaultKind::Stall]),
+            span: Span::at(random.u64(300..1000)).extended(15_000),
+            processes: (0..processes / 2).collect(),
+            servers: vec![0],
+        }];
+    }
+
+    /// A process beside the servers is always busy, and a distant one calls now and then.
+    pub(super) fn make_visit(&mut self, random: &mut Rng) {
+        let latencies = [0, random.u64(3..=10)];
+        self.setup.latencies = latencies.map(|latency| vec![latency; self.setup.servers]).to_vec();
+
+        let busy = [0, 1].map(|at| Job { at, times: 60, request: self.patient_request(0) });
+        let visits = [100, 700].map(|at| Job { at, times: 1, request: self.patient_request(1) });
+        self.jobs = [busy, visits].concat();
+        self.faults.clear();
+    }
+
+    fn patient_request(&self, process: usize) -> Request {
+        let request = self.jobs[0].request.clone();
+        Request { process, timeout: 8000, hold: 20, manner: Manner::Awaits, ..request }
+    }
+}
