@@ -22,7 +22,7 @@ impl Cluster {
             cluster.nodes.push(start_node(node.nodes(cluster.table_of_next_node())));
         }
 
-        let knows_all = |node: &RedisServer| !node.cli(&["CLUSTER", "NODES"]).contains("noaddr");
+        let knows_all = |node: &RedisServer| !node.cli(&["CLUSTER", "NODES"]).contains(":0@0");
         wait_until("the nodes have met", || cluster.nodes.iter().all(knows_all));
 
         cluster.check_state();
@@ -41,7 +41,7 @@ impl Cluster {
             let address_and_flags = match self.nodes.get(index).map(RedisServer::port) {
                 Some(port) => format!("127.0.0.1:{port}@{} master", port + 10_000),
                 None if index == self.nodes.len() => "127.0.0.1:0@0 myself,master".to_owned(),
-                None => ":0@0 master,noaddr".to_owned(),
+                None => "127.0.0.1:0@0 master".to_owned(),
             };
             let epoch = index + 1;
             let first = index * share;
