@@ -5,8 +5,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 usage() {
     echo "usage: scripts/test.sh         tests the library, the attribute, the command and seckill"
-    echo "       scripts/test.sh --all   adds the cluster and quorum tests, lints, docs, the other applications, the fault lab and the release checks"
-    echo "       scripts/test.sh --soak  runs the fault lab for longer, and tries large bursts and other servers, toolchains, platforms and features"
+    echo "       scripts/test.sh --all   adds the cluster and quorum tests, lints, docs, the other applications, the fault lab, the seeded search and the release checks"
+    echo "       scripts/test.sh --soak  runs the fault lab and the seeded search for longer, and tries large bursts and other servers, toolchains, platforms and features"
 }
 mode=$*
 case $mode in
@@ -149,6 +149,8 @@ public_api() {
 soak() {
     step "Build" cargo build --package fault-lab
     faults 2
+    local seed=$(($(date +%s) * 10000))
+    step "Seeded search from seed $seed" cargo run --release --package simulation -- --seeds "$seed..$((seed + 10000))"
     # In a debug build, the manager's thread needs more CPU for this load than it gets on two cores.
     step "Renewals beside bursts of callers" cargo test --config profile.dev.package.cache-lock-runtime.opt-level=2 \
         --test it -- --ignored --test-threads 1 bursts:: quorum::load::
@@ -212,6 +214,7 @@ case $mode in
     product
     applications
     faults 0.2
+    step "Seeded search" embedded simulation --seeds 0..300
     join_background
     step "Documentation's tests" tests --doc
     step "Each choice of TLS" tls_choices
