@@ -1,7 +1,6 @@
 //! Shared by several areas: managers on one store, child processes, and views of a server and of
 //! the log.
 
-pub(crate) mod cases;
 pub(crate) mod chain;
 pub(crate) mod child;
 pub(crate) mod fleet;

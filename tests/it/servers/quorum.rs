@@ -6,10 +6,7 @@ mod load;
 mod shortcuts;
 mod sites;
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::sync::{Arc, Mutex};
 
 use cache_lock::{BackendErrorKind, LockError, LockManager};
 use test_support::{LONG_LEASE, Proxy, RedisServer, Verdict, eventually, quorum_url};

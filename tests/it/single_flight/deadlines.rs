@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use cache_lock::{LockError, LockManager, OnLost, SingleFlightError};
+use cache_lock::{LockError, OnLost, SingleFlightError};
 use test_support::{Data, eventually, wait_until};
 use tokio::time::{Instant, sleep};
 
 use super::{LOCAL, LOCKED, Outcome, PATIENT, RECORDED, Work, call, calling, is_contended};
 use crate::common::{
-    fleet::{Fleet, guarded, on_each_store},
+    fleet::{Fleet, on_each_store},
     simulated::{ms, simulated},
     timing::{ATTEMPT, round_trip},
 };
