@@ -202,6 +202,13 @@ impl Replay {
             (tokens[token].as_str(), TICK * u32::from(end - state.now))
         };
         assert_eq!(entries, BTreeMap::from_iter(state.server.entries.iter().map(entry)));
+
+        // Members with the same score are sorted by their random text.
+        let mut unclaimed =
+            Vec::from_iter(state.server.unclaimed.iter().map(|token| tokens[token].as_str()));
+        unclaimed.sort_unstable();
+        let (granted, waiting) = waiting.split_at(unclaimed.len());
+        assert_eq!(granted, unclaimed);
         assert_eq!(
             waiting,
             Vec::from_iter(state.server.waiting.iter().map(|token| tokens[token].as_str()))

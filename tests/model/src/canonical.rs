@@ -114,8 +114,16 @@ fn rename_tokens(world: &mut World) {
 
 fn each_token(world: &mut World, visit: &mut impl FnMut(&mut Token)) {
     let World { server, managers, ghost: _, budget: _ } = world;
-    let Server { lock, fence: _, waiting, waiting_ttl: _, next_is_oldest: _, time: _, epoch: _ } =
-        server;
+    let Server {
+        lock,
+        fence: _,
+        waiting,
+        waiting_ttl: _,
+        first_is_unclaimed: _,
+        next_is_oldest: _,
+        time: _,
+        epoch: _,
+    } = server;
     lock.iter_mut().for_each(|record| visit(&mut record.token));
     waiting.iter_mut().for_each(&mut *visit);
     for manager in managers {
@@ -157,8 +165,16 @@ fn each_token(world: &mut World, visit: &mut impl FnMut(&mut Token)) {
 
 fn each_fencing_token(world: &mut World, visit: &mut impl FnMut(&mut u16)) {
     let World { server, managers, ghost, budget: _ } = world;
-    let Server { lock: _, fence, waiting: _, waiting_ttl: _, next_is_oldest: _, time, epoch: _ } =
-        server;
+    let Server {
+        lock: _,
+        fence,
+        waiting: _,
+        waiting_ttl: _,
+        first_is_unclaimed: _,
+        next_is_oldest: _,
+        time,
+        epoch: _,
+    } = server;
     let Ghost { top, used, .. } = ghost;
     [time, top, used].into_iter().chain(fence).for_each(&mut *visit);
     let mut both = |Block { low, high }: &mut Block| {

@@ -38,6 +38,7 @@ impl LockModel {
             fence: None,
             waiting: Vec::new(),
             waiting_ttl: 0,
+            first_is_unclaimed: false,
             next_is_oldest: false,
             time: 10,
             epoch: 0,

@@ -283,12 +283,18 @@ impl Model for PermitsModel {
                 !state.managers.iter().any(is_stuck)
             }),
             Property::always(NOTHING_IS_LEFT, |_, state: &State| {
-                state.server.entries.keys().chain(&state.server.waiting).all(|token| {
-                    let manager = &state.managers[token.manager];
-                    !manager.requests.is_empty()
-                        || !manager.replies.is_empty()
-                        || manager.uses(*token)
-                })
+                state
+                    .server
+                    .entries
+                    .keys()
+                    .chain(&state.server.waiting)
+                    .chain(&state.server.unclaimed)
+                    .all(|token| {
+                        let manager = &state.managers[token.manager];
+                        !manager.requests.is_empty()
+                            || !manager.replies.is_empty()
+                            || manager.uses(*token)
+                    })
             }),
             Property::always(RAISED_LIMIT_IS_USED, |_, state: &State| {
                 state.managers.iter().all(|manager| match manager.phase {

@@ -127,7 +127,7 @@ impl Execution<'_> {
         if !self.is_marked() || self.server.waiting.is_empty() {
             return self.take(new, expire, block);
         }
-        if wait && self.server.next_is_oldest {
+        if wait && self.server.next_is_oldest && !self.server.first_is_unclaimed {
             let reply = self.take(new, expire, block);
             if self.config.breaks(Broken::FairPassWithoutMark) {
                 self.set(new, expire);
@@ -196,7 +196,11 @@ impl Execution<'_> {
         if !self.config.breaks(Broken::GrantStaysInList) {
             self.leave(token);
         }
+        if !self.is_marked() {
+            self.reset_if_unclaimed();
+        }
         self.mark();
+
         let block = (block > 0).then(|| self.reserve(block));
         let others = self.config.retains > 0 && !self.server.waiting.is_empty();
         Reply::Acquired { block, epoch: self.server.epoch, others }
@@ -227,13 +231,13 @@ impl Execution<'_> {
     }
 
     /// Adds the token to the waiting list. An existing member keeps its position unless the request
-    /// is fair.
+    /// is fair, or the member has missed its grant.
     fn wait(&mut self, token: Token) {
-        if self.config.fair {
-            self.server.waiting.retain(|&waiting| waiting != token);
+        if self.config.fair || self.unclaimed() == Some(token) {
+            self.leave(token);
         }
         if self.server.next_is_oldest {
-            self.server.waiting.insert(0, token);
+            self.server.waiting.insert(usize::from(self.server.first_is_unclaimed), token);
         } else if !self.server.waiting.contains(&token) {
             self.server.waiting.push(token);
         }
@@ -243,7 +247,34 @@ impl Execution<'_> {
         }
     }
 
+    fn unclaimed(&self) -> Option<Token> {
+        self.server.waiting.first().copied().filter(|_| self.server.first_is_unclaimed)
+    }
+
+    /// A member that has lost its grant without claiming it is silent, and others may be too.
+    fn reset_if_unclaimed(&mut self) {
+        if !self.server.first_is_unclaimed {
+            return;
+        }
+
+        for token in self.server.waiting.clone() {
+            self.publish(Push::Yielded(token));
+        }
+        self.server.clear_list();
+    }
+
+    /// Deletes the record before a grant or a yield. It may be a grant that is being given back.
+    fn free(&mut self) {
+        if let Some(record) = self.server.lock.take()
+            && self.unclaimed() == Some(record.token)
+        {
+            self.leave(record.token);
+        }
+        self.reset_if_unclaimed();
+    }
+
     fn leave(&mut self, token: Token) {
+        self.server.first_is_unclaimed &= self.unclaimed() != Some(token);
         self.server.waiting.retain(|&waiting| waiting != token);
         if self.server.waiting.is_empty() {
             self.server.waiting_ttl = 0;
@@ -253,7 +284,7 @@ impl Execution<'_> {
     /// Grants the lock to the first member that is subscribed. Without pushes, the script cannot
     /// detect dead members, so it leaves the list unchanged.
     fn grant_next(&mut self) {
-        self.server.lock = None;
+        self.free();
         if !self.config.push {
             return;
         }
@@ -265,6 +296,10 @@ impl Execution<'_> {
                 let ttl = self.config.times.claim.min(self.config.times.expire);
                 let marked = !self.server.waiting.is_empty();
                 self.server.lock = Some(Record { token, ttl, claim, marked });
+                if marked && !self.config.breaks(Broken::GrantStaysInList) {
+                    self.server.waiting.insert(0, token);
+                    self.server.first_is_unclaimed = true;
+                }
                 return;
             }
             self.leave(token);
@@ -274,7 +309,7 @@ impl Execution<'_> {
     /// Leaves the lock free for clients outside the waiting list. The first member is notified, and
     /// keeps its position.
     fn leave_it_free(&mut self) {
-        self.server.lock = None;
+        self.free();
         if !self.config.push || self.config.breaks(Broken::NoneToldOfYield) {
             return;
         }

@@ -4,7 +4,7 @@
 //! and a client may stop at any point. Replies arrive immediately: a lease counts from the send
 //! time, so a later reply would only shorten a section.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use stateright::{Model, Property};
 
@@ -21,6 +21,8 @@ pub const WRITER_IS_ALONE: &str = "no writer runs beside another holder";
 pub const PERMITS_ARE_BOUNDED: &str = "permits stay within their bound";
 /// The property that no bar is set for a writer whose process was killed.
 pub const BARS_ARE_FOR_THE_LIVING: &str = "no bar begins for a killed writer";
+/// The property that silent clients get grants in one tick at most, and likewise bars.
+pub const SILENCE_STALLS_ONCE: &str = "silent waiters stall the key once";
 
 /// The kind of access that a client requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -48,6 +50,10 @@ pub enum BrokenRule {
     LocalReaderGetsFullLease,
     /// A request bars the record for the next writer without checking that it listens.
     BarForAnyWriter,
+    /// The waiting list is not reset after a grant has expired.
+    ExpiredGrantIsIgnored,
+    /// After a bar has expired, only its writer leaves the waiting list.
+    ExpiredBarIsIgnored,
 }
 
 /// The configuration.
@@ -55,6 +61,8 @@ pub enum BrokenRule {
 pub struct SharesModel {
     /// The role of each client, and the length of its lease in ticks.
     pub clients: Vec<(Role, u8)>,
+    /// How many clients go silent together while they wait, counted from the first one.
+    pub silent: usize,
     /// The last tick.
     pub ticks: u8,
     /// The rule to break.
@@ -70,7 +78,15 @@ pub struct SharesState {
     /// The tick at which the bar expires, and the writer that it is for.
     bar: Option<(u8, usize)>,
     waiting: Vec<usize>,
+    /// The members ahead of `waiting` that have not claimed their grants.
+    unclaimed: BTreeSet<usize>,
+    /// The writer of an expired bar, whom the record still names.
+    late_writer: Option<usize>,
     clients: Vec<Client>,
+    /// The ticks at which a silent client got a grant.
+    wasted_grants: BTreeSet<u8>,
+    /// The ticks at which a silent client got a bar.
+    wasted_bars: BTreeSet<u8>,
     has_barred_for_the_dead: bool,
 }
 
@@ -83,6 +99,7 @@ struct Client {
     has_acquired: bool,
     has_released: bool,
     is_killed: bool,
+    is_silent: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -106,6 +123,8 @@ pub enum SharesAction {
     Release(usize),
     /// The process of a waiting writer is killed, and its token stays on the list.
     Kill(usize),
+    /// Waiting clients stop responding, but stay subscribed.
+    Silence,
 }
 
 impl SharesModel {
@@ -147,29 +166,74 @@ impl SharesModel {
             (state.record, state.bar) = (BTreeMap::new(), None);
         }
         state.waiting.retain(|waiter| *waiter != client);
+        state.unclaimed.remove(&client);
         state.record.insert(client, end);
         if self.breaks(BrokenRule::ShortShareEndsTheRecord) {
             state.record.values_mut().for_each(|other| *other = end.min(*other));
         }
     }
 
+    fn grant(&self, state: &mut SharesState, client: usize) {
+        self.put(state, client, state.now + CLAIM);
+
+        if !state.waiting.is_empty() {
+            state.unclaimed.insert(client);
+        }
+        if state.clients[client].is_silent {
+            state.wasted_grants.insert(state.now);
+        }
+    }
+
+    /// Returns false, and changes nothing, unless a grant has expired. A client may retry at any
+    /// time, so the model needs no push.
+    fn reset_list(&self, state: &mut SharesState) -> bool {
+        let has_expired = state.unclaimed.iter().any(|client| !state.record.contains_key(client));
+        if !has_expired || self.breaks(BrokenRule::ExpiredGrantIsIgnored) {
+            return false;
+        }
+
+        state.waiting.clear();
+        state.unclaimed.clear();
+        true
+    }
+
     /// Grants shares to the first waiters that fit, and bars the record for a writer that is next.
     fn admit(&self, state: &mut SharesState) {
-        while let Some(&first) = state.waiting.first().filter(|_| self.has_shares(state)) {
-            if self.role(first) == Role::Writer {
-                let is_killed = state.clients[first].is_killed;
-                if state.bar.is_none() && is_killed && !self.breaks(BrokenRule::BarForAnyWriter) {
-                    state.waiting.remove(0);
-                    continue;
+        if state.bar.is_some() || !self.has_shares(state) {
+            return;
+        }
+
+        match state.late_writer.take() {
+            Some(writer) if self.breaks(BrokenRule::ExpiredBarIsIgnored) => {
+                state.waiting.retain(|waiter| *waiter != writer);
+            }
+            Some(_) => {
+                state.waiting.clear();
+                state.unclaimed.clear();
+            }
+            None => {}
+        }
+
+        while let Some(&first) = state.waiting.first() {
+            let is_writer = self.role(first) == Role::Writer;
+            let fits = self.fits(state, first) || self.breaks(BrokenRule::AdmissionIgnoresTheBound);
+            if !is_writer && !fits || self.reset_list(state) {
+                return;
+            }
+
+            let Client { is_killed, is_silent, .. } = state.clients[first];
+            if !is_writer {
+                self.grant(state, first);
+            } else if is_killed && !self.breaks(BrokenRule::BarForAnyWriter) {
+                state.waiting.remove(0);
+            } else {
+                state.bar = Some((state.now + BAR, first));
+                state.has_barred_for_the_dead |= is_killed;
+                if is_silent {
+                    state.wasted_bars.insert(state.now);
                 }
-                state.has_barred_for_the_dead |= state.bar.is_none() && is_killed;
-                state.bar = state.bar.or(Some((state.now + BAR, first)));
                 return;
             }
-            if !self.fits(state, first) && !self.breaks(BrokenRule::AdmissionIgnoresTheBound) {
-                return;
-            }
-            self.put(state, first, state.now + CLAIM);
         }
     }
 
@@ -185,13 +249,18 @@ impl SharesModel {
             Request::Extend => false,
             Request::Acquire if own.is_some() || self.fits(state, client) => {
                 self.put(state, client, end);
+                if self.role(client) == Role::Writer {
+                    self.reset_list(state);
+                }
                 self.admit(state);
                 true
             }
             Request::Acquire => {
                 if self.role(client) == Role::Writer && self.has_shares(state) {
+                    state.late_writer = None;
                     state.bar = Some((state.now + BAR, client));
                 }
+                state.unclaimed.remove(&client);
                 if !state.waiting.contains(&client) {
                     state.waiting.push(client);
                 }
@@ -204,10 +273,17 @@ impl SharesModel {
         state.record.remove(&client);
         state.waiting.retain(|waiter| *waiter != client);
         state.bar.take_if(|(_, writer)| *writer == client);
+        state.late_writer.take_if(|writer| *writer == client);
+        state.unclaimed.remove(&client);
+        if state.record.is_empty() {
+            state.late_writer = None;
+            self.reset_list(state);
+        }
+
         match state.waiting.first() {
             Some(&first) if state.record.is_empty() => {
                 state.bar = None;
-                self.put(state, first, state.now + CLAIM);
+                self.grant(state, first);
             }
             _ => self.admit(state),
         }
@@ -227,7 +303,15 @@ impl Model for SharesModel {
         if state.now < self.ticks {
             actions.push(SharesAction::Tick);
         }
-        for (at, client) in state.clients.iter().enumerate().filter(|(_, one)| !one.is_killed) {
+        if self.silent > 0 && (0..self.silent).all(|at| state.waiting.contains(&at)) {
+            actions.push(SharesAction::Silence);
+        }
+
+        for (at, client) in state.clients.iter().enumerate() {
+            if client.is_killed || client.is_silent {
+                continue;
+            }
+
             if self.role(at) == Role::Writer
                 && client.request.is_none()
                 && state.waiting.contains(&at)
@@ -255,7 +339,12 @@ impl Model for SharesModel {
             SharesAction::Tick => {
                 state.now += 1;
                 state.record.retain(|_, end| *end > now + 1);
-                state.bar.take_if(|(end, _)| *end <= now + 1);
+                if let Some((_, writer)) = state.bar.take_if(|(end, _)| *end <= now + 1) {
+                    state.late_writer = Some(writer);
+                }
+                if state.record.is_empty() {
+                    state.late_writer = None;
+                }
             }
             SharesAction::Send(at) => {
                 let client = &mut state.clients[at];
@@ -280,6 +369,11 @@ impl Model for SharesModel {
                 client.valid_until = client.valid_until.max(joined);
             }
             SharesAction::Kill(at) => state.clients[at].is_killed = true,
+            SharesAction::Silence => {
+                for client in &mut state.clients[..self.silent] {
+                    *client = Client { is_silent: true, ..Client::default() };
+                }
+            }
             SharesAction::Release(at) => {
                 (state.clients[at].valid_until, state.clients[at].has_released) = (0, true);
                 self.release(&mut state, at);
@@ -303,6 +397,9 @@ impl Model for SharesModel {
             }),
             Property::always(BARS_ARE_FOR_THE_LIVING, |_, state: &SharesState| {
                 !state.has_barred_for_the_dead
+            }),
+            Property::always(SILENCE_STALLS_ONCE, |_, state: &SharesState| {
+                state.wasted_grants.len() <= 1 && state.wasted_bars.len() <= 1
             }),
             Property::sometimes("two holders overlap", |model: &Self, state| {
                 model.running(state).len() > 1

@@ -35,6 +35,8 @@ pub(crate) struct Server {
     /// The waiting list, ordered by score. A printed trace shows it as `W`.
     pub(crate) waiting: Vec<Token>,
     pub(crate) waiting_ttl: u8,
+    /// Whether the first member was granted the lock, and has not claimed it.
+    pub(crate) first_is_unclaimed: bool,
     /// Whether the next fair request has an older waiter than any member of the waiting list. The
     /// model has no arrival times, so the checker tries both values.
     pub(crate) next_is_oldest: bool,
@@ -42,6 +44,14 @@ pub(crate) struct Server {
     pub(crate) time: u16,
     /// How many times the server has lost its data.
     pub(crate) epoch: u8,
+}
+
+impl Server {
+    pub(crate) fn clear_list(&mut self) {
+        self.waiting.clear();
+        self.waiting_ttl = 0;
+        self.first_is_unclaimed = false;
+    }
 }
 
 /// A request in flight, with its reply once the server has executed it.

@@ -170,8 +170,7 @@ fn fail(config: &Config, world: &mut World, fault: Action) {
             let server = &mut world.server;
             server.lock = None;
             server.fence = None;
-            server.waiting.clear();
-            server.waiting_ttl = 0;
+            server.clear_list();
             server.epoch += 1;
             world.ghost.kept = 0;
         }
@@ -281,7 +280,7 @@ fn tick(config: &Config, world: &mut World, lagging: Option<u8>, calm: bool) {
         record.ttl -= 1;
     }
     if world.server.waiting_ttl == 1 {
-        world.server.waiting.clear();
+        world.server.clear_list();
     }
     world.server.waiting_ttl = world.server.waiting_ttl.saturating_sub(1);
     for (id, manager) in (0..).zip(&mut world.managers) {

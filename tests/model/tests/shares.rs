@@ -4,7 +4,7 @@
 use lock_model::shares::{
     BARS_ARE_FOR_THE_LIVING, BrokenRule, PERMITS_ARE_BOUNDED,
     Role::{self, Permit, Reader, Writer},
-    SharesModel, WRITER_IS_ALONE,
+    SILENCE_STALLS_ONCE, SharesModel, WRITER_IS_ALONE,
 };
 use stateright::{Checker, HasDiscoveries, Model};
 
@@ -12,7 +12,7 @@ const READERS: &[(Role, u8)] = &[(Reader, 1), (Reader, 2), (Writer, 2)];
 const PERMITS: &[(Role, u8)] = &[(Permit, 1), (Permit, 2), (Permit, 2)];
 
 fn model(clients: &[(Role, u8)], ticks: u8, broken: Option<BrokenRule>) -> SharesModel {
-    SharesModel { clients: clients.to_vec(), ticks, broken }
+    SharesModel { clients: clients.to_vec(), silent: 0, ticks, broken }
 }
 
 #[test]
@@ -38,5 +38,26 @@ fn each_broken_rule_has_a_counterexample() {
         let checker = model(clients, 3, Some(rule)).checker();
         let checked = checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
         assert!(checked.discovery(property).is_some(), "{rule:?}");
+    }
+}
+
+#[test]
+fn silent_waiters_stall_the_key_once() {
+    for (roles, rule) in [
+        ([Writer, Writer, Writer, Writer], BrokenRule::ExpiredGrantIsIgnored),
+        ([Reader, Writer, Writer, Reader], BrokenRule::ExpiredGrantIsIgnored),
+        ([Permit, Permit, Permit, Permit], BrokenRule::ExpiredGrantIsIgnored),
+        ([Writer, Writer, Reader, Reader], BrokenRule::ExpiredBarIsIgnored),
+    ] {
+        let stalls_twice = |broken| {
+            let ticks = if rule == BrokenRule::ExpiredBarIsIgnored { 2 } else { 1 };
+            let clients = roles.map(|role| (role, 3));
+            let checker = SharesModel { silent: 2, ..model(&clients, ticks, broken) }.checker();
+            let checked = checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
+            checked.discovery(SILENCE_STALLS_ONCE).is_some()
+        };
+
+        assert!(!stalls_twice(None), "{roles:?}");
+        assert!(stalls_twice(Some(rule)), "{roles:?}");
     }
 }

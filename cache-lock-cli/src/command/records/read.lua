@@ -11,6 +11,22 @@ local function unless_error(value)
   return (type(value) ~= 'table' or not value.err) and value
 end
 
+-- A token with the score 0.5 has been granted the lock, and no longer waits.
+local function waiters(list)
+  local members = unless_error(redis.pcall('ZRANGE', list, 0, -1, 'WITHSCORES'))
+  if not members then
+    return false
+  end
+
+  local tokens = {}
+  for position = 1, #members, 2 do
+    if tonumber(members[position + 1]) ~= 0.5 then
+      tokens[#tokens + 1] = members[position]
+    end
+  end
+  return tokens
+end
+
 local locks = {}
 for first = 1, #KEYS, 3 do
   local record = redis.pcall('GET', KEYS[first])
@@ -22,7 +38,7 @@ for first = 1, #KEYS, 3 do
     token and (token:sub(1, 4) == 'cl3:' and token or token:sub(1, 256)),
     redis.call('PTTL', KEYS[first]),
     unless_error(redis.pcall('GET', KEYS[first + 1])),
-    unless_error(redis.pcall('ZRANGE', KEYS[first + 2], 0, -1)),
+    waiters(KEYS[first + 2]),
   }
 end
 return locks

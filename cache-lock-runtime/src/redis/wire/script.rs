@@ -27,21 +27,21 @@ macro_rules! scripts {
 }
 
 scripts! {
-    ACQUIRE: fence drop notify waiting mark shares bar busy request acquire;
-    ACQUIRE_FAIR: fence drop notify waiting fair mark shares bar busy request acquire;
+    ACQUIRE: fence drop notify unclaimed waiting mark shares bar busy request acquire;
+    ACQUIRE_FAIR: fence drop notify unclaimed waiting fair mark shares bar busy request acquire;
     ACQUIRE_ALL: drop fence acquire_all;
-    ACQUIRE_BATCH: drop notify fence waiting mark shares bar busy request acquire_batch;
-    SHARE: notify waiting mark shares bar admit busy share;
-    PASS: drop notify grant fence waiting mark shares bar busy request pass;
-    PASS_FAIR: drop notify grant fence waiting fair mark shares bar busy request pass;
+    ACQUIRE_BATCH: drop notify unclaimed fence waiting mark shares bar busy request acquire_batch;
+    SHARE: notify unclaimed waiting mark shares bar admit busy share;
+    PASS: drop notify unclaimed grant fence waiting mark shares bar busy request pass;
+    PASS_FAIR: drop notify unclaimed grant fence waiting fair mark shares bar busy request pass;
     EXTEND: shares extend;
-    RELEASE: drop notify grant shares bar admit leave release;
-    RELEASE_ALL: drop notify grant shares bar admit leave release_all;
+    RELEASE: drop notify unclaimed grant shares bar admit leave release;
+    RELEASE_ALL: drop notify unclaimed grant shares bar admit leave release_all;
     RELEASE_UNMARKED: release_unmarked;
     KEEP: keep;
-    UNKEEP: drop notify grant unkeep;
+    UNKEEP: drop notify unclaimed grant unkeep;
     FIND: find;
-    FORCE: drop notify grant fence force;
+    FORCE: drop notify unclaimed grant fence force;
     ADOPT: fence adopt;
     VOTE: drop fence vote;
     LOOK: look;

@@ -1,6 +1,9 @@
 //! The scripts that operate on a record of permits.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
 
 use super::{BrokenRule, Kind, PermitsModel, Token};
 
@@ -59,6 +62,8 @@ pub struct Server {
     pub entries: BTreeMap<Token, u8>,
     /// The waiting list.
     pub waiting: Vec<Token>,
+    /// The members ahead of `waiting` that have not claimed their grants.
+    pub unclaimed: BTreeSet<Token>,
     /// Whether the only entry is the grant of a free key, which is stored like an exclusive lock.
     is_plain_grant: bool,
 }
@@ -105,12 +110,36 @@ impl Script<'_> {
     fn add(&mut self, token: Token, ticks: u8) {
         self.server.waiting.retain(|other| *other != token);
         self.server.entries.insert(token, self.now + ticks);
+        self.server.unclaimed.remove(&token);
+    }
+
+    fn grant(&mut self, token: Token) {
+        self.add(token, CLAIM);
+        if !self.server.waiting.is_empty() {
+            self.server.unclaimed.insert(token);
+        }
+    }
+
+    /// Returns false, and changes nothing, unless a grant has expired.
+    fn reset_list(&mut self) -> bool {
+        let Server { entries, waiting, unclaimed, .. } = &mut *self.server;
+        if unclaimed.iter().all(|token| entries.contains_key(token)) {
+            return false;
+        }
+
+        let members = mem::take(unclaimed).into_iter().chain(mem::take(waiting));
+        self.pushes.extend(members.map(Push::Yielded));
+        true
     }
 
     /// Grants permits to the first waiting tokens that fit. The requester needs no push.
     fn admit(&mut self, requester: Option<Token>) {
         while let Some(&first) = self.server.waiting.first().filter(|first| self.fits(**first)) {
-            self.add(first, CLAIM);
+            if self.reset_list() {
+                return;
+            }
+
+            self.grant(first);
             self.pushes.extend((requester != Some(first)).then_some(Push::Grant(first)));
         }
     }
@@ -137,6 +166,7 @@ impl Script<'_> {
             }
         }
         let next = tokens.get(granted).filter(|next| self.listens(**next));
+        self.server.unclaimed.retain(|token| Some(token) != next);
         self.server.waiting.extend(next.filter(|next| !self.server.waiting.contains(next)));
         Reply::Share { granted, listed: next.is_some() }
     }
@@ -154,16 +184,21 @@ impl Script<'_> {
             return tokens.iter().flat_map(|token| self.release(&[*token], yields)).collect();
         }
         self.server.waiting.retain(|token| !tokens.contains(token));
+        self.server.unclaimed.retain(|token| !tokens.contains(token));
         let found =
             tokens.iter().map(|token| self.server.entries.remove(token).is_some()).collect();
         let is_free = self.server.entries.is_empty();
         self.server.is_plain_grant &= !is_free;
+        if is_free {
+            self.reset_list();
+        }
+
         match self.server.waiting.first().copied() {
             Some(first) if yields && (is_free || has_shares) => {
                 self.pushes.push(Push::Yielded(first))
             }
             Some(first) if is_free => {
-                self.add(first, CLAIM);
+                self.grant(first);
                 self.server.is_plain_grant = true;
                 self.pushes.push(Push::Grant(first));
             }

@@ -1,6 +1,9 @@
 
+-- How long a writer's own request bars the record, in milliseconds.
+local BAR = 1400
+
 -- Keeps new shares out for `time` milliseconds, so that a writer gets its turn. A waiting writer
--- retries about once a second, which renews the bar. The holders' managers are notified, since they
+-- retries about twice a second, which renews the bar. The holders' managers are notified, since they
 -- would otherwise go on admitting their own callers without a request.
 local function bar(lock, shares, writer, time)
   if shares.barred_for() == 0 then
@@ -14,7 +17,7 @@ local function bar(lock, shares, writer, time)
       is_notified[holder] = true
     end
   end
-  if shares.barred_for() < 1500 then
+  if shares.barred_for() < BAR - 200 then
     shares.set_bar(writer, time)
   end
 end

@@ -16,7 +16,7 @@ local function leave(lock, list, shares, tokens, claim, no_numsub)
   local outcome
   if shares.count > 0 then
     -- A yield grants nothing. It makes the first manager on the list retry after a pause.
-    local first = claim == '0' and shares.barred_for() == 0 and redis.pcall('ZRANGE', list, '0', '0')[1]
+    local first = claim == '0' and shares.barred_for() == 0 and next_waiters(list)
     if not first or notify('yielded', first, lock, no_numsub) == 0 then
       admit(lock, list, shares, nil, no_numsub)
     end

@@ -6,7 +6,7 @@
 
 -- Completes an acquisition once the record holds the owner token: reserves fencing tokens, removes
 -- the token from the waiting list if it is `listed`, and marks the record if other managers wait
--- and it is not `marked` yet.
+-- and it is not `marked` yet. If the lock was free because a grant has expired, it resets the list.
 --
 -- Returns {ACQUIRED, highest fencing token or nil, count of fencing tokens, other waiters or
 -- LIST_DENIED}. Returns just the fencing token if one was requested and no other manager waits.
@@ -26,7 +26,12 @@ local function take(lock, fence, list, token, range_size, listed, marked)
     local left = listed and redis.pcall('ZREM', list, token) or 0
     others = type(left) == 'table' and LIST_DENIED or others - left
     if others ~= 0 and not marked then
-      mark(lock, token)
+      if is_unclaimed(redis.pcall('ZRANGE', list, '0', '0', 'WITHSCORES')[2]) then
+        reset_list(lock, list)
+        others = 0
+      else
+        mark(lock, token)
+      end
     end
   end
   if others == 0 and range_size == '1' then
@@ -82,7 +87,9 @@ local function request(lock, fence, list, token, expire, range_size, wait_mode, 
   if wait_mode == '0' then
     return {BUSY, remaining, holder, 0, shares.cause()}
   end
-  bar(lock, shares, token, 2000)
+  bar(lock, shares, token, BAR)
+  -- The writer retries after this time, and so renews its bar.
+  remaining = math.min(remaining, 500)
   local refused = shares.changed and shares.save()
   -- If the writer has not joined the waiting list, the reply omits the holder, which makes its
   -- manager poll. The reply still reports the writer as listed, so that the manager sends a release

@@ -89,5 +89,5 @@ local barred = math.min(shares.barred_for(), 1)
 if refused or not is_permit then
   return refused or {ACQUIRED, false, 0, barred}
 end
-local listed, next_token = redis.pcall('ZCARD', list), ARGV[5 + 2 * #further]
-return {PERMITTED, 1 + #further, type(listed) == 'number' and listed > 0 and 1 or barred, next_token and refuse(next_token)}
+local next_token = ARGV[5 + 2 * #further]
+return {PERMITTED, 1 + #further, next_waiters(list) and 1 or barred, next_token and refuse(next_token)}

@@ -64,6 +64,10 @@ local function read_shares(lock, record)
     return shares.kind == 'r' and READERS_HOLD or PERMITS_HOLD
   end
 
+  function shares.has(token)
+    return entries:find(' ' .. token .. '=', 1, true)
+  end
+
   -- Removes the token's share, and returns its remaining milliseconds if there was one.
   function shares.remove(token)
     local start, equals = entries:find(' ' .. token .. '=', 1, true)

@@ -7,7 +7,9 @@
 -- sets it.
 local arrived
 
--- Adds a token to the end of the list. A `listed` token may be there already, and keeps its place.
+-- Adds a token to the end of the list. A `listed` token may be there already, and keeps its place
+-- unless it has missed a grant.
+--
 -- A fair request instead sets the token's score to the time of arrival. It does so on every
 -- request, since the oldest waiter may have left.
 --
@@ -23,7 +25,7 @@ local function wait(list, token, listed)
     if type(redis.pcall('ZADD', list, string.format('%.0f', arrived), token)) == 'table' then
       return 0
     end
-  elseif not position or type(position) == 'table' then
+  elseif not position or type(position) == 'table' or is_unclaimed(position) then
     local last = redis.pcall('ZRANGE', list, '-1', '-1', 'WITHSCORES')
     if last.err then
       return 0
