@@ -4,10 +4,13 @@
 //! the first caller that is polled takes it. If it is still free after [`LEAD_TIMEOUT`], all
 //! waiters are woken, since the first may never be polled.
 
+mod watchdog;
+
 use std::{
     any::{Any, TypeId},
-    collections::{BTreeMap, HashMap},
+    collections::BTreeMap,
     future::poll_fn,
+    hash::{Hash, Hasher},
     pin::{Pin, pin},
     sync::{
         Arc, OnceLock,
@@ -21,11 +24,15 @@ use tokio::sync::{Notify, futures::Notified};
 
 use crate::{
     driver::Driver,
-    types::{error::LockError, key::LockKey},
+    types::{
+        error::{BackendErrorKind, LockError},
+        key::LockKey,
+    },
     util::{
         catch_panic::catch_panic,
         clock::Instant,
         mutex::Mutex,
+        seams::HashMap,
         signal::{Notification, Signal},
     },
 };
@@ -34,13 +41,20 @@ use crate::{
 const LEAD_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Identifies a flight. Callers with another value type, or without a lock, have separate flights.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FlightId {
     pub(crate) key: LockKey,
     pub(crate) value: TypeId,
     pub(crate) local: bool,
     /// The version of the record; 0 without one.
     pub(crate) version: u32,
+}
+
+/// A key has few flights, and a `TypeId` would make a simulation depend on the build.
+impl Hash for FlightId {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.key.hash(hasher);
+    }
 }
 
 /// A value or a shared error. Its [`FlightId`] or its reader knows the type.
@@ -271,9 +285,16 @@ impl Leader<'_> {
         *self.caller.flight.trouble.lock() = None;
     }
 
-    /// Records why the lock was not acquired, unless the reason is contention.
+    /// Records why the lock was not acquired, unless the reason is contention or this caller.
     pub(crate) fn trouble(&self, error: &LockError) {
-        *self.caller.flight.trouble.lock() = (!error.is_contended()).then(|| error.clone());
+        let is_stalled = matches!(error, LockError::Backend { source, .. } if source.kind() == BackendErrorKind::Stalled);
+        let concerns_all = !is_stalled && !error.is_contended();
+        *self.caller.flight.trouble.lock() = concerns_all.then(|| error.clone());
+    }
+
+    /// The outcome, if [another leader](watchdog) has published one.
+    pub(crate) fn outcome(&self) -> Option<&FlightOutcome> {
+        self.caller.flight.outcome.get()
     }
 
     /// Gives the value to all callers that have joined by now. With `keep`, callers that join
@@ -287,6 +308,11 @@ impl Leader<'_> {
         let now = Instant::now();
         let mut table = flights.table.lock();
         // The entry belongs to this flight until a leader publishes the outcome.
+        if table.entry(id, flight).is_none_or(|entry| entry.kept.is_some()) {
+            drop(table);
+            return value;
+        }
+
         let alone = if let Some(keep) = keep {
             table.serial += 1;
             let slot = (now + keep, table.serial);
@@ -311,7 +337,12 @@ impl Leader<'_> {
     /// Gives the error to all callers that have joined by now. A later caller starts a new flight.
     pub(crate) fn crash(self, error: SharedValue) {
         let Caller { flights, flight, id } = self.caller;
-        flights.table.lock().by_id.remove(id);
+        let mut table = flights.table.lock();
+        if table.entry(id, flight).is_some_and(|entry| entry.kept.is_none()) {
+            table.by_id.remove(id);
+        }
+        drop(table);
+
         let _ = flight.outcome.set(Err(error));
     }
 }
@@ -324,8 +355,7 @@ impl Drop for Leader<'_> {
             flight.leadership.changed.notify();
             return;
         }
-        flight.leadership.freed.fetch_add(1, Ordering::SeqCst);
-        flight.leadership.led.store(false, Ordering::SeqCst);
+        flight.leadership.free();
         // A caller that joins from here on finds the lead free.
         if flights.table.lock().entry(id, flight).is_some_and(|entry| entry.callers > 1) {
             flight.leadership.offer(self.driver);
@@ -334,6 +364,11 @@ impl Drop for Leader<'_> {
 }
 
 impl Leadership {
+    fn free(&self) {
+        self.freed.fetch_add(1, Ordering::SeqCst);
+        self.led.store(false, Ordering::SeqCst);
+    }
+
     /// Wakes one waiter for a free lead.
     fn offer(self: &Arc<Self>, driver: &Arc<Driver>) {
         catch_panic(|| self.offered.notify_one());

@@ -81,7 +81,7 @@ where
         }
         #[cfg(feature = "serde")]
         if let Some(record) = &self.plan.record {
-            match self.find(record, &leader).await {
+            match leader.watched(self.find(record, &leader)).await {
                 Ok(Lookup::Fresh(value)) => return Ok(leader.land(value, None)),
                 Ok(Lookup::Stale(value)) => {
                     let stale = leader.land(value, None);
@@ -94,7 +94,13 @@ where
                 Err(error) => return Err(error.into()),
             }
         }
-        let guard = self.acquire(&leader).await?;
+
+        let acquired = leader.watched(self.acquire(&leader)).await;
+        if let Some(result) = leader.outcome().and_then(|outcome| self.accept(outcome)) {
+            return result;
+        }
+
+        let guard = acquired?;
         let outcome = self.lead_under(&guard, leader, compute).await;
         release(guard).await;
         outcome
