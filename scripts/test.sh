@@ -154,6 +154,8 @@ soak() {
     # In a debug build, the manager's thread needs more CPU for this load than it gets on two cores.
     step "Renewals beside bursts of callers" cargo test --config profile.dev.package.cache-lock-runtime.opt-level=2 \
         --test it -- --ignored --test-threads 1 bursts:: quorum::load::
+    step "Processes with a CPU limit" cargo test --release --test it -- --ignored --test-threads 1 starved::limited
+    step "A debug build with a CPU limit" cargo test --test it -- --ignored starved::unoptimised
     step "HAProxy and twemproxy" cargo test --test it -- --ignored deployed:: --skip kvrocks
     step "Applications, each alone" applications_alone
     if command -v micromamba >/dev/null; then

@@ -116,6 +116,8 @@ impl Driver {
         // code.
         std::thread::Builder::new().name("cache-lock".to_owned()).spawn(move || {
             let mut builder = runtime::Builder::new_current_thread();
+            // By default, a renewal's timer and its reply would each wait for 61 polls of busy tasks.
+            builder.event_interval(1);
             // Only DNS lookups and pauses of less than a millisecond use blocking threads.
             match builder.enable_all().max_blocking_threads(4).build() {
                 Ok(runtime) => {

@@ -14,6 +14,7 @@ mod manager;
 mod on_drop;
 #[cfg(feature = "serde")]
 mod once_a_night;
+mod progress;
 mod servers;
 mod sets;
 mod shared;

@@ -15,7 +15,7 @@ use crate::{
     driver::Running,
     engine::{key_queues::Wait, manager_core::Core, scope},
     types::{
-        error::{BackendError, BackendErrorKind, LockError},
+        error::{BackendError, LockError},
         key::LockKey,
         kind::{Lane, LockKind, MAX_PERMITS},
         options::{LockOptions, Settings},
@@ -110,6 +110,9 @@ pub(crate) fn settings(
     start(manager, key, &settings).map(|()| settings)
 }
 
+const FAIR_WITH_HOLD_AT_LEAST: &str = "`fair` does not order the callers that wait for `hold_at_least` to end; to keep \
+                                       their order, let the body wait for the rest of that time";
+
 fn resolve(
     manager: &Core,
     key: &LockKey,
@@ -125,7 +128,15 @@ fn resolve(
     {
         log::warn!(%key, "{reason}");
     }
-    capabilities.check(&settings).map(|()| settings)
+    capabilities.check(&settings)?;
+
+    if settings.fair
+        && !settings.hold_at_least.is_zero()
+        && !manager.has_warned_of_fair.swap(true, Ordering::Relaxed)
+    {
+        log::warn!(%key, "{FAIR_WITH_HOLD_AT_LEAST}");
+    }
+    Ok(settings)
 }
 
 /// Starts the manager's thread, unless the manager was shut down.
@@ -258,11 +269,7 @@ impl<'a> AcquireCall<'a> {
             Err(Refusal::Backend(error)) => {
                 Err(self.failed(manager.backend.store.locate(key, error), waited))
             }
-            Err(Refusal::Missed(_)) => {
-                let message = "it was the caller's turn, but the caller was not polled before its timeout; check \
-                               whether the caller's runtime is blocked or overloaded";
-                Err(self.failed(BackendError::new(BackendErrorKind::Stalled, message), waited))
-            }
+            Err(Refusal::Missed(_)) => Err(self.failed(BackendError::stalled(), waited)),
             Err(Refusal::ShutDown) => Err(LockError::ShutDown),
         }
     }

@@ -308,6 +308,9 @@ impl KeyQueues {
             for entry in self.timers.due().await {
                 // A waker that panics must not affect the timers of other waiters.
                 catch_panic(|| self.apply(&entry, |machine| machine.on_timer()));
+
+                // Thousands may be due at once, and renewals share this thread.
+                tokio::task::coop::consume_budget().await;
             }
         }
     }

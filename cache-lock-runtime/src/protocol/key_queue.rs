@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::{
-    backoff::Backoff, permits::Permits, phase::Phase, tenure::Tenure, waiter_queue::WaiterQueue,
+    backoff::Backoff, messages::ServerSet, permits::Permits, phase::Phase, tenure::Tenure,
+    waiter_queue::WaiterQueue,
 };
 use crate::{
     types::{error::BackendError, lease::Lease, waiter::Refusal},
@@ -20,13 +21,15 @@ pub(crate) struct KeyQueue {
     pub(super) refusal: Option<Refusal>,
     /// When the manager learned that reason.
     pub(super) refused_at: Instant,
+    /// The time of arrival in the last request, if that was fair.
+    pub(super) requested_arrival: Option<Instant>,
     pub(super) backoff: Backoff,
     /// The outage that fails the requests has been reported.
     pub(super) has_reported_outage: bool,
     /// The error of the last response, if that was undecided.
     pub(super) undecided: Option<BackendError>,
-    /// The last response has found the lock taken, or was undecided.
-    pub(super) is_polling: bool,
+    /// Present if the last response has found the lock taken, or was undecided.
+    pub(super) last_seen: Option<ServerSet>,
     /// The latest expiry of any record under a token that this queue has used. It excludes the
     /// tokens of unanswered requests, which the store takes back.
     pub(super) expires_by: Instant,
@@ -46,10 +49,11 @@ impl KeyQueue {
             waiters,
             refusal: None,
             refused_at: expires_by,
+            requested_arrival: None,
             backoff,
             has_reported_outage: false,
             undecided: None,
-            is_polling: false,
+            last_seen: None,
             expires_by,
             adopted: None,
             permits: Permits::new(),
@@ -70,6 +74,13 @@ impl KeyQueue {
     /// A request for the lock is queued or in flight.
     pub(crate) fn has_request(&self) -> bool {
         self.phase.pending().is_some()
+    }
+
+    /// The manager's position on the waiting list is that of a fair waiter that is no longer first.
+    pub(super) fn has_stale_position(&self) -> bool {
+        let is_listed =
+            matches!(&self.phase, Phase::Registered(waiting) if waiting.kind.may_be_listed());
+        is_listed && self.requested_arrival != self.waiters.fair_arrival()
     }
 
     pub(crate) fn has_waiters(&self) -> bool {

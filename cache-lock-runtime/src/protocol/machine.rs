@@ -166,6 +166,7 @@ impl Machine<'_> {
 
     fn phase_due(&self) -> Option<Instant> {
         match &self.queue.phase {
+            Phase::Registered(_) if self.queue.has_stale_position() => Some(self.env.now),
             Phase::Registered(registered) => Some(registered.due),
             Phase::Yielded(until) => Some(*until),
             Phase::Retaining(retained) => Some(retained.until),

@@ -26,12 +26,27 @@ pub(crate) struct AcquireRequest {
     /// When the first waiter's call began, if it is fair. That time is the token's position on the
     /// waiting list.
     pub(crate) arrived: Option<Instant>,
-    /// The last response has found the lock taken, so this one probably will too.
-    #[cfg_attr(
-        not(feature = "redis"),
-        expect(dead_code, reason = "only Redis has expensive polls")
-    )]
-    pub(crate) is_poll: bool,
+    /// Where the last response has found the lock taken. If it has, this request is a poll.
+    #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only a quorum reads it"))]
+    pub(crate) last_seen: Option<ServerSet>,
+    /// When the first waiter stops waiting for the response.
+    #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only a quorum reads it"))]
+    pub(crate) deadline: Instant,
+}
+
+/// Some of the first 32 servers of a quorum. It is empty on any other store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ServerSet(u32);
+
+#[cfg(feature = "redis")]
+impl ServerSet {
+    pub(crate) fn insert(&mut self, server: usize) {
+        self.0 |= 1_u32.unbounded_shl(server as u32);
+    }
+
+    pub(crate) fn contains(self, server: usize) -> bool {
+        self.0.unbounded_shr(server as u32) & 1 == 1
+    }
 }
 
 impl AcquireRequest {
@@ -128,6 +143,8 @@ pub(crate) enum AcquireResponse {
         retains: bool,
         /// The lock is kept without a holder, so nothing frees it early.
         kept: bool,
+        /// The servers of a quorum that have reported the lock as taken.
+        taken_on: ServerSet,
         cause: Contention,
     },
     /// `SET NX` or the request of a set has found the lock taken. Nothing is known about the

@@ -33,6 +33,9 @@ pub(super) struct Offer {
     ends_alone: Instant,
     /// When further waiters are called next, and how many.
     next_call: (Instant, usize),
+    /// When all remaining waiters are called. A slow caller gets another offer only if none of them
+    /// has been polled by the end of this one.
+    last_call: Instant,
 }
 
 impl Offer {
@@ -47,6 +50,11 @@ impl Offer {
         let alone = if env.demandable || settings.is_in_set { needed } else { head_start };
         // Readers do not keep each other from a share.
         let first_call = if env.lane == Lane::Read { Instant::FAR } else { now + head_start };
+        let ends_alone = now + alone.max(usual);
+        let is_slow = waiter.delay.is_some() && env.lane != Lane::Read;
+        let last_call =
+            if is_slow { (ends_alone - CALL_PAUSE).max(now + CALL_PAUSE) } else { Instant::FAR };
+
         Self {
             waiter: Arc::clone(waiter),
             fencing_tokens,
@@ -54,8 +62,9 @@ impl Offer {
             head_start_ends: now + head_start,
             woken: waiter.woken_since(now),
             made: now,
-            ends_alone: now + alone.max(usual),
+            ends_alone,
             next_call: (first_call, 1),
+            last_call,
         }
     }
 
@@ -65,11 +74,16 @@ impl Offer {
     }
 
     pub(super) fn calls_at(&self) -> Instant {
-        self.next_call.0
+        self.next_call.0.min(self.last_call)
     }
 
     /// Returns how many further waiters to call now.
     pub(super) fn widen(&mut self, now: Instant) -> usize {
+        if now >= self.last_call {
+            self.last_call = Instant::FAR;
+            return usize::MAX;
+        }
+
         let (due, count) = self.next_call;
         if now < due {
             return 0;

@@ -19,6 +19,8 @@ pub(super) struct Permits {
     /// A permit was released for the waiters' next request, so finding it free says nothing about
     /// clients that poll.
     pub(super) has_passed: bool,
+    /// The last response has refused a permit.
+    pub(super) was_refused: bool,
     /// After a yield, the manager requests no permit until this time.
     pub(super) yields_until: Instant,
 }
@@ -26,7 +28,14 @@ pub(super) struct Permits {
 impl Permits {
     pub(super) fn new() -> Self {
         let yields_until = Instant::from_nanos(0);
-        Self { held: Vec::new(), limit: 0, others: false, has_passed: false, yields_until }
+        Self {
+            held: Vec::new(),
+            limit: 0,
+            others: false,
+            has_passed: false,
+            was_refused: false,
+            yields_until,
+        }
     }
 
     /// How many more the manager may hold.

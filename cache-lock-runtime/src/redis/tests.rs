@@ -68,7 +68,8 @@ impl Setup {
         let request = AcquireRequest {
             further: Vec::new(),
             arrived: None,
-            is_poll: false,
+            last_seen: None,
+            deadline: Instant::FAR,
             key,
             token,
             kind,

@@ -136,6 +136,7 @@ impl MemoryStore {
                 listed: false,
                 retains: false,
                 kept: record.token.is_none(),
+                taken_on: Default::default(),
                 cause: Contention::Holder,
             };
         }

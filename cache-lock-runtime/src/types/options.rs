@@ -216,8 +216,8 @@ impl LockOptions {
     /// processes then take turns, however many callers each has.
     ///
     /// Enable it for all users of a key, since the others get only one turn for each round of the
-    /// fair callers. The order is approximate: a caller may overtake one that arrived up to 10 ms
-    /// earlier, and any caller after a crash or [`hold_at_least`](Self::hold_at_least).
+    /// fair callers. The order is approximate: a caller may overtake one that arrived up to a round
+    /// trip earlier, and any caller after a crash or [`hold_at_least`](Self::hold_at_least).
     ///
     /// It applies only to exclusive locks, and not on a quorum. A reader or a permit ignores it in
     /// the options of a prefix, and otherwise fails with [`LockError::InvalidOption`].

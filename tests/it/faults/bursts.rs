@@ -107,10 +107,7 @@ async fn large_sets_at_once_are_all_acquired() {
     const SETS: usize = 100;
     const KEYS: usize = 1_000;
     let server = RedisServer::start();
-    // On a busy machine, the manager's thread needs seconds for these replies. With the default
-    // attempt, the requests behind them would time out and be repeated.
-    let builder = LockManager::builder().attempt_timeout(Duration::from_secs(30));
-    let locks = builder.connect(&server.url()).await.expect("it runs");
+    let locks = LockManager::connect(&server.url()).await.expect("it runs");
     let acquire = |set| {
         let (locks, keys) = (locks.clone(), (set * KEYS..(set + 1) * KEYS).map(key));
         tokio::spawn(async move { locks.acquire_all(keys, &PATIENT).await })
@@ -152,7 +149,7 @@ async fn set_whose_reply_is_lost_is_taken_back_by_one_request() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leases_beside_burst_are_renewed() {
-    renewed_beside_burst(1_000, Duration::from_secs(12), 5_000).await;
+    renewed_beside_burst(1_000, Duration::from_secs(4), 5_000).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -53,7 +53,10 @@ pub(crate) async fn acquire_all(
         if let Some(next) = keys.get(guards.len()) {
             if Instant::now() >= last_request {
                 manager.counts.failed(next);
-                let error = out_of_time(guards.len(), keys.len());
+                let error = match delay {
+                    Some(_) => BackendError::stalled(),
+                    None => out_of_time(guards.len(), keys.len()),
+                };
                 return Err(LockError::backend(next, started.elapsed(), error));
             }
             let guard = acquire::wait(manager, next.clone(), settings, started).await?;
@@ -87,7 +90,8 @@ pub(crate) async fn acquire_all(
 
 fn out_of_time(acquired: usize, locks: usize) -> BackendError {
     let message = format!(
-        "only {acquired} of {locks} locks were acquired within the timeout; raise `timeout`, or lock fewer keys at once (behind a \
+        "only {acquired} of {locks} locks were acquired within the timeout; raise `timeout`, check \
+         whether the runtime is blocked, or lock fewer keys at once (behind a \
          proxy each lock takes a round trip, unless the URL has `sharded=false`)"
     );
     BackendError::new(BackendErrorKind::Timeout, message)

@@ -444,6 +444,7 @@ impl LockManagerBuilder {
             flights: Arc::default(),
             #[cfg(feature = "redis")]
             servers: None,
+            has_warned_of_fair: AtomicBool::new(false),
             has_warned_of_retain: AtomicBool::new(false),
             defaults: self.defaults(),
             prefixes: self.prefixes,

@@ -107,8 +107,11 @@ impl Machine<'_> {
         if self.env.lane.is_shared() {
             return self.request_under_new_token(Some(tenure.token));
         }
+
+        // Only the server knows whether another manager has an older waiter.
+        let may_overtake = front.settings.fair && tenure.cohort.others;
         match tenure.cohort.succession(now) {
-            Succession::HandOver if tenure.suits(&front.settings, now) => {
+            Succession::HandOver if !may_overtake && tenure.suits(&front.settings, now) => {
                 self.hand_over(tenure, now)
             }
             Succession::HandOver | Succession::Pass => {

@@ -28,11 +28,20 @@ impl Machine<'_> {
     /// there is none.
     pub(super) fn take_over(&mut self, waiter: &Arc<Waiter>) -> bool {
         let is_next = waiter.delay.is_some() || self.queue.waiters.is_empty();
-        if !is_next || self.env.lane == Lane::Read {
+        if !is_next || self.env.lane == Lane::Read || self.has_free_permits() {
             return false;
         }
+
         let lease = tenures(self.queue).find_map(|tenure| tenure.take_over(waiter, self.env));
-        lease.map(|lease| self.effects.wake.extend(waiter.resolve(Ok(lease)))).is_some()
+        let Some(lease) = lease else { return false };
+
+        self.effects.wake.extend(waiter.resolve(Ok(lease)));
+        true
+    }
+
+    /// Whether a further caller can probably get a permit of its own, so that no offer is in its way.
+    fn has_free_permits(&self) -> bool {
+        self.queue.permits.room() > 0 && !self.queue.permits.was_refused
     }
 
     /// Ends the offers whose time has run out, and calls further waiters for those that remain.
@@ -59,7 +68,8 @@ impl Machine<'_> {
     /// know that it is alone.
     fn end_offers(&mut self) {
         let (now, others_wait) = (self.env.now, self.others_wait());
-        let is_alone = !others_wait && self.queue.waiters.is_empty() && !self.env.is_ending;
+        let has_local_rival = self.queue.has_waiters() && !self.has_free_permits();
+        let is_alone = !others_wait && !has_local_rival && !self.env.is_ending;
         let (mut leases, mut awaited) = (Vec::new(), Vec::new());
         for tenure in tenures(self.queue) {
             while let Some(offer) = tenure.take_ended_offer(now, others_wait) {

@@ -16,7 +16,9 @@ impl Machine<'_> {
     /// Sends the request for a waiter that found the queue empty. `old` is a token to release with
     /// it.
     pub(super) fn request_first(&mut self, old: Option<OwnerToken>) {
-        (self.queue.refusal, self.queue.is_polling) = (None, false);
+        self.queue.refusal = None;
+        self.queue.last_seen = None;
+
         if old.is_none() && self.can_use_plain_set() {
             self.request(self.new_token(), RequestKind::Plain);
         } else {
@@ -65,6 +67,8 @@ impl Machine<'_> {
             // this lease length.
             (old.expire, old.expires_by) = (expire, queue.expires_by);
         }
+
+        queue.requested_arrival = queue.waiters.fair_arrival();
         self.effects.acquire = Some(AcquireRequest {
             key: self.env.key.clone(),
             token: token.clone(),
@@ -73,8 +77,9 @@ impl Machine<'_> {
             expire,
             block,
             wait: queue.waiters.can_wait(now),
-            is_poll: queue.is_polling,
-            arrived: queue.waiters.fair_arrival(),
+            last_seen: queue.last_seen,
+            deadline: queue.waiters.front().map_or(now, |front| front.response_deadline),
+            arrived: queue.requested_arrival,
         });
         queue.expires_by = queue.expires_by.max(now + expire);
         let phase =

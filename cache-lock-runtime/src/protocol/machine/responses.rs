@@ -7,7 +7,7 @@ use crate::{
     protocol::{
         cohort::Cohort,
         effects::{Env, Waiting},
-        messages::{AcquireError, AcquireResponse, Fate, RequestKind},
+        messages::{AcquireError, AcquireResponse, Fate, RequestKind, ServerSet},
         phase::{Pending, Phase, Registered},
         tenure::Tenure,
     },
@@ -46,7 +46,12 @@ impl Machine<'_> {
         self.queue.undecided = None;
         if let Ok(response) = &response {
             use AcquireResponse::{Busy, Taken, Undecided};
-            self.queue.is_polling = matches!(response, Busy { .. } | Taken | Undecided(_));
+            self.queue.permits.was_refused = matches!(response, Busy { .. });
+            self.queue.last_seen = match response {
+                Busy { taken_on, .. } => Some(*taken_on),
+                Taken | Undecided(_) => Some(ServerSet::default()),
+                _ => None,
+            };
         }
         match response {
             Ok(AcquireResponse::Acquired { fencing_tokens, sent_at, others, distance }) => {
@@ -90,6 +95,7 @@ impl Machine<'_> {
                 listed,
                 retains,
                 kept,
+                taken_on: _,
                 cause,
             }) => {
                 // The holder may have no section, and only retain the lock. This request has then

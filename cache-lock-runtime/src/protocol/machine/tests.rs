@@ -114,6 +114,7 @@ fn busy(listed: bool) -> Result<AcquireResponse, AcquireError> {
         listed,
         retains: false,
         kept: false,
+        taken_on: Default::default(),
         cause: Contention::Holder,
     })
 }
@@ -352,6 +353,7 @@ fn caller_whose_time_ends_on_the_way_leaves_the_list() {
         listed: true,
         retains: true,
         kept: false,
+        taken_on: Default::default(),
         cause: Contention::Holder,
     };
     key.at(START + EXPIRE / 500, |machine| machine.on_response(&request.token, Ok(busy)));
@@ -373,6 +375,7 @@ fn caller_that_does_not_wait_is_told_that_the_lock_is_taken() {
         listed: false,
         retains: true,
         kept: false,
+        taken_on: Default::default(),
         cause: Contention::Holder,
     };
     key.at(START, |machine| machine.on_response(&token, Ok(busy)));

@@ -63,6 +63,9 @@ const BUSY: usize = 3;
 /// that, a reader on its own thread forms larger batches.
 const CALM: usize = 16;
 
+/// After this many locks, a write leaves its thread to other tasks, such as the renewer.
+const LOCKS_PER_WRITE: usize = 256;
+
 pub(crate) struct Link {
     pub(crate) server: Arc<Server>,
     driver: Arc<Driver>,
@@ -236,7 +239,12 @@ impl Link {
             return Poll::Ready(());
         }
         let follows_pause = !state.queue.is_empty() && pipeline.has_paused();
-        while let Some(queued) = state.queue.pop(pipeline.admits(), batch) {
+        let mut locks = 0;
+        loop {
+            let lowest = if locks < LOCKS_PER_WRITE { pipeline.admits() } else { Priority::Urgent };
+            let Some(queued) = state.queue.pop(lowest, batch) else { break };
+
+            locks += queued.request.weight();
             state.load += 1;
             let is_lent = state.hosting.is_lent();
             drop(state);
@@ -250,6 +258,11 @@ impl Link {
         self.finish(pipeline.end.is_some(), slot, finished);
         if follows_pause {
             self.watch_first_reply();
+        }
+
+        if locks >= LOCKS_PER_WRITE {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
         }
         flushed
     }

@@ -59,6 +59,9 @@ pub(crate) trait Failover: Send + Sync {
 /// Decides whether a new connection may carry requests.
 pub(crate) trait Admission: Send + Sync {
     fn check<'a>(&'a self, session: &'a mut Session, rights: Rights) -> Response<'a, ()>;
+
+    /// An admitted connection has ended.
+    fn closed(&self);
 }
 
 /// What a URL says about its server.

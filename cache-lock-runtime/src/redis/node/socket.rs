@@ -1,7 +1,8 @@
 //! A socket that can move from one runtime to another while it is in use.
 
 use std::{
-    io, mem,
+    io,
+    mem::{self, MaybeUninit},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -104,6 +105,20 @@ impl Socket {
             #[cfg(feature = "test-util")]
             Stream::Simulated(_) => Err(io::ErrorKind::Unsupported.into()),
             Stream::Closed => Err(io::ErrorKind::NotConnected.into()),
+        }
+    }
+
+    /// Whether the kernel has bytes to read, which the runtime may not have noticed yet.
+    pub(super) fn has_unread(&self) -> bool {
+        let peek = |socket: SockRef<'_>| matches!(socket.peek(&mut [MaybeUninit::uninit()]), Ok(1));
+
+        match &*self.0.lock() {
+            Stream::Tcp(tcp) => peek(tcp.into()),
+            #[cfg(unix)]
+            Stream::Unix(unix) => peek(unix.into()),
+            #[cfg(feature = "test-util")]
+            Stream::Simulated(_) => false,
+            Stream::Closed => false,
         }
     }
 

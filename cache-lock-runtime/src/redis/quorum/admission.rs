@@ -36,7 +36,8 @@ struct Registered {
     first_seen: Option<Instant>,
     /// The address has moved to a server that was running already, so its uptime says nothing.
     has_moved: bool,
-    last_reply: Option<Instant>,
+    /// When the last connection ended. A restart would have ended it, so the server ran until then.
+    ran_until: Option<Instant>,
     round_trip: Duration,
     is_waiting: bool,
     /// It is the same server as another one, or of a kind that cannot be in a quorum.
@@ -49,9 +50,8 @@ impl Registered {
             return;
         }
         let ran_beside_the_old =
-            self.last_reply.is_some_and(|last| uptime > (now - last).as_secs() as i64 + 1);
-        let was_replica = info.get::<i64>("second_repl_offset").is_some_and(|offset| offset >= 0);
-        self.has_moved = self.run_id.is_some() && (ran_beside_the_old || was_replica);
+            self.ran_until.is_some_and(|last| uptime > (now - last).as_secs() as i64 + 1);
+        self.has_moved = self.run_id.is_some() && (ran_beside_the_old || was_replica(info));
         (self.run_id, self.first_seen) = (Some(run_id), Some(now));
     }
 
@@ -64,6 +64,13 @@ impl Registered {
         let since_seen = self.first_seen.map_or(wait, |seen| seen + wait - now);
         if self.has_moved { since_seen } else { since_seen.min(since_start) }
     }
+}
+
+/// From Redis 7 on, a primary that has loaded its own snapshot also has a second replication offset.
+/// But it has received nothing from another server.
+fn was_replica(info: &InfoDict) -> bool {
+    let has_second_offset = info.get::<i64>("second_repl_offset").is_some_and(|offset| offset >= 0);
+    has_second_offset && info.get::<u64>("total_net_repl_input_bytes") != Some(0)
 }
 
 impl Register {
@@ -100,7 +107,6 @@ impl Register {
         let (now, server) = (Instant::now(), &mut self.servers.lock()[server]);
         let (last, sample) = (server.round_trip, now - sent_at);
         server.round_trip = if last.is_zero() { sample } else { sample.min(last + last / 64) };
-        server.last_reply = Some(now);
     }
 
     fn admit(&self, server: usize, info: &InfoDict) -> Result<(), BackendError> {
@@ -161,6 +167,10 @@ struct Entry {
 }
 
 impl Admission for Entry {
+    fn closed(&self) {
+        self.register.servers.lock()[self.server].ran_until = Some(Instant::now());
+    }
+
     fn check<'a>(&'a self, session: &'a mut Session, rights: Rights) -> Response<'a, ()> {
         Box::pin(async move {
             // An unfenced vote reads nothing, so it would succeed.

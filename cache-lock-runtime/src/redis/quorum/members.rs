@@ -102,12 +102,21 @@ impl Members {
         self.len() - servers < self.majority()
     }
 
-    /// The time in which a majority replies.
+    /// The time in which a majority replies, or zero until one has. A server that is down counts
+    /// only if the others are no majority.
     pub(super) fn round_trip(&self) -> Duration {
-        let mut each: PerServer<_> =
-            (0..self.len()).map(|server| self.register.round_trip(server)).collect();
-        each.sort_unstable();
-        each[self.majority() - 1]
+        let mut servers = PerServer::new();
+        for (server, presence) in self.presence.lock().iter().enumerate() {
+            let round_trip = self.register.round_trip(server);
+            if !round_trip.is_zero() {
+                let is_down = !matches!(presence, Presence::Responsive);
+                servers.push((is_down, round_trip));
+            }
+        }
+        servers.sort_unstable();
+
+        let nearest = servers.get(..self.majority()).unwrap_or_default();
+        nearest.iter().map(|(_, round_trip)| *round_trip).max().unwrap_or_default()
     }
 
     /// Whether a vote may be a plain `SET`. A restricted user might be unable to release such a

@@ -6,7 +6,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 
 use super::{Quorum, admission::Register, ballot::Ballot, members::PerServer};
 use crate::{
-    protocol::messages::AcquireResponse,
+    protocol::messages::{AcquireResponse, ServerSet},
     redis::{
         node::{
             failure::{Failure, unexpected},
@@ -27,6 +27,8 @@ const STRAGGLERS: Duration = Duration::from_millis(50);
 
 pub(super) struct Round<'a> {
     pub(super) call: &'a Call,
+    /// A poll votes only on these servers, and sends this read to the others.
+    pub(super) poll: Option<(ServerSet, &'a Call)>,
     /// The servers that get the call at once.
     pub(super) first: PerServer<usize>,
     /// When the other servers that have not replied get it.
@@ -38,13 +40,17 @@ pub(super) struct Round<'a> {
 
 #[derive(Default)]
 pub(super) struct Tally {
-    /// The servers that have granted the lock, or that a poll has found free.
+    /// The servers that have granted the lock.
     pub(super) granted: PerServer<usize>,
+    /// On how many servers a poll has read that the lock is free.
+    pub(super) free: usize,
     /// The greatest ends of their blocks of fencing tokens, and the earliest time at which one of
     /// their votes was sent.
     pub(super) grant: Option<(TokenRange, Instant)>,
     pub(super) rivals: Vec<Rival>,
     pub(super) errors: Vec<BackendError>,
+    /// The votes were split with another manager, which now waits.
+    pub(super) was_tied: bool,
     /// A connection was found closed, so a new one may well succeed.
     pub(super) is_broken: bool,
 }
@@ -67,7 +73,7 @@ impl Tally {
                 self.grant = Some((tokens.max(fencing_tokens), first.min(sent_at)));
                 self.granted.push(server);
             }
-            (Some(AcquireResponse::Free { .. }), _) => self.granted.push(server),
+            (Some(AcquireResponse::Free { .. }), _) => self.free += 1,
             (Some(response), Some(record)) => {
                 self.rivals.push(Rival { server, record: record.to_vec(), response })
             }
@@ -80,7 +86,7 @@ impl Tally {
     }
 
     pub(super) fn replies(&self) -> usize {
-        self.granted.len() + self.rivals.len()
+        self.granted.len() + self.free + self.rivals.len()
     }
 
     /// The response for a rival that holds a majority.
@@ -93,6 +99,16 @@ impl Tally {
         let is_own = old.is_some_and(|old| old.as_str().as_bytes() == record);
         let alike = self.rivals.iter().filter(|rival| rival.record == *record).count();
         (!is_own && alike >= majority).then_some(response)
+    }
+
+    pub(super) fn servers_of_last_rival(&self) -> ServerSet {
+        let last = self.rivals.last().map(|rival| &rival.record);
+
+        let mut servers = ServerSet::default();
+        for rival in self.rivals.iter().filter(|rival| Some(&rival.record) == last) {
+            servers.insert(rival.server);
+        }
+        servers
     }
 
     /// Whether this caller has the server with the lowest ID among those that have replied. All
@@ -110,9 +126,13 @@ impl Quorum {
     /// Sends the call at most once to each server, and collects replies until they decide the
     /// round.
     pub(super) async fn run(&self, round: Round<'_>, tally: &mut Tally, ballot: &mut Ballot) {
-        let Round { call, first, fall_back, give_up, old } = round;
+        let Round { call, poll, first, fall_back, give_up, old } = round;
         let (members, majority, now) = (&self.members, self.members.majority(), Instant::now());
+        let read_for =
+            |server| poll.filter(|(voters, _)| !voters.contains(server)).map(|(_, read)| read);
+        let is_voter = |server| read_for(server).is_none();
         let submit = |server: usize, now: Instant| {
+            let call = read_for(server).unwrap_or(call);
             members.links[server].submit_call(call.clone(), Priority::Acquisition, give_up - now)
         };
         let sent: PerServer<_> = members.links.iter().map(|_| OnceLock::new()).collect();
@@ -139,6 +159,10 @@ impl Quorum {
         {
             let owing = (0..members.len())
                 .filter(|server| sent[*server].get().is_some() && !replied.contains(server));
+            if tally.granted.len() + tally.free >= majority && !owing.clone().any(is_voter) {
+                break;
+            }
+
             let next = if tally.replies() < majority {
                 replies.next().await
             } else if let Some(farthest) =
@@ -155,14 +179,18 @@ impl Quorum {
             if exchange.reply.is_ok() {
                 members.register.note_reply(server, exchange.sent_at);
             }
-            ballot[server].note(&exchange);
+            if is_voter(server) {
+                ballot[server].note(&exchange);
+            }
             if let Err(error) = tally.add(server, exchange) {
                 tally.errors.push(members.locate(server, error));
             }
         }
         drop(replies);
         for (server, sent) in sent.into_iter().enumerate() {
-            ballot[server].open.extend(sent.into_inner().filter(|_| !replied.contains(&server)));
+            if is_voter(server) && !replied.contains(&server) {
+                ballot[server].open.extend(sent.into_inner());
+            }
         }
     }
 }

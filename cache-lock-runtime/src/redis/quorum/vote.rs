@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     protocol::messages::{
-        AcquireError, AcquireRequest, AcquireResponse, Fate, ReleaseRequest, RequestKind,
+        AcquireError, AcquireRequest, AcquireResponse, Fate, ReleaseRequest, RequestKind, ServerSet,
     },
     redis::{
         node::link::Priority,
@@ -56,29 +56,28 @@ impl Quorum {
                 self.end(key, &ended());
                 return Ok(split());
             }
-            // A vote would occupy a server that lacks the holder's record, so that the holder could
-            // not repair it.
-            _ if request.is_poll => {
-                let (call, mut tally) = (Call::look(key), Tally::default());
-                self.run(self.round(request, &call), &mut tally, &mut self.ballot()).await;
-                if tally.granted.len() < self.members.majority() {
-                    return self.lose(request, tally);
-                }
-            }
             _ => {}
         }
+
         let mut ballot = self.ballot();
-        let tally = self.vote(request, &mut ballot).await;
+        let tally = match request.last_seen {
+            Some(last_seen) if request.kind.old().is_none() => {
+                self.poll(request, last_seen, &mut ballot).await
+            }
+            _ => self.vote(request, Tally::default(), &mut ballot).await,
+        };
+        let has_voted = request.last_seen.is_none() || !tally.granted.is_empty();
+
         let response = match tally.grant.filter(|_| tally.granted.len() >= self.members.majority())
         {
-            Some(grant) => self.win(request, &tally.granted, grant).await,
+            Some(grant) => self.win(request, &tally, grant).await,
             None => self.lose(request, tally),
         };
         match response {
             Ok(AcquireResponse::Acquired { .. }) => self.held.insert(key, token, ballot),
             _ => self.release_ballot(key, &ended(), ballot, None),
         }
-        if matches!(response, Ok(AcquireResponse::Undecided(_))) {
+        if has_voted && matches!(response, Ok(AcquireResponse::Undecided(_))) {
             // The winner of the tie needs a round trip to take the released votes.
             let pause = self.members.round_trip().mul_f64(1.0 + fastrand::f64());
             self.driver.sleep_until(Instant::now() + pause).await;
@@ -93,18 +92,59 @@ impl Quorum {
     fn round<'a>(&self, request: &'a AcquireRequest, call: &'a Call) -> Round<'a> {
         let now = Instant::now();
         let (fall_back, give_up) = self.deadlines(request, now);
-        Round { call, first: self.members.to_ask(now), fall_back, give_up, old: request.kind.old() }
+        Round {
+            call,
+            poll: None,
+            first: self.members.to_ask(now),
+            fall_back,
+            give_up,
+            old: request.kind.old(),
+        }
     }
 
+    /// Votes where the holder's record was last seen, since a yield may be too short for a read and
+    /// a vote. The other servers are only read. A vote would occupy one that lacks the holder's
+    /// record, so that the holder could not repair it.
+    async fn poll(
+        &self,
+        request: &AcquireRequest,
+        last_seen: ServerSet,
+        ballot: &mut Ballot,
+    ) -> Tally {
+        let vote = Call::vote(request, self.settings.fence_lifetime);
+        let read = Call::look(&request.key);
+        let round = Round { poll: Some((last_seen, &read)), ..self.round(request, &vote) };
+
+        let mut tally = Tally::default();
+        self.run(round, &mut tally, ballot).await;
+
+        let majority = self.members.majority();
+        let is_free = tally.granted.len() + tally.free >= majority;
+        // The holder's release reaches distant servers at different times.
+        let may_be_ending = tally.rival_with(majority, None).is_none()
+            && tally.replies() >= majority
+            && !tally.granted.is_empty();
+        if !is_free && !may_be_ending {
+            return tally;
+        }
+
+        let votes = Tally { granted: tally.granted, grant: tally.grant, ..Tally::default() };
+        self.vote(request, votes, ballot).await
+    }
+
+    /// Requests the votes that `tally` lacks, but does not wait for more than a majority.
+    ///
     /// After a split, the winner of the tie keeps its votes and requests the others again.
-    async fn vote(&self, request: &AcquireRequest, ballot: &mut Ballot) -> Tally {
+    async fn vote(&self, request: &AcquireRequest, mut tally: Tally, ballot: &mut Ballot) -> Tally {
         let call = match request.kind {
             RequestKind::Plain if self.members.may_set() => {
                 Call::set(&request.key, &request.token, request.expire)
             }
             _ => Call::vote(request, self.settings.fence_lifetime),
         };
-        let (round, mut tally) = (self.round(request, &call), Tally::default());
+        let mut round = self.round(request, &call);
+        round.first.retain(|server| !tally.granted.contains(server));
+
         let (majority, give_up, old) = (self.members.majority(), round.give_up, round.old);
         self.run(round, &mut tally, ballot).await;
         for pause in TIE_PAUSES {
@@ -116,10 +156,13 @@ impl Quorum {
             if !is_split || !has_time || !tally.wins_tie(&self.members.register) {
                 break;
             }
+
+            // A pass may only have met its own old record.
+            tally.was_tied = old.is_none();
             self.driver.sleep_until(start).await;
             let first = tally.rivals.drain(..).map(|rival| rival.server).collect();
             self.run(
-                Round { call: &call, first, fall_back: give_up, give_up, old },
+                Round { call: &call, poll: None, first, fall_back: give_up, give_up, old },
                 &mut tally,
                 ballot,
             )
@@ -138,22 +181,34 @@ impl Quorum {
     async fn win(
         &self,
         request: &AcquireRequest,
-        granted: &[usize],
+        tally: &Tally,
         (fencing_tokens, sent_at): (TokenRange, Instant),
     ) -> Response {
         if request.block > 0 {
-            let raised = self.raise(request, granted, fencing_tokens).await;
+            let raised = self.raise(request, &tally.granted, fencing_tokens).await;
             raised.map_err(|error| AcquireError { error, fate: Fate::Unanswered })?;
         }
-        // A rival needs up to a round trip to find the lock free, and another to vote.
-        let distance = self.members.round_trip() * 5 / 2;
-        Ok(AcquireResponse::Acquired { fencing_tokens, sent_at, others: request.is_poll, distance })
+        // The release and a rival's vote each take half of a round trip. In between, one poll may
+        // just miss the release, and the next may only read.
+        let distance = self.members.round_trip() * 3;
+        Ok(AcquireResponse::Acquired {
+            fencing_tokens,
+            sent_at,
+            others: request.last_seen.is_some() || tally.was_tied,
+            distance,
+        })
     }
 
     fn lose(&self, request: &AcquireRequest, tally: Tally) -> Response {
         let majority = self.members.majority();
         match tally.rival_with(majority, request.kind.old()) {
-            Some(busy) => Ok(busy.clone()),
+            Some(busy) => {
+                let mut busy = busy.clone();
+                if let AcquireResponse::Busy { taken_on, .. } = &mut busy {
+                    *taken_on = tally.servers_of_last_rival();
+                }
+                Ok(busy)
+            }
             None if tally.replies() >= majority => Ok(split()),
             // Whatever went wrong, the token has ended.
             None => {

@@ -83,6 +83,7 @@ pub(crate) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
                 listed: *listed == 1,
                 retains: is_notifying(&record) && is_retainable(&record),
                 kept: is_kept(&record),
+                taken_on: Default::default(),
                 cause,
             })
         }

@@ -163,7 +163,8 @@ fn batch_is_equivalent_to_single_requests() {
                 requests.push(AcquireRequest {
                     further: Vec::new(),
                     arrived: None,
-                    is_poll: false,
+                    last_seen: None,
+                    deadline: Instant::FAR,
                     key,
                     token,
                     kind,

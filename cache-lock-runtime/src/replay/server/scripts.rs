@@ -97,7 +97,8 @@ fn replay(
                     block: many(block),
                     wait: true,
                     arrived,
-                    is_poll: false,
+                    last_seen: None,
+                    deadline: Instant::FAR,
                 };
                 if block == 0 {
                     StoreRequest::Acquire { request, has_inbox: true }
@@ -116,7 +117,8 @@ fn replay(
                     block: many(block),
                     wait: true,
                     arrived,
-                    is_poll: false,
+                    last_seen: None,
+                    deadline: Instant::FAR,
                 };
                 StoreRequest::Acquire { request, has_inbox: wait }
             }
@@ -133,7 +135,8 @@ fn replay(
                     block: many(block),
                     wait: true,
                     arrived,
-                    is_poll: false,
+                    last_seen: None,
+                    deadline: Instant::FAR,
                 };
                 StoreRequest::Acquire { request, has_inbox: wait }
             }

@@ -30,6 +30,7 @@ pub(super) fn reserved() -> AcquireResponse {
         listed: false,
         retains: false,
         kept: false,
+        taken_on: Default::default(),
         cause: Contention::Holder,
     }
 }

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// How long a writer's request keeps new shares out.
-const BAR: Duration = Duration::from_secs(2);
+const BAR: Duration = Duration::from_millis(1400);
 
 /// The value that `force_release` compares.
 pub(super) const NAME: &[u8] = b"shared";
@@ -150,6 +150,7 @@ fn busy(request: &AcquireRequest, listed: bool, cause: Contention) -> AcquireRes
         listed,
         retains: false,
         kept: false,
+        taken_on: Default::default(),
         cause,
     }
 }

@@ -32,6 +32,12 @@ impl BackendError {
         Self::new(BackendErrorKind::Overloaded, message)
     }
 
+    pub(crate) fn stalled() -> Self {
+        let message = "it was the caller's turn, but the caller was not polled before its timeout; \
+                       check whether the caller's runtime is blocked or overloaded";
+        Self::new(BackendErrorKind::Stalled, message)
+    }
+
     /// An extension has not reached enough servers.
     pub(crate) fn unconfirmed() -> Self {
         Self::new(

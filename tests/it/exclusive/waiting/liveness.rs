@@ -176,11 +176,9 @@ async fn slow_caller_has_twice_its_delay_and_at_most_one_attempt(fleet: Fleet) {
 
         drop(holder);
         let holder = locks.acquire("room", &LONG).await.expect("the head start ends");
-        if fleet.is_quorum() && head_start == ATTEMPT {
-            // Without pushes, the offer itself ends now. A release, a yield and a request follow.
-            let longest_yield = ms(6) + ROUND_TRIP * 5 / 2;
-            let latest = ATTEMPT + ROUND_TRIP + longest_yield + acquisition(&fleet);
-            assert_within(offer.age(), ATTEMPT..=latest);
+        if (fleet.is_quorum() || fleet.is_in_memory()) && head_start == ATTEMPT {
+            // Without pushes, the offer itself ends then, and all waiters are called shortly before.
+            assert_eq!(offer.age(), ATTEMPT - ms(20));
         } else {
             assert_eq!(offer.age(), head_start);
         }

@@ -92,6 +92,7 @@ fn holder_that_may_retain_the_lock_is_asked_twice() {
             listed: false,
             retains: true,
             kept: false,
+            taken_on: Default::default(),
             cause: Contention::Holder,
         })
     };

@@ -60,6 +60,8 @@ pub(super) struct Pipeline {
     /// The bytes of the single flights' values among them.
     bulk_bytes: usize,
     has_replied: bool,
+    /// The last read may have left replies in the connection's buffer.
+    is_behind: bool,
     overdue_in_a_row: u32,
     last_reply: Instant,
     /// Why the connection takes no further request.
@@ -129,6 +131,7 @@ impl Pipeline {
             limit: Limit::new(),
             bulk_bytes: 0,
             has_replied: false,
+            is_behind: false,
             overdue_in_a_row: 0,
             last_reply: Instant::now(),
             end: None,
@@ -154,6 +157,11 @@ impl Pipeline {
 
     pub(super) fn has_replied(&self) -> bool {
         self.has_replied
+    }
+
+    /// Replies have arrived that this process has not read yet.
+    pub(super) fn has_unread(&self) -> bool {
+        self.is_behind || self.session.connection.socket().has_unread()
     }
 
     /// Nothing is in flight, and the last reply is old.
@@ -258,7 +266,8 @@ impl Pipeline {
     pub(super) fn read(&mut self, server: &Server, context: &mut Context<'_>) -> Vec<Finished> {
         let mut finished = Vec::new();
         while !matches!(self.end, Some(End::Broken(_))) {
-            if finished.len() == REPLIES_AT_ONCE {
+            self.is_behind = finished.len() == REPLIES_AT_ONCE;
+            if self.is_behind {
                 context.waker().wake_by_ref();
                 break;
             }

@@ -217,6 +217,9 @@ impl Supervisor {
                         backoff.note_useless_server(Instant::now());
                         link.state.lock().connectivity.failure = Some(error);
                     }
+                    if let Some(admission) = &link.server.admission {
+                        admission.closed();
+                    }
                     link.inbox.report(Event::Reconnected);
                     link.router().into_iter().for_each(Router::closed);
                 }
@@ -263,10 +266,13 @@ impl Supervisor {
             let overdue = {
                 let mut state = link.state.lock();
                 let (overdue, next) = state.queue.take_overdue(now, &link.server);
-                state.alarm = next.max(now + SEARCH_PAUSE);
+                state.alarm = next;
                 overdue
             };
             link.refuse(overdue, &link.why_queued(), Urgency::AtOnce);
+
+            // However long the search took, the connection attempt in this task must be polled.
+            sleep(SEARCH_PAUSE).await;
             while !self.wait_for_alarm().await {}
         }
     }
@@ -361,7 +367,18 @@ impl Supervisor {
     async fn watch(&self) {
         let link = &self.0;
         while link.state.lock().connectivity.is_connected() {
-            if self.wait_for_alarm().await && self.check() {
+            if !self.wait_for_alarm().await {
+                continue;
+            }
+
+            // After a pause of this process, a request may not even have been written.
+            let grace = link.server.settings.attempt / 10;
+            let was_paused = link.state.lock().alarm.elapsed() > grace;
+            if was_paused {
+                sleep(grace).await;
+            }
+
+            if self.check() {
                 return;
             }
         }
@@ -382,6 +399,13 @@ impl Supervisor {
             link.spawn_reader(reader);
             return false;
         }
+
+        if pipeline.has_unread() {
+            // This process is late, and the server may not be.
+            state.alarm = Instant::now() + SEARCH_PAUSE;
+            return false;
+        }
+
         let mut overdue = pipeline.take_overdue(now);
         let dead_at = pipeline.dead_at(link.server.settings.attempt);
         state.alarm =

@@ -1,0 +1,7 @@
+//! G5: callers get their turn in order, whatever other processes and callers do.
+
+mod fair_order;
+mod late_callers;
+mod on_quorum;
+mod silent_waiters;
+mod starved;
