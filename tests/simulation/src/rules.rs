@@ -3,7 +3,6 @@
 mod bounds;
 mod excuses;
 mod findings;
-mod known_limits;
 mod occupancy;
 mod outcomes;
 mod progress;

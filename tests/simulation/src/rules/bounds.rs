@@ -10,7 +10,7 @@ pub(super) const RETRY: Millis = 1070;
 /// How long a grant reserves the lock.
 pub(super) const GRANT: Millis = 500;
 /// How long a waiting writer keeps readers out after its last request.
-pub(super) const BAR: Millis = 2000;
+pub(super) const BAR: Millis = 1400;
 /// How long an offer reserves the lock, and how long a manager trusts its last reply.
 pub(super) const HEAD_START: Millis = 100;
 /// The longest pause between two polls.

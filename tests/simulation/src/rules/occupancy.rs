@@ -1,7 +1,7 @@
 //! The periods in which a caller cannot expect to get a key.
 
 use super::bounds::{ATTEMPT, HEAD_START, RETRY};
-use super::{Run, conflict, known_limits};
+use super::{Run, conflict};
 use crate::history::{Call, Section};
 use crate::plan::{HOLD_AT_LEAST, Key, Kind};
 use crate::time::{Millis, Span};
@@ -24,7 +24,6 @@ impl Run<'_> {
     /// The parts of a call's wait that nothing explains.
     pub(super) fn idle_periods(&self, call: &Call) -> Vec<Span> {
         let mut covers = Vec::from_iter(call.parked());
-        covers.extend(known_limits::parked_flight_leaders(self, call));
 
         for &key in &call.request.keys {
             covers.extend(self.held(call, key));
@@ -105,9 +104,9 @@ impl Run<'_> {
 
     /// How long the lock may be offered to parked callers during an idle period.
     pub(super) fn offers(&self, call: &Call, idle: Span) -> Millis {
-        let offer = |parked| {
-            // On a quorum, a manager does not learn that another one waits.
-            let is_unaware = self.setup.is_quorum() || known_limits::may_miss_demand(parked, call);
+        let offer = |parked: &Call| {
+            // A manager whose inbox is not open does not learn that another queue waits.
+            let is_unaware = self.setup.is_quorum() || parked.queue() != call.queue();
             self.hand_off() + if is_unaware { ATTEMPT } else { HEAD_START }
         };
 

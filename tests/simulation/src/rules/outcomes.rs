@@ -1,8 +1,8 @@
 //! The rules on what a call returns, and when.
 
+use super::Run;
 use super::bounds::{ATTEMPT, HEAD_START, ROUNDING, SILENT_LEADER};
 use super::findings::{Findings, Rule};
-use super::{Run, known_limits};
 use crate::history::{Call, Outcome};
 use crate::plan::{Kind, TTL};
 use crate::time::{Millis, Span};
@@ -28,10 +28,10 @@ impl Run<'_> {
         let timeout = call.request.timeout;
         let attempt = ATTEMPT.min(call.request.expire / 2);
         let bound = match call.request.kind {
-            Kind::Set => timeout + 2 * attempt,
-            kind if kind.is_flight() => {
-                timeout + ATTEMPT + known_limits::further_flight_attempts(kind)
-            }
+            Kind::Set => timeout.max(attempt) + 2 * attempt,
+            // It reads, acquires, reads again and releases.
+            Kind::RecordedFlight => timeout + 4 * ATTEMPT,
+            kind if kind.is_flight() => timeout + ATTEMPT,
             Kind::Fleet => timeout + self.fleet_delay(call),
             _ => timeout.max(attempt),
         };
@@ -72,11 +72,11 @@ impl Run<'_> {
             Outcome::ShutDown => graces.any(|grace| grace.from <= call.span.to),
             Outcome::Lost => graces.any(|grace| grace.to <= call.span.to),
             Outcome::GroupFailed => self.may_have_lost_leader(call),
-            Outcome::Stalled => {
-                call.parked().is_some()
-                    || !known_limits::parked_flight_leaders(self, call).is_empty()
+            Outcome::Stalled => call.parked().is_some(),
+            // A set that is polled too late has no time left for its further locks.
+            Outcome::Unavailable if call.request.kind == Kind::Set && call.parked().is_some() => {
+                true
             }
-            Outcome::Unavailable if known_limits::is_misreported_stall(call) => true,
             // Rivals can split the votes until the time runs out.
             Outcome::Unavailable => self.setup.is_quorum() && self.has_rivals(call),
             Outcome::Unexpected => false,
@@ -84,9 +84,19 @@ impl Run<'_> {
         findings.check(Rule::Errors, is_explained, || format!("{call:?}"));
     }
 
+    fn is_beside_parked_flight(&self, call: &Call) -> bool {
+        self.calls(call.request.keys[0])
+            .filter(|other| {
+                other.request.kind.is_flight() && other.request.process == call.request.process
+            })
+            .filter_map(Call::parked)
+            .any(|parked| parked.overlaps(call.span))
+    }
+
     fn check_flight(&self, call: &Call, findings: &mut Findings) {
         let Outcome::ValueOf(source) = call.outcome else { return };
-        if !known_limits::parked_flight_leaders(self, call).is_empty() {
+        // A parked caller returns, and shares, the value that it has read before.
+        if self.is_beside_parked_flight(call) {
             return;
         }
 

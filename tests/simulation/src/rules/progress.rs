@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::Run;
 use super::bounds::{GRANT, HEAD_START, RETRY};
 use super::findings::{Findings, Rule};
-use super::{Run, known_limits};
 use crate::history::{Call, Outcome};
 use crate::plan::{Fault, Key, Kind};
 use crate::time::{Millis, Span};
@@ -26,18 +26,10 @@ impl Run<'_> {
         }
     }
 
-    /// The faults whose processes may be on a key's waiting list, each with its number of entries.
-    pub(super) fn silent_waiters(
-        &self,
-        key: Key,
-        span: Span,
-    ) -> impl Iterator<Item = (&Fault, usize)> {
+    /// The faults whose processes may be on a key's waiting list.
+    pub(super) fn silent_waiters(&self, key: Key, span: Span) -> impl Iterator<Item = &Fault> {
         let faults = self.outages().filter(move |fault| self.aftermath(fault).overlaps(span));
-        let entries = move |fault| {
-            let lanes = self.victims(fault, key).map(Call::queue);
-            (fault, lanes.collect::<BTreeSet<_>>().len())
-        };
-        faults.map(entries).filter(|&(_, entries)| entries > 0)
+        faults.filter(move |fault| self.victims(fault, key).next().is_some())
     }
 
     fn check_refusal(&self, call: &Call, findings: &mut Findings) {
@@ -85,10 +77,7 @@ impl Run<'_> {
         let working: Millis = whole.without(stalls.to_vec()).into_iter().map(Span::length).sum();
         let stalled = whole.length() - working;
 
-        let bound = self
-            .silent_waiters(key, whole)
-            .map(|(_, waiters)| GRANT + RETRY + known_limits::further_silent_waiters(waiters))
-            .sum();
+        let bound = self.silent_waiters(key, whole).map(|_| GRANT + RETRY).sum();
         findings.check(Rule::Resumption, stalled <= bound, || {
             format!("{key:?} stalled for {stalled} ms of {whole:?}, more than {bound} ms")
         });
@@ -115,7 +104,7 @@ impl Run<'_> {
 
         for row in sections.chunk_by(|one, next| one.process == next.process) {
             let busy = row[0].process;
-            if busy == process || known_limits::is_distant_visitor(self, process, busy) {
+            if busy == process {
                 continue;
             }
 
