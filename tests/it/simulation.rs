@@ -102,6 +102,8 @@ async fn contend_on_quorum(history: Arc<Mutex<Vec<(u32, i64)>>>) {
                 history.lock().expect("no panic").push((process, guard.token().as_i64()));
                 release(guard).await;
             }
+
+            locks.shutdown().await;
         });
     }
     processes.join_all().await;

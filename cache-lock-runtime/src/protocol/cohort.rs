@@ -101,10 +101,11 @@ impl Cohort {
     ) -> Self {
         let within = YIELD_WITHIN_NO_PUSHES.max(distance * YIELD_SPACING);
         let yields_from = times.after(requested_at, within).min(requested_at + within);
-        // The acquisition itself has taken about as long as the distance.
+        // The turn outlasts the yield in which it began. Otherwise the manager that has yielded
+        // would find the lock free, and take a long turn as if it were alone.
         Self {
             ends_with_yield: others,
-            turn: TURN + distance,
+            turn: TURN + distance * 2,
             ..Self::new(requested_at, others, yields_from)
         }
     }
@@ -129,7 +130,7 @@ impl Cohort {
         if now >= self.yields_from {
             Succession::Yield
         } else if self.others && (self.hand_overs >= HAND_OVERS || age >= self.turn)
-            || age >= TURN_ALONE
+            || age >= TURN_ALONE.max(self.turn)
         {
             if self.ends_with_yield { Succession::Yield } else { Succession::Pass }
         } else {

@@ -188,9 +188,8 @@ impl Quorum {
             let raised = self.raise(request, &tally.granted, fencing_tokens).await;
             raised.map_err(|error| AcquireError { error, fate: Fate::Unanswered })?;
         }
-        // The release and a rival's vote each take half of a round trip. In between, one poll may
-        // just miss the release, and the next may only read.
-        let distance = self.members.round_trip() * 3;
+        // A rival needs up to a round trip to find the lock free, and another to vote.
+        let distance = self.members.round_trip() * 5 / 2;
         Ok(AcquireResponse::Acquired {
             fencing_tokens,
             sent_at,

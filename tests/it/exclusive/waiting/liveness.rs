@@ -20,8 +20,7 @@ use crate::common::{
     fleet::{Fleet, SHORT},
     simulated::{ms, simulated},
     timing::{
-        ATTEMPT, HEAD_START, LONGEST_RETRY, TICK, acquisition, assert_within, pttl_of, round_trip,
-        warm_manager,
+        ATTEMPT, HEAD_START, LONGEST_RETRY, TICK, assert_within, pttl_of, round_trip, warm_manager,
     },
     waiters::wait_until_idle,
 };

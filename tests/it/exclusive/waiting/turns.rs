@@ -15,7 +15,7 @@ const PROCESSES: usize = 4;
 const CALLERS: usize = 250;
 const MINUTE: Duration = Duration::from_secs(60);
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_caller_of_each_process_has_its_turn() {
     let (server, log) = (RedisServer::start(), Log::new("turns"));
     let mut members: Vec<_> = (0..PROCESSES).map(|_| Member::start(&server, &log)).collect();
