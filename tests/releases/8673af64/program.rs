@@ -15,7 +15,6 @@ const PATIENT: LockOptions = LockOptions::new().timeout(MINUTE).expire(HOUR);
 const FAIR: LockOptions = PATIENT.fair(true);
 
 // The names and values of the records in this file are those that this release writes.
-const POINTER: &str = "stock:{stock:7}:sell-v1.open:result";
 const WAITING_LIST: &str = "room:{room:1}:waiting";
 /// Two owner tokens of another process.
 const FIRST: &str = "cl2:app-7.4242.5f0e3a9c1b2d4e68:9d41c07be35a86f21";
@@ -23,6 +22,14 @@ const SECOND: &str = "cl2:app-7.4242.5f0e3a9c1b2d4e68:9d41c07be35a86f22";
 
 fn group_record(id: &str) -> String {
     format!("stock:{{stock:7}}:{id}.group:result")
+}
+
+/// Waits for an open group, and returns the name of its pointer. Releases need not share their groups,
+/// so a later one may add to that name.
+fn pointer(server: &RedisServer) -> String {
+    let find = || server.cli(&["KEYS", "stock:{stock:7}:sell-v1*.open:result"]);
+    wait_until("a group is open", || !find().is_empty());
+    find()
 }
 
 async fn connect(server: &RedisServer) -> Result<LockManager, LockError> {
@@ -46,8 +53,7 @@ async fn leader_serves_stored_parcels() -> Result<(), Failure> {
     let guard = locks.acquire("stock:7", &PATIENT).await?;
 
     let call = buy(&locks, 10);
-    wait_until("the group is open", || server.cli(&["EXISTS", POINTER]) == "1");
-    let group = group_record(&server.cli(&["GET", POINTER]));
+    let group = group_record(&server.cli(&["GET", &pointer(&server)]));
     assert_eq!(server.cli(&["HMGET", &group, "room", "bytes"]), "999\n0");
 
     server.cli(&["HSET", &group, "room", "995", "bytes", "16"]);
@@ -65,10 +71,17 @@ async fn leader_serves_stored_parcels() -> Result<(), Failure> {
 async fn join_stored_group(outcome: &str) -> (Result<Vec<(u8, u8)>, LockError>, LockStats) {
     let server = RedisServer::start();
     let locks = connect(&server).await.expect("the server runs");
+
+    let guard = locks.acquire("stock:7", &PATIENT).await.expect("the lock is free");
+    let first = buy(&locks, 10);
+    let pointer = pointer(&server);
+    drop(guard);
+    first.await.expect("the call does not panic").expect("the sale succeeds");
+
     let group = group_record(FIRST);
     server.cli(&["HSET", &group, "room", "999", "bytes", "0"]);
     server.cli(&["PEXPIRE", &group, "3600000"]);
-    server.cli(&["SET", POINTER, FIRST, "PX", "50000"]);
+    server.cli(&["SET", &pointer, FIRST, "PX", "50000"]);
 
     let call = buy(&locks, 20);
     wait_until("the call has joined", || server.cli(&["HGET", &group, "room"]) == "998");
@@ -76,7 +89,7 @@ async fn join_stored_group(outcome: &str) -> (Result<Vec<(u8, u8)>, LockError>, 
     let parcel = fields.lines().find(|field| field.contains(':')).expect("there is a parcel");
     assert_eq!(server.cli(&["HGET", &group, parcel]), "4 [20]");
 
-    server.cli(&["DEL", POINTER]);
+    server.cli(&["DEL", &pointer]);
     server.cli(&["HSET", &group, "done", "1", "room", "-1", "bytes", "0", parcel, outcome]);
     (call.await.expect("the call does not panic"), locks.stats())
 }
