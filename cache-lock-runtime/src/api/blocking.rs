@@ -312,7 +312,7 @@ fn wait<T>(
     future: impl Future<Output = Result<T, LockError>>,
 ) -> Result<T, LockError> {
     if let Err(advice) = core.driver.host.check_blocking() {
-        return Err(LockError::connect(&core.backend.name, BackendError::configuration(advice)));
+        return Err(LockError::connect("the lock manager", BackendError::configuration(advice)));
     }
     if polled::is_polled() {
         return Err(LockError::InAsyncCode);

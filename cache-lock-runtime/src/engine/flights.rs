@@ -292,6 +292,17 @@ impl Leader<'_> {
         *self.caller.flight.trouble.lock() = concerns_all.then(|| error.clone());
     }
 
+    /// Waits until [another leader](watchdog) has published a value.
+    pub(crate) async fn value_of_another(&self) {
+        loop {
+            let changed = self.caller.flight.leadership.changed.notified();
+            if matches!(self.outcome(), Some(Ok(_))) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
     /// The outcome, if [another leader](watchdog) has published one.
     pub(crate) fn outcome(&self) -> Option<&FlightOutcome> {
         self.caller.flight.outcome.get()

@@ -153,6 +153,10 @@ pub(crate) enum AcquireResponse {
     Taken,
     /// The lock is left free for another client.
     Free { listed: bool },
+    /// A fair request has taken the lock and reset the waiting list, which may have had older
+    /// waiters.
+    #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "only Redis has silent waiters"))]
+    ListReset,
     /// Neither this request nor a rival has won. A waiter that times out meanwhile gets this error.
     #[cfg_attr(
         not(feature = "redis"),

@@ -361,7 +361,9 @@ impl ReplayServer {
                     && foreign == (holder.is_none() || *kept)
                     && *listed == (waits && !foreign)
             }
-            (Response::Taken, StoreResponse::Acquired(AcquireResponse::Taken))
+            // The model treats the pause that follows as a section.
+            (Response::Acquired { others: false, .. }, StoreResponse::Acquired(AcquireResponse::ListReset))
+            | (Response::Taken, StoreResponse::Acquired(AcquireResponse::Taken))
             | (Response::Free, StoreResponse::Acquired(AcquireResponse::Free { .. }))
             // The response to an extension does not say whether others wait.
             | (Response::Kept { .. }, StoreResponse::Extended(Extended::Held))

@@ -20,6 +20,7 @@ use crate::{
         body::{hold, release},
         guard::UnfencedGuard,
     },
+    driver::race,
     engine::{
         flights::{FlightId, FlightOutcome, Leader},
         manager_core::Core,
@@ -95,12 +96,12 @@ where
             }
         }
 
-        let acquired = leader.watched(self.acquire(&leader)).await;
+        let acquired = leader.watched(race(self.acquire(&leader), leader.value_of_another())).await;
         if let Some(result) = leader.outcome().and_then(|outcome| self.accept(outcome)) {
             return result;
         }
 
-        let guard = acquired?;
+        let guard = acquired.expect("all callers of a flight accept its value")?;
         let outcome = self.lead_under(&guard, leader, compute).await;
         release(guard).await;
         outcome

@@ -16,7 +16,7 @@ use crate::common::{
 simulated! {
     without_quorum: late_caller_gets_one_of_many_free_permits;
     each_store: late_callers_under_join_all_succeed, parked_leader_gives_up_its_flight;
-[redis]: set_that_misses_its_turn_is_stalled;
+[redis]: second_leader_gets_value_without_lock, set_that_misses_its_turn_is_stalled;
 }
 
 const DELAYS: [Duration; 3] = [ms(1300), ms(2000), ms(3000)];
@@ -80,4 +80,29 @@ async fn set_that_misses_its_turn_is_stalled(fleet: Fleet) {
         .expect_err("too late");
     let LockError::Backend { source, .. } = &error else { panic!("{error}") };
     assert_eq!(source.kind(), BackendErrorKind::Stalled, "{error}");
+}
+
+async fn second_leader_gets_value_without_lock(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let options = SingleFlight::new().lock(PATIENT);
+    let call = || {
+        locks.single_flight("room", &options, async || {
+            sleep(ms(500)).await;
+            Ok::<_, Infallible>(Instant::now())
+        })
+    };
+
+    // The first caller loses the lead, but still gets the lock.
+    let mut first = pin!(call());
+    assert!(poll_once(first.as_mut()).await.is_none());
+    sleep(HEAD_START + ms(15)).await;
+    assert!(poll_once(first.as_mut()).await.is_none());
+
+    let elsewhere = fleet.manager().await;
+    let (first, second, _next_holder) =
+        tokio::join!(biased; first, call(), elsewhere.acquire("room", &PATIENT));
+
+    let computed = first.expect("it computes");
+    assert_eq!(second.expect("it shares the value"), computed);
+    assert!(computed.elapsed() < ms(20), "{:?}", computed.elapsed());
 }

@@ -23,6 +23,7 @@ simulated! {
         leader_is_repaired_beside_many_candidates,
         sites_take_turns_while_third_is_down,
         restart_from_snapshot_is_not_waited_out_twice,
+        restart_that_is_noticed_late_delays_no_later_call,
         idle_process_notices_that_address_has_moved,
         overloaded_quorum_keeps_its_capacity,
         backlog_stays_in_order_while_callers_have_time;
@@ -137,6 +138,27 @@ async fn restart_from_snapshot_is_not_waited_out_twice() {
         server.session().command(&["PSYNC", "?", "-1"]).expect("it runs").expect("it syncs");
         test_support::wait_until("the backup has ended", || server.command(&["SAVE"]).is_ok());
         server.restart(Data::Keep);
+    }
+    sleep(2 * RESTART_WAIT).await;
+
+    release(idle.locks.acquire("room", &SHORT_TRY).await.expect("the wait has ended")).await;
+}
+
+/// After a power loss, only the next keepalive ends the connections.
+async fn restart_that_is_noticed_late_delays_no_later_call() {
+    let servers = servers();
+    sleep(2 * RESTART_WAIT).await;
+    let idle = process(&servers, [0; 3], "3s").await;
+
+    for (server, path) in servers.iter().zip(&idle.paths) {
+        path.swallow();
+        server.restart(Data::Lose);
+    }
+    sleep(ms(8000)).await;
+
+    for path in &idle.paths {
+        path.pass();
+        path.cut();
     }
     sleep(2 * RESTART_WAIT).await;
 

@@ -24,6 +24,7 @@ simulated! {
         silent_readers_and_writers_stall_key_once,
         silent_permit_callers_stall_last_permit_once,
         silent_writers_bar_readers_once,
+        silent_writer_gets_no_grant_beyond_its_bar,
         newcomers_do_not_hide_expired_grant,
         live_fair_waiters_regain_their_order,
         waiters_rejoin_when_their_network_returns,
@@ -197,13 +198,35 @@ async fn newcomers_do_not_hide_expired_grant() {
     assert!(released.elapsed() < 6 * (BODY + 5 * ROUND_TRIP), "{:?}", released.elapsed());
 }
 
+/// The oldest waiters are the farthest away, so they are the last to rejoin.
 async fn live_fair_waiters_regain_their_order() {
-    let (_zones, mut served) = fail_behind_writer(&[Fair; 2], Fair).await;
+    let mut zones = Zones::new();
+    let far = Proxy::with_latency(zones.server.port(), ms(20));
+    let guard = zones.manager().await.acquire("room", &PATIENT).await.expect("free");
 
-    // The first waiter to retry finds the lock free.
-    let first = *served.iter().min().expect("there are five");
-    served.retain(|began| *began != first);
+    zones.add_to_zone(Fair).await;
+    for _ in 0..3 {
+        let locks = LockManager::connect(&zones.server.url_through(far.port())).await;
+        let visit = zones.enlist(locks.expect("connected"), Fair).await;
+        zones.live.push(visit);
+    }
+    zones.add_waiters(&[Fair; 2], Fair).await;
+
+    let served = zones.fail_zone(guard).await;
     assert!(served.is_sorted(), "{served:?}");
+}
+
+async fn silent_writer_gets_no_grant_beyond_its_bar() {
+    let mut zones = Zones::new();
+    let held = zones.manager().await.acquire_read("room", &PATIENT).await.expect("free");
+    zones.add_to_zone(Writer).await;
+    zones.add_live(Reader).await;
+
+    tokio::spawn(async move {
+        sleep(ms(1300)).await;
+        drop(held);
+    });
+    zones.fail_zone(()).await;
 }
 
 async fn waiters_rejoin_when_their_network_returns() {

@@ -73,6 +73,8 @@ impl Machine<'_> {
             // token, so it must not be released: the server could execute the release after that
             // request, and free the lock under its holder.
             Phase::Registered(registered) if registered.token == token => {}
+            // The next request passes the lock on.
+            Phase::Registered(registered) if registered.kind.old() == Some(&token) => {}
             Phase::Keeping(kept, _) if *kept == token => {}
             _ => self.forget(token),
         }

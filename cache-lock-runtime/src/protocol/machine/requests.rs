@@ -42,10 +42,15 @@ impl Machine<'_> {
     }
 
     /// Whether `SET NX` is enough for the first request. It returns no fencing token and joins no
-    /// waiting list, so the waiter must be unfenced, and have time for a second request.
+    /// waiting list, so the waiter must be unfenced, and have time for a second request. A fair
+    /// waiter must also learn of older ones.
     fn can_use_plain_set(&self) -> bool {
-        let unfenced = self.queue.waiters.front().is_some_and(|front| !front.settings.fenced);
-        unfenced && !self.env.lane.is_shared() && self.queue.waiters.can_wait(self.env.now)
+        let is_plain = self
+            .queue
+            .waiters
+            .front()
+            .is_some_and(|front| !front.settings.fenced && !front.settings.fair);
+        is_plain && !self.env.lane.is_shared() && self.queue.waiters.can_wait(self.env.now)
     }
 
     /// Releases `old` and requests the lock again, in one script. With `yields`, the script leaves

@@ -1,13 +1,13 @@
 //! The store's responses to acquisitions and releases.
 
-use std::mem;
+use std::{mem, time::Duration};
 
 use super::Machine;
 use crate::{
     protocol::{
         cohort::Cohort,
         effects::{Env, Waiting},
-        messages::{AcquireError, AcquireResponse, Fate, RequestKind, ServerSet},
+        messages::{AcquireError, AcquireResponse, Fate, ReleaseRequest, RequestKind, ServerSet},
         phase::{Pending, Phase, Registered},
         tenure::Tenure,
     },
@@ -23,6 +23,9 @@ use crate::{
 /// With more permits than this, each request costs the server so much that a manager without pushes
 /// polls slowly.
 const SLOW_POLLING_ABOVE: u16 = 100;
+
+/// How long the members of a fair waiting list have to rejoin it after a reset.
+const REJOIN: Duration = Duration::from_millis(100);
 
 impl Machine<'_> {
     /// Handles the response to an acquisition. A response for any token but the pending one is
@@ -145,6 +148,7 @@ impl Machine<'_> {
                 let due = self.queue.backoff.polling_sparingly(now, None);
                 self.register(pending, false, due);
             }
+            Ok(AcquireResponse::ListReset) => self.on_list_reset(pending),
             Err(failed) => self.on_failure(pending, failed),
         }
         if self.env.lane == Lane::Permit {
@@ -180,6 +184,27 @@ impl Machine<'_> {
             None => self.release(tenure, false),
         }
         self.refuse_timed_out(Some(Refusal::BUSY));
+    }
+
+    /// Holds the lock without a section while the live members rejoin the list. A pass then gives it
+    /// to the oldest waiter.
+    fn on_list_reset(&mut self, pending: Pending) {
+        let Pending { token, expire, .. } = pending;
+        self.queue.expires_by = self.env.now + expire;
+        self.queue.refusal = None;
+
+        let kind = RequestKind::Pass(ReleaseRequest::new(token, expire, self.queue.expires_by));
+        let due = self.env.now + REJOIN;
+        self.queue.phase =
+            Phase::Registered(Registered { token: self.new_token(), kind, expire, due });
+
+        if self.queue.waiters.is_empty() {
+            self.stop_waiting();
+        } else if self.queue.waiters.can_wait(due) {
+            self.refuse_timed_out(Some(Refusal::BUSY));
+        } else {
+            self.end_pause();
+        }
     }
 
     /// Schedules a retry. A permanent error refuses all waiters, and a transient one only those

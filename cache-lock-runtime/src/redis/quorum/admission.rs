@@ -36,7 +36,8 @@ struct Registered {
     first_seen: Option<Instant>,
     /// The address has moved to a server that was running already, so its uptime says nothing.
     has_moved: bool,
-    /// When the last connection ended. A restart would have ended it, so the server ran until then.
+    /// When the last connection ended. If the close was noticed late, a restart looks like a move,
+    /// which is the safe mistake.
     ran_until: Option<Instant>,
     round_trip: Duration,
     is_waiting: bool,

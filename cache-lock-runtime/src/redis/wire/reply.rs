@@ -25,6 +25,7 @@ const BUSY: i64 = 0;
 const ACQUIRED: i64 = 1;
 const LEFT_FREE: i64 = 2;
 const PERMITTED: i64 = 3;
+const LIST_RESET: i64 = 4;
 const READERS_HOLD: i64 = 1;
 const PERMITS_HOLD: i64 = 2;
 const WRITER_WAITS: i64 = 3;
@@ -99,6 +100,7 @@ pub(crate) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
             let count = usize::try_from(*count).ok()?;
             Some(AcquireResponse::Permitted { count, sent_at, others: *others > 0, next })
         }
+        [Value::Int(LIST_RESET)] => Some(AcquireResponse::ListReset),
         [Value::Int(LEFT_FREE), Value::Int(listed), Value::Int(_)] => {
             Some(AcquireResponse::Free { listed: *listed == 1 })
         }

@@ -219,6 +219,8 @@ impl Supervisor {
                     }
                     if let Some(admission) = &link.server.admission {
                         admission.closed();
+                        // If the next server has to wait, that time then passes before a caller needs it.
+                        link.state.lock().connectivity.is_wanted_once = true;
                     }
                     link.inbox.report(Event::Reconnected);
                     link.router().into_iter().for_each(Router::closed);

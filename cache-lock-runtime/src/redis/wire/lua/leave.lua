@@ -25,6 +25,10 @@ local function leave(lock, list, shares, tokens, claim, no_numsub)
   -- lock before its next request. `tonumber` is needed because ZSCORE returns text on Redis and a
   -- number on Dragonfly.
   elseif shares.barred_for() == 0 or tonumber(redis.pcall('ZSCORE', list, shares.writer)) then
+    -- A silent writer must not get a whole grant on top of its bar.
+    if shares.barred_for() > 0 and shares.barred_for() < tonumber(claim) then
+      claim = shares.barred_for()
+    end
     outcome = grant(lock, list, claim, no_numsub)
   else
     outcome = shares.save()

@@ -10,6 +10,7 @@
 --
 -- Returns {ACQUIRED, highest fencing token or nil, count of fencing tokens, other waiters or
 -- LIST_DENIED}. Returns just the fencing token if one was requested and no other manager waits.
+-- Returns {LIST_RESET} to a fair request that has reset the list.
 local function take(lock, fence, list, token, range_size, listed, marked)
   local high, count = false, 0
   if range_size ~= '0' then
@@ -28,6 +29,9 @@ local function take(lock, fence, list, token, range_size, listed, marked)
     if others ~= 0 and not marked then
       if is_unclaimed(redis.pcall('ZRANGE', list, '0', '0', 'WITHSCORES')[2]) then
         reset_list(lock, list)
+        if arrived then
+          return {LIST_RESET}
+        end
         others = 0
       else
         mark(lock, token)
