@@ -2,6 +2,6 @@
 
 mod fair_order;
 mod late_callers;
-mod on_quorum;
+mod quorum;
 mod silent_waiters;
 mod starved;

@@ -52,12 +52,15 @@ macro_rules! simulated {
         crate::common::simulated::simulated!(@ [memory, redis, cluster] $test);
     };
     (@ [$($store:ident),+] $test:ident) => {
+        // `scripts/test.sh` selects the stores by their modules.
         mod $test {
-            use crate::common::{fleet::Fleet, simulated::simulate};
+            $(mod $store {
+                use crate::common::{fleet::Fleet, simulated::simulate};
 
-            $(#[test]
-            fn $store() {
-                simulate(async { super::super::$test(Fleet::$store()).await });
+                #[test]
+                fn test() {
+                    simulate(async { super::super::super::$test(Fleet::$store()).await });
+                }
             })+
         }
     };

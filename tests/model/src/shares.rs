@@ -21,7 +21,8 @@ pub const WRITER_IS_ALONE: &str = "no writer runs beside another holder";
 pub const PERMITS_ARE_BOUNDED: &str = "permits stay within their bound";
 /// The property that no bar is set for a writer whose process was killed.
 pub const BARS_ARE_FOR_THE_LIVING: &str = "no bar begins for a killed writer";
-/// The property that silent clients get grants in one tick at most, and likewise bars.
+/// The property that silent clients get grants in one tick at most, and use up at most one bar
+/// in a row.
 pub const SILENCE_STALLS_ONCE: &str = "silent waiters stall the key once";
 
 /// The kind of access that a client requests.
@@ -85,8 +86,8 @@ pub struct SharesState {
     clients: Vec<Client>,
     /// The ticks at which a silent client got a grant.
     wasted_grants: BTreeSet<u8>,
-    /// The ticks at which a silent client got a bar.
-    wasted_bars: BTreeSet<u8>,
+    /// How many bars of silent writers have expired since a live writer set one, or the record expired.
+    wasted_bars: u8,
     has_barred_for_the_dead: bool,
 }
 
@@ -221,7 +222,7 @@ impl SharesModel {
                 return;
             }
 
-            let Client { is_killed, is_silent, .. } = state.clients[first];
+            let is_killed = state.clients[first].is_killed;
             if !is_writer {
                 self.grant(state, first);
             } else if is_killed && !self.breaks(BrokenRule::BarForAnyWriter) {
@@ -229,9 +230,6 @@ impl SharesModel {
             } else {
                 state.bar = Some((state.now + BAR, first));
                 state.has_barred_for_the_dead |= is_killed;
-                if is_silent {
-                    state.wasted_bars.insert(state.now);
-                }
                 return;
             }
         }
@@ -257,7 +255,9 @@ impl SharesModel {
             }
             Request::Acquire => {
                 if self.role(client) == Role::Writer && self.has_shares(state) {
+                    // The record no longer names the silent writer, who may get one more bar.
                     state.late_writer = None;
+                    state.wasted_bars = 0;
                     state.bar = Some((state.now + BAR, client));
                 }
                 state.unclaimed.remove(&client);
@@ -300,6 +300,12 @@ impl Model for SharesModel {
     }
 
     fn actions(&self, state: &SharesState, actions: &mut Vec<SharesAction>) {
+        // A stall does not depend on late requests, which would multiply the states.
+        let sender = state.clients.iter().position(|client| client.request.is_some());
+        if let Some(at) = sender.filter(|_| self.silent > 0) {
+            return actions.push(SharesAction::Execute(at));
+        }
+
         if state.now < self.ticks {
             actions.push(SharesAction::Tick);
         }
@@ -341,9 +347,11 @@ impl Model for SharesModel {
                 state.record.retain(|_, end| *end > now + 1);
                 if let Some((_, writer)) = state.bar.take_if(|(end, _)| *end <= now + 1) {
                     state.late_writer = Some(writer);
+                    state.wasted_bars += u8::from(state.clients[writer].is_silent);
                 }
                 if state.record.is_empty() {
                     state.late_writer = None;
+                    state.wasted_bars = 0;
                 }
             }
             SharesAction::Send(at) => {
@@ -399,7 +407,7 @@ impl Model for SharesModel {
                 !state.has_barred_for_the_dead
             }),
             Property::always(SILENCE_STALLS_ONCE, |_, state: &SharesState| {
-                state.wasted_grants.len() <= 1 && state.wasted_bars.len() <= 1
+                state.wasted_grants.len() <= 1 && state.wasted_bars <= 1
             }),
             Property::sometimes("two holders overlap", |model: &Self, state| {
                 model.running(state).len() > 1

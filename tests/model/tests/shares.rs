@@ -49,15 +49,14 @@ fn silent_waiters_stall_the_key_once() {
         ([Permit, Permit, Permit, Permit], BrokenRule::ExpiredGrantIsIgnored),
         ([Writer, Writer, Reader, Reader], BrokenRule::ExpiredBarIsIgnored),
     ] {
-        let stalls_twice = |broken| {
-            let ticks = if rule == BrokenRule::ExpiredBarIsIgnored { 2 } else { 1 };
+        let second_stall = |broken| {
             let clients = roles.map(|role| (role, 3));
-            let checker = SharesModel { silent: 2, ..model(&clients, ticks, broken) }.checker();
+            let checker = SharesModel { silent: 2, ..model(&clients, 2, broken) }.checker();
             let checked = checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
-            checked.discovery(SILENCE_STALLS_ONCE).is_some()
+            checked.discovery(SILENCE_STALLS_ONCE).map(|path| path.into_actions())
         };
 
-        assert!(!stalls_twice(None), "{roles:?}");
-        assert!(stalls_twice(Some(rule)), "{roles:?}");
+        assert_eq!(second_stall(None), None, "{roles:?}");
+        assert!(second_stall(Some(rule)).is_some(), "{roles:?}");
     }
 }

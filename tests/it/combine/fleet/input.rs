@@ -40,16 +40,12 @@ async fn changed_result_fails_only_its_own_member() {
     let fleet = Fleet::redis();
     let ([leader, member, other], _) = gathering(&fleet).await;
     let holder = leader.lock("ratio").await.expect("it is free");
-    let post = async |locks: &LockManager, divisor, room| {
-        let call = tokio::spawn(divide(locks.clone(), vec![Some(divisor)]));
+
+    let mut calls = Vec::new();
+    for (locks, divisor, room) in [(&leader, 1.0, 999), (&member, 0.0, 998), (&other, 2.0, 997)] {
+        calls.push(tokio::spawn(divide(locks.clone(), vec![Some(divisor)])));
         wait_for_room(server_of(&fleet), room).await;
-        call
-    };
-    let calls = [
-        post(&leader, 1.0, 999).await,
-        post(&member, 0.0, 998).await,
-        post(&other, 2.0, 997).await,
-    ];
+    }
 
     drop(holder);
     let results = futures_util::future::join_all(calls).await;

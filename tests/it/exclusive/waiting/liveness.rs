@@ -122,7 +122,8 @@ async fn yields(options: LockOptions) -> Vec<Duration> {
     let end = Instant::now() + 10 * SECOND;
 
     let mut callers = JoinSet::new();
-    for locks in managers.iter().cycle().take(4).cloned() {
+    for locks in managers.iter().cycle().take(4) {
+        let locks = locks.clone();
         callers.spawn(async move {
             let mut starts = Vec::new();
             while Instant::now() < end {
