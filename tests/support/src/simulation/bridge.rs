@@ -191,6 +191,8 @@ struct Sockets {
 struct Client {
     socket: mio::net::UnixStream,
     replies: UnboundedSender<Packet>,
+    /// It has sent a full packet, which may be part of a large argument.
+    sends_much: bool,
 }
 
 impl Sockets {
@@ -203,7 +205,7 @@ impl Sockets {
         let mut socket = mio::net::UnixStream::connect(&self.path)?;
         self.poll.registry().register(&mut socket, id, Interest::READABLE)?;
 
-        self.clients.insert(id, Client { socket, replies });
+        self.clients.insert(id, Client { socket, replies, sends_much: false });
         Ok(())
     }
 
@@ -214,9 +216,16 @@ impl Sockets {
             // Dropping is not enough: a child that another thread is starting shares the socket.
             let _ = client.socket.shutdown(std::net::Shutdown::Both);
             self.clients.remove(&id);
-        } else {
-            // If the server has closed the connection, the next read shows that.
-            let _ = client.socket.write_all(bytes);
+            return;
+        }
+
+        // If the server has closed the connection, the next read shows that.
+        let _ = client.socket.write_all(bytes);
+
+        // Redis stops reading at the end of a large argument, and needs another turn for the rest.
+        client.sends_much |= bytes.len() == READ_IN_ONE_TURN;
+        if client.sends_much {
+            let _ = self.wait_for_turn();
         }
     }
 
