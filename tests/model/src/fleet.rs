@@ -25,7 +25,7 @@ pub const AT_MOST_ONCE: &str = "no item runs twice";
 pub const REFUSED_NEVER_RUNS: &str = "no item of a refused call runs";
 /// The property that a member receives only the outcome of its own item.
 pub const OWN_RESULT: &str = "each result reaches its own caller";
-/// The property that lost replies and late requests alone never make a member give up.
+/// The property that lost replies, late requests and stalls alone never make a member give up.
 ///
 /// It does not concern the `GroupFailed` that reports a failed body.
 pub const NO_NEEDLESS_FAILURE: &str = "no GroupFailed without a crash or data loss";
@@ -61,6 +61,10 @@ pub enum Shortcut {
     VerdictIsNotRetried,
     /// A member keeps waiting after the group's record has expired.
     MemberNeverGivesUp,
+    /// A renewal does not restore a record that has expired.
+    RecordIsNotRestored,
+    /// A verdict expires as soon as the record of a silent leader.
+    ShortVerdict,
 }
 
 /// The configuration.
@@ -73,7 +77,7 @@ pub struct FleetModel {
     /// The protocol posts a call once. A higher number also checks that a process's next `join` is
     /// not confused with its earlier ones.
     pub joins: u8,
-    /// The maximum number of faults: lost replies, crashes, evictions and failovers.
+    /// The maximum number of faults: lost replies, stalls, crashes, evictions and failovers.
     pub faults: u8,
     /// The shortcut to take.
     pub shortcut: Option<Shortcut>,
@@ -110,6 +114,8 @@ pub enum FleetAction {
     Join(usize, Fit),
     /// A call sends `join` and gets no reply.
     JoinWithoutReply(usize),
+    /// A leader renews a record that is missing.
+    Restore(usize),
     /// A leader stops waiting for the lock, and prepares an empty verdict.
     TimeOut(usize),
     /// A leader gets the lock and takes the parcels.
@@ -132,6 +138,8 @@ pub enum FleetAction {
     ExecuteLate(usize, Fit),
     /// The pointer to the open group expires.
     ExpirePointer,
+    /// The server stalls until the records without a verdict have expired.
+    Stall,
     /// The replica copies the server's data, and receives no later writes.
     Replicate,
     /// The server and the replica swap roles.
@@ -151,7 +159,10 @@ impl FleetAction {
         self.is_crash_or_data_loss()
             || matches!(
                 self,
-                Self::JoinWithoutReply(_) | Self::TakeWithoutReply(_) | Self::FinishWithoutReply(_)
+                Self::Stall
+                    | Self::JoinWithoutReply(_)
+                    | Self::TakeWithoutReply(_)
+                    | Self::FinishWithoutReply(_)
             )
     }
 
@@ -199,6 +210,14 @@ impl FleetModel {
             Phase::Member { group, .. } => self.member_actions(state, call, *group, actions),
             Phase::Ended(_) => {}
         }
+
+        if let Phase::Leading(group) | Phase::Running { group, .. } = phase
+            && !state.server.groups.contains_key(group)
+            && !self.takes(Shortcut::RecordIsNotRestored)
+        {
+            actions.push(FleetAction::Restore(call));
+        }
+
         // The crash of any other process looks like a refusal to the rest of the fleet.
         if matches!(phase, Phase::Leading(_) | Phase::Running { .. } | Phase::Member { .. })
             || state.has_pending_verdict(call)
@@ -221,8 +240,10 @@ impl FleetModel {
             actions.push(FleetAction::Read(call));
             return;
         }
-        // The model assumes that renewals and retries arrive before an existing record expires.
-        let expires = is_missing || !state.expects_verdict(group);
+
+        // The model assumes that a live leader reaches the server in time if its members do.
+        let stays_missing = is_missing && self.takes(Shortcut::RecordIsNotRestored);
+        let expires = stays_missing || !state.expects_verdict(group);
         if expires && !self.takes(Shortcut::MemberNeverGivesUp) {
             actions.push(FleetAction::GiveUp(call));
         }
@@ -271,6 +292,7 @@ impl Model for FleetModel {
             actions.retain(|action| !action.is_fault());
             return;
         }
+        actions.push(FleetAction::Stall);
         actions.extend((0..state.server.groups.len()).map(Evict));
         match &state.replica {
             None => actions.push(Replicate),

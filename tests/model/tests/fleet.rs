@@ -48,6 +48,8 @@ fn each_shortcut_has_a_counterexample() {
         (Shortcut::NoEmptyVerdict, ONE_FAULT, NO_NEEDLESS_FAILURE),
         (Shortcut::JoinReopensGroup, ONE_FAULT, NO_NEEDLESS_FAILURE),
         (Shortcut::VerdictIsNotRetried, ONE_FAULT, NO_NEEDLESS_FAILURE),
+        (Shortcut::RecordIsNotRestored, ONE_FAULT, NO_NEEDLESS_FAILURE),
+        (Shortcut::ShortVerdict, ONE_FAULT, NO_NEEDLESS_FAILURE),
         (Shortcut::MemberNeverGivesUp, ONE_FAULT, CALLS_END),
     ] {
         // A shortcut may violate other properties first, so the search waits for this one.

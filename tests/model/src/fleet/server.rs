@@ -43,6 +43,8 @@ pub(super) enum JoinReply {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Group {
     is_finished: bool,
+    /// A restored record takes no parcels.
+    is_restored: bool,
     fields: BTreeMap<Id, Field>,
 }
 
@@ -70,6 +72,7 @@ impl Server {
         if let Some(open) = self.pointer
             && let Some(group) = self.groups.get_mut(&open)
             && fit == Fit::Fits
+            && !group.is_restored
             && (!group.is_finished || model.takes(Shortcut::FinishedGroupIsJoined))
         {
             group.fields.insert(new, Field::Item);
@@ -78,6 +81,14 @@ impl Server {
         self.groups.insert(new, Group::default());
         self.pointer = Some(new);
         JoinReply::Lead
+    }
+
+    pub(super) fn restore(&mut self, group: Id) {
+        self.groups.insert(group, Group { is_restored: true, ..Group::default() });
+    }
+
+    pub(super) fn stall(&mut self, model: &FleetModel) {
+        self.groups.retain(|_, group| group.is_finished && !model.takes(Shortcut::ShortVerdict));
     }
 
     /// Closes the group and returns its parcels, which stay in the record.
@@ -89,7 +100,7 @@ impl Server {
 
     /// Writes the whole verdict, even if the record is missing.
     pub(super) fn finish(&mut self, group: Id, verdict: Verdict) {
-        self.groups.insert(group, Group { is_finished: true, fields: verdict });
+        self.groups.insert(group, Group { is_finished: true, is_restored: false, fields: verdict });
     }
 
     /// Returns the group's fields once it is finished.

@@ -90,6 +90,8 @@ impl FleetState {
             FleetAction::Refuse(call) => self.end(call, Outcome::Refused),
             FleetAction::Join(call, fit) => self.join(model, call, fit),
             FleetAction::JoinWithoutReply(call) => self.join_without_reply(model, call),
+            FleetAction::Restore(call) => self.server.restore(self.led_group(call)?),
+            FleetAction::Stall => self.server.stall(model),
             FleetAction::TimeOut(call) => {
                 self.pending.insert(self.led_group(call)?, Verdict::new());
                 self.calls[call].phase = Phase::Unposted;
@@ -152,8 +154,10 @@ impl FleetState {
     }
 
     fn led_group(&self, call: usize) -> Option<Id> {
-        let Phase::Leading(group) = self.calls[call].phase else { return None };
-        Some(group)
+        match self.calls[call].phase {
+            Phase::Leading(group) | Phase::Running { group, .. } => Some(group),
+            _ => None,
+        }
     }
 
     /// Returns the group that the call's next `join` names, and the new ID of that `join`.
