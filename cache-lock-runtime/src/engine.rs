@@ -11,3 +11,4 @@ pub(crate) mod manager_core;
 pub(crate) mod reentry;
 pub(crate) mod renewer;
 pub(crate) mod scope;
+pub(crate) mod sections;

@@ -185,7 +185,7 @@ where
     let deadline = started + settings.timeout;
     let call = FlightCall { manager, id: &id, options, plan, started, deadline, settings };
     loop {
-        if manager.is_closed() || manager.queues.is_draining() && !scope::is_enclosed(manager.id) {
+        if call.is_refused() {
             return Err(LockError::ShutDown.into());
         }
         let caller = manager.flights.join(id.clone());

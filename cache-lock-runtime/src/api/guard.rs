@@ -182,8 +182,6 @@ pub struct UnfencedGuard {
     /// The prefix under which its metrics are counted.
     prefix: Prefix,
     state: GuardState,
-    /// It counts as a running section. In a set, only the first lock does.
-    is_counted: bool,
 }
 
 // A panic in the user's code cannot leave a lease half changed: that code never runs under the
@@ -204,18 +202,13 @@ impl UnfencedGuard {
     pub(crate) fn new(manager: Arc<Core>, acquired: Acquired, waited: Duration) -> Self {
         let prefix = manager.counts.acquired(&acquired.lease.key, waited);
         manager.renewer.enter(&acquired.lease);
-        let mut guard =
-            Self { manager, acquired, waited, prefix, state: GuardState::Held, is_counted: false };
-        if !guard.lease().settings.is_in_set {
-            guard.count_as_section();
-        }
-        guard
-    }
 
-    /// Makes a drain wait for this guard.
-    pub(super) fn count_as_section(&mut self) {
-        self.manager.sections.begin();
-        self.is_counted = true;
+        // A set counts once, when it is complete.
+        if !acquired.lease.settings.is_in_set {
+            manager.sections.begin(&acquired.lease);
+        }
+
+        Self { manager, acquired, waited, prefix, state: GuardState::Held }
     }
 
     pub(super) fn reentered(
@@ -226,7 +219,7 @@ impl UnfencedGuard {
     ) -> Self {
         let prefix = manager.counts.prefix(&acquired.lease.key);
         let state = GuardState::Reentered(Box::new(reentry));
-        Self { manager, acquired, waited, prefix, state, is_counted: false }
+        Self { manager, acquired, waited, prefix, state }
     }
 
     pub(crate) fn manager(&self) -> &Arc<Core> {
@@ -451,9 +444,7 @@ impl UnfencedGuard {
             return (Some(ReleaseOutcome::Released), true);
         }
         let (ending, in_time) = self.manager.end(&self.acquired, now);
-        if self.is_counted {
-            self.manager.sections.end();
-        }
+        self.manager.sections.end(&self.acquired.lease);
         let lease = &self.acquired.lease;
         // A lease that drained during a shutdown is released in time, but its holder has seen it as
         // lost.
@@ -491,7 +482,6 @@ impl UnfencedGuard {
                 waited: *waited,
                 prefix: *prefix,
                 state: GuardState::Held,
-                is_counted: self.is_counted,
             })
         });
         acquired.lease.wake_bodies();

@@ -14,6 +14,7 @@ use super::{
     key_queues::{Acquired, Ending, KeyQueues},
     lock_order::LockOrder,
     renewer::Renewer,
+    sections::Sections,
 };
 use crate::{
     driver::Driver,
@@ -25,7 +26,7 @@ use crate::{
         namespace::Namespace,
         options::{Defaults, PrefixOptions, Settings},
     },
-    util::{catch_panic::catch_panic, clock::Instant, log, wait_group::WaitGroup},
+    util::{catch_panic::catch_panic, clock::Instant, log},
 };
 
 pub(crate) struct Core {
@@ -50,9 +51,7 @@ pub(crate) struct Core {
     pub(crate) order: LockOrder,
     pub(crate) attempt_timeout: Duration,
     pub(crate) counts: Arc<Counts>,
-    /// A caller counts its section here before it checks for a drain, so either the caller is
-    /// refused or the drain waits for it.
-    pub(crate) sections: Arc<WaitGroup>,
+    pub(crate) sections: Arc<Sections>,
     pub(crate) closed: AtomicBool,
 }
 
@@ -111,6 +110,7 @@ impl Core {
                 Some(acquired) => self.give_back(&acquired),
                 None => drop(self.end_lease(&lease, Instant::now())),
             }
+            self.sections.end(&lease);
         }
         if !busy.is_empty() {
             let locks = busy.len();

@@ -2,7 +2,7 @@
 //! expired.
 
 use std::{
-    iter, mem, slice,
+    iter, mem, ptr, slice,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -45,6 +45,9 @@ pub(crate) struct Renewer {
     /// Leases whose holders were notified of the shutdown, and have not released yet.
     draining: Mutex<Vec<Arc<Lease>>>,
     left: Signal,
+    /// Lost leases that their holders have not released, by address. They have no timers through
+    /// which a drain could find them.
+    lost: Mutex<HashMap<usize, Arc<Lease>>>,
 }
 
 impl Renewer {
@@ -65,11 +68,20 @@ impl Renewer {
             closed: AtomicBool::new(false),
             draining: Mutex::default(),
             left: Signal::default(),
+            lost: Mutex::default(),
         }
     }
 
     pub(crate) fn len(&self) -> usize {
         self.timers.len()
+    }
+
+    /// The leases that their holders have not released, whether valid or lost. A lease whose timer
+    /// is just being handled may be missing or repeated.
+    pub(crate) fn unreleased(&self) -> Vec<Arc<Lease>> {
+        let mut leases = self.timers.to_vec();
+        leases.extend(self.lost.lock().values().cloned());
+        leases
     }
 
     /// Starts to renew a lease.
@@ -95,6 +107,9 @@ impl Renewer {
     pub(crate) fn leave(&self, lease: &Lease) {
         let mut renewal = lease.renewal.lock();
         renewal.has_left = true;
+        if renewal.is_listed_as_lost {
+            self.lost.lock().remove(&ptr::from_ref(lease).addr());
+        }
         let timer = renewal.timer.take();
         drop(renewal);
         if let Some(timer) = timer {
@@ -138,6 +153,8 @@ impl Renewer {
         let state = lease.state_at(Instant::now());
         if !state.is_active() {
             if state.lost_reason().is_some() {
+                self.list_as_lost(lease);
+
                 // The local waiters need not wait for the body to end.
                 catch_panic(|| self.queues.on_lease_lost(lease));
             }
@@ -151,6 +168,14 @@ impl Renewer {
         // The lease keeps a timer for its deadline, through which `close` also finds it.
         self.enter_for(lease, lease.deadline());
         true
+    }
+
+    fn list_as_lost(&self, lease: &Arc<Lease>) {
+        let mut renewal = lease.renewal.lock();
+        if !renewal.has_left {
+            renewal.is_listed_as_lost = true;
+            self.lost.lock().insert(Arc::as_ptr(lease).addr(), Arc::clone(lease));
+        }
     }
 
     fn send(self: &Arc<Self>, leases: &[Arc<Lease>]) {

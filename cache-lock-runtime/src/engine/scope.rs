@@ -21,7 +21,29 @@ static INSTALLED: OnceLock<Arc<Core>> = OnceLock::new();
 
 thread_local! {
     static MANAGER: RefCell<Option<Arc<Core>>> = const { RefCell::new(None) };
-    static BODIES: TaskStack<Body> = const { TaskStack::new() };
+    static FRAMES: TaskStack<Frame> = const { TaskStack::new() };
+}
+
+/// Work that encloses the running code. Both kinds share a stack, so an acquisition reads only one.
+enum Frame {
+    Body(Body),
+    LocalFlight { manager: u64 },
+}
+
+impl Frame {
+    fn body(&self) -> Option<&Body> {
+        match self {
+            Self::Body(body) => Some(body),
+            Self::LocalFlight { .. } => None,
+        }
+    }
+
+    fn manager(&self) -> u64 {
+        match self {
+            Self::Body(body) => body.lease.manager,
+            Self::LocalFlight { manager } => *manager,
+        }
+    }
 }
 
 /// A body that is being polled under a lease.
@@ -78,13 +100,24 @@ pub(crate) fn poll_in<F: Future>(
     future: Pin<&mut F>,
     context: &mut Context<'_>,
 ) -> Poll<F::Output> {
-    let _pushed = task_stack::push(&BODIES, bodies);
+    let _pushed = task_stack::push(&FRAMES, bodies.into_iter().map(Frame::Body));
+    future.poll(context)
+}
+
+/// Polls a future as the computation of a local single flight, which has no lease.
+pub(crate) fn poll_in_local_flight<F: Future>(
+    manager: u64,
+    future: Pin<&mut F>,
+    context: &mut Context<'_>,
+) -> Poll<F::Output> {
+    let _pushed = task_stack::push(&FRAMES, [Frame::LocalFlight { manager }]);
     future.poll(context)
 }
 
 /// The bodies that enclose the caller, the outermost first.
 pub(crate) fn enclosing() -> Vec<Body> {
-    let mut bodies: Vec<_> = task_stack::read(&BODIES, |bodies| bodies.cloned().collect());
+    let mut bodies: Vec<_> =
+        task_stack::read(&FRAMES, |frames| frames.filter_map(Frame::body).cloned().collect());
     bodies.reverse();
     // A body records its end only if its calls exist by then.
     for body in &bodies {
@@ -93,16 +126,17 @@ pub(crate) fn enclosing() -> Vec<Body> {
     bodies
 }
 
-/// Whether a body of `manager` encloses the caller.
+/// Whether a body or a local single flight of `manager` encloses the caller.
 pub(crate) fn is_enclosed(manager: u64) -> bool {
-    task_stack::read(&BODIES, |mut bodies| {
-        Iterator::any(&mut bodies, |body| body.lease.manager == manager)
+    task_stack::read(&FRAMES, |mut frames| {
+        Iterator::any(&mut frames, |frame| frame.manager() == manager)
     })
 }
 
 /// The keys of `manager` that enclose the caller, the outermost first.
 pub(crate) fn enclosing_keys(manager: u64) -> Vec<LockKey> {
-    task_stack::read(&BODIES, |bodies| {
+    task_stack::read(&FRAMES, |frames| {
+        let bodies = frames.filter_map(Frame::body);
         let mut keys = Vec::new();
         for Body { lease, .. } in bodies.filter(|body| body.lease.manager == manager) {
             keys.push(lease.key.clone());
@@ -117,7 +151,7 @@ pub(crate) fn enclosing_keys(manager: u64) -> Vec<LockKey> {
 /// The innermost body of `manager` that holds `key` and encloses the caller.
 pub(crate) fn enclosing_on(manager: u64, key: &LockKey) -> Option<Body> {
     let holds = |body: &&Body| body.lease.manager == manager && body.lease.key == *key;
-    task_stack::read(&BODIES, |mut bodies| Iterator::find(&mut bodies, holds).cloned())
+    task_stack::read(&FRAMES, |frames| frames.filter_map(Frame::body).find(holds).cloned())
 }
 
 /// Sets the manager, and restores the earlier one at the end, also when a poll panics.

@@ -24,9 +24,10 @@ use crate::{
     engine::{
         flights::{FlightId, FlightOutcome, Leader},
         manager_core::Core,
+        scope,
     },
     types::{
-        error::LockError,
+        error::{LockError, LostReason},
         fence::FencingToken,
         options::{OnLost, Settings},
     },
@@ -52,6 +53,12 @@ where
     T: Clone + Send + Sync + 'static,
     K: Copy,
 {
+    /// Whether a shutdown or a drain refuses this call.
+    pub(super) fn is_refused(&self) -> bool {
+        let manager = self.manager;
+        manager.is_closed() || manager.queues.is_draining() && !scope::is_enclosed(manager.id)
+    }
+
     /// Converts the leader's outcome into this caller's result. Returns `None` for an error that is
     /// not shared.
     pub(super) fn accept<E>(
@@ -113,7 +120,13 @@ where
         &self,
         mut computing: Pin<&mut F>,
     ) -> Result<F::Output, LockError> {
-        let (flights, _section) = (&self.manager.flights, self.manager.sections.enter());
+        // A drain may have begun while this caller waited for the lead.
+        let _section = self.manager.sections.enter_for(&self.id.key);
+        if self.is_refused() {
+            return Err(LockError::ShutDown);
+        }
+
+        let flights = &self.manager.flights;
         let cancel = self.settings.on_lost == OnLost::Cancel;
         let mut closing = pin!(flights.closing());
         poll_fn(|context| {
@@ -121,7 +134,8 @@ where
                 // Registers the waker before checking the state, so that no shutdown is missed.
                 let _: Poll<()> = closing.as_mut().poll(context);
                 if flights.is_closed() {
-                    return Poll::Ready(Err(LockError::ShutDown));
+                    let key = self.id.key.clone();
+                    return Poll::Ready(Err(LockError::Lost { key, reason: LostReason::ShutDown }));
                 }
             }
             within::poll_in(self.manager.id, self.id, computing.as_mut(), context).map(Ok)

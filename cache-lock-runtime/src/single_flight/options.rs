@@ -140,8 +140,8 @@ impl<P> SingleFlight<Locked, P> {
     /// Makes each process compute its own value, without a lock or a request to the server.
     ///
     /// Shutting down the manager drops a running computation, and its caller gets
-    /// [`LockError::ShutDown`]. If `on_lost` lets the computation finish, its value is returned
-    /// instead.
+    /// [`LockError::Lost`], since the computation may have taken effect. If `on_lost` lets the
+    /// computation finish, its value is returned instead.
     pub const fn local(self) -> SingleFlight<Local, P> {
         let kind = Local { keep: self.kind.keep };
         SingleFlight { lock: self.lock, kind, failures: PhantomData }

@@ -1,6 +1,6 @@
 //! Tracks the local flights whose computations enclose the running code.
 //!
-//! A flight under a lock is tracked by its lease instead; see [`scope`](crate::engine::scope).
+//! A flight under a lock is tracked by its lease instead; see [`scope`].
 
 use std::{
     pin::Pin,
@@ -8,7 +8,7 @@ use std::{
 };
 
 use crate::{
-    engine::flights::FlightId,
+    engine::{flights::FlightId, scope},
     util::task_stack::{self, TaskStack},
 };
 
@@ -24,7 +24,7 @@ pub(super) fn poll_in<F: Future>(
     context: &mut Context<'_>,
 ) -> Poll<F::Output> {
     let _pushed = task_stack::push(&WITHIN, [(manager, id.clone())]);
-    computation.poll(context)
+    scope::poll_in_local_flight(manager, computation, context)
 }
 
 /// Whether the running code is inside this flight, and so would wait for itself.

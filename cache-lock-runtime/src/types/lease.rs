@@ -13,6 +13,7 @@ mod loom_tests;
 mod state;
 
 use std::{
+    iter,
     ops::Deref,
     pin::Pin,
     sync::{
@@ -72,6 +73,10 @@ pub(crate) struct Lease {
     ticket: OnceLock<Instant>,
     /// The reentrant calls of the body, once there has been one.
     pub(crate) inner_calls: OnceLock<Arc<InnerCalls>>,
+    /// A drain waits for it. In a set, only the first lease counts.
+    is_section: AtomicBool,
+    /// In the first lease of a set: the other leases.
+    rest_of_set: OnceLock<Box<[Arc<Self>]>>,
     /// Only the renewer uses it.
     pub(crate) renewal: Mutex<RenewalState>,
 }
@@ -100,6 +105,8 @@ impl Lease {
             has_begun: AtomicBool::new(false),
             ticket: OnceLock::new(),
             inner_calls: OnceLock::new(),
+            is_section: AtomicBool::new(false),
+            rest_of_set: OnceLock::new(),
             renewal: Mutex::default(),
             terms,
         }
@@ -277,6 +284,33 @@ impl Lease {
     ) -> Result<(), LockError> {
         self.wake_at_change(change, context);
         self.check(now)
+    }
+}
+
+/// The section that a drain waits for.
+impl Lease {
+    pub(crate) fn begin_section(&self) {
+        self.is_section.store(true, Ordering::Release);
+    }
+
+    /// Returns true only once, since both the holder and a drain may end the section.
+    pub(crate) fn end_section(&self) -> bool {
+        self.is_section.swap(false, Ordering::AcqRel)
+    }
+
+    pub(crate) fn is_section(&self) -> bool {
+        self.is_section.load(Ordering::Acquire)
+    }
+
+    /// Makes this lease stand for a whole set. Call it before the section begins.
+    pub(crate) fn represent_set(&self, rest: Box<[Arc<Self>]>) {
+        let _ = self.rest_of_set.set(rest);
+    }
+
+    /// This lease, followed by the rest of the set that it represents.
+    pub(crate) fn section_leases(&self) -> impl Iterator<Item = &Self> {
+        let rest = self.rest_of_set.get().into_iter().flatten();
+        iter::once(self).chain(rest.map(Arc::as_ref))
     }
 }
 

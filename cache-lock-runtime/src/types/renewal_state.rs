@@ -9,6 +9,8 @@ pub(crate) struct RenewalState {
     pub(crate) timer: Option<TimerId>,
     /// The holder has let go, so no timer may be set again.
     pub(crate) has_left: bool,
+    /// The renewer lists the lease as lost but not released.
+    pub(crate) is_listed_as_lost: bool,
     /// A shutdown has added the lease to those that it waits for.
     pub(crate) is_awaited: bool,
     /// The connection has broken since the last renewal, so the server may have lost the record.

@@ -103,7 +103,6 @@ impl<T> TimerQueue<T> {
         std::mem::take(&mut self.entries.lock().by_time).into_values().collect()
     }
 
-    #[cfg(feature = "metrics")]
     pub(crate) fn to_vec(&self) -> Vec<T>
     where
         T: Clone,

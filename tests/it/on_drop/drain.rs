@@ -1,11 +1,17 @@
 //! `LockManager::drain`.
 
+mod leader;
+mod local_flights;
+mod lost;
+
 use std::pin::pin;
 
-use tokio::time::Instant;
+use cache_lock::SingleFlight;
+use tokio::time::{Instant, sleep};
 
 use super::*;
 use crate::common::{
+    log::Log,
     simulated::{ms, simulated},
     timing::{ATTEMPT, first_script_call, round_trip},
 };
@@ -14,6 +20,17 @@ on_each_store!(running_body_ends_while_other_calls_are_refused, running_body_sti
 
 simulated! {
     each_store: sections_that_outlast_the_grace_are_counted_and_cancelled;
+    alone: keys_of_interrupted_sections_are_logged, warning_lists_at_most_100_keys;
+}
+
+const GRACE: Duration = ms(20_000);
+
+/// Returns the number of interrupted sections, and the duration of the drain.
+async fn timed_drain(locks: &LockManager) -> (usize, Duration) {
+    let start = Instant::now();
+    let interrupted = locks.drain(GRACE).await;
+
+    (interrupted, start.elapsed())
 }
 
 async fn running_body_ends_while_other_calls_are_refused(fleet: Fleet) {
@@ -76,6 +93,41 @@ async fn sections_that_outlast_the_grace_are_counted_and_cancelled(fleet: Fleet)
     assert_eq!(fleet.records(), 0);
 }
 
+async fn keys_of_interrupted_sections_are_logged() {
+    let log = Log::record();
+    let job = Job::new(LockManager::in_memory(), PATIENT);
+    let expiring = PATIENT.expire(ms(1000)).renew(false);
+    let finishing = expiring.on_lost(OnLost::Finish);
+    let local = SingleFlight::new().local();
+
+    let _guard = job.locks.acquire("user", &PATIENT).await.expect("it is free");
+    let _expired = job.locks.acquire("expired", &expiring).await.expect("it is free");
+    let _set = job.start(job.call(Kind::Set)).await;
+    let late = job.locks.run("late", &finishing, async |_| sleep(2 * GRACE).await);
+    let flight = job.locks.single_flight("rates", &local, async || job.work().await);
+    let ended = job.locks.single_flight("ended", &local, async || Done::Ok(()));
+
+    let (.., interrupted) = tokio::join!(biased; late, flight, ended, job.locks.drain(GRACE));
+
+    let warnings = log.matching(|record| record.message().contains("drain"));
+    assert_eq!((interrupted, warnings.len()), (4, 1));
+    assert_eq!(warnings[0].level, tracing::Level::WARN);
+    assert_eq!(warnings[0].field("keys"), r#"["job:1", "job:2", "late", "rates", "user"]"#);
+}
+
+async fn warning_lists_at_most_100_keys() {
+    let log = Log::record();
+    let locks = LockManager::in_memory();
+    let keys = (0..103).map(|number| format!("job:{number}"));
+    let _set = locks.acquire_all(keys, &PATIENT).await.expect("they are free");
+
+    locks.drain(Duration::ZERO).await;
+
+    let warnings = log.matching(|record| record.message().contains("drain"));
+    assert_eq!(warnings[0].field("keys").matches("job").count(), 100);
+    assert_eq!(warnings[0].field("more_keys"), "3");
+}
+
 #[test]
 fn unused_manager_drains_at_once() {
     let locks = LockManager::in_memory().blocking();
@@ -86,7 +138,7 @@ fn unused_manager_drains_at_once() {
 #[tokio::test]
 async fn local_single_flight_counts_as_a_section() {
     let job = Job::new(LockManager::in_memory(), PATIENT);
-    let options = cache_lock::SingleFlight::new().local();
+    let options = SingleFlight::new().local();
     let mut flight = pin!(job.locks.single_flight("rates", &options, async || job.work().await));
     assert!(poll_once(flight.as_mut()).await.is_none());
     let mut drain = pin!(job.locks.drain(Duration::MAX));

@@ -117,7 +117,10 @@ async fn shutdown_ends_local_flights(fleet: Fleet) {
         let outcome = computing.await.expect("no panic");
         match on_lost {
             OnLost::Finish => assert_eq!(outcome.ok(), Some(1)),
-            OnLost::Cancel => assert!(is_shut_down(&outcome), "{outcome:?}"),
+            OnLost::Cancel => assert!(
+                matches!(&outcome, Err(SingleFlightError::Lock(error)) if error.is_lost()),
+                "{outcome:?}"
+            ),
         }
         assert_eq!((work.begun(), locks.in_hand().flights), (1, 0));
     }

@@ -69,7 +69,7 @@ pub(crate) async fn acquire_all(
         tokio::task::coop::consume_budget().await;
         let give_up = Instant::now().min(last_request) + attempt;
         let aligned = align(manager, &guards, give_up).await;
-        guards[0].guard.count_as_section();
+        count_as_section(manager, &guards);
         if manager.refuses(&settings) {
             return Err(LockError::ShutDown);
         }
@@ -86,6 +86,15 @@ pub(crate) async fn acquire_all(
     // `hold_at_least`.
     guards.iter().for_each(|guard| guard.lease().begin());
     Ok(LockSet { guards })
+}
+
+/// Makes a drain wait for the set.
+fn count_as_section(manager: &Core, guards: &[LockGuard]) {
+    let first = guards[0].lease();
+    let rest = guards[1..].iter().map(|guard| Arc::clone(guard.lease()));
+
+    first.represent_set(rest.collect());
+    manager.sections.begin(first);
 }
 
 fn out_of_time(acquired: usize, locks: usize) -> BackendError {

@@ -24,6 +24,9 @@ impl LockManager {
     /// unreachable, and log one warning for each outage. Each candidate sends one request a
     /// second. On a quorum, it polls each server about 20 times a second.
     ///
+    /// A [`drain`](Self::drain) waits for the term without notifying it, and cancels it after the
+    /// grace. Signal the term first, so that it returns between two jobs.
+    ///
     /// In a spawned task, the closure must own what it uses: clone the values and write
     /// `async move`. In a method, take `self: Arc<Self>` and move a clone of that. Otherwise rustc
     /// reports that the implementation of `Send` or `AsyncFnMut` "is not general enough". See

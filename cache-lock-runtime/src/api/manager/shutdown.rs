@@ -1,22 +1,36 @@
 //! The two ways to end a manager.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use super::LockManager;
-use crate::{engine::manager_core::Core, util::clock::Instant};
+use crate::{
+    engine::manager_core::Core,
+    types::{key::LockKey, lease::Lease},
+    util::{clock::Instant, log},
+};
+
+/// How often a drain looks for lost guards. It polls, so that a lease needs no link to the drain.
+const LOSS_CHECK: Duration = Duration::from_millis(100);
+
+const MAX_LOGGED_KEYS: usize = 100;
 
 impl LockManager {
     /// Lets the running critical sections end for up to `grace`, and then shuts the manager down.
     ///
     /// New and waiting calls fail at once with [`ShutDown`](crate::LockError::ShutDown). A running
     /// body keeps its lease, and may still acquire further locks. That applies to a body under the
-    /// attribute or [`run`](Self::run). The drain also waits for a plain guard, but it cannot
-    /// recognise the further calls of that guard's owner, and refuses them.
+    /// attribute or [`run`](Self::run), and to the computation of a single flight. The drain also
+    /// waits for a plain guard until it is dropped or lost, but it cannot recognise the further
+    /// calls of that guard's owner, and refuses them.
+    ///
+    /// Choose a `grace` above `timeout` plus the longest run time of a body, which `max_hold`
+    /// limits. The drain ends as soon as the sections have ended.
     ///
     /// Returns the number of sections that were still running after `grace`, which
-    /// [`shutdown`](Self::shutdown) then ends. A set or a group counts once, and a nested lock
-    /// counts separately. So does each call that `fleet` has posted to a group. The term of a
-    /// [leader](Self::lead) is a section too, so stop it first.
+    /// [`shutdown`](Self::shutdown) then ends. A warning lists up to 100 of their keys. A set or a
+    /// group counts once, and a nested lock counts separately. So does each call that `fleet` has
+    /// posted to a group. The term of a [leader](Self::lead) is a section too, so stop it first, as
+    /// in `docs/recipes.md#a-leader-inside-a-service`.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -29,15 +43,18 @@ impl LockManager {
     /// # Cancel safety
     /// The manager keeps refusing calls. Call `drain` or `shutdown` again before the program exits.
     pub async fn drain(&self, grace: Duration) -> usize {
-        let Core { queues, driver, sections, .. } = &*self.core;
         let mut running = 0;
+
         // In a forked process, the sections belong to the parent.
-        if driver.check_process().is_ok() {
-            queues.drain();
-            if driver.within(Instant::now() + grace, sections.all_ended()).await.is_none() {
-                running = sections.running();
-            }
+        if self.core.driver.check_process().is_ok() {
+            self.core.queues.drain();
+            running = self.wait_for_sections(Instant::now() + grace).await;
         }
+
+        if running > 0 {
+            self.log_interrupted(running);
+        }
+
         self.shutdown().await;
         running
     }
@@ -78,5 +95,52 @@ impl LockManager {
         let core = Arc::clone(&self.core);
         driver.spawn(async move { core.release_stopped().await });
         driver.within(Instant::now() + *attempt_timeout * 3, driver.idle()).await;
+    }
+
+    /// Returns the number of sections that are still running at the deadline.
+    async fn wait_for_sections(&self, deadline: Instant) -> usize {
+        let Core { driver, sections, .. } = &*self.core;
+
+        loop {
+            let now = Instant::now();
+            self.end_lost_sections(now);
+            if now >= deadline {
+                return sections.running();
+            }
+
+            let next_check = deadline.min(now + LOSS_CHECK);
+            if driver.within(next_check, sections.all_ended()).await.is_some() {
+                return 0;
+            }
+        }
+    }
+
+    /// Ends each section that has neither a valid lease nor a body that keeps running without one.
+    fn end_lost_sections(&self, now: Instant) {
+        let is_in_use = |lease: &Lease| lease.is_valid(now) || lease.is_busy();
+
+        for lease in self.core.renewer.unreleased() {
+            if lease.is_section() && !lease.section_leases().any(is_in_use) {
+                self.core.sections.end(&lease);
+            }
+        }
+    }
+
+    fn log_interrupted(&self, sections: usize) {
+        let mut all_keys = BTreeSet::from_iter(self.core.sections.unleased_keys());
+        for lease in self.core.renewer.unreleased() {
+            if lease.is_section() {
+                all_keys.extend(lease.section_leases().map(|lease| lease.key.clone()));
+            }
+        }
+
+        let keys: Vec<_> = all_keys.iter().take(MAX_LOGGED_KEYS).map(LockKey::as_str).collect();
+        let more_keys = all_keys.len() - keys.len();
+        log::warn!(
+            sections,
+            ?keys,
+            more_keys,
+            "the drain interrupts sections that outlast its grace"
+        );
     }
 }
