@@ -56,7 +56,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     };
     axum::serve(listener, routes).with_graceful_shutdown(stop).await?;
     // The purchases of clients that have disconnected may still be running.
-    locks.drain(Duration::from_secs(20)).await;
+    locks.drain(Duration::from_secs(25)).await;
     Ok(())
 }
 

@@ -102,7 +102,7 @@ impl Buyers {
         let (cpu, ended) = (clock::cpu() - cpu, clock::now());
         for seller in &self.sellers {
             // Other processes may still be waiting for the results of a group that this one led.
-            seller.locks.drain(Duration::from_secs(60)).await;
+            seller.locks.drain(Duration::from_secs(80)).await;
         }
         let groups = self.sellers.iter().map(Seller::groups).sum();
         Ok(Outcome { started, ended, cpu, groups, ..outcome })

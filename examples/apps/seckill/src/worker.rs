@@ -93,6 +93,6 @@ pub async fn work() -> Result<(), Error> {
     let counts = LockCounts::between(before, locks.stats());
     // In the mode `fleet`, other workers may still be waiting for the results of a group that this
     // one led.
-    locks.drain(Duration::from_secs(20)).await;
+    locks.drain(Duration::from_secs(140)).await;
     Ok(child_process::report(&Message::Served(counts))?)
 }

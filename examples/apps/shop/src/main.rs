@@ -10,8 +10,8 @@ use mongodb::{Client, bson::doc};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::{net::TcpListener, sync::oneshot, time::timeout};
 
-/// Longer than a sale's `max_hold`, and shorter than the 30 s that Kubernetes allows.
-const GRACE: Duration = Duration::from_secs(20);
+/// Longer than a sale's `timeout` plus its `max_hold`.
+const GRACE: Duration = Duration::from_secs(30);
 /// The time for each other step of the shutdown, which a slow client or server must not hold up.
 const STEP: Duration = Duration::from_secs(2);
 
