@@ -60,7 +60,7 @@ where
     if items.count() == 0 {
         return Ok(B::Output::join(Ok(Vec::new())));
     }
-    let start = Start::new(manager, key, options, G::IS_FENCED)?;
+    let start = Start::new::<G, B>(manager, key, options)?;
     in_this_process(start, grouping, items, body).await
 }
 
@@ -71,19 +71,21 @@ struct Start {
     key: LockKey,
     settings: Settings,
     started: Instant,
+    function: TypeId,
 }
 
 impl Start {
-    fn new(
+    fn new<G: Guard, B: 'static>(
         manager: Result<Arc<Core>, LockError>,
         key: LockKey,
         options: &LockOptions,
-        is_fenced: bool,
     ) -> Result<Self, LockError> {
-        let (manager, started) = (manager?, Instant::now());
+        let manager = manager?;
+        let started = Instant::now();
         let runtime = Handle::try_current().map_err(|_| LockError::NoRuntime)?;
-        let settings = settings(&manager, &key, options, is_fenced)?;
-        Ok(Self { manager, runtime, key, settings, started })
+        let settings = settings(&manager, &key, options, G::IS_FENCED)?;
+
+        Ok(Self { manager, runtime, key, settings, started, function: TypeId::of::<B>() })
     }
 }
 
@@ -93,7 +95,7 @@ async fn in_this_process<I: Items, G: Guard, B: Body<I, G>>(
     items: I,
     body: B,
 ) -> Result<B::Output, LockError> {
-    let Start { manager, runtime, key, settings, started } = start;
+    let Start { manager, runtime, key, settings, started, function } = start;
     let caller = Arc::new(Caller::default());
     let call = Call {
         items,
@@ -103,7 +105,7 @@ async fn in_this_process<I: Items, G: Guard, B: Body<I, G>>(
         context: CallContext::current(),
         enclosing: scope::enclosing(),
     };
-    let name = ListName { runtime: runtime.id(), call: TypeId::of::<Call<I, B, B::Output>>(), key };
+    let name = ListName { runtime: Some(runtime.id()), function, key };
     let place = Place::new(&manager, name, call);
     loop {
         let (core, key) = (Arc::clone(&manager), place.name.key.clone());
@@ -194,8 +196,12 @@ impl<'a, C: Send> Place<'a, C> {
 impl<C> Place<'_, C> {
     /// Returns false if a group has taken the call.
     fn withdraw(&self) -> bool {
+        self.take().is_some()
+    }
+
+    fn take(&self) -> Option<C> {
         let remove = |calls: &mut BTreeMap<u64, C>| calls.remove(&self.serial);
-        self.manager.calls.take(&self.name, remove).is_some()
+        self.manager.calls.take(&self.name, remove)
     }
 }
 

@@ -232,7 +232,8 @@ impl<'a> AcquireCall<'a> {
 
     async fn wait(self, acquire: Wait<'a>) -> Result<UnfencedGuard, LockError> {
         let key = &self.key;
-        let _waiter = self.manager.counts.waiter(key);
+        let _waiter =
+            if self.settings.is_counted { Some(self.manager.counts.waiter(key)) } else { None };
         let span = Span::new(
             || tracing::debug_span!("cache_lock.acquire", %key, waited = Empty, outcome = Empty),
         );
@@ -255,7 +256,10 @@ impl<'a> AcquireCall<'a> {
             // A retry would be useless, whatever the server's last response was.
             Err(_) if manager.refuses(&self.settings) => Err(LockError::ShutDown),
             Err(Refusal::Busy { no_expiry, holder, label, cause }) => {
-                manager.counts.contended(key, self.settings.timeout);
+                if self.settings.is_counted {
+                    manager.counts.contended(key, self.settings.timeout);
+                }
+
                 log::debug!(%key, ?waited, "lock contended");
                 Err(LockError::Contended {
                     key: key.clone(),
@@ -275,7 +279,10 @@ impl<'a> AcquireCall<'a> {
     }
 
     fn failed(&self, error: BackendError, waited: Duration) -> LockError {
-        self.manager.counts.failed(&self.key);
+        if self.settings.is_counted {
+            self.manager.counts.failed(&self.key);
+        }
+
         log::debug!(key = %self.key, ?waited, %error, "lock not acquired");
         LockError::backend(&self.key, waited, error)
     }

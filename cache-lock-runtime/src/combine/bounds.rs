@@ -17,20 +17,39 @@ use crate::{
     note = "take a `Vec` of items, and pass `vec![item]` for a single one"
 )]
 pub trait Items: Send + 'static {
+    /// One item.
+    type One: Send + 'static;
+
     /// The number of items.
     fn count(&self) -> usize;
 
     /// Adds the items of a later call.
     fn append(&mut self, later: Self);
+
+    /// The value as a `Vec`.
+    fn into_vec(self) -> Vec<Self::One>;
+
+    /// The reverse.
+    fn from_vec(items: Vec<Self::One>) -> Self;
 }
 
 impl<T: Send + 'static> Items for Vec<T> {
+    type One = T;
+
     fn count(&self) -> usize {
         self.len()
     }
 
     fn append(&mut self, later: Self) {
         self.extend(later);
+    }
+
+    fn into_vec(self) -> Self {
+        self
+    }
+
+    fn from_vec(items: Self) -> Self {
+        items
     }
 }
 
@@ -42,9 +61,9 @@ impl<T: Send + 'static> Items for Vec<T> {
 )]
 pub trait Results: Send + 'static {
     /// The result for one item.
-    type One;
+    type One: Send + 'static;
     /// The failure of the whole group.
-    type Error: Display;
+    type Error: Display + Send + 'static;
 
     /// The value as a `Result`.
     ///

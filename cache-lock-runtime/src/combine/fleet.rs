@@ -1,43 +1,55 @@
 //! `fleet`: groups that span processes. See `docs/internals/protocol.md#fleet-groups`.
 //!
-//! A call waits in a list until that list's [poster](poster) sends it to the store as part of a
-//! *parcel*. The first parcel opens a group, and its process [leads](leader) it: it waits for the
-//! lock, runs the body with all parcels, and writes a *verdict*. The other processes are
-//! [members](member), and read their results from that verdict.
+//! A call leaves its types at the [entry](erased), and waits in a list until that list's
+//! [poster](poster) sends it to the store as part of a *parcel*. The first parcel opens a group, and
+//! its process [leads](leader) it: it waits for the lock, runs the body with all parcels, and writes
+//! a *verdict*. The other processes are [members](member), and read their results from that verdict.
 //!
 //! Only the leader decides whether a parcel runs, so a store that loses or restores data cannot
 //! repeat one. A parcel that has not run is *returned*, and its calls *go local*: they form groups
 //! within their process, as they would without `fleet`.
 //!
-//! These tasks run on the manager's thread. Only the body runs on the callers' runtime, and if it
+//! These tasks run on the manager's thread. Only the body runs on a caller's runtime, and if it
 //! does not start within one attempt, the leader returns all calls. So a blocked runtime delays
 //! other processes by at most that time.
 
 mod call;
+mod erased;
 mod json;
 mod leader;
 mod member;
 mod poster;
+mod recipients;
+mod unfinished;
 
-use std::{
-    any::TypeId,
-    collections::HashMap,
-    sync::{Arc, LazyLock, atomic::Ordering},
-};
+use std::sync::{Arc, atomic::Ordering};
 
-use self::call::{Call, Reply, Shared, group_failed, warn_once};
+use tracing::field::Empty;
+
 pub use self::json::Json;
+use self::{
+    call::{Call, Reply, Shared, warn_once},
+    erased::{Arguments, Function, Returned},
+};
 use super::{Grouping, Guard, Items, Place, Results, Start, bounds::Body, in_this_process};
 use crate::{
+    api::guard::{LockGuard, UnfencedGuard},
     engine::{call_lists::ListName, manager_core::Core, reentry::Reentry, scope},
     store::{
-        Pushes,
+        BoxFuture, Pushes,
         groups::{Fleet, GROUP_BYTES, Groups},
     },
     task::CallContext,
     types::{error::LockError, key::LockKey, options::LockOptions},
-    util::{clock::Instant, mutex::Mutex, slot::Slot},
+    util::{
+        clock::Instant,
+        log::{self, Span},
+        slot::Slot,
+    },
 };
+
+const OTHER_TYPE: &str =
+    "its results have another type; change the name of `fleet` whenever a type changes";
 
 /// Like [`combine`](super::combine), but the group may run in another process.
 pub(crate) async fn combine<I, G, B>(
@@ -56,144 +68,206 @@ where
     if items.count() == 0 {
         return Ok(B::Output::join(Ok(Vec::new())));
     }
-    let mut start = Start::new(manager, key, options, G::IS_FENCED)?;
-    let fleet = Fleet { key: start.key.clone(), name: grouping.fleet.unwrap_or_default() };
-    // A call that does not wait gains nothing from a group.
-    let prepared = prepare::<B>(&start.manager, &fleet, grouping, &items).and_then(|ready| {
-        if ready.is_some() && start.settings.timeout.is_zero() { Err(None) } else { Ok(ready) }
-    });
-    let (items, body, _section) = match prepared {
-        Ok(Some((groups, json))) => {
-            let shared = Shared {
-                manager: Arc::clone(&start.manager),
-                runtime: start.runtime.clone(),
-                groups,
-                fleet: fleet.clone(),
-                grouping,
-            };
-            match post(shared, &start, items, body, json).await {
-                Reply::Delivered(delivery) => return checked(delivery.receive()?, &fleet.key),
-                Reply::Encoded(line, call) => {
-                    return decoded(&line, call.items.count(), &fleet.key);
-                }
-                Reply::Returned(call) => {
-                    start.manager.counts.went_local.fetch_add(1, Ordering::Relaxed);
-                    // A drain that waits for the call has to admit it.
-                    start.settings.is_enclosed |= call.section.is_some();
-                    (call.items, call.body, call.section)
+
+    let start = Start::new::<G, B>(manager, key, options)?;
+    let json = json::encode(&items);
+    let caller = Caller { start, grouping, function: Function::of::<I, G, B>() };
+
+    let returned = caller.call(Arguments::new(items, body), json).await?;
+    Ok(erased::restore_returned(returned))
+}
+
+/// The part of a call that runs in its caller's future.
+struct Caller {
+    start: Start,
+    grouping: Grouping,
+    function: Function,
+}
+
+enum Route {
+    Post { groups: Arc<dyn Groups>, json: String },
+    InMemory,
+    Local { warning: Option<String> },
+}
+
+impl Caller {
+    /// Boxed, since the user's crate would otherwise compile this future.
+    fn call(
+        self,
+        arguments: Arguments,
+        json: Result<String, String>,
+    ) -> BoxFuture<'static, Result<Returned, LockError>> {
+        Box::pin(async move {
+            match self.route(arguments.items.len(), json) {
+                Route::Post { groups, json } => self.in_fleet(groups, arguments, json).await,
+                Route::InMemory => self.in_this_process(arguments).await,
+                Route::Local { warning } => {
+                    if let Some(warning) = warning {
+                        warn_once(&self.start.manager, &self.fleet(), &warning);
+                    }
+                    self.go_local(arguments).await
                 }
             }
+        })
+    }
+
+    fn fleet(&self) -> Fleet {
+        Fleet {
+            key: self.start.key.clone(),
+            name: self.grouping.fleet.unwrap_or_default(),
+            function: self.start.function,
         }
-        Ok(None) => (items, body, None),
-        Err(reason) => {
-            start.manager.counts.went_local.fetch_add(1, Ordering::Relaxed);
-            reason.inspect(|reason| warn_once(&start.manager, &fleet, reason));
-            (items, body, None)
+    }
+
+    fn route(&self, items: usize, json: Result<String, String>) -> Route {
+        let Start { manager, key, settings, .. } = &self.start;
+        let warn = |warning| Route::Local { warning: Some(warning) };
+
+        let json = match json {
+            Ok(json) => json,
+            Err(why) => return warn(format!("its items do not survive a JSON round trip: {why}")),
+        };
+        if json.len() > GROUP_BYTES || items > self.grouping.most_items {
+            return Route::Local { warning: None };
         }
-    };
-    checked(in_this_process(start, grouping, items, body).await?, &fleet.key)
-}
 
-/// Returns the store and the items as JSON, or `None` in memory. `Err` means that the call goes
-/// local, and may have a reason to log.
-#[expect(clippy::type_complexity, reason = "it has one caller")]
-fn prepare<B: 'static>(
-    manager: &Core,
-    fleet: &Fleet,
-    grouping: Grouping,
-    items: &(impl Items + Json),
-) -> Result<Option<(Arc<dyn Groups>, String)>, Option<String>> {
-    if !is_first_function::<B>(fleet) {
-        return Err(Some(
-            "another function of this program has the same `fleet` name, and its keys begin with the same word".to_owned(),
-        ));
-    }
-    let json = json::encode(items)
-        .map_err(|why| format!("its items do not survive a JSON round trip: {why}"))?;
-    if json.len() > GROUP_BYTES || items.count() > grouping.most_items {
-        return Err(None);
-    }
-    let Some(groups) = &manager.backend.groups else { return Ok(None) };
-    let groups = groups.clone().map_err(|error| error.to_string())?;
-    manager.backend.store.watch(&fleet.key);
-    if manager.backend.store.pushes(&fleet.key) == Pushes::Unavailable {
-        return Err(Some("the server sends this manager no notifications".to_owned()));
-    }
-    if manager.fleets.denied_until.lock().is_some_and(|until| Instant::now() < until) {
-        return Err(None);
-    }
-    Ok(Some((groups, json)))
-}
+        let groups = match &manager.backend.groups {
+            None => return Route::InMemory,
+            Some(Err(error)) => return warn(error.to_string()),
+            Some(Ok(groups)) => Arc::clone(groups),
+        };
 
-/// Whether `B` is the body that has used this name first, on keys that could be equal to this one.
-fn is_first_function<B: 'static>(fleet: &Fleet) -> bool {
-    /// The first function for each prefix.
-    type Functions = Vec<(String, TypeId)>;
-    static FIRST: LazyLock<Mutex<HashMap<&str, Functions>>> = LazyLock::new(Mutex::default);
-    let (prefix, mut first) =
-        (fleet.key.as_str().split(':').next().unwrap_or_default(), FIRST.lock());
-    let functions = first.entry(fleet.name).or_default();
-    let found = functions.iter().find(|(used, _)| used == prefix).map(|(_, body)| *body);
-    functions.extend(found.is_none().then(|| (prefix.to_owned(), TypeId::of::<B>())));
-    found.is_none_or(|body| body == TypeId::of::<B>())
-}
+        manager.backend.store.watch(key);
+        if manager.backend.store.pushes(key) == Pushes::Unavailable {
+            return warn("the server sends this manager no notifications".to_owned());
+        }
 
-/// Puts a call into its list, and waits for its reply. Until the poster has taken the call,
-/// dropping the future withdraws it.
-async fn post<I, G, B>(
-    shared: Shared,
-    start: &Start,
-    items: I,
-    body: B,
-    json: String,
-) -> Reply<I, B, B::Output>
-where
-    I: Items + Json,
-    G: Guard,
-    B: Body<I, G, Output: Results<One: Json>>,
-{
-    let reply = Arc::new(Slot::default());
-    let call = Call {
-        items,
-        body,
-        json,
-        settings: start.settings,
-        started: start.started,
-        context: CallContext::current(),
-        enclosing: scope::enclosing().iter().filter_map(Reentry::for_task).collect(),
-        section: None,
-        reply: Arc::downgrade(&reply),
-    };
-    let name = ListName {
-        runtime: start.runtime.id(),
-        call: TypeId::of::<Call<I, B, B::Output>>(),
-        key: start.key.clone(),
-    };
-    let place = Place::new(&start.manager, name, call);
-    poster::wake::<I, G, B>(shared, &place.name);
-    reply.take().await
+        let denied_until = *manager.fleets.denied_until.lock();
+        let is_denied = denied_until.is_some_and(|until| Instant::now() < until);
+        // A call that does not wait gains nothing from a group.
+        if is_denied || settings.timeout.is_zero() {
+            return Route::Local { warning: None };
+        }
+
+        Route::Post { groups, json }
+    }
+
+    async fn in_fleet(
+        mut self,
+        groups: Arc<dyn Groups>,
+        arguments: Arguments,
+        json: String,
+    ) -> Result<Returned, LockError> {
+        let key = &self.start.key;
+        let span = Span::new(
+            || tracing::debug_span!("cache_lock.fleet", %key, waited = Empty, outcome = Empty),
+        );
+
+        let reply = self.post(groups, arguments, json).await;
+        let waited = self.start.started.elapsed();
+
+        let result = match reply {
+            Reply::Delivered(delivery) => {
+                delivery.receive().and_then(|returned| checked(returned, self.function, key))
+            }
+            Reply::Encoded(line, call) => self.decode(&line, call.items()),
+            Reply::Returned(call) => {
+                span.record(waited, "returned");
+                drop(span);
+
+                // A drain that waits for the call has to admit it.
+                self.start.settings.is_enclosed |= call.section.is_some();
+                return self.go_local(call.arguments).await;
+            }
+        };
+
+        span.record(waited, if matches!(result, Ok(Ok(_))) { "served" } else { "failed" });
+        if let Err(error) = &result {
+            let _entered = span.enter();
+            log::debug!(%key, ?waited, %error, "group failed");
+        }
+        result
+    }
+
+    /// Puts a call into its list, and waits for its reply. Until the poster has taken the call, its
+    /// timeout or a drop of the future withdraws it.
+    async fn post(&self, groups: Arc<dyn Groups>, arguments: Arguments, json: String) -> Reply {
+        let Start { manager, runtime, key, settings, started, function } = &self.start;
+        let _waiter = manager.counts.waiter(key);
+
+        let reply = Arc::new(Slot::default());
+        let call = Call {
+            arguments,
+            json,
+            settings: *settings,
+            started: *started,
+            runtime: runtime.clone(),
+            context: CallContext::current(),
+            enclosing: scope::enclosing().iter().filter_map(Reentry::for_task).collect(),
+            section: None,
+            reply: Arc::downgrade(&reply),
+        };
+        let deadline = call.deadline();
+
+        let name = ListName { runtime: None, function: *function, key: key.clone() };
+        let place = Place::new(manager, name, Box::new(call));
+        poster::wake(manager, &place.name, || Shared {
+            manager: Arc::clone(manager),
+            groups,
+            fleet: self.fleet(),
+            function: self.function,
+            most_items: self.grouping.most_items,
+        });
+
+        if let Some(reply) = manager.driver.within(deadline, reply.take()).await {
+            return reply;
+        }
+
+        if let Some(call) = place.take() {
+            call.give_back();
+        }
+        reply.take().await
+    }
+
+    fn decode(&self, line: &[u8], items: usize) -> Result<Returned, LockError> {
+        match (self.function.decode_results)(line) {
+            Some(results) if results.len() == items => Ok(Ok(results)),
+            _ => Err(LockError::group_failed(&self.start.key, OTHER_TYPE)),
+        }
+    }
+
+    async fn go_local(self, arguments: Arguments) -> Result<Returned, LockError> {
+        self.start.manager.counts.went_local.fetch_add(1, Ordering::Relaxed);
+        self.in_this_process(arguments).await
+    }
+
+    async fn in_this_process(self, arguments: Arguments) -> Result<Returned, LockError> {
+        let key = self.start.key.clone();
+        let function = self.function;
+
+        checked(self.local_group(arguments).await?, function, &key)
+    }
+
+    fn local_group(self, arguments: Arguments) -> BoxFuture<'static, Result<Returned, LockError>> {
+        let Self { start, grouping, function } = self;
+        let Arguments { items, body } = arguments;
+
+        if function.is_fenced {
+            Box::pin(in_this_process::<_, LockGuard, _>(start, grouping, items, body))
+        } else {
+            Box::pin(in_this_process::<_, UnfencedGuard, _>(start, grouping, items, body))
+        }
+    }
 }
 
 /// A result that JSON would change is an error in every process, so that it shows in a test with a
 /// single one.
-fn checked<R: Results<One: Json>>(returned: R, key: &LockKey) -> Result<R, LockError> {
-    let results = returned.split();
-    if let Ok(results) = &results {
-        json::encode_results(results).map_err(|reason| group_failed(key, &reason))?;
+fn checked(returned: Returned, function: Function, key: &LockKey) -> Result<Returned, LockError> {
+    if let Ok(results) = &returned
+        && let Err(reason) = function.encode_results(results)
+    {
+        return Err(LockError::group_failed(key, &reason));
     }
-    Ok(R::join(results))
-}
 
-fn decoded<R: Results<One: Json>>(
-    line: &[u8],
-    items: usize,
-    key: &LockKey,
-) -> Result<R, LockError> {
-    match serde_json::from_slice::<Vec<R::One>>(line) {
-        Ok(results) if results.len() == items => Ok(R::join(Ok(results))),
-        _ => Err(group_failed(
-            key,
-            "its results have another type; change the name of `fleet` whenever a type changes",
-        )),
-    }
+    Ok(returned)
 }

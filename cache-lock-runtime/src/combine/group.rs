@@ -12,7 +12,7 @@ use super::{
     caller::Caller,
 };
 use crate::{
-    engine::{reentry::Reentry, scope},
+    engine::{manager_core::Core, reentry::Reentry, scope},
     task::{
         CallContext, Receiver, Section,
         cancel::cancellable,
@@ -61,7 +61,8 @@ pub(super) fn start<I: Items, G: Guard, B: Body<I, G>>(
     let mut calls = calls.into_iter();
     let Some(Call { mut items, body, context, .. }) = calls.next() else { return };
     let lock = guard.unfenced();
-    let receiver = Callers { key: lock.key().clone(), waiting, grouping };
+    let receiver =
+        Callers { manager: Arc::clone(lock.manager()), key: lock.key().clone(), waiting, grouping };
     lock.manager().counts.group(lock.key(), receiver.items());
     let task = Section { guard, enclosing, receiver }.task(context, move |guard| async move {
         let take_items = |call: Call<I, B, _>| {
@@ -85,6 +86,7 @@ pub(super) fn start<I: Items, G: Guard, B: Body<I, G>>(
 
 /// The callers of a group in the order of their items, each with its number of items.
 struct Callers<R> {
+    manager: Arc<Core>,
     key: LockKey,
     waiting: Vec<(Weak<Caller<R>>, usize)>,
     grouping: Grouping,
@@ -97,7 +99,7 @@ impl<R> Callers<R> {
 
     /// Gives `of_oldest` to the oldest caller that still waits, and `GroupFailed` to all others.
     fn fail(&mut self, of_oldest: Option<Outcome<R>>, reason: &str) {
-        let error = LockError::GroupFailed { key: self.key.clone(), reason: reason.into() };
+        let error = LockError::group_failed(&self.key, reason);
         // A typed error cannot reach another process, and callers should not depend on where their
         // group has run.
         let of_oldest =
@@ -106,6 +108,8 @@ impl<R> Callers<R> {
     }
 
     fn fail_with(&mut self, mut of_oldest: Option<Outcome<R>>, error: &LockError) {
+        self.manager.counts.failed_group(&self.key);
+
         let failure = Failure::new(&self.key, error.to_string());
         for caller in self.waiting.drain(..).filter_map(|(caller, _)| caller.upgrade()) {
             let outcome = of_oldest.take().unwrap_or_else(|| Outcome::Failed(error.clone()));

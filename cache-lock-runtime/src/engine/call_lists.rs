@@ -10,13 +10,14 @@ use tokio::runtime;
 
 use crate::{types::key::LockKey, util::mutex::Mutex};
 
-/// Which calls may share a group. With the runtime in it, no caller depends on another runtime,
-/// which may have stopped.
+/// Which calls may share a group.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct ListName {
-    pub(crate) runtime: runtime::Id,
-    /// The type of the calls, which differs for each function and each instance of a generic one.
-    pub(crate) call: TypeId,
+    /// With this, no caller depends on another runtime, which may have stopped. `None` for the
+    /// calls that `fleet` posts, since they are returned if their body does not start.
+    pub(crate) runtime: Option<runtime::Id>,
+    /// The type of the body, which differs for each function and each instance of a generic one.
+    pub(crate) function: TypeId,
     pub(crate) key: LockKey,
 }
 
@@ -72,5 +73,5 @@ impl CallLists {
 }
 
 fn calls_of<C: 'static>(list: &mut Box<dyn Any + Send>) -> &mut BTreeMap<u64, C> {
-    list.downcast_mut().expect("the name of a list includes the type of its calls")
+    list.downcast_mut().expect("the name of a list determines the type of its calls")
 }

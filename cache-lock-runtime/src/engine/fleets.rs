@@ -50,7 +50,7 @@ impl Fleets {
         watch.changed.notify();
     }
 
-    /// Lets the tasks notice a shutdown.
+    /// Lets the tasks notice a drain or a shutdown.
     pub(crate) fn wake_all(&self) {
         let posters = Vec::from_iter(self.posters.lock().values().cloned());
         posters.iter().for_each(|poster| poster.notify());

@@ -13,7 +13,7 @@ use crate::{
 
 #[derive(Default)]
 pub(crate) struct Sections {
-    count: Arc<WaitGroup>,
+    count: WaitGroup,
     /// The number of sections without a lease, by key.
     unleased: Mutex<BTreeMap<LockKey, usize>>,
 }
@@ -38,14 +38,8 @@ impl Sections {
         }
     }
 
-    /// Counts work that has no lease, without a key for the log.
-    #[cfg(feature = "serde")]
-    pub(crate) fn enter(&self) -> crate::util::wait_group::Entered {
-        self.count.enter()
-    }
-
     /// Counts work that has no lease.
-    pub(crate) fn enter_for(self: &Arc<Self>, key: &LockKey) -> UnleasedSection {
+    pub(crate) fn enter(self: &Arc<Self>, key: &LockKey) -> UnleasedSection {
         *self.unleased.lock().entry(key.clone()).or_default() += 1;
         self.count.begin();
 

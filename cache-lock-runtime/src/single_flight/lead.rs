@@ -121,7 +121,7 @@ where
         mut computing: Pin<&mut F>,
     ) -> Result<F::Output, LockError> {
         // A drain may have begun while this caller waited for the lead.
-        let _section = self.manager.sections.enter_for(&self.id.key);
+        let _section = self.manager.sections.enter(&self.id.key);
         if self.is_refused() {
             return Err(LockError::ShutDown);
         }

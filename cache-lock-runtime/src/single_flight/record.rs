@@ -11,7 +11,7 @@ use crate::{
     types::{error::LockError, key::LockKey},
     util::{
         clock::Instant,
-        fingerprint::{CHANGED_BY_JSON, fingerprint},
+        fingerprint::{fingerprint, why_changed},
         log,
     },
 };
@@ -139,7 +139,7 @@ impl<T> ValueRecord<T> {
             .and_then(|read| Ok((self.fingerprint)(&read)? == (self.fingerprint)(value)?));
         match is_same {
             Ok(true) => Destination::Store(text),
-            Ok(false) => not_kept(&CHANGED_BY_JSON),
+            Ok(false) => not_kept(&why_changed(&text)),
             Err(error) => not_kept(&format_args!("it cannot be read back: {error}")),
         }
     }

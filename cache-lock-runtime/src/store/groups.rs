@@ -1,15 +1,20 @@
 //! The records through which the calls of several processes form one group. See
 //! `docs/internals/protocol.md#fleet-groups`.
 
-use std::time::Duration;
+use std::{any::TypeId, time::Duration};
 
 use super::{BoxFuture, Response};
 use crate::{protocol::messages::AcquireError, types::key::LockKey, util::clock::Instant};
 
-/// How long a group's record outlasts its last renewal, or its verdict. The scripts have the same
-/// constant.
+// The scripts have the same constants.
+
+/// How long a group's record outlasts its last renewal.
 pub(crate) const GROUP_LIFETIME: Duration = Duration::from_secs(5);
-/// The most bytes of JSON that the members of a group may post. The scripts have the same constant.
+/// After this time without a renewal, a leader may be dead.
+pub(crate) const MISSED_RENEWALS: Duration = Duration::from_millis(500);
+/// How long a verdict waits for members that cannot reach the server.
+pub(crate) const VERDICT_LIFETIME: Duration = Duration::from_secs(20);
+/// The most bytes of JSON that the members of a group may post.
 pub(crate) const GROUP_BYTES: usize = 1 << 20;
 
 /// The calls that may share a group.
@@ -17,6 +22,8 @@ pub(crate) const GROUP_BYTES: usize = 1 << 20;
 pub(crate) struct Fleet {
     pub(crate) key: LockKey,
     pub(crate) name: &'static str,
+    /// The type of the body. It is the same in all processes that run one build of a program.
+    pub(crate) function: TypeId,
 }
 
 /// The calls that one `join` posts.

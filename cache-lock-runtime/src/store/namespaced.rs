@@ -79,7 +79,7 @@ impl<T: ?Sized> Namespaced<T> {
 
     #[cfg(feature = "serde")]
     fn fleet(&self, fleet: &Fleet) -> Fleet {
-        Fleet { key: self.qualify(&fleet.key), name: fleet.name }
+        Fleet { key: self.qualify(&fleet.key), ..*fleet }
     }
 
     #[cfg(feature = "serde")]

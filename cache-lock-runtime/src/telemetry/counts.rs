@@ -42,6 +42,8 @@ pub struct LockStats {
     pub groups: u64,
     /// The items of those groups. Divide it by `groups` for their mean size.
     pub group_items: u64,
+    /// Those groups that have produced no results. With `fleet`, only the leader counts a group.
+    pub failed_groups: u64,
     /// Calls of functions with `fleet` that could form a group only within this process. A store in
     /// memory counts only those that could not have been sent.
     pub went_local: u64,
@@ -56,6 +58,7 @@ pub(crate) struct Counts {
     lost: AtomicU64,
     groups: AtomicU64,
     group_items: AtomicU64,
+    failed_groups: AtomicU64,
     pub(crate) went_local: AtomicU64,
     lease_events: [AtomicU64; LeaseEvent::COUNT],
     pub(super) metrics: LockMetrics,
@@ -70,6 +73,7 @@ impl Counts {
             lost: AtomicU64::new(0),
             groups: AtomicU64::new(0),
             group_items: AtomicU64::new(0),
+            failed_groups: AtomicU64::new(0),
             went_local: AtomicU64::new(0),
             lease_events: Default::default(),
             metrics: LockMetrics::new(),
@@ -136,6 +140,11 @@ impl Counts {
         self.metrics.group(self.metrics.prefix(key), items as u64);
     }
 
+    pub(crate) fn failed_group(&self, key: &LockKey) {
+        self.failed_groups.fetch_add(1, Ordering::Relaxed);
+        self.metrics.failed_group(self.metrics.prefix(key));
+    }
+
     pub(crate) fn lease_event(&self, key: &LockKey, event: LeaseEvent) {
         self.lease_events[event as usize].fetch_add(1, Ordering::Relaxed);
         self.metrics.lease_event(self.metrics.prefix(key), event);
@@ -150,6 +159,7 @@ impl Counts {
             lost: self.lost.load(Ordering::Relaxed),
             groups: self.groups.load(Ordering::Relaxed),
             group_items: self.group_items.load(Ordering::Relaxed),
+            failed_groups: self.failed_groups.load(Ordering::Relaxed),
             went_local: self.went_local.load(Ordering::Relaxed),
             handed_over: event(LeaseEvent::HandedOver),
             retained: event(LeaseEvent::Retained),

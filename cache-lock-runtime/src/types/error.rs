@@ -212,6 +212,9 @@ pub enum LockError {
         key: LockKey,
         /// The text of the body's error or panic, or what else went wrong.
         reason: Arc<str>,
+        /// With `fleet`, the process that led the group, as `host.pid` or `host.pid (label)`. `None`
+        /// if the failure arose in the caller's process, outside a fleet group.
+        leader: Option<Arc<str>>,
     },
 
     /// A function with `combine` or `on_drop = "finish"` was called outside a tokio runtime,
@@ -220,6 +223,10 @@ pub enum LockError {
 }
 
 impl LockError {
+    pub(crate) fn group_failed(key: &LockKey, reason: &str) -> Self {
+        Self::GroupFailed { key: key.clone(), reason: reason.into(), leader: None }
+    }
+
     pub(crate) fn invalid_name(option: &'static str, value: &str, limit: &'static str) -> Self {
         // A URL that was put here by mistake may contain a password.
         let value = value.split_inclusive("://").next().unwrap_or_default();
@@ -294,6 +301,10 @@ impl LockError {
     /// Before you retry such a call, check what it has done, or make it idempotent. After any other
     /// error the body has not started, so a retry is safe, and [`is_retryable`](Self::is_retryable)
     /// says whether it is worthwhile.
+    ///
+    /// With `fleet`, another process may run an item even after its call has failed, as after a
+    /// shutdown. A check before the retry can therefore miss it. Only an ID in the item, which the
+    /// body recognises, makes that retry safe.
     ///
     /// It concerns only the call that produced the error. A body that passes on the error of an
     /// inner call has itself run up to that call.
@@ -387,7 +398,7 @@ mod tests {
         assert!(!backend(BackendErrorKind::Timeout).is_contended());
         let lost = LockError::Lost { key: key.clone(), reason: LostReason::Expired };
         assert!(lost.is_lost() && !lost.is_retryable());
-        let group = LockError::GroupFailed { key: key.clone(), reason: "a panic".into() };
+        let group = LockError::group_failed(&key, "a panic");
         assert!(lost.may_have_taken_effect() && group.may_have_taken_effect());
         let ticket = LockError::Lost { key: key.clone(), reason: LostReason::TicketOver };
         for error in [contended, backend(BackendErrorKind::Stalled), LockError::ShutDown, ticket] {

@@ -299,6 +299,7 @@ impl LockOptions {
             fair: self.fair.unwrap_or(false),
             is_in_set: false,
             is_enclosed: false,
+            is_counted: true,
             is_term: self.is_term,
         };
         check_lease("expire", settings.expire)?;
@@ -461,6 +462,9 @@ pub(crate) struct Settings {
     pub(crate) is_in_set: bool,
     /// The caller runs in a body of the same manager, so a drain admits it.
     pub(crate) is_enclosed: bool,
+    /// The metrics count this wait and its refusal. The leader of a fleet group leaves that to its
+    /// calls.
+    pub(crate) is_counted: bool,
     /// The section is a leader's term, which is meant to last.
     pub(crate) is_term: bool,
 }

@@ -15,9 +15,20 @@ use serde::ser::{self, Serialize};
 
 type Error = serde_json::Error;
 
-/// Why a value that was encoded and decoded has another fingerprint.
-pub(crate) const CHANGED_BY_JSON: &str = "it reads back as a different value: JSON has no NaN, no infinity, and one `null` \
-                                          for `None`, `Some(None)` and `()`";
+const TYPES_CHANGE: &str = "it reads back as a different value; JSON does not keep the types inside a \
+                            dynamic value, such as an Int64 or a `Binary` in a BSON document, so use a \
+                            struct with typed fields";
+const NULL_IS_AMBIGUOUS: &str =
+    "JSON also has one `null` for NaN, infinity, `None`, `Some(None)` and `()`";
+
+/// The possible reasons why a value has another fingerprint when it is read from this JSON.
+pub(crate) fn why_changed(json: &str) -> String {
+    if json.contains("null") {
+        format!("{TYPES_CHANGE}; {NULL_IS_AMBIGUOUS}")
+    } else {
+        TYPES_CHANGE.to_owned()
+    }
+}
 
 /// Returns a hash that is equal for values that serde cannot distinguish.
 pub(crate) fn fingerprint<T: Serialize + ?Sized>(value: &T) -> Result<u64, Error> {

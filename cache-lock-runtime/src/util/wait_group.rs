@@ -1,9 +1,6 @@
 //! A count of running work whose end can be awaited.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
-};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
 use super::signal::Signal;
 
@@ -15,22 +12,7 @@ pub(crate) struct WaitGroup {
     last_ended: Signal,
 }
 
-/// Counts as running work until it is dropped.
-#[must_use]
-pub(crate) struct Entered(Arc<WaitGroup>);
-
-impl Drop for Entered {
-    fn drop(&mut self) {
-        self.0.end();
-    }
-}
-
 impl WaitGroup {
-    pub(crate) fn enter(self: &Arc<Self>) -> Entered {
-        self.begin();
-        Entered(Arc::clone(self))
-    }
-
     pub(crate) fn begin(&self) {
         self.running.fetch_add(1, SeqCst);
     }

@@ -1,7 +1,9 @@
 //! Groups that span managers.
 
+mod backlog;
 mod failures;
 mod input;
+mod outages;
 
 use std::{
     pin::Pin,
@@ -10,7 +12,7 @@ use std::{
 };
 
 use cache_lock::{LockError, LockGuard, LockManager, LockOptions, cache_lock};
-use test_support::{LONG_LEASE, RedisServer, Reply, eventually};
+use test_support::{LONG_LEASE, Proxy, RedisServer, Reply, eventually};
 use tokio::{sync::Semaphore, task::JoinHandle, time::sleep};
 
 use crate::common::{
@@ -32,13 +34,15 @@ simulated! {
 const KEY: &str = "stock:7";
 /// The body fails for this item.
 const BAD: u32 = 666;
-/// How long a group's record outlasts its last renewal or its verdict.
+/// How long a group's record outlasts its last renewal.
 const GROUP_LIFETIME: Duration = Duration::from_secs(5);
+const VERDICT_LIFETIME: Duration = Duration::from_secs(20);
 
-/// Each body waits for a permit of `gate`.
+/// Each body waits for a permit of `gate`, and then for `work`.
 struct Shop {
     groups: Mutex<Vec<Vec<u32>>>,
     gate: Semaphore,
+    work: Duration,
 }
 
 #[derive(Debug)]
@@ -72,6 +76,10 @@ async fn sell(
 ) -> Sold {
     shop.groups.lock().expect("no panic").push(buyers.clone());
     drop(shop.gate.acquire().await);
+    if !shop.work.is_zero() {
+        sleep(shop.work).await;
+    }
+
     if buyers.contains(&BAD) {
         return Err(Error::BadItem);
     }
@@ -80,7 +88,11 @@ async fn sell(
 
 impl Shop {
     fn open() -> Arc<Self> {
-        Arc::new(Self { groups: Mutex::default(), gate: Semaphore::new(1) })
+        Self::slow(Duration::ZERO)
+    }
+
+    fn slow(work: Duration) -> Arc<Self> {
+        Arc::new(Self { groups: Mutex::default(), gate: Semaphore::new(1), work })
     }
 
     fn groups(&self) -> Vec<Vec<u32>> {
@@ -128,6 +140,20 @@ fn builder() -> cache_lock::LockManagerBuilder {
     LockManager::builder().expire(LONG_LEASE)
 }
 
+fn is_group_failed(sold: &Sold, text: &str) -> bool {
+    matches!(sold, Err(Error::Lock(LockError::GroupFailed { reason, .. })) if reason.contains(text))
+}
+
+/// Returns the ID of the open group.
+fn open_group(server: &RedisServer) -> String {
+    let pointer = server.cli(&["KEYS", "stock:{stock:7}:sell-v1*.open:result"]);
+    server.cli(&["GET", &pointer])
+}
+
+async fn connect_through(server: &RedisServer, proxy: &Proxy) -> LockManager {
+    builder().connect(&server.url_through(proxy.port())).await.expect("it runs")
+}
+
 /// Three managers, and a lock of a fourth behind which their calls gather.
 async fn gathering(fleet: &Fleet) -> ([LockManager; 3], LockGuard) {
     let holder = fleet.manager().await.lock(KEY).await.expect("it is free");
@@ -162,7 +188,7 @@ async fn calls_of_all_managers_share_a_group(fleet: Fleet) {
     }
     assert_eq!(Arc::strong_count(&shop), 1);
 
-    sleep(GROUP_LIFETIME).await;
+    sleep(VERDICT_LIFETIME).await;
     assert_eq!(fleet.records(), 0, "the group's record has expired");
 }
 

@@ -147,7 +147,7 @@ async fn shares_count_by_their_kind(fleet: Fleet) {
 async fn groups_count_with_their_items(fleet: Fleet) {
     #[cache_lock::cache_lock(prefix = "job", combine = items)]
     async fn run(items: Vec<u8>) -> Result<Vec<u8>, cache_lock::LockError> {
-        Ok(items)
+        if items == [0] { Ok(Vec::new()) } else { Ok(items) }
     }
 
     let recorder = recorder();
@@ -158,6 +158,9 @@ async fn groups_count_with_their_items(fleet: Fleet) {
     }
     assert_eq!(number(&recorder, "cache_lock_groups_total{prefix=job}"), 2.0);
     assert_eq!(number(&recorder, "cache_lock_group_items_total{prefix=job}"), 3.0);
+
+    locks.scope(run(vec![0])).await.expect_err("a result is missing");
+    assert_eq!(number(&recorder, "cache_lock_failed_groups_total{prefix=job}"), 1.0);
 }
 
 async fn cancelled_waiter_leaves_the_gauge(fleet: Fleet) {

@@ -7,6 +7,7 @@ mod calls;
 mod history;
 mod plan;
 mod rules;
+mod sale;
 mod search;
 mod seed;
 mod time;
@@ -41,6 +42,10 @@ struct Arguments {
     /// Stops at the first seed that fails
     #[arg(long)]
     fail_fast: bool,
+
+    /// Measures a sale in 1,000 processes instead of searching; needs `ulimit -n 4096`
+    #[arg(long, exclusive = true)]
+    sale: bool,
 }
 
 fn parse_seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
@@ -58,9 +63,14 @@ fn parse_seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
 }
 
 fn main() -> ExitCode {
-    let Arguments { seeds, replay, threads, fail_fast } = Arguments::parse();
+    let Arguments { seeds, replay, threads, fail_fast, sale } = Arguments::parse();
     if !test_support::simulation::IS_SUPPORTED {
         test_support::leave_out("simulated time needs Linux");
+        return ExitCode::SUCCESS;
+    }
+
+    if sale {
+        println!("{}", sale::report());
         return ExitCode::SUCCESS;
     }
 

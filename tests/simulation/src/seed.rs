@@ -79,16 +79,21 @@ pub(crate) fn run(seed: u64, mode: Mode) -> Verdict {
     receiver.recv_timeout(limit).unwrap_or_else(|_| Verdict::unfinished("a task spins or blocks"))
 }
 
-fn judge(seed: u64) -> Verdict {
-    let plan = Plan::new(seed);
+/// Runs a future on simulated time.
+pub(crate) fn simulate<F: Future>(seed: u64, future: F) -> F::Output {
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
 
-    let history = runtime.expect("a runtime").block_on(async {
+    runtime.expect("a runtime").block_on(async {
         let _network = Network::start(seed);
         let _clock = cache_lock::testing::simulate(seed, simulation::connect);
 
-        LocalSet::new().run_until(timeout(ms(SIMULATED_LIMIT), execute(&plan))).await
-    });
+        LocalSet::new().run_until(future).await
+    })
+}
+
+fn judge(seed: u64) -> Verdict {
+    let plan = Plan::new(seed);
+    let history = simulate(seed, async { timeout(ms(SIMULATED_LIMIT), execute(&plan)).await });
     let Ok(history) = history else { return Verdict::unfinished("a call or a drain never ends") };
 
     Verdict {

@@ -54,7 +54,9 @@ pub(crate) fn write(options: &Options, results: &[Results<'_>]) -> Result<(), Er
             pages.push((docs.join("benchmarks.md"), markdown::summary(options, locks)));
             pages.push((charts.join("tables.md"), markdown::tables(locks)));
         }
-        pages.extend(sale.map(|sale| (charts.join("sale.md"), sale::page(sale))));
+        if let Some(sale) = sale {
+            pages.push((charts.join("sale.md"), sale::page(sale, &sale::simulated()?)));
+        }
         let readme = docs.canonicalize()?.with_file_name("README.md");
         if let Ok(old) = fs::read_to_string(&readme) {
             let new = readme::updated(&old, locks, sale);

@@ -48,6 +48,9 @@ impl LockManager {
         // In a forked process, the sections belong to the parent.
         if self.core.driver.check_process().is_ok() {
             self.core.queues.drain();
+            #[cfg(feature = "serde")]
+            self.core.fleets.wake_all();
+
             running = self.wait_for_sections(Instant::now() + grace).await;
         }
 

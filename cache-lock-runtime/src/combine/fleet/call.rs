@@ -7,16 +7,16 @@ use std::{
 
 use tokio::runtime::Handle;
 
+use super::erased::{Arguments, Function, Returned};
 use crate::{
-    combine::group::Grouping,
-    engine::{manager_core::Core, reentry::Reentry},
+    engine::{manager_core::Core, reentry::Reentry, sections::UnleasedSection},
     store::groups::{Fleet, Groups},
     task::{
         CallContext,
         outcome::{Delivery, Failure, Outcome},
     },
-    types::{error::LockError, key::LockKey, options::Settings},
-    util::{catch_panic::catch_panic, clock::Instant, log, slot::Slot, wait_group::Entered},
+    types::{error::LockError, label, options::Settings, owner::process_in},
+    util::{catch_panic::catch_panic, clock::Instant, log, slot::Slot},
 };
 
 /// How often a leader renews its group, and a member reads it without a push.
@@ -26,70 +26,94 @@ pub(super) const PERIOD: Duration = Duration::from_millis(200);
 #[derive(Clone)]
 pub(super) struct Shared {
     pub(super) manager: Arc<Core>,
-    pub(super) runtime: Handle,
     pub(super) groups: Arc<dyn Groups>,
     pub(super) fleet: Fleet,
-    pub(super) grouping: Grouping,
-}
-
-pub(super) struct Call<I, B, R> {
-    pub(super) items: I,
-    /// It owns the call's other arguments.
-    pub(super) body: B,
-    pub(super) json: String,
-    pub(super) settings: Settings,
-    pub(super) started: Instant,
-    pub(super) context: CallContext,
-    pub(super) enclosing: Vec<Reentry>,
-    /// Makes a drain wait for a call that was posted.
-    pub(super) section: Option<Entered>,
-    pub(super) reply: Weak<Slot<Reply<I, B, R>>>,
-}
-
-pub(super) enum Reply<I, B, R> {
-    /// The call has not run, and never will unless it goes local.
-    Returned(Call<I, B, R>),
-    /// Another group has run the call, and these are its results as JSON.
-    Encoded(Vec<u8>, Call<I, B, R>),
-    Delivered(Delivery<R>),
-}
-
-impl<I: Send + 'static, B: Send + 'static, R: Send + 'static> Call<I, B, R> {
-    pub(super) fn give_back(self, shared: &Shared) {
-        self.reply_with(shared, Reply::Returned);
-    }
-
-    pub(super) fn fail(self, shared: &Shared, error: LockError, failure: &Arc<Failure>) {
-        let delivery =
-            Delivery { outcome: Outcome::Failed(error), failure: Some(Arc::clone(failure)) };
-        self.reply_with(shared, |mut call| {
-            call.section = None;
-            shared.discard(call);
-            Reply::Delivered(delivery)
-        });
-    }
-
-    /// Ends the call's hold on its enclosing locks, which its caller still has if it is waiting.
-    pub(super) fn reply_with(
-        mut self,
-        shared: &Shared,
-        reply: impl FnOnce(Self) -> Reply<I, B, R>,
-    ) {
-        self.enclosing.clear();
-        let slot = self.reply.upgrade();
-        self.section.take_if(|_| slot.is_none());
-        let reply = reply(self);
-        match slot {
-            Some(slot) => catch_panic(move || slot.put(reply)),
-            None => shared.discard(reply),
-        }
-    }
+    pub(super) function: Function,
+    pub(super) most_items: usize,
 }
 
 impl Shared {
+    /// The ID of a group is an owner token of its leader.
+    pub(super) fn group_failed(&self, group: &str, reason: &str) -> LockError {
+        let leader = process_in(group).map(|process| match label::of_token(group) {
+            Some(label) => format!("{process} ({label})").into(),
+            None => process.into(),
+        });
+
+        LockError::GroupFailed { key: self.fleet.key.clone(), reason: reason.into(), leader }
+    }
+}
+
+pub(super) struct Call {
+    pub(super) arguments: Arguments,
+    pub(super) json: String,
+    pub(super) settings: Settings,
+    pub(super) started: Instant,
+    pub(super) runtime: Handle,
+    pub(super) context: CallContext,
+    pub(super) enclosing: Vec<Reentry>,
+    /// Makes a drain wait for a call that was posted.
+    pub(super) section: Option<UnleasedSection>,
+    pub(super) reply: Weak<Slot<Reply>>,
+}
+
+pub(super) enum Reply {
+    /// The call has not run, and never will unless it goes local.
+    Returned(Call),
+    /// The call has run as a member, and these are its results as JSON.
+    Encoded(Vec<u8>, Call),
+    Delivered(Delivery<Returned>),
+}
+
+impl Call {
+    pub(super) fn items(&self) -> usize {
+        self.arguments.items.len()
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        self.started + self.settings.timeout
+    }
+
+    pub(super) fn give_back(self) {
+        self.reply_with(Reply::Returned);
+    }
+
+    pub(super) fn succeed(mut self, results: &[u8]) {
+        self.section = None;
+        self.reply_with(|call| Reply::Encoded(results.to_vec(), call));
+    }
+
+    pub(super) fn fail(self, error: LockError, failure: &Arc<Failure>) {
+        self.reply_with(|call| {
+            call.discard();
+
+            let failure = Some(Arc::clone(failure));
+            Reply::Delivered(Delivery { outcome: Outcome::Failed(error), failure })
+        });
+    }
+
+    fn reply_with(mut self, reply: impl FnOnce(Self) -> Reply) {
+        // A caller that is still waiting has its enclosing locks anyway.
+        self.enclosing.clear();
+
+        match self.reply.upgrade() {
+            Some(slot) => catch_panic(move || slot.put(reply(self))),
+            None => self.discard(),
+        }
+    }
+
     /// Drops the user's values on their own runtime, since that may block or panic.
-    fn discard(&self, value: impl Send + 'static) {
-        catch_panic(|| drop(self.runtime.spawn(async move { drop(value) })));
+    fn discard(mut self) {
+        self.section = None;
+
+        let runtime = self.runtime.clone();
+        catch_panic(|| drop(runtime.spawn(async move { drop(self) })));
+    }
+}
+
+pub(super) fn give_back(calls: Vec<Call>) {
+    for call in calls {
+        call.give_back();
     }
 }
 
@@ -98,8 +122,4 @@ pub(super) fn warn_once(manager: &Core, fleet: &Fleet, reason: &str) {
     if is_first {
         log::warn!(key = %fleet.key, fleet = %fleet.name, %reason, "a call forms groups only within this process");
     }
-}
-
-pub(super) fn group_failed(key: &LockKey, reason: &str) -> LockError {
-    LockError::GroupFailed { key: key.clone(), reason: reason.into() }
 }

@@ -2,7 +2,7 @@
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::util::fingerprint::{CHANGED_BY_JSON, fingerprint};
+use crate::util::fingerprint::{fingerprint, why_changed};
 
 /// A type that `fleet` can send to another process.
 #[diagnostic::on_unimplemented(
@@ -22,17 +22,18 @@ const LONGEST_REASON: usize = 500;
 
 /// Returns one line, or the reason why the value would not arrive unchanged.
 pub(super) fn encode<T: Json>(value: &T) -> Result<String, String> {
-    let encoded = || {
-        // Only a `RawValue` can contain a line break.
-        let line = serde_json::to_string(value)?.replace('\n', " ");
-        let is_same = fingerprint(&serde_json::from_str::<T>(&line)?)? == fingerprint(value)?;
-        Ok::<_, serde_json::Error>(is_same.then_some(line))
-    };
-    encoded().map_err(|error| error.to_string())?.ok_or_else(|| CHANGED_BY_JSON.to_owned())
+    // Only a `RawValue` can contain a line break.
+    let line = serde_json::to_string(value).map_err(text)?.replace('\n', " ");
+    let read: T = serde_json::from_slice(line.as_bytes()).map_err(text)?;
+
+    if fingerprint(&read).map_err(text)? != fingerprint(value).map_err(text)? {
+        return Err(why_changed(&line));
+    }
+    Ok(line)
 }
 
-pub(super) fn encode_results<T: Json>(results: &Vec<T>) -> Result<String, String> {
-    encode(results).map_err(|why| format!("a result does not survive a JSON round trip: {why}"))
+fn text(error: serde_json::Error) -> String {
+    error.to_string()
 }
 
 pub(super) fn failure_line(reason: &str) -> String {

@@ -1,40 +1,60 @@
 //! Waits for the verdict of a group to which one list has posted parcels.
+//!
+//! A member takes its leader for dead once the group has had no renewal for its lifetime. It counts
+//! that time in successful reads and not on the clock, since a server that the member cannot reach
+//! may be out of the leader's reach too.
 
 use std::{
     mem,
     sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
 
 use super::{
-    call::{Call, PERIOD, Reply, Shared, group_failed},
+    call::{Call, PERIOD, Shared, give_back},
     json,
+    unfinished::{Unfinished, UnfinishedGroup},
 };
 use crate::{
-    driver::race,
     engine::fleets::Watch,
-    store::groups::{GROUP_LIFETIME, GroupState},
+    store::groups::{GROUP_LIFETIME, GroupState, MISSED_RENEWALS, VERDICT_LIFETIME},
     task::outcome::Failure,
-    types::owner::OwnerToken,
+    types::{error::BackendError, owner::OwnerToken},
     util::{clock::Instant, mutex::Mutex},
 };
 
 /// A script can pass only so many arguments to a command.
 const PARCELS_PER_READ: usize = 1000;
 
-type Posted<I, B, R> = (OwnerToken, Vec<Call<I, B, R>>);
+const SHUT_DOWN: &str = "this process has shut down, and another one may still run the call";
+const SILENT_LEADER: &str =
+    "its leader has not reported a result, and may have crashed or lost the server";
 
-pub(super) struct Membership<I, B, R> {
-    shared: Shared,
-    watch: Arc<Watch>,
-    /// A task reads the group for as long as there is a parcel.
-    parcels: Mutex<Vec<Posted<I, B, R>>>,
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LedBy {
+    ThisManager,
+    Other,
 }
 
-impl<I: Send + 'static, B: Send + 'static, R: Send + 'static> Membership<I, B, R> {
-    pub(super) fn new(shared: &Shared, group: String) -> Arc<Self> {
+struct Posted {
+    id: OwnerToken,
+    calls: Vec<Call>,
+}
+
+pub(super) struct Membership {
+    shared: Shared,
+    watch: Arc<Watch>,
+    led_by: LedBy,
+    /// A task reads the group for as long as there is a parcel. It shares its thread with the poster.
+    parcels: Mutex<Vec<Posted>>,
+}
+
+impl Membership {
+    pub(super) fn new(shared: &Shared, group: String, led_by: LedBy) -> Arc<Self> {
         Arc::new(Self {
             shared: shared.clone(),
             watch: shared.manager.fleets.watch(group),
+            led_by,
             parcels: Mutex::default(),
         })
     }
@@ -43,91 +63,164 @@ impl<I: Send + 'static, B: Send + 'static, R: Send + 'static> Membership<I, B, R
         &self.watch.group
     }
 
-    pub(super) fn add(self: Arc<Self>, id: OwnerToken, calls: Vec<Call<I, B, R>>) {
+    pub(super) fn has_ended(&self) -> bool {
+        self.watch.is_done.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn add(self: Arc<Self>, id: OwnerToken, calls: Vec<Call>, groups: &Arc<Unfinished>) {
         let mut parcels = self.parcels.lock();
-        parcels.push((id, calls));
-        let is_first = parcels.len() == 1;
+        parcels.push(Posted { id, calls });
+        if parcels.len() > 1 {
+            return;
+        }
         drop(parcels);
-        if is_first {
-            Arc::clone(&self.shared.manager).driver.spawn(async move { self.follow().await });
-        }
+
+        // A leader counts its group itself.
+        let unfinished = match self.led_by {
+            LedBy::ThisManager => None,
+            LedBy::Other => Some(groups.add()),
+        };
+
+        let manager = Arc::clone(&self.shared.manager);
+        manager.driver.spawn(async move {
+            // Silence does not show that the calls have not run, so they cannot be returned.
+            if let Err(reason) = self.follow(unfinished).await {
+                self.fail_all(&reason);
+            }
+            self.watch.is_done.store(true, Ordering::SeqCst);
+        });
     }
 
-    async fn follow(&self) {
-        let Shared { manager, groups, fleet, .. } = &self.shared;
-        let (mut expires, mut has_seen_push) = (Instant::now() + GROUP_LIFETIME, false);
-        loop {
-            let changed = self.watch.changed.notified();
-            // Only the first look after the push reads at once. Otherwise an outage would make this
-            // a busy loop.
-            let is_pushed = self.watch.is_done.load(Ordering::SeqCst)
-                && !mem::replace(&mut has_seen_push, true);
-            if !is_pushed && !manager.is_closed() {
-                race(changed, manager.driver.sleep_until(Instant::now() + PERIOD)).await;
-                has_seen_push = self.watch.is_done.load(Ordering::SeqCst);
+    /// Reads the group until each parcel has its outcome. `Err` is the reason for giving up.
+    async fn follow(&self, mut unfinished: Option<UnfinishedGroup>) -> Result<(), String> {
+        let mut next_read = Instant::now() + PERIOD;
+        let mut has_seen_end = false;
+        let mut lifetime = GROUP_LIFETIME;
+        let mut unreachable_since = None;
+
+        while !self.parcels.lock().is_empty() {
+            self.pause(next_read, has_seen_end).await;
+            if self.shared.manager.is_closed() {
+                return Err(SHUT_DOWN.to_owned());
             }
-            if manager.is_closed() {
-                return self
-                    .fail_all("this process has shut down, and another one may have run the call");
-            }
-            let ids = Vec::from_iter(
-                self.parcels.lock().iter().take(PARCELS_PER_READ).map(|(id, _)| id.to_string()),
-            );
+
             let sent_at = Instant::now();
-            match groups.read(fleet, self.group(), &ids).await {
-                Ok(GroupState { verdict: Some(outcomes), .. }) => {
-                    let mut parcels = self.parcels.lock();
-                    let (read, is_last) =
-                        (Vec::from_iter(parcels.drain(..ids.len())), parcels.is_empty());
-                    drop(parcels);
-                    read.into_iter()
-                        .zip(outcomes)
-                        .for_each(|((_, calls), outcome)| self.deliver(calls, &outcome));
-                    if is_last {
-                        return;
-                    }
-                    self.watch.is_done.store(true, Ordering::SeqCst);
-                    has_seen_push = false;
+            next_read = sent_at + PERIOD;
+            has_seen_end = self.has_ended();
+
+            let GroupState { remaining, verdict } = match self.read().await {
+                Ok(state) => state,
+                Err(error) => {
+                    self.check_outage(*unreachable_since.get_or_insert(sent_at), &error)?;
+                    continue;
                 }
-                Ok(GroupState { remaining: Some(remaining), .. }) => {
-                    expires = Instant::now() + remaining
-                }
-                // Silence does not show that the calls have not run.
-                _ if sent_at >= expires => {
-                    return self.fail_all("its leader has not reported a result, and may have crashed or lost the server");
-                }
-                _ => {}
+            };
+            unreachable_since = None;
+
+            if let Some(outcomes) = verdict {
+                self.deliver_all(outcomes);
+                next_read = sent_at;
+                continue;
+            }
+
+            // Later calls do not wait for a leader that may be dead.
+            let remaining = remaining.unwrap_or(Duration::ZERO);
+            if remaining <= GROUP_LIFETIME - MISSED_RENEWALS {
+                drop(unfinished.take());
+            }
+
+            lifetime = lifetime.saturating_sub(PERIOD).max(remaining);
+            if lifetime.is_zero() {
+                return Err(SILENT_LEADER.to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until the next read is due, the group ends, or the manager shuts down.
+    async fn pause(&self, next_read: Instant, has_seen_end: bool) {
+        let manager = &self.shared.manager;
+
+        loop {
+            let change = self.watch.changed.notified();
+            // Only the first look after the end reads at once. Otherwise an outage would cause a
+            // busy loop.
+            if manager.is_closed() || self.has_ended() && !has_seen_end {
+                return;
+            }
+
+            if self.led_by == LedBy::ThisManager && !has_seen_end {
+                change.await;
+            } else if manager.driver.within(next_read, change).await.is_none() {
+                return;
             }
         }
     }
 
-    fn deliver(&self, calls: Vec<Call<I, B, R>>, outcome: &[u8]) {
-        let (shared, key) = (&self.shared, &self.shared.fleet.key);
-        if outcome.is_empty() {
-            return calls.into_iter().for_each(|call| call.give_back(shared));
+    async fn read(&self) -> Result<GroupState, BackendError> {
+        let ids: Vec<_> = {
+            let parcels = self.parcels.lock();
+            parcels.iter().take(PARCELS_PER_READ).map(|parcel| parcel.id.to_string()).collect()
+        };
+
+        self.shared.groups.read(&self.shared.fleet, self.group(), &ids).await
+    }
+
+    /// Fails once the verdict may have expired, and all calls have timed out. Until then, the
+    /// leader may still be waiting for the lock.
+    fn check_outage(&self, since: Instant, error: &BackendError) -> Result<(), String> {
+        let parcels = self.parcels.lock();
+        let deadlines = parcels.iter().flat_map(|parcel| &parcel.calls).map(Call::deadline);
+        let give_up = deadlines.fold(since + VERDICT_LIFETIME, Instant::max);
+
+        if Instant::now() < give_up {
+            return Ok(());
         }
-        let (mut lines, mut failure) = (json::lines(outcome), None);
+        Err(format!("this process cannot reach the server to read the result: {error}"))
+    }
+
+    /// The outcomes are those of the oldest parcels.
+    fn deliver_all(&self, outcomes: Vec<Vec<u8>>) {
+        let parcels = Vec::from_iter(self.parcels.lock().drain(..outcomes.len()));
+
+        for (parcel, outcome) in parcels.into_iter().zip(outcomes) {
+            self.deliver(parcel.calls, &outcome);
+        }
+    }
+
+    fn deliver(&self, calls: Vec<Call>, outcome: &[u8]) {
+        if outcome.is_empty() {
+            return give_back(calls);
+        }
+
+        let mut lines = json::lines(outcome);
+        let mut failure = None;
         for call in calls {
             let line = lines.next().unwrap_or_default();
-            match json::failure_in(line) {
-                Some(reason) => {
-                    let failure =
-                        failure.get_or_insert_with(|| Failure::new(key, reason.to_owned()));
-                    call.fail(shared, group_failed(key, reason), failure);
-                }
-                None => call.reply_with(shared, |mut call| {
-                    call.section = None;
-                    Reply::Encoded(line.to_vec(), call)
-                }),
-            }
+            let Some(reason) = json::failure_in(line) else {
+                call.succeed(line);
+                continue;
+            };
+
+            let error = self.shared.group_failed(self.group(), reason);
+            let key = &self.shared.fleet.key;
+            let failure = failure.get_or_insert_with(|| Failure::new(key, error.to_string()));
+            call.fail(error, failure);
         }
     }
 
     fn fail_all(&self, reason: &str) {
-        let (parcels, key) = (mem::take(&mut *self.parcels.lock()), &self.shared.fleet.key);
-        let failure = Failure::new(key, reason.to_owned());
-        for call in parcels.into_iter().flat_map(|(_, calls)| calls) {
-            call.fail(&self.shared, group_failed(key, reason), &failure);
+        let Shared { manager, fleet, .. } = &self.shared;
+        let error = self.shared.group_failed(self.group(), reason);
+        let failure = Failure::new(&fleet.key, error.to_string());
+
+        let parcels = mem::take(&mut *self.parcels.lock());
+        for call in parcels.into_iter().flat_map(|parcel| parcel.calls) {
+            // No leader counts this failure, and a shutdown is none of the server's.
+            if !manager.is_closed() {
+                manager.counts.failed(&fleet.key);
+            }
+            call.fail(error.clone(), &failure);
         }
     }
 }

@@ -1,25 +1,29 @@
 //! Posts the calls of one list, with one `join` in flight. The calls that arrive meanwhile form the
 //! next parcel.
+//!
+//! A posted call cannot be withdrawn, and its group has to be renewed and read. So the poster keeps
+//! only a few groups unfinished, and leaves further calls in the list.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
 use super::{
-    call::{Call, Shared, warn_once},
-    json::Json,
-    leader,
-    member::Membership,
+    call::{Call, Shared, give_back, warn_once},
+    leader::Leader,
+    member::{LedBy, Membership},
+    unfinished::Unfinished,
 };
 use crate::{
-    combine::bounds::{Body, Guard, Items, Results},
-    engine::call_lists::ListName,
+    engine::{call_lists::ListName, manager_core::Core},
     protocol::messages::{AcquireError, Fate},
     store::groups::{GROUP_BYTES, Joined, Parcel},
-    types::error::BackendErrorKind,
+    types::error::{BackendError, BackendErrorKind},
     util::{clock::Instant, signal::Signal},
 };
 
-/// How long an idle poster remembers the last group, which saves the request that would find it.
-const REMEMBERED: Duration = Duration::from_millis(500);
+/// One group runs, and the next one waits for the lock.
+const UNFINISHED_GROUPS: usize = 2;
+/// How long an idle poster waits for another call.
+const IDLE_FOR: Duration = Duration::from_millis(500);
 /// After this many requests that have named the wrong group, the calls go local.
 const TRIES: usize = 4;
 /// The longest time for which a leader waits for the lock. It bounds the lifetime of a dead
@@ -28,147 +32,202 @@ const LONGEST_WAIT: Duration = Duration::from_secs(60);
 /// The pause after the server has denied a `join`.
 const DENIED_FOR: Duration = Duration::from_secs(10);
 
+/// Calls by their serial numbers. They are boxed, since a map allocates room for eleven at a time.
+type List = BTreeMap<u64, Box<Call>>;
+
 /// Makes sure that a list has a poster, and that it looks at the list.
-pub(super) fn wake<I, G, B>(shared: Shared, name: &ListName)
-where
-    I: Items + Json,
-    G: Guard,
-    B: Body<I, G, Output: Results<One: Json>>,
-{
-    let manager = Arc::clone(&shared.manager);
+pub(super) fn wake(manager: &Core, name: &ListName, shared: impl FnOnce() -> Shared) {
     let mut posters = manager.fleets.posters.lock();
-    if let Some(arrived) = posters.get(name).cloned() {
+    if let Some(changed) = posters.get(name).cloned() {
         drop(posters);
-        return arrived.notify();
+        return changed.notify();
     }
-    let arrived = Arc::clone(posters.entry(name.clone()).or_default());
+
+    let changed = Arc::clone(posters.entry(name.clone()).or_default());
     drop(posters);
-    let poster = Poster::<I, B, B::Output> { shared, name: name.clone(), open: None };
-    manager.driver.spawn(poster.run::<G>(arrived));
+
+    let unfinished = Unfinished::new(Arc::clone(&changed));
+    let poster = Poster { shared: shared(), name: name.clone(), open: None, unfinished };
+    manager.driver.spawn(poster.run(changed));
 }
 
-struct Poster<I, B, R> {
+struct Poster {
     shared: Shared,
     name: ListName,
     /// The group that is probably open.
-    open: Option<Arc<Membership<I, B, R>>>,
+    open: Option<Arc<Membership>>,
+    unfinished: Arc<Unfinished>,
 }
 
-impl<I: Items + Json, B: Send + 'static, R: Results<One: Json>> Poster<I, B, R> {
-    async fn run<G: Guard>(mut self, arrived: Arc<Signal>)
-    where
-        B: Body<I, G, Output = R>,
-    {
+impl Poster {
+    async fn run(mut self, changed: Arc<Signal>) {
         let manager = Arc::clone(&self.shared.manager);
+
         loop {
-            let next = arrived.notified();
-            if let Some(calls) = self.take_parcel() {
-                self.post::<G>(calls).await;
-            } else if manager.is_closed()
-                || manager.driver.within(Instant::now() + REMEMBERED, next).await.is_none()
-            {
-                // A caller joins the list before it looks for a poster.
-                let mut posters = manager.fleets.posters.lock();
-                if !manager
-                    .calls
-                    .take(&self.name, |calls: &mut BTreeMap<u64, Call<I, B, R>>| !calls.is_empty())
-                {
-                    posters.remove(&self.name);
-                    return;
-                }
+            let change = changed.notified();
+            self.return_refused_calls();
+
+            let calls = self.take_parcel();
+            if !calls.is_empty() {
+                self.post(self.admit(calls)).await;
+                continue;
+            }
+
+            if self.unfinished.count() > 0 {
+                change.await;
+                continue;
+            }
+
+            let is_idle = manager.is_closed()
+                || manager.driver.within(Instant::now() + IDLE_FOR, change).await.is_none();
+            if is_idle && self.retire() {
+                return;
             }
         }
     }
 
-    /// Takes the oldest calls that fit into a group. Returns `None` if the list is empty.
-    fn take_parcel(&self) -> Option<Vec<Call<I, B, R>>> {
-        let Shared { manager, grouping, .. } = &self.shared;
-        let calls = manager.calls.take(&self.name, |list: &mut BTreeMap<u64, Call<I, B, R>>| {
-            let (mut calls, mut items, mut bytes) = (Vec::new(), 0, 0);
-            while let Some(first) = list.first_entry() {
-                items += first.get().items.count();
-                bytes += first.get().json.len() + 1;
-                if !calls.is_empty() && (items > grouping.most_items || bytes > GROUP_BYTES) {
-                    break;
-                }
-                calls.push(first.remove());
+    /// Returns false if a call has arrived. A caller joins the list before it looks for a poster.
+    fn retire(&self) -> bool {
+        let mut posters = self.shared.manager.fleets.posters.lock();
+        if self.with_list(|list| !list.is_empty()) {
+            return false;
+        }
+
+        posters.remove(&self.name);
+        true
+    }
+
+    fn with_list<R: Default>(&self, take: impl FnOnce(&mut List) -> R) -> R {
+        self.shared.manager.calls.take(&self.name, take)
+    }
+
+    /// Ends the wait of the calls that a drain or a shutdown refuses.
+    fn return_refused_calls(&self) {
+        let manager = &self.shared.manager;
+        if !manager.is_closed() && !manager.queues.is_draining() {
+            return;
+        }
+
+        let refused: List = self.with_list(|list| {
+            let calls = mem::take(list).into_iter();
+            let (refused, admitted) = calls.partition(|(_, call)| manager.refuses(&call.settings));
+
+            *list = admitted;
+            refused
+        });
+
+        for call in refused.into_values() {
+            call.give_back();
+        }
+    }
+
+    /// Takes the oldest calls that fit into a group, unless they have to wait for another to finish.
+    fn take_parcel(&self) -> Vec<Call> {
+        let unfinished = self.unfinished.count();
+        if unfinished > UNFINISHED_GROUPS {
+            return Vec::new();
+        }
+
+        self.with_list(|list| {
+            // A parcel that is not full may still fit into the group that is waiting.
+            let fitting = self.calls_that_fit(list);
+            let is_full = fitting < list.len();
+            if is_full && unfinished == UNFINISHED_GROUPS {
+                return Vec::new();
+            }
+
+            let mut calls = Vec::with_capacity(fitting);
+            while calls.len() < fitting
+                && let Some((_, call)) = list.pop_first()
+            {
+                calls.push(*call);
             }
             calls
-        });
-        (!calls.is_empty()).then_some(calls)
+        })
+    }
+
+    fn calls_that_fit(&self, list: &List) -> usize {
+        let mut items = 0;
+        let mut bytes = 0;
+
+        for (earlier, call) in list.values().enumerate() {
+            items += call.items();
+            bytes += call.json.len() + 1;
+            if items > self.shared.most_items || bytes > GROUP_BYTES {
+                return earlier.max(1);
+            }
+        }
+        list.len()
     }
 
     /// Counts the calls for a drain, and returns to their callers those that it refuses or that
     /// have timed out.
-    fn admit(&self, calls: Vec<Call<I, B, R>>) -> Vec<Call<I, B, R>> {
-        let (manager, now) = (&self.shared.manager, Instant::now());
-        let admit = |mut call: Call<I, B, R>| {
-            let section = manager.sections.enter();
-            if manager.refuses(&call.settings) || now >= call.started + call.settings.timeout {
-                call.give_back(&self.shared);
-                return None;
+    fn admit(&self, calls: Vec<Call>) -> Vec<Call> {
+        let manager = &self.shared.manager;
+        let now = Instant::now();
+
+        let mut admitted = Vec::with_capacity(calls.len());
+        for mut call in calls {
+            let section = manager.sections.enter(&self.shared.fleet.key);
+            if manager.refuses(&call.settings) || now >= call.deadline() {
+                call.give_back();
+            } else {
+                call.section = Some(section);
+                admitted.push(call);
             }
-            call.section = Some(section);
-            Some(call)
-        };
-        calls.into_iter().filter_map(admit).collect()
+        }
+        admitted
     }
 
-    async fn post<G: Guard>(&mut self, calls: Vec<Call<I, B, R>>)
-    where
-        B: Body<I, G, Output = R>,
-    {
-        let (calls, shared) = (self.admit(calls), &self.shared);
-        let deadlines = calls.iter().map(|call| call.started + call.settings.timeout);
-        let Some(deadline) = deadlines.min() else { return };
+    async fn post(&mut self, calls: Vec<Call>) {
+        let shared = &self.shared;
+        let Some(deadline) = calls.iter().map(Call::deadline).min() else { return };
         let deadline = deadline.min(Instant::now() + LONGEST_WAIT);
+
         let json = Vec::from_iter(calls.iter().map(|call| &*call.json)).join("\n");
-        let items = calls.iter().map(|call| call.items.count()).sum();
+        let items = calls.iter().map(Call::items).sum();
+        let most_items = shared.most_items;
+        let mut open = self.open.take().filter(|open| !open.has_ended());
+
         for _ in 0..TRIES {
-            let (id, open) = (shared.manager.queues.parcel_id(), self.open.take());
-            let parcel = Parcel {
-                id: id.as_str(),
-                json: &json,
-                items,
-                most_items: shared.grouping.most_items,
-                deadline,
-            };
-            match shared
-                .groups
-                .join(&shared.fleet, open.as_ref().map(|open| open.group()), parcel)
-                .await
-            {
+            let id = shared.manager.queues.parcel_id();
+            let parcel = Parcel { id: id.as_str(), json: &json, items, most_items, deadline };
+            let named = open.as_ref().map(|open| open.group());
+
+            match shared.groups.join(&shared.fleet, named, parcel).await {
                 Ok(Joined::TryAgain(group)) => {
-                    self.open = group.map(|group| Membership::new(shared, group));
+                    open = group.map(|group| Membership::new(shared, group, LedBy::Other));
                     continue;
                 }
                 Ok(Joined::AsLeader) => {
-                    self.open = Some(Membership::new(shared, id.to_string()));
-                    return leader::start::<I, G, B>(shared.clone(), id, calls, deadline);
+                    self.open = Some(Membership::new(shared, id.to_string(), LedBy::ThisManager));
+                    return Leader::new(shared, id, deadline).start(calls, self.unfinished.add());
                 }
-                Ok(Joined::AsMember) => {}
+                Ok(Joined::AsMember) => self.open.clone_from(&open),
                 // The request may still open a group, which an empty verdict prevents or ends.
                 Err(AcquireError { fate: Fate::Unanswered | Fate::Broken, .. }) => {
-                    leader::take_back(shared.clone(), id.clone());
+                    Leader::new(shared, id.clone(), deadline).take_back();
                 }
                 Err(AcquireError { error, fate: Fate::NotExecuted }) => {
-                    if error.kind() == BackendErrorKind::Denied {
-                        *shared.manager.fleets.denied_until.lock() =
-                            Some(Instant::now() + DENIED_FOR);
-                        warn_once(
-                            &shared.manager,
-                            &shared.fleet,
-                            &format!("{error}; `fleet` needs `+hset +hmget +hgetall`"),
-                        );
-                    }
+                    self.pause_if_denied(&error);
                     break;
                 }
             }
+
             // A request that has named no group cannot have joined one.
             let Some(open) = open else { break };
-            self.open = Some(Arc::clone(&open));
-            return open.add(id, calls);
+            return open.add(id, calls, &self.unfinished);
         }
-        calls.into_iter().for_each(|call| call.give_back(shared));
+
+        give_back(calls);
+    }
+
+    fn pause_if_denied(&self, error: &BackendError) {
+        let Shared { manager, fleet, .. } = &self.shared;
+
+        if error.kind() == BackendErrorKind::Denied {
+            *manager.fleets.denied_until.lock() = Some(Instant::now() + DENIED_FOR);
+            warn_once(manager, fleet, &format!("{error}; `fleet` needs `+hset +hmget +hgetall`"));
+        }
     }
 }

@@ -49,6 +49,8 @@ impl LockMetrics {
 
     pub(crate) fn group(&self, _: Prefix, _: u64) {}
 
+    pub(crate) fn failed_group(&self, _: Prefix) {}
+
     pub(crate) fn lease_event(&self, _: Prefix, _: LeaseEvent) {}
 }
 

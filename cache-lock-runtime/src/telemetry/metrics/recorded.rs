@@ -43,6 +43,7 @@ struct PrefixMetrics {
     not_renewed: Counter,
     groups: Counter,
     group_items: Counter,
+    failed_groups: Counter,
     lease_events: [Counter; LeaseEvent::COUNT],
 }
 
@@ -120,6 +121,10 @@ impl LockMetrics {
         });
     }
 
+    pub(crate) fn failed_group(&self, prefix: Prefix) {
+        self.record(prefix, |metrics| metrics.failed_groups.increment(1));
+    }
+
     pub(crate) fn lease_event(&self, prefix: Prefix, event: LeaseEvent) {
         self.record(prefix, |metrics| metrics.lease_events[event as usize].increment(1));
     }
@@ -163,6 +168,7 @@ impl PrefixMetrics {
             held: histogram!("cache_lock_hold_seconds", "prefix" => prefix()),
             groups: counter!("cache_lock_groups_total", "prefix" => prefix()),
             group_items: counter!("cache_lock_group_items_total", "prefix" => prefix()),
+            failed_groups: counter!("cache_lock_failed_groups_total", "prefix" => prefix()),
             waiters: gauge!("cache_lock_waiters", "prefix" => prefix()),
             readers: gauge!("cache_lock_shares", "prefix" => prefix(), "kind" => "read"),
             permits: gauge!("cache_lock_shares", "prefix" => prefix(), "kind" => "permit"),
@@ -276,6 +282,7 @@ fn describe() {
     );
     describe_counter!("cache_lock_groups_total", "Critical sections of functions with combine");
     describe_counter!("cache_lock_group_items_total", "Items that those groups have processed");
+    describe_counter!("cache_lock_failed_groups_total", "Groups that have produced no results");
     describe_gauge!("cache_lock_waiters", "Callers that are waiting for a lock");
     describe_gauge!(
         "cache_lock_shares",

@@ -80,11 +80,12 @@ impl fmt::Display for LockError {
             Self::Nested { key, is_upgrade: true } => write!(f, "lock `{key}` {UPGRADE}"),
             Self::Nested { key, .. } => write!(f, "lock `{key}` {NESTED}"),
             Self::NestedWithoutToken { key } => write!(f, "lock `{key}` {WITHOUT_TOKEN}"),
-            Self::GroupFailed { key, reason } => {
-                write!(
-                    f,
-                    "lock `{key}`: the group of this call failed, but its work may have taken effect: {reason}"
-                )
+            Self::GroupFailed { key, reason, leader } => {
+                write!(f, "lock `{key}`: the group of this call")?;
+                if let Some(leader) = leader {
+                    write!(f, ", led by {leader},")?;
+                }
+                write!(f, " failed, but its work may have taken effect: {reason}")
             }
             Self::NoRuntime => f.write_str(NO_RUNTIME),
             // It is a flag, and has no duration.

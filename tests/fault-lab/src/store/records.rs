@@ -18,7 +18,7 @@ use crate::{
 const CLEAN: Duration = Duration::from_secs(3);
 
 /// The milliseconds for which the record of a fleet group outlasts its verdict.
-const GROUP_LIFETIME: i64 = 5_000;
+const VERDICT_LIFETIME: i64 = 20_000;
 
 /// Runs a command on the server. Returns `None` if there is no reply.
 pub(super) type Control<'a> = dyn FnMut(&[&str]) -> Option<Reply> + 'a;
@@ -93,7 +93,7 @@ fn left_of_fleet(control: &mut Control<'_>, key: &str) -> Option<String> {
     };
     match control(&["PTTL", key]) {
         Some(Reply::Integer(-1)) => Some(format!("{key} {what}, and never expires")),
-        Some(Reply::Integer(0..=GROUP_LIFETIME)) if may_stay => None,
+        Some(Reply::Integer(0..=VERDICT_LIFETIME)) if may_stay => None,
         Some(Reply::Integer(ttl @ 0..)) => Some(format!("{key} {what}, and expires in {ttl} ms")),
         // The key has expired meanwhile.
         _ => None,
@@ -123,9 +123,9 @@ mod tests {
             left_of_fleet(&mut control, &format!("hot:{{hot:0}}:{record}:result")).is_some()
         };
         let group = "cl2:some.host.123.00ab:77.group";
-        assert!(!is_left(group, 1, 5_000));
+        assert!(!is_left(group, 1, 20_000));
         assert!(!is_left(group, 0, -2), "it has expired");
-        assert!(is_left(group, 1, 5_001));
+        assert!(is_left(group, 1, 20_001));
         assert!(is_left(group, 1, -1));
         assert!(is_left(group, 0, 100));
         assert!(is_left("lab.open", 0, 100));

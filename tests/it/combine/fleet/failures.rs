@@ -9,15 +9,12 @@ use crate::common::{fleet::guarded, log::Log, poll::poll_once, simulated::ms};
 simulated! {
     alone:
         error_of_the_body_goes_only_to_a_lone_call,
+        failure_names_the_leader_and_shows_in_the_span_of_each_call,
         members_of_a_leader_that_shuts_down_go_local,
         calls_that_time_out_are_refused_and_never_run,
         members_of_a_leader_that_disappears_fail_and_do_not_run_again,
         join_whose_reply_is_lost_is_not_repeated,
         store_without_groups_is_reported_once_and_calls_go_local;
-}
-
-fn is_group_failed(sold: &Sold, text: &str) -> bool {
-    matches!(sold, Err(Error::Lock(LockError::GroupFailed { reason, .. })) if reason.contains(text))
 }
 
 async fn error_of_the_body_goes_only_to_a_lone_call() {
@@ -39,6 +36,31 @@ async fn error_of_the_body_goes_only_to_a_lone_call() {
     let (first, second, _) =
         tokio::join!(shop.call(&locks, &[1]), shop.call(&locks, &[BAD]), holder.release());
     assert!(is_group_failed(&first, "BadItem") && is_group_failed(&second, "BadItem"));
+}
+
+async fn failure_names_the_leader_and_shows_in_the_span_of_each_call() {
+    let fleet = Fleet::redis();
+    let shop = Shop::open();
+    let log = Log::record();
+    let ([member, ..], holder) = gathering(&fleet).await;
+    let leader = fleet.build(builder().label("shop-3")).await;
+    let server = server_of(&fleet);
+    let calls =
+        [shop.post(server, &leader, &[1], 4).await, shop.post(server, &member, &[BAD], 3).await];
+
+    drop(holder);
+    for call in calls {
+        let Ok(Err(Error::Lock(error))) = call.await else { panic!("the group has failed") };
+        assert!(error.to_string().contains("(shop-3)"), "{error}");
+    }
+    assert_eq!([&leader, &member].map(|locks| locks.stats().failed_groups), [1, 0]);
+
+    let spans = log.matching(|record| record.span == Some("cache_lock.fleet"));
+    assert_eq!(Vec::from_iter(spans.iter().map(|span| span.field("outcome"))), [r#""failed""#; 2]);
+
+    let events = log.matching(|record| record.field("error").contains("BadItem"));
+    assert_eq!(events.len(), 2);
+    assert!(events.iter().all(|event| event.within == ["cache_lock.fleet"]));
 }
 
 async fn members_of_a_leader_that_shuts_down_go_local() {
@@ -100,6 +122,8 @@ async fn calls_that_time_out_are_refused_and_never_run() {
     // The leader may give up as much as 100 ms late.
     let waited = start.elapsed();
     assert!((ms(700)..=ms(800)).contains(&waited), "{waited:?}");
+    assert_eq!(managers.each_ref().map(|locks| locks.stats().contended), [1, 1, 1]);
+
     drop(holder);
     for locks in &managers {
         wait_until_idle(locks).await;
@@ -113,7 +137,7 @@ async fn members_of_a_leader_that_disappears_fail_and_do_not_run_again() {
     let ([_, member, _], holder) = gathering(&fleet).await;
     let server = server_of(&fleet);
     let proxy = Proxy::start(server.port());
-    let leader = builder().connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let leader = connect_through(server, &proxy).await;
 
     let closed = shop.gate.acquire().await;
     let own = shop.post(server, &leader, &[1], 4).await;
@@ -139,11 +163,11 @@ async fn join_whose_reply_is_lost_is_not_repeated() {
     let ([leader, ..], holder) = gathering(&fleet).await;
     let server = server_of(&fleet);
     let proxy = Proxy::start(server.port());
-    let member = builder().connect(&server.url_through(proxy.port())).await.expect("it runs");
+    let member = connect_through(server, &proxy).await;
     let first = shop.post(server, &leader, &[1], 4).await;
 
     // Only a request that names the group can join it.
-    let pointer = server.cli(&["GET", "stock:{stock:7}:sell-v1.open:result"]);
+    let pointer = open_group(server);
     proxy.swallow_replies_from(String::leak(pointer));
     let second = shop.post(server, &member, &[2], 3).await;
 

@@ -7,7 +7,8 @@ simulated! {
         changed_item_runs_locally_and_changed_result_is_an_error,
         changed_result_fails_only_its_own_member,
         parcel_of_another_type_is_returned,
-        two_functions_with_one_name_keep_their_items;
+        only_calls_of_one_function_share_a_group,
+        result_that_changes_its_type_is_not_blamed_on_nan;
 }
 
 type Values = Result<Vec<Option<f64>>, LockError>;
@@ -60,7 +61,7 @@ async fn parcel_of_another_type_is_returned() {
     let server = server_of(&fleet);
     let call = shop.post(server, &leader, &[1], 4).await;
 
-    let id = server.cli(&["GET", "stock:{stock:7}:sell-v1.open:result"]);
+    let id = open_group(server);
     let group = format!("stock:{{stock:7}}:{id}.group:result");
     server.cli(&["HSET", &group, "cl2:other.1.0:1", "8 [\"ann\"]", "cl2:other.1.0:2", "11 [2]"]);
 
@@ -83,19 +84,52 @@ async fn triple(#[lock_shared] locks: LockManager, items: Vec<u32>) -> Result<Ve
     Ok(items.into_iter().map(|item| item * 3).collect())
 }
 
-async fn two_functions_with_one_name_keep_their_items() {
-    let fleet = Fleet::redis();
-    let locks = fleet.manager().await;
-    let holder = locks.lock("twin").await.expect("it is free");
+#[cache_lock(prefix = "twin", key = "", combine = items, fleet = "twin", with = locks, options = PATIENT)]
+async fn apply(
+    #[lock_shared] locks: LockManager,
+    #[lock_shared] change: impl Fn(u32) -> u32 + Send + 'static,
+    items: Vec<u32>,
+) -> Result<Vec<u32>, LockError> {
+    Ok(items.into_iter().map(change).collect())
+}
 
-    let first = tokio::spawn(double(locks.clone(), vec![1]));
-    wait_for_room(server_of(&fleet), 999).await;
-    let second = tokio::spawn(triple(locks.clone(), vec![1]));
-    eventually("it has gone local", || locks.stats().went_local == 1).await;
+/// The two instances of `apply` even have the same `type_name`.
+async fn only_calls_of_one_function_share_a_group() {
+    let fleet = Fleet::redis();
+    let ([leader, member, other], _) = gathering(&fleet).await;
+    let holder = other.lock("twin").await.expect("it is free");
+
+    let mut calls = Vec::new();
+    for (locks, room) in [(&leader, 999), (&member, 998)] {
+        calls.push(tokio::spawn(double(locks.clone(), vec![10])));
+        calls.push(tokio::spawn(triple(locks.clone(), vec![10])));
+        calls.push(tokio::spawn(apply(locks.clone(), |item| item + 1, vec![10])));
+        calls.push(tokio::spawn(apply(locks.clone(), |item| item - 1, vec![10])));
+        wait_for_room(server_of(&fleet), 4 * room).await;
+    }
 
     drop(holder);
-    assert_eq!(
-        [first.await, second.await].map(|call| call.expect("no panic").ok()),
-        [Some(vec![2]), Some(vec![3])]
-    );
+    for (call, result) in calls.into_iter().zip([20, 30, 11, 9].repeat(2)) {
+        assert_eq!(call.await.expect("no panic").ok(), Some(vec![result]));
+    }
+    assert_eq!([leader, member].map(|locks| locks.stats().groups), [4, 0]);
+}
+
+async fn result_that_changes_its_type_is_not_blamed_on_nan() {
+    /// Like `Bson`, it reads a small number as its smallest type.
+    #[derive(Debug, serde::Serialize, serde::Deserialize)]
+    #[serde(untagged)]
+    enum Number {
+        Int32(i32),
+        Int64(i64),
+    }
+
+    #[cache_lock(prefix = "number", combine = items, fleet = "widen")]
+    async fn widen(items: Vec<i64>) -> Result<Vec<Number>, LockError> {
+        Ok(items.into_iter().map(Number::Int64).collect())
+    }
+
+    let result = LockManager::in_memory().scope(widen(vec![1])).await;
+    let message = result.expect_err("JSON changes it").to_string();
+    assert!(message.contains("Int64") && !message.contains("NaN"), "{message}");
 }

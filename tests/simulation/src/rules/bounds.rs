@@ -17,6 +17,8 @@ pub(super) const HEAD_START: Millis = 100;
 pub(super) const POLL: Millis = 64;
 /// When the members of a fleet group give up on a silent leader.
 pub(super) const SILENT_LEADER: Millis = 5200;
+/// When they give up on a server that they cannot reach.
+pub(super) const UNREACHABLE: Millis = 20_200 + ATTEMPT;
 /// After a fault, one attempt may still fail, and another replaces the connection.
 pub(super) const RECOVERY: Millis = 2 * ATTEMPT;
 /// Tokio rounds each timer up to a millisecond.

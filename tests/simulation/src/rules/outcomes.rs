@@ -1,7 +1,7 @@
 //! The rules on what a call returns, and when.
 
 use super::Run;
-use super::bounds::{ATTEMPT, HEAD_START, ROUNDING, SILENT_LEADER};
+use super::bounds::{ATTEMPT, HEAD_START, ROUNDING, SILENT_LEADER, UNREACHABLE};
 use super::findings::{Findings, Rule};
 use crate::history::{Call, Outcome};
 use crate::plan::{Kind, TTL};
@@ -52,7 +52,15 @@ impl Run<'_> {
         let groups = self
             .calls(call.request.keys[0])
             .map(|other| other.request.timeout + other.request.hold);
-        usual + SILENT_LEADER + groups.max().unwrap_or(0)
+
+        // A member waits out its own outages.
+        let outages =
+            self.outages().filter(|fault| fault.processes.contains(&call.request.process));
+        let outages =
+            outages.map(|fault| self.aftermath(fault)).filter(|span| span.overlaps(call.span));
+        let unreachable: Millis = outages.map(|span| span.length().min(UNREACHABLE)).sum();
+
+        usual + unreachable + SILENT_LEADER + groups.max().unwrap_or(0)
     }
 
     fn check_error(&self, call: &Call, findings: &mut Findings) {

@@ -1,5 +1,10 @@
 //! The page `docs/benchmarks/sale.md`, which can be regenerated without the other pages.
 
+use std::{
+    io,
+    process::{Command, Stdio},
+};
+
 use super::{
     Row,
     format::{Table, digits, markdown, rate, time},
@@ -64,6 +69,13 @@ const BUYERS: &str = "\
 A group needs buyers that wait at the same time. Here they are spread over four processes, and a lone buyer has one process.
 ";
 
+const SIMULATED: &str = "\
+## A thousand processes
+
+These rows come from the real library and a real Redis on [simulated time](../internals/simulation.md), without MongoDB. **They
+ignore CPU time**, so they show only what the protocol costs. `cargo run --release -p simulation -- --sale` prints them.
+";
+
 const METHOD: &str = "\
 ## Method
 
@@ -108,7 +120,7 @@ const TARGETS: [Target; 16] = {
         Target { setup: SIXTY_FOUR, ours: Fleet, other: Combined, measure: Rate, ratio: Some(8.0) },
         Target { setup: SIXTY_FOUR, ours: Fleet, other: LockFreeGrouped, measure: Rate, ratio: Some(4.0) },
         Target { setup: MANAGERS, ours: Fleet, other: Combined, measure: Rate, ratio: Some(8.0) },
-        Target { setup: MANAGERS, ours: Fleet, other: LockFreeGrouped, measure: Rate, ratio: Some(4.0) },
+        Target { setup: MANAGERS, ours: Fleet, other: LockFreeGrouped, measure: Rate, ratio: Some(5.0) },
         Target { setup: RUNTIMES, ours: Fleet, other: Combined, measure: Rate, ratio: None },
         Target { setup: RUNTIMES, ours: Fleet, other: LockFreeGrouped, measure: Rate, ratio: None },
         Target { setup: SLOW, ours: Fleet, other: Combined, measure: P99, ratio: Some(10.0) },
@@ -121,7 +133,21 @@ const TARGETS: [Target; 16] = {
     ]
 };
 
-pub(super) fn page(results: &Results<'_>) -> String {
+/// Runs the simulated sale, which belongs to the main workspace.
+pub(super) fn simulated() -> io::Result<String> {
+    let output = Command::new(env!("CARGO"))
+        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.."))
+        .args(["run", "--release", "--package", "simulation", "--", "--sale"])
+        .stderr(Stdio::inherit())
+        .output()?;
+
+    if !output.status.success() {
+        return Err(io::Error::other("the simulated sale has failed"));
+    }
+    String::from_utf8(output.stdout).map_err(io::Error::other)
+}
+
+pub(super) fn page(results: &Results<'_>, simulated: &str) -> String {
     let Results { plan, mongodb, .. } = results;
     let mut text = format!(
         "{INTRODUCTION}\n![Purchases a second in 1 to 64 processes](sale.svg)\n\n\
@@ -150,7 +176,7 @@ pub(super) fn page(results: &Results<'_>) -> String {
         }
     }
     text.extend(errors(results).iter().map(|error| format!("- {error}\n\n")));
-    text + METHOD
+    format!("{text}{SIMULATED}\n{simulated}\n{METHOD}")
 }
 
 /// The sentences below the chart in the README. `None` if the run lacks one of their figures.

@@ -1,5 +1,7 @@
 //! The calls for fleet groups.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
 use super::{Call, milliseconds, script};
 use crate::{
     store::groups::{ByParcel, Fleet, Parcel},
@@ -14,7 +16,8 @@ fn record(fleet: &Fleet, name: &str, kind: &str) -> String {
 }
 
 fn pointer(fleet: &Fleet) -> String {
-    record(fleet, fleet.name, "open")
+    let function = BuildHasherDefault::<DefaultHasher>::new().hash_one(fleet.function);
+    record(fleet, &format!("{}.{function:016x}", fleet.name), "open")
 }
 
 fn group(fleet: &Fleet, id: &str) -> String {

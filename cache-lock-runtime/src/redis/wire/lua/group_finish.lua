@@ -8,9 +8,9 @@
 local group, notified = KEYS[1], {}
 local fields = redis.call('HGETALL', group)
 -- A server out of memory accepts this write, and then all later writes of the script.
-redis.call('PEXPIRE', group, GROUP_LIFETIME)
+redis.call('PEXPIRE', group, VERDICT_LIFETIME)
 redis.call('HSET', group, 'done', 1, 'room', -1, 'bytes', 0)
-redis.call('PEXPIRE', group, GROUP_LIFETIME)
+redis.call('PEXPIRE', group, VERDICT_LIFETIME)
 for i = 1, #fields, 2 do
   -- Only the ID of a parcel has a colon.
   local inbox = fields[i]:match('^(.+):')

@@ -25,7 +25,7 @@ end
 if open and group[1] then
   local room, bytes = group[1] - ARGV[3], group[2] + #ARGV[6]
   -- A leader that has missed two renewals may be dead.
-  local is_alive = redis.call('PTTL', named) > GROUP_LIFETIME - 500
+  local is_alive = redis.call('PTTL', named) > GROUP_LIFETIME - MISSED_RENEWALS
   -- The pointer expires when the leader stops waiting for the lock.
   local ends_in_time = redis.call('PTTL', pointer) <= ARGV[5] + 100
   if room >= 0 and bytes <= GROUP_BYTES and is_alive and ends_in_time then

@@ -1,3 +1,13 @@
--- Renews the record of the group KEYS[1].
+-- Renews the record of the group KEYS[1], unless it has its verdict.
+
+local done, room = unpack(redis.call('HMGET', KEYS[1], 'done', 'room'))
+if done then
+  return 1
+end
+
+-- The record has expired during an outage. An empty one shows the members that the leader is alive.
+if not room then
+  redis.call('HSET', KEYS[1], 'room', -1, 'bytes', 0)
+end
 
 return redis.call('PEXPIRE', KEYS[1], GROUP_LIFETIME)
