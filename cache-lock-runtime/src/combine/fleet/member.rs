@@ -28,7 +28,7 @@ const PARCELS_PER_READ: usize = 1000;
 
 const SHUT_DOWN: &str = "this process has shut down, and another one may still run the call";
 const SILENT_LEADER: &str =
-    "its leader has not reported a result, and may have crashed or lost the server";
+    "it has no result; its leader has crashed or lost the server, or the server has lost data";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum LedBy {
@@ -166,12 +166,12 @@ impl Membership {
         self.shared.groups.read(&self.shared.fleet, self.group(), &ids).await
     }
 
-    /// Fails once the verdict may have expired, and all calls have timed out. Until then, the
+    /// Fails once the verdict may have expired, and the first call has timed out. Until then, the
     /// leader may still be waiting for the lock.
     fn check_outage(&self, since: Instant, error: &BackendError) -> Result<(), String> {
         let parcels = self.parcels.lock();
         let deadlines = parcels.iter().flat_map(|parcel| &parcel.calls).map(Call::deadline);
-        let give_up = deadlines.fold(since + VERDICT_LIFETIME, Instant::max);
+        let give_up = deadlines.min().unwrap_or(since).max(since + VERDICT_LIFETIME);
 
         if Instant::now() < give_up {
             return Ok(());
