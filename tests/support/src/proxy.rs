@@ -94,6 +94,8 @@ struct Faults {
     replies: Fault,
     /// Replies are swallowed once a request contains this text.
     trigger: Option<&'static str>,
+    /// Both directions are held once a request contains this text.
+    hold_from: Option<&'static str>,
 }
 
 impl Proxy {
@@ -182,7 +184,7 @@ impl Proxy {
 
     /// Sets the fault of both directions at once.
     pub fn set_both(&self, fault: Fault) {
-        *self.shared.faults() = Faults { requests: fault, replies: fault, trigger: None };
+        *self.shared.faults() = Faults { requests: fault, replies: fault, ..Faults::default() };
         self.shared.notify();
     }
 
@@ -200,6 +202,12 @@ impl Proxy {
     /// Starts to swallow all replies as soon as a request contains `text`.
     pub fn swallow_replies_from(&self, text: &'static str) {
         self.shared.faults().trigger = Some(text);
+    }
+
+    /// Holds the next request that contains `text`, and all traffic after it.
+    pub fn hold_from(&self, text: &'static str) {
+        assert!(!simulation::is_on(), "only a real proxy has this fault");
+        self.shared.faults().hold_from = Some(text);
     }
 
     /// Closes every open connection and discards its held bytes. New connections are accepted.

@@ -7,21 +7,24 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use mongodb::{Database, bson::doc};
 use serde::Deserialize;
 use tokio::sync::Semaphore;
 
-use crate::sale::{Error, Item, Order, Outcome, sell};
+use crate::health;
+use crate::ledger::{Order, Outcome};
+use crate::sale::{Error, sell};
+use crate::store::Store;
 
 /// The most orders that wait in this process.
 static PLACES: Semaphore = Semaphore::const_new(500);
 
-pub(crate) fn router(db: Database) -> Router {
+pub(crate) fn router(store: Store) -> Router {
     Router::new()
         .route("/items/{item}", get(show))
         .route("/items/{item}/orders", post(order))
+        .route("/ready", get(ready))
         .layer(DefaultBodyLimit::max(1024))
-        .with_state(db)
+        .with_state(store)
 }
 
 #[derive(Deserialize)]
@@ -33,22 +36,28 @@ struct Request {
 }
 
 async fn order(
-    State(db): State<Database>,
+    State(store): State<Store>,
     Path(item): Path<u32>,
     Json(Request { id, buyer, quantity }): Json<Request>,
 ) -> Response {
     if id.is_empty() || buyer.is_empty() {
         return respond(StatusCode::UNPROCESSABLE_ENTITY, "`id` and `buyer` must not be empty");
     }
+    if !health::is_up() {
+        return unavailable();
+    }
+
     let Ok(place) = PLACES.try_acquire() else { return unavailable() };
     let order = Order { id: format!("{item}/{id}"), item, buyer, quantity: quantity.get().into() };
-    match sell(db, place, item, vec![order]).await.map(|outcomes| outcomes[0]) {
+
+    match sell(store, place, item, vec![order]).await.map(|outcomes| outcomes[0]) {
         Ok(Outcome::Placed) => respond(StatusCode::CREATED, "placed"),
         Ok(Outcome::AlreadyPlaced) => respond(StatusCode::OK, "already placed"),
         Ok(Outcome::IdInUse) => respond(StatusCode::CONFLICT, "a different order has this ID"),
         Ok(Outcome::UnknownItem) => respond(StatusCode::NOT_FOUND, "no such item"),
         Ok(Outcome::OverLimit) => respond(StatusCode::CONFLICT, "over the limit for one buyer"),
         Ok(Outcome::SoldOut) => respond(StatusCode::CONFLICT, "not enough in stock"),
+        Ok(Outcome::NotProcessed) => unavailable(),
         // The error names servers, so it goes to the log and not to the client.
         Err(error) => {
             tracing::warn!(%error, "an order failed");
@@ -60,12 +69,24 @@ async fn order(
     }
 }
 
-async fn show(State(db): State<Database>, Path(item): Path<u32>) -> Response {
-    let found = db.collection::<Item>("items").find_one(doc! { "_id": item }).await;
-    match found.inspect_err(|error| tracing::warn!(%error, "an item could not be read")) {
-        Ok(Some(item)) => Json(item).into_response(),
+async fn show(State(store): State<Store>, Path(item): Path<u32>) -> Response {
+    let Ok(stock) = health::while_up(store.stock(item)).await else { return unavailable() };
+
+    match stock {
+        Ok(Some(stock)) => Json(serde_json::json!({ "stock": stock })).into_response(),
         Ok(None) => respond(StatusCode::NOT_FOUND, "no such item"),
-        Err(_) => unavailable(),
+        Err(error) => {
+            tracing::warn!(%error, "an item could not be read");
+            unavailable()
+        }
+    }
+}
+
+async fn ready() -> Response {
+    if health::is_up() {
+        respond(StatusCode::OK, "ready")
+    } else {
+        respond(StatusCode::SERVICE_UNAVAILABLE, "MongoDB is unreachable")
     }
 }
 

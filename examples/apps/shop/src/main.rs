@@ -1,14 +1,18 @@
-//! A sale over HTTP that survives disconnects and deploys; README.md explains it.
+//! A sale over HTTP that goes on whichever process fails; README.md explains it.
 
+mod health;
 mod http;
+mod ledger;
 mod sale;
+mod store;
 
-use std::{env, error::Error, time::Duration};
+use std::{env, error::Error, io, time::Duration};
 
 use cache_lock::LockManager;
-use mongodb::{Client, bson::doc};
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::{net::TcpListener, sync::oneshot, time::timeout};
+use mongodb::{Client, bson::doc, options::ClientOptions};
+use tokio::{net::TcpListener, signal, sync::oneshot, time::timeout};
+
+use crate::store::Store;
 
 /// Longer than a sale's `timeout` plus its `max_hold`.
 const GRACE: Duration = Duration::from_secs(30);
@@ -17,36 +21,32 @@ const STEP: Duration = Duration::from_secs(2);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    tracing_subscriber::fmt().with_writer(io::stderr).init();
+
     let redis = env::var("REDIS_URL").map_err(|_| "set REDIS_URL, e.g. redis://localhost")?;
     let mongo = env::var("MONGODB_URI").map_err(|_| "set MONGODB_URI to a replica set")?;
     let address = env::var("LISTEN").unwrap_or_else(|_| "127.0.0.1:3000".to_owned());
+
     let locks = LockManager::connect(&redis).await?;
     locks.install()?;
-    // The driver's own error may quote the password.
-    let client =
-        Client::with_uri_str(mongo).await.map_err(|_| "cannot parse or resolve MONGODB_URI")?;
-    let db = client.database("shop");
-    let hello = db.run_command(doc! { "isMaster": 1 }).await?;
-    if !hello.contains_key("setName") && !hello.contains_key("msg") {
-        return Err("transactions need a replica set; start mongod with --replSet".into());
-    }
-    sale::prepare(&db).await?;
 
-    let mut terminate = signal(SignalKind::terminate())?;
+    let store = Store::open(&connect(&mongo).await?).await?;
+    let catch_up = tokio::spawn(sale::catch_up(store.clone()));
+
+    let stop_signal = stop_signal()?;
     let listener = TcpListener::bind(&address).await;
     let listener = listener.map_err(|error| format!("LISTEN={address}: {error}"))?;
     println!("listening on http://{}", listener.local_addr()?);
+
     let (stop, stopped) = oneshot::channel::<()>();
-    let server = axum::serve(listener, http::router(db));
+    let server = axum::serve(listener, http::router(store));
     let server = server.with_graceful_shutdown(async { stopped.await.unwrap_or_default() });
     let mut server = tokio::spawn(server.into_future());
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = tokio::signal::ctrl_c() => {}
-    }
 
+    stop_signal.await;
+    catch_up.abort();
     drop(stop);
+
     // `drain` refuses new calls, so let the requests that were already accepted make theirs first.
     let has_stopped = timeout(STEP, &mut server).await.is_ok();
     // Other processes rely on the groups that this one leads, even if it has no clients left.
@@ -54,7 +54,38 @@ async fn main() -> Result<(), Box<dyn Error>> {
     if !has_stopped {
         let _ = timeout(STEP, server).await;
     }
-    let _ = timeout(STEP, client.shutdown()).await;
+
     println!("stopped; {interrupted} sales were interrupted");
     Ok(())
+}
+
+/// Connects to MongoDB, and starts its health check.
+async fn connect(uri: &str) -> Result<Client, Box<dyn Error>> {
+    // The driver's own error may quote the password.
+    let options = ClientOptions::parse(uri).await;
+    let options = options.map_err(|_| "cannot parse or resolve MONGODB_URI")?;
+    let client = Client::with_options(options.clone())?;
+
+    let hello = client.database("shop").run_command(doc! { "isMaster": 1 }).await?;
+    if !hello.contains_key("setName") && !hello.contains_key("msg") {
+        return Err("the shop needs a replica set; start mongod with --replSet".into());
+    }
+
+    health::start(options, client.clone())?;
+    Ok(client)
+}
+
+/// Listens from now on, so that an early signal does not kill the process.
+fn stop_signal() -> io::Result<impl Future<Output = ()>> {
+    #[cfg(unix)]
+    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
+    #[cfg(windows)]
+    let mut terminate = signal::windows::ctrl_shutdown()?;
+
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = signal::ctrl_c() => {}
+        }
+    })
 }

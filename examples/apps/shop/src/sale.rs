@@ -1,39 +1,15 @@
-//! Sells an item to the waiting buyers of all processes in one fenced transaction.
+//! Sells an item to the waiting buyers of all processes, and completes the sales of dead processes.
 
-use std::collections::HashMap;
+use std::time::Duration;
 
 use cache_lock::{FenceError, LockError, cache_lock};
-use mongodb::{Database, IndexModel, bson::doc};
-use serde::{Deserialize, Serialize};
-use tokio::sync::SemaphorePermit;
+use tokio::{sync::SemaphorePermit, time::sleep};
 
-const LIMIT_PER_BUYER: i64 = 5;
+use crate::health::{CutOff, while_up};
+use crate::ledger::{Ledger, Order, Outcome};
+use crate::store::{LockedItem, Store};
 
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Item {
-    stock: i64,
-}
-
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Order {
-    /// The item and the client's order ID, by which a retry is recognised.
-    #[serde(rename = "_id")]
-    pub(crate) id: String,
-    pub(crate) item: u32,
-    pub(crate) buyer: String,
-    pub(crate) quantity: i64,
-}
-
-/// The result for one order. A refusal is not an [`Error`], which would fail the other buyers too.
-#[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) enum Outcome {
-    Placed,
-    AlreadyPlaced,
-    IdInUse,
-    UnknownItem,
-    OverLimit,
-    SoldOut,
-}
+const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -43,87 +19,81 @@ pub(crate) enum Error {
     Fence(#[from] FenceError),
     #[error(transparent)]
     Database(#[from] mongodb::error::Error),
+    #[error(transparent)]
+    CutOff(#[from] CutOff),
 }
 
-/// Runs once for the orders of all waiting calls, in one of their processes. `max_hold` ends it if
-/// MongoDB hangs. Change the name of `fleet` whenever [`Order`] or [`Outcome`] changes.
+/// Runs once for the orders of all waiting calls, in one of their processes. A dead holder stops
+/// the sale for `expire`, and `max_hold` ends a sale that hangs. Change the name of `fleet` whenever
+/// [`Order`] or [`Outcome`] changes.
 ///
 /// The call owns its `_place`, because its order keeps waiting after the client has disconnected.
 #[cache_lock(
-    prefix = "shop:item", key = "{item}", timeout = "10s", expire = "5s", max_hold = "15s",
-    bind = lock, combine = orders, fleet = "sell-v1"
+    prefix = "shop:item", key = "{item}", timeout = "10s", expire = "1500ms", max_hold = "15s",
+    bind = lock, combine = orders, fleet = "sell-v2"
 )]
 pub(crate) async fn sell(
-    #[lock_shared] db: Database,
+    #[lock_shared] store: Store,
     #[lock_shared] _place: SemaphorePermit<'static>,
     item: u32,
     orders: Vec<Order>,
 ) -> Result<Vec<Outcome>, Error> {
-    let (items, stored) = (db.collection::<Item>("items"), db.collection::<Order>("orders"));
-    let (items, which) = (lock.fenced(&items), doc! { "_id": item });
-    let (ids, buyers): (Vec<_>, Vec<_>) =
-        orders.iter().map(|order| (&order.id, &order.buyer)).unzip();
-    let related =
-        doc! { "$or": [{ "_id": { "$in": ids } }, { "item": item, "buyer": { "$in": buyers } }] };
-    lock.transaction(&db, async |session| {
-        // This write raises the fence, so it guards the whole transaction.
-        let found = items.session(session).find_one_and_update(which.clone(), doc! {}).await?;
-        let Some(Item { stock }) = found else {
-            return Ok(vec![Outcome::UnknownItem; orders.len()]);
-        };
-        let mut ledger = Ledger { stock, ..Ledger::default() };
-        let mut earlier = stored.find(related.clone()).session(&mut *session).await?;
-        while let Some(order) = earlier.next(session).await {
-            ledger.record(order?);
-        }
-        let outcomes = orders.iter().map(|order| ledger.decide(order)).collect();
-        if !ledger.placed.is_empty() {
-            let update = doc! { "$set": { "stock": ledger.stock } };
-            items.session(session).update_one(which.clone(), update).await?;
-            stored.insert_many(ledger.placed).session(session).await?;
-        }
-        Ok(outcomes)
-    })
-    .await
-}
+    let all = |outcome| Ok(vec![outcome; orders.len()]);
+    let mut item = store.locked(lock, item).await?;
 
-/// What a transaction knows of an item's sale.
-#[derive(Default)]
-struct Ledger {
-    stock: i64,
-    orders: HashMap<String, Order>,
-    bought: HashMap<String, i64>,
-    placed: Vec<Order>,
-}
+    let Ok(ledger) = while_up(read_ledger(&mut item, &orders)).await else {
+        return all(Outcome::NotProcessed);
+    };
+    let Some(mut ledger) = ledger? else { return all(Outcome::UnknownItem) };
 
-impl Ledger {
-    fn record(&mut self, order: Order) {
-        *self.bought.entry(order.buyer.clone()).or_default() += order.quantity;
-        self.orders.insert(order.id.clone(), order);
+    let mut outcomes = Vec::new();
+    for order in &orders {
+        outcomes.push(ledger.decide(order));
+    }
+    if ledger.placed.is_empty() {
+        return Ok(outcomes);
     }
 
-    fn decide(&mut self, order: &Order) -> Outcome {
-        let bought = self.bought.get(&order.buyer).copied().unwrap_or(0);
-        match self.orders.get(&order.id) {
-            Some(earlier) if earlier == order => Outcome::AlreadyPlaced,
-            Some(_) => Outcome::IdInUse,
-            None if bought + order.quantity > LIMIT_PER_BUYER => Outcome::OverLimit,
-            None if order.quantity > self.stock => Outcome::SoldOut,
-            None => {
-                self.stock -= order.quantity;
-                self.record(order.clone());
-                self.placed.push(order.clone());
-                Outcome::Placed
+    // After an error from here on, the orders may have been placed.
+    let is_placed = while_up(item.place(&ledger.placed)).await??;
+    if !is_placed {
+        return all(Outcome::NotProcessed);
+    }
+
+    while_up(item.empty_outbox()).await??;
+    Ok(outcomes)
+}
+
+async fn read_ledger(item: &mut LockedItem<'_>, orders: &[Order]) -> Result<Option<Ledger>, Error> {
+    let Some(stock) = item.take_over().await? else { return Ok(None) };
+    let earlier = item.related(orders).await?;
+
+    Ok(Some(Ledger::new(stock, earlier)))
+}
+
+/// Empties the outboxes that dead processes have left, in case no buyer follows.
+pub(crate) async fn catch_up(store: Store) {
+    loop {
+        sleep(CATCH_UP_INTERVAL).await;
+
+        // The health check and the orders report an outage.
+        let Ok(Ok(items)) = while_up(store.items_with_outbox()).await else { continue };
+        for item in items {
+            if let Err(error) = complete(&store, item).await {
+                tracing::warn!(item, %error, "an outbox could not be emptied");
             }
         }
     }
 }
 
-/// Creates the index, and item 1 unless it exists.
-pub(crate) async fn prepare(db: &Database) -> mongodb::error::Result<()> {
-    let by_buyer = IndexModel::builder().keys(doc! { "item": 1, "buyer": 1 }).build();
-    db.collection::<Order>("orders").create_index(by_buyer).await?;
-    let (items, stock) =
-        (db.collection::<Item>("items"), doc! { "$setOnInsert": { "stock": 1000 } });
-    items.update_one(doc! { "_id": 1 }, stock).upsert(true).await.map(drop)
+/// If the lock is taken, its holder empties the outbox.
+#[cache_lock(
+    prefix = "shop:item", key = "{item}", skip_if_locked, expire = "1500ms", max_hold = "15s",
+    bind = lock
+)]
+async fn complete(store: &Store, item: u32) -> Result<Option<()>, Error> {
+    let mut item = store.locked(lock, item).await?;
+    while_up(item.take_over()).await??;
+
+    Ok(Some(()))
 }

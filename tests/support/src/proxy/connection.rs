@@ -72,6 +72,12 @@ impl Shared {
         let mut dead = false;
         loop {
             let chunk = chunks.next();
+            if direction == Direction::Requests
+                && let Some(request) = &chunk
+            {
+                self.begin_hold(request);
+            }
+
             dead |= !self.may_forward(connection, direction);
             if dead && chunk.is_some() {
                 continue;
@@ -89,6 +95,14 @@ impl Shared {
         connection.close();
         self.connections().retain(|other| !Arc::ptr_eq(other, connection));
         self.changed.notify_all();
+    }
+
+    fn begin_hold(&self, request: &[u8]) {
+        let mut faults = self.faults();
+        if faults.hold_from.is_some_and(|text| String::from_utf8_lossy(request).contains(text)) {
+            faults.requests = Fault::Hold;
+            faults.replies = Fault::Hold;
+        }
     }
 
     /// Waits as long as the fault requires. Returns false if the bytes that were read must be

@@ -1,8 +1,4 @@
-//! The shop as it is deployed: real processes, over HTTP.
-
-#[path = "../../support/dumps/restore.rs"]
-#[expect(dead_code, reason = "the shop needs a replica set, so its tests use only `load`")]
-mod restore;
+//! The responses, and a sale through disconnects and deploys.
 
 use std::{
     collections::HashMap,
@@ -13,125 +9,20 @@ use std::{
     time::Duration,
 };
 
-use cache_lock::{LockGuard, LockManager};
-use mongodb::{
-    Client, Database,
-    bson::{Document, doc},
-};
-use serde_json::json;
-use test_support::{Data, MongoServer, RedisServer, Running, leave_out, wait_until};
+use test_support::{Data, wait_until};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::AsyncWriteExt,
     net::TcpStream,
     task::JoinSet,
     time::{sleep, timeout},
 };
 
+use crate::client::{first_order_of, order, send, status};
+use crate::restore;
+use crate::servers::{Servers, assert_stops_cleanly, stop};
+
 /// The releases that have a dump of the shop.
 const RELEASES: [&str; 1] = ["8673af64"];
-
-struct Servers {
-    redis: RedisServer,
-    mongo: MongoServer,
-    db: Database,
-}
-
-impl Servers {
-    async fn start() -> Option<Self> {
-        let Some(mongo) = MongoServer::replica_set() else {
-            leave_out("transactions need mongod");
-            return None;
-        };
-        let client = Client::with_uri_str(mongo.uri()).await.expect("the URI is valid");
-        // Otherwise the server would end an abandoned transaction before the test looks for it.
-        let limit = doc! { "setParameter": 1, "transactionLifetimeLimitSeconds": 3600 };
-        client.database("admin").run_command(limit).await.expect("the server replies");
-        Some(Self { redis: RedisServer::start(), mongo, db: client.database("shop") })
-    }
-
-    /// Starts a process, and returns it with its address.
-    fn shop(&self) -> (Running, String) {
-        let (redis, mongo) = (
-            format!("REDIS_URL={}", self.redis.url()),
-            format!("MONGODB_URI={}", self.mongo.uri()),
-        );
-        let shop = Running::start(
-            "env",
-            &[&redis, &mongo, "LISTEN=127.0.0.1:0", env!("CARGO_BIN_EXE_shop")],
-        );
-        let address = shop.wait_for_line("http://");
-        (shop, address)
-    }
-
-    async fn stock(&self, item: i32, stock: i64) {
-        let item = doc! { "_id": item, "stock": stock };
-        self.db.collection("items").insert_one(item).await.expect("the item is new");
-    }
-
-    /// Holds the lock of item 1, so that its orders wait.
-    async fn hold_item(&self) -> LockGuard {
-        let locks = LockManager::connect(&self.redis.url()).await.expect("the server runs");
-        locks.lock("shop:item:1").await.expect("the lock is free")
-    }
-
-    /// Waits until the groups in Redis have this many orders. An empty group has room for 1,000.
-    fn wait_for_posted_orders(&self, expected: usize) {
-        let orders = |group: &str| {
-            let room = self.redis.cli(&["HGET", group, "room"]);
-            room.trim().parse().map_or(0, |room: usize| 1000 - room)
-        };
-        wait_until("the orders are posted", || {
-            let groups = self.redis.cli(&["KEYS", "*.group:result"]);
-            groups.lines().map(orders).sum::<usize>() == expected
-        });
-    }
-
-    async fn all(&self, collection: &str) -> Vec<Document> {
-        let mut cursor =
-            self.db.collection(collection).find(doc! {}).await.expect("the server replies");
-        let mut all = Vec::new();
-        while cursor.advance().await.expect("the server replies") {
-            all.push(cursor.deserialize_current().expect("a document"));
-        }
-        all
-    }
-}
-
-fn stop(shop: Running) {
-    shop.process.signal("TERM");
-    assert_stops_cleanly(shop);
-}
-
-fn assert_stops_cleanly(shop: Running) {
-    let output = shop.finish();
-    assert!(output.code == Some(0) && !output.stderr.contains("panicked"), "{output:?}");
-    assert!(output.stdout.contains("; 0 sales were interrupted"), "{output:?}");
-}
-
-fn order(id: &str, buyer: &str, quantity: i64) -> String {
-    json!({ "id": id, "buyer": buyer, "quantity": quantity }).to_string()
-}
-
-fn first_order_of(buyer: usize) -> String {
-    order(&buyer.to_string(), &buyer.to_string(), 1)
-}
-
-async fn send(address: &str, item: u32, body: &str) -> Option<TcpStream> {
-    let mut stream = TcpStream::connect(address).await.ok()?;
-    let head = format!(
-        "POST /items/{item}/orders HTTP/1.1\r\nhost: shop\r\ncontent-type: application/json"
-    );
-    let request = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-    stream.write_all(request.as_bytes()).await.ok()?;
-    Some(stream)
-}
-
-/// Returns `None` if the connection has failed.
-async fn status(stream: Option<TcpStream>) -> Option<u16> {
-    let mut start = [0; "HTTP/1.1 200".len()];
-    stream?.read_exact(&mut start).await.ok()?;
-    String::from_utf8_lossy(&start[9..]).parse().ok()
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_request_gets_its_status() {
@@ -324,11 +215,5 @@ async fn sale_survives_disconnects_a_rolling_restart_and_a_restart_of_redis() {
     assert_eq!(
         servers.all("items").await[0].get_i64("stock"),
         Ok(STOCK - stored.values().sum::<i64>())
-    );
-    let status =
-        servers.db.run_command(doc! { "serverStatus": 1 }).await.expect("the server replies");
-    assert_eq!(
-        status.get_document("transactions").and_then(|all| all.get_i64("currentOpen")),
-        Ok(0)
     );
 }

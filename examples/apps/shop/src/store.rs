@@ -1,0 +1,158 @@
+//! The requests to MongoDB. None opens a transaction, which a dead process would leave open.
+//!
+//! One fenced write lowers the stock and puts the orders into the item's `outbox`. They are then
+//! copied to `orders`, and the outbox is removed. Any later holder can repeat those two steps.
+
+use cache_lock::{FenceError, LockGuard};
+use mongodb::bson::{Bson, Document, doc, from_bson, to_bson};
+use mongodb::error::Error;
+use mongodb::options::{
+    CollectionOptions, DatabaseOptions, IndexOptions, ReadConcern, ReadPreference, WriteConcern,
+};
+use mongodb::{Client, ClientSession, Collection, Database, IndexModel};
+use serde::{Deserialize, Deserializer, de::IgnoredAny};
+
+use crate::ledger::Order;
+
+#[derive(Deserialize)]
+struct Item {
+    #[serde(deserialize_with = "whole_number")]
+    stock: i64,
+    outbox: Option<IgnoredAny>,
+}
+
+/// Some shells and drivers store every number as a Double.
+fn whole_number<'de, D: Deserializer<'de>>(stored: D) -> Result<i64, D::Error> {
+    match Bson::deserialize(stored)? {
+        Bson::Int32(number) => Ok(number.into()),
+        Bson::Int64(number) => Ok(number),
+        Bson::Double(number) if number.fract() == 0.0 => Ok(number as i64),
+        other => Err(serde::de::Error::custom(format!("the stock {other} is not a whole number"))),
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Store {
+    db: Database,
+    items: Collection<Item>,
+    orders: Collection<Order>,
+}
+
+impl Store {
+    /// Creates the indexes, and item 1 unless it exists.
+    pub(crate) async fn open(client: &Client) -> Result<Self, Error> {
+        // With weaker settings, a failover could undo a sale or a fence.
+        let durable = DatabaseOptions::builder()
+            .write_concern(WriteConcern::majority())
+            .read_concern(ReadConcern::majority())
+            .selection_criteria(Some(ReadPreference::Primary.into()));
+        let db = client.database_with_options("shop", durable.build());
+        let store = Self { items: db.collection("items"), orders: db.collection("orders"), db };
+
+        let by_buyer = IndexModel::builder().keys(doc! { "item": 1, "buyer": 1 });
+        store.orders.create_index(by_buyer.build()).await?;
+
+        let sparse = IndexOptions::builder().sparse(true).build();
+        let by_outbox = IndexModel::builder().keys(doc! { "outbox.item": 1 }).options(sparse);
+        store.items.create_index(by_outbox.build()).await?;
+
+        let stock = doc! { "$setOnInsert": { "stock": 1000 } };
+        store.items.update_one(by_id(1), stock).upsert(true).await?;
+        Ok(store)
+    }
+
+    pub(crate) async fn stock(&self, item: u32) -> Result<Option<i64>, Error> {
+        let found = self.items.find_one(by_id(item)).projection(doc! { "stock": 1 }).await?;
+        Ok(found.map(|item| item.stock))
+    }
+
+    pub(crate) async fn items_with_outbox(&self) -> Result<Vec<u32>, Error> {
+        let has_outbox = doc! { "outbox.item": { "$exists": true } };
+        let items = self.items.distinct("outbox.item", has_outbox).await?;
+        Ok(from_bson(Bson::Array(items))?)
+    }
+
+    pub(crate) async fn locked<'a>(
+        &'a self,
+        lock: &'a LockGuard,
+        item: u32,
+    ) -> Result<LockedItem<'a>, Error> {
+        let session = self.db.client().start_session().await?;
+        Ok(LockedItem { store: self, lock, item, session })
+    }
+}
+
+/// An item under its lock.
+pub(crate) struct LockedItem<'a> {
+    store: &'a Store,
+    lock: &'a LockGuard,
+    item: u32,
+    /// Makes each read as recent as the writes before it, even across an election.
+    session: ClientSession,
+}
+
+impl LockedItem<'_> {
+    /// Shuts out earlier holders and completes their work. Returns the stock, if the item exists.
+    pub(crate) async fn take_over(&mut self) -> Result<Option<i64>, FenceError> {
+        let items = self.lock.fenced(&self.store.items);
+        let mut items = items.session(&mut self.session);
+        let found = items.find_one_and_update(by_id(self.item), doc! {}).await?;
+        let Some(Item { stock, outbox }) = found else { return Ok(None) };
+
+        if outbox.is_some() {
+            self.empty_outbox().await?;
+        }
+        Ok(Some(stock))
+    }
+
+    /// Returns the stored orders that have the same IDs or buyers.
+    pub(crate) async fn related(&mut self, orders: &[Order]) -> Result<Vec<Order>, Error> {
+        let ids = Vec::from_iter(orders.iter().map(|order| &order.id));
+        let buyers = Vec::from_iter(orders.iter().map(|order| &order.buyer));
+        let same_buyer = doc! { "item": i64::from(self.item), "buyer": { "$in": buyers } };
+        let filter = doc! { "$or": [{ "_id": { "$in": ids } }, same_buyer] };
+
+        let mut cursor = self.store.orders.find(filter).session(&mut self.session).await?;
+        let mut related = Vec::new();
+        while let Some(order) = cursor.next(&mut self.session).await {
+            related.push(order?);
+        }
+        Ok(related)
+    }
+
+    /// This one write is the sale. Returns false if an operator has taken the stock away meanwhile.
+    pub(crate) async fn place(&mut self, orders: &[Order]) -> Result<bool, FenceError> {
+        let sold: i64 = orders.iter().map(|order| order.quantity).sum();
+        let outbox = to_bson(orders).map_err(Error::from)?;
+
+        // Unlike `$set`, `$inc` keeps what an operator adds without the lock.
+        let in_stock = doc! { "_id": i64::from(self.item), "stock": { "$gte": sold } };
+        let sale = doc! { "$inc": { "stock": -sold }, "$set": { "outbox": outbox } };
+
+        let items = self.lock.fenced(&self.store.items);
+        items.session(&mut self.session).update_one(in_stock, sale).await
+    }
+
+    pub(crate) async fn empty_outbox(&mut self) -> Result<(), FenceError> {
+        // The server reads the outbox itself. An insert that arrived late could bring back an order
+        // that has been deleted since.
+        let copy = [
+            doc! { "$match": by_id(self.item) },
+            doc! { "$unwind": "$outbox" },
+            doc! { "$replaceWith": "$outbox" },
+            doc! { "$merge": { "into": "orders", "whenMatched": "keepExisting" } },
+        ];
+        self.store.items.aggregate(copy).session(&mut self.session).await?;
+
+        // This need not wait for the replicas. If a failover undoes it, the copy is repeated.
+        let quick = CollectionOptions::builder().write_concern(WriteConcern::nodes(1)).build();
+        let items = self.store.db.collection_with_options::<Item>("items", quick);
+        let remove = doc! { "$unset": { "outbox": 1 } };
+        self.lock.fenced(&items).update_one(by_id(self.item), remove).await?;
+        Ok(())
+    }
+}
+
+fn by_id(item: u32) -> Document {
+    doc! { "_id": i64::from(item) }
+}
