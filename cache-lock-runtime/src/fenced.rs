@@ -8,7 +8,11 @@ mod fence;
 #[cfg(feature = "mongodb")]
 mod session;
 #[cfg(feature = "mongodb")]
+mod topology;
+#[cfg(feature = "mongodb")]
 mod transaction;
+#[cfg(feature = "mongodb")]
+mod transient;
 #[cfg(feature = "mongodb")]
 mod write_lock;
 

@@ -69,6 +69,7 @@ impl FenceError {
 #[cfg(feature = "mongodb")]
 impl From<mongodb::error::Error> for FenceError {
     fn from(error: mongodb::error::Error) -> Self {
+        super::transient::note(&error);
         error.get_custom::<Self>().cloned().unwrap_or(Self::MongoDb(error))
     }
 }

@@ -1,7 +1,9 @@
 //! A MongoDB transaction that ends on the server, however its call ends.
 
 mod abort;
+mod attempts;
 mod cleanup;
+mod load_balanced;
 
 use mongodb::{
     ClientSession, Database,
@@ -10,8 +12,9 @@ use mongodb::{
 };
 
 pub use self::abort::Abort;
-use self::{abort::Cause, cleanup::SessionGuard};
-use crate::api::guard::LockGuard;
+use self::{abort::Cause, attempts::Attempts, cleanup::SessionGuard};
+use super::transient;
+use crate::{api::guard::LockGuard, types::key::LockKey, util::log};
 
 impl LockGuard {
     /// Runs `body` in a MongoDB transaction, and commits it with the write concern `majority`.
@@ -46,11 +49,17 @@ impl LockGuard {
     /// The body's error, which aborts the transaction; see [`Abort`]. Any error of the driver is
     /// converted to `E`. If a commit fails, the transaction may have taken effect.
     ///
+    /// Any failed operation aborts the transaction, even if the body ignores its error, such as a
+    /// duplicate key. After five such attempts in a row, the call fails with `NoSuchTransaction`.
+    ///
     /// # Cancel safety
     /// If the call is dropped, a task ends the transaction on the server, so that it does not block
     /// the next holder. A transaction whose commit was already sent may still take effect.
     /// [`drain`](crate::LockManager::drain) and [`shutdown`](crate::LockManager::shutdown) wait for
-    /// that task, which needs the caller's runtime.
+    /// that task, which needs the caller's runtime and a free connection in the driver's pool.
+    ///
+    /// With `loadBalanced=true`, the body must not cancel a request itself, and each query's results
+    /// must fit into its first batch. Otherwise the driver can give later queries the wrong reply.
     pub async fn transaction<T, E>(
         &self,
         db: &Database,
@@ -63,16 +72,37 @@ impl LockGuard {
         T: Send,
         E: From<Error> + Send,
     {
+        let mut write_concern = WriteConcern::majority();
+        write_concern.w_timeout = db.client().write_concern().and_then(|concern| concern.w_timeout);
+
         let mut guard = SessionGuard::start(self, db).await?;
-        let transaction =
-            guard.session().start_transaction().write_concern(WriteConcern::majority());
+        let transaction = guard.session().start_transaction().write_concern(write_concern);
         let transaction = transaction.selection_criteria(ReadPreference::Primary.into());
-        let attempts = transaction.and_run(body, |session, body| {
+
+        let context = (body, Attempts::default(), self.key());
+        let retried = transaction.and_run(context, |session, (body, attempts, key)| {
             Box::pin(async move {
-                match body.clone().start(session).await {
-                    Ok(value) => Ok(Ok(value)),
-                    Err(Abort(Cause::Transient(error))) => Err(error),
+                attempts.check()?;
+                load_balanced::report_limits(&session.client());
+
+                // The box keeps `watch` from storing a large body several times.
+                let running = Box::pin(body.clone().start(session));
+                let (result, had_transient_error) = transient::watch(running).await;
+
+                match result {
+                    Ok(value) => {
+                        attempts.before_commit();
+                        Ok(Ok(value))
+                    }
+                    Err(Abort(Cause::Transient(error))) => {
+                        attempts.after_transient_error(&error);
+                        Err(error)
+                    }
                     Err(Abort(Cause::Final(error))) => {
+                        if had_transient_error {
+                            warn_of_hidden_error(key);
+                        }
+
                         // It fails only if the body has ended the transaction itself.
                         let _ = session.abort_transaction().await;
                         Ok(Err(error))
@@ -80,10 +110,20 @@ impl LockGuard {
                 }
             })
         });
-        let value = attempts.await??;
+
+        let value = retried.await??;
         guard.committed();
         Ok(value)
     }
+}
+
+fn warn_of_hidden_error(key: &LockKey) {
+    log::warn!(
+        %key,
+        "a MongoDB transaction was not retried, because its body hid a transient error in another \
+         type; apply `?` directly to the driver's error or the `FenceError`, and add context \
+         outside `lock.transaction`"
+    );
 }
 
 /// An async closure whose future is `Send`, which a bound on `AsyncFnOnce` cannot express.

@@ -9,6 +9,8 @@
 //! that a schema is known to allow. This is safe only in a transaction, where no other holder can
 //! write between the two requests.
 
+use std::{io, time::Duration};
+
 use mongodb::{
     ClientSession, Collection,
     bson::{Document, doc},
@@ -16,8 +18,11 @@ use mongodb::{
     options::{ReadConcern, ReadPreference, ReturnDocument},
 };
 use serde::de::DeserializeOwned;
+use tokio::time::timeout;
 
-use super::fence::Fence;
+use super::{fence::Fence, topology::Topology};
+
+const SECOND_CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A session with an open transaction.
 pub(super) struct Transaction<'a, T: Send + Sync> {
@@ -53,7 +58,20 @@ pub(super) async fn is_stale_now(
     // A read, since a write outside the transaction could wait for the transaction.
     let find = documents.find_one(fence.if_stale(filter)).projection(doc! { "_id": 1 });
     let find = find.selection_criteria(ReadPreference::Primary.into());
-    Ok(find.read_concern(ReadConcern::local()).await?.is_some())
+    let find = find.read_concern(ReadConcern::local());
+
+    if Topology::of(documents.client()) != Topology::LoadBalanced {
+        return Ok(find.await?.is_some());
+    }
+
+    // Every connection may be pinned to a transaction that is waiting here.
+    let Ok(found) = timeout(SECOND_CONNECTION_TIMEOUT, find).await else {
+        let problem = "cache-lock: a fenced write of a missing document timed out; with \
+                       `loadBalanced=true` it needs a second connection, so set `maxPoolSize` \
+                       above the number of concurrent transactions";
+        return Err(io::Error::new(io::ErrorKind::TimedOut, problem).into());
+    };
+    Ok(found?.is_some())
 }
 
 impl<T: Send + Sync> Transaction<'_, T> {

@@ -17,6 +17,15 @@ macro_rules! warn_event {
     };
 }
 
+#[cfg(feature = "mongodb")]
+macro_rules! error_event {
+    ($($event:tt)*) => {
+        $crate::util::catch_panic::catch_panic(|| ::tracing::event!(::tracing::Level::ERROR, $($event)*))
+    };
+}
+
+#[cfg(feature = "mongodb")]
+pub(crate) use error_event as error;
 pub(crate) use {debug_event as debug, warn_event as warn};
 
 /// A span around a wait. `None` if no subscriber records it.

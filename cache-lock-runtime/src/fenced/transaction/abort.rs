@@ -4,16 +4,18 @@ use std::{any::Any, error::Error as StdError, fmt::Display, iter};
 
 use mongodb::error::{Error, TRANSIENT_TRANSACTION_ERROR};
 
-use crate::fenced::FenceError;
+use crate::fenced::{FenceError, transient};
 
 /// An error that aborts the body of [`LockGuard::transaction`](crate::LockGuard::transaction).
 ///
 /// `?` creates it from any error that has `Display` and converts to your error type `E`. To fail
-/// with an error of your own, write `Err(error)?` or `return Err(Abort::new(error))`.
+/// with an error of your own, write `Err(error)?` or `return Err(Abort::new(error))`. A plain
+/// `return Err(error)` does not compile, and rustc's advice to pin the block does not help.
 ///
 /// The transaction is retried if `?` gets a transient error as the driver's error, as a
 /// [`FenceError`], or inside a `Box<dyn Error + Send + Sync>`. Other types hide the error, so a
-/// function that takes the session should return one of these three.
+/// function that takes the session should return one of these three. A hidden transient error is
+/// logged as a warning if it comes from a fenced write, or if your error prints it.
 #[derive(Debug)]
 pub struct Abort<E>(pub(super) Cause<E>);
 
@@ -37,7 +39,10 @@ impl<X: Display + 'static, E: From<X>> From<X> for Abort<E> {
             Some(cause) if cause.contains_label(TRANSIENT_TRANSACTION_ERROR) => {
                 Self(Cause::Transient(cause.clone()))
             }
-            _ => Self::new(error.into()),
+            _ => {
+                transient::note_text(&error);
+                Self::new(error.into())
+            }
         }
     }
 }

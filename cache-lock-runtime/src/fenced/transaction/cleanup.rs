@@ -8,19 +8,21 @@
 //! session. A kill ends whatever the session is doing, so the session must not return to the
 //! driver's pool before the reply.
 
-use std::time::Duration;
+use std::{sync::Once, time::Duration};
 
 use mongodb::{
     ClientSession, Database,
     bson::{Document, doc},
-    error::{ErrorKind, Result},
-    options::{ReadPreference, WriteConcern},
+    error::{Error, ErrorKind, Result},
+    options::{ReadConcern, ReadPreference, WriteConcern},
 };
 use tokio::{runtime::Handle, time::sleep};
 
+use super::load_balanced;
 use crate::{
     api::guard::LockGuard,
     driver::Running,
+    fenced::topology::Topology,
     types::key::LockKey,
     util::{clock::Instant, log},
 };
@@ -28,6 +30,14 @@ use crate::{
 /// The newer transaction reads this collection, which need not exist.
 const COLLECTION: &str = "cache_lock";
 const UNAUTHORIZED: i32 = 13;
+const API_STRICT_ERROR: i32 = 323;
+/// The codes of an unreachable shard, a timeout, an election, a shutdown or an interruption.
+const TEMPORARY_CODES: &[i32] = &[
+    6, 7, 24, 50, 89, 91, 133, 134, 189, 202, 262, 9001, 10058, 10107, 11600, 11601, 11602, 13435,
+    13436,
+];
+/// An error that is not known to be temporary is taken for permanent after this many attempts.
+const MOST_REFUSALS: u32 = 3;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
@@ -84,15 +94,26 @@ struct Cleanup {
 
 impl Cleanup {
     async fn run(mut self) {
-        let (started, mut pause) = (Instant::now(), FIRST_PAUSE);
+        if Topology::of(self.db.client()) != Topology::Direct {
+            load_balanced::unpin(&mut self.session).await;
+        }
+
+        let started = Instant::now();
+        let mut pause = FIRST_PAUSE;
+        let mut refusals = 0;
         while let Err(error) = self.end_transaction().await {
-            if started.elapsed() > RETRIED_FOR {
+            if !is_temporary(&error) {
+                refusals += 1;
+            }
+            if refusals == MOST_REFUSALS || started.elapsed() > RETRIED_FOR {
                 log::warn!(key = %self.key, error = %error.kind, "a MongoDB transaction could not be ended");
                 break;
             }
+
             sleep(pause).await;
             pause = LONGEST_PAUSE.min(pause * 2);
         }
+
         if self.has_unanswered_kill {
             drop(self.running);
             sleep(SESSION_TIMEOUT).await;
@@ -119,10 +140,18 @@ impl Cleanup {
         if !needs_kill {
             return Ok(());
         }
+
         let killed = admin.run_command(doc! { "killSessions": [self.session.id()] }).await;
-        // Even a refusal may mean that the router has had no reply from a shard.
-        self.has_unanswered_kill |= killed.is_err();
-        killed.map(drop)
+        let Err(error) = killed else { return Ok(()) };
+
+        if matches!(&*error.kind, ErrorKind::Command(refusal) if refusal.code == API_STRICT_ERROR) {
+            warn_of_strict_api();
+            return Ok(());
+        }
+
+        // Even an error reply may mean that the router has had no reply from a shard.
+        self.has_unanswered_kill |= is_temporary(&error);
+        Err(error)
     }
 
     async fn start_newer_transaction(&mut self) -> Result<()> {
@@ -130,6 +159,8 @@ impl Cleanup {
         // It fails if the driver takes the old transaction for ended.
         let _ = session.abort_transaction().await;
         let newer = session.start_transaction().write_concern(WriteConcern::nodes(1));
+        // The client's read concern may be one that transactions do not support.
+        let newer = newer.read_concern(ReadConcern::local());
         newer.selection_criteria(ReadPreference::Primary.into()).await?;
         let read = db
             .collection::<Document>(COLLECTION)
@@ -139,4 +170,29 @@ impl Cleanup {
         session.abort_transaction().await?;
         read.map(drop)
     }
+}
+
+fn is_temporary(error: &Error) -> bool {
+    match &*error.kind {
+        // The server labels the errors that it wants retried.
+        ErrorKind::Command(refusal) => {
+            TEMPORARY_CODES.contains(&refusal.code) || !error.labels().is_empty()
+        }
+        ErrorKind::Io(_)
+        | ErrorKind::ConnectionPoolCleared { .. }
+        | ErrorKind::DnsResolve { .. }
+        | ErrorKind::ServerSelection { .. } => true,
+        _ => false,
+    }
+}
+
+fn warn_of_strict_api() {
+    static WARNING: Once = Once::new();
+
+    WARNING.call_once(|| {
+        log::warn!(
+            "MongoDB's strict Stable API refuses `killSessions`, so a dropped transaction may block \
+             its documents until it expires; use a client without `strict` for transactions"
+        );
+    });
 }

@@ -1,6 +1,20 @@
-//! Two holders of one lock, for the tests on MongoDB.
+//! Helpers for the tests on MongoDB.
+
+use std::time::Duration;
 
 use cache_lock::{FenceError, LockGuard, LockManager, LockOptions};
+
+/// Ends a test that hangs. It is less than the 90 s after which a cleanup gives up.
+pub(crate) const HANG: Duration = Duration::from_secs(80);
+
+/// Runs cases that share a deployment, each in a task, so that one failure does not hide another.
+macro_rules! run_cases {
+    ($($case:expr,)+) => {
+        let results = [$(tokio::spawn($case).await),+];
+        assert!(results.iter().all(Result::is_ok), "{results:?}");
+    };
+}
+pub(crate) use run_cases;
 
 /// Returns an older and a newer holder of one lock, as after the server has lost its data. They use
 /// separate stores, so both hold the lock.

@@ -7,10 +7,14 @@ use mongodb::{
     Client,
     bson::{Document, doc},
 };
-use test_support::{MongoServer, leave_out};
+use test_support::{MongoServer, free_port, leave_out};
+
+use crate::balancer;
 
 pub(crate) struct Deployment {
     pub(crate) uri: String,
+    /// A sharded cluster is also reachable through a load balancer.
+    pub(crate) balanced_uri: Option<String>,
     /// The servers that store documents.
     pub(crate) members: Vec<MongoServer>,
     _others: Vec<MongoServer>,
@@ -43,7 +47,12 @@ async fn admin(server: &MongoServer, command: Document) -> Document {
 impl Deployment {
     pub(crate) fn one_member() -> Option<Self> {
         let member = mongod(&["--replSet", "test"])?.initiated();
-        Some(Self { uri: member.uri().to_owned(), members: vec![member], _others: Vec::new() })
+        Some(Self {
+            uri: member.uri().to_owned(),
+            balanced_uri: None,
+            members: vec![member],
+            _others: Vec::new(),
+        })
     }
 
     pub(crate) async fn three_members() -> Option<Self> {
@@ -54,14 +63,27 @@ impl Deployment {
         let settings = doc! { "electionTimeoutMillis": 4000, "heartbeatIntervalMillis": 500 };
         let config = doc! { "_id": "test", "members": listed, "settings": settings };
         admin(&members[0], doc! { "replSetInitiate": config }).await;
-        Some(Self { uri: format!("mongodb://{}", hosts.join(",")), members, _others: Vec::new() })
+        Some(Self {
+            uri: format!("mongodb://{}", hosts.join(",")),
+            balanced_uri: None,
+            members,
+            _others: Vec::new(),
+        })
     }
 
     /// Starts two shards, with the items of the database `shop` on one and the orders on the other,
     /// so that a sale involves both.
     pub(crate) async fn two_shards() -> Option<Self> {
         let config = mongod(&["--configsvr", "--replSet", "config"])?.initiated();
-        let router = MongoServer::with(&["--configdb", &format!("config/{}", host(&config))]);
+        let balanced_port = free_port();
+        let balanced_uri = Some(balancer::start(balanced_port).await);
+        let router = MongoServer::with(&[
+            "--configdb",
+            &format!("config/{}", host(&config)),
+            "--setParameter",
+            &format!("loadBalancerPort={balanced_port}"),
+        ]);
+
         let mut members = Vec::new();
         for name in ["a", "b"] {
             let shard = mongod(&["--shardsvr", "--replSet", name])?.initiated();
@@ -75,7 +97,12 @@ impl Deployment {
         ] {
             admin(&router, command).await;
         }
-        Some(Self { uri: router.uri().to_owned(), members, _others: vec![router, config] })
+        Some(Self {
+            uri: router.uri().to_owned(),
+            balanced_uri,
+            members,
+            _others: vec![router, config],
+        })
     }
 
     pub(crate) async fn open_transactions(&self) -> i64 {

@@ -22,10 +22,14 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::deployments::Deployment;
+use crate::{
+    common::{HANG, run_cases},
+    deployments::Deployment,
+    failures,
+    log::Log,
+};
 
 const STOCK: i32 = 1000;
-const HANG: Duration = Duration::from_secs(100);
 
 struct Shop {
     locks: LockManager,
@@ -37,6 +41,15 @@ struct Shop {
 
 impl Shop {
     async fn open(uri: &str) -> Self {
+        let shop = Self::connect(uri).await;
+        shop.db.create_collection("orders").await.expect("the collection is new");
+
+        let item = doc! { "_id": 7, "stock": STOCK };
+        shop.db.collection("items").insert_one(item).await.expect("the item is new");
+        shop
+    }
+
+    async fn connect(uri: &str) -> Self {
         let (countdown, sent) = (Arc::new(AtomicI32::new(0)), Arc::new(Notify::new()));
         let mut options = ClientOptions::parse(uri).await.expect("the URI is valid");
         options.command_event_handler = Some(EventHandler::callback({
@@ -51,11 +64,6 @@ impl Shop {
             }
         }));
         let db = Client::with_options(options).expect("the options are valid").database("shop");
-        db.create_collection("orders").await.expect("the collection is new");
-        db.collection("items")
-            .insert_one(doc! { "_id": 7, "stock": STOCK })
-            .await
-            .expect("the item is new");
         let builder =
             LockManager::builder().expire(LONG_LEASE).attempt_timeout(Duration::from_secs(30));
         let locks = builder.in_memory(MemoryStore::new()).expect("the settings are valid");
@@ -127,11 +135,51 @@ async fn dropped_sales_block_no_successor_on_one_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dropped_sales_block_no_successor_on_two_shards() {
+async fn dropped_and_failed_sales_end_on_two_shards() {
+    let log = Log::record();
     let Some(deployment) = Deployment::two_shards().await else { return };
+    let balanced_uri = deployment.balanced_uri.clone().expect("the cluster has a balancer");
+
     let shop = Shop::open(&deployment.uri).await;
     shop.drop_sales().await;
     assert!((30..60).contains(&shop.audit(&deployment).await));
+    assert_eq!(log.count(&["loadBalanced"]), 0);
+
+    run_cases!(
+        failures::ignored_duplicate_ends_after_five_attempts(deployment.uri.clone()),
+        failures::strict_client_shuts_down(deployment.uri.clone()),
+        failures::missing_document_fails_if_all_connections_are_pinned(balanced_uri.clone()),
+        dropped_sales_leave_no_unread_reply(balanced_uri),
+    );
+    assert!((61..121).contains(&shop.audit(&deployment).await));
+    assert_eq!(log.count(&["ERROR", "loadBalanced"]), 1);
+}
+
+async fn dropped_sales_leave_no_unread_reply(balanced_uri: String) {
+    // With one connection, the next request would get such a reply.
+    let shop = Shop::connect(&format!("{balanced_uri}&maxPoolSize=1")).await;
+    shop.drop_sales().await;
+
+    // A drop between two requests leaves the connection open, so mongos aborts nothing by itself.
+    let lock = shop.locks.lock("item").await.expect("the lock is free");
+    let halfway = Notify::new();
+    let stall = || {
+        halfway.notify_one();
+        pending()
+    };
+    tokio::select! {
+        () = halfway.notified() => {}
+        () = shop.sell_with(&lock, stall) => {}
+    }
+    drop(lock);
+    shop.sell().await;
+    shop.locks.shutdown().await;
+
+    let items = shop.db.collection::<Document>("items");
+    for id in [7, 8, 7] {
+        let found = items.find_one(doc! { "_id": id }).await.expect("the reply is that of a query");
+        assert_eq!(found.is_some(), id == 7);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,9 +1,12 @@
 //! Fenced writes to MongoDB, SQL and object stores.
 
+mod balancer;
 mod collection;
 mod common;
 mod deployments;
 mod dropped;
+mod failures;
+mod log;
 mod objects;
 mod recipe;
 mod replica_set;

@@ -163,7 +163,7 @@ async fn killed_holder_blocks_its_successor_until_the_server_aborts_the_transact
 }
 
 #[tokio::test]
-async fn transaction_uses_its_own_write_concern_and_not_the_collections() {
+async fn transaction_commits_with_majority_and_the_timeout_of_the_uri() {
     let Some(shop) = Shop::open().await else { return };
     let [lock, _] = holders().await;
     // A replica set of one member cannot satisfy this write concern.
@@ -173,7 +173,10 @@ async fn transaction_uses_its_own_write_concern_and_not_the_collections() {
 
     assert!(sell(&lock, &db, ITEM).await.expect("the collection's write concern is ignored"));
     let [commit] = &shop.sent("commitTransaction")[..] else { panic!("one commit") };
-    assert_eq!(commit.get_document("writeConcern"), Ok(&doc! { "w": "majority" }));
+    assert_eq!(
+        commit.get_document("writeConcern"),
+        Ok(&doc! { "w": "majority", "wtimeout": 77_000 })
+    );
 }
 
 #[tokio::test]

@@ -26,7 +26,8 @@ impl ReplicaSet {
             leave_out("transactions need mongod");
             return None;
         };
-        let mut options = ClientOptions::parse(server.uri()).await.expect("the URI is valid");
+        let uri = format!("{}/?wtimeoutMS=77000", server.uri());
+        let mut options = ClientOptions::parse(uri).await.expect("the URI is valid");
         let commands = Arc::new(Mutex::new(Vec::new()));
         let sent = Arc::clone(&commands);
         options.command_event_handler = Some(EventHandler::callback(move |event| {
