@@ -16,8 +16,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 
 #[cache_lock(prefix = "stock", key = "{item}", timeout = "60s", expire = "10s")]
 async fn buy(items: &Collection<Document>, item: &str) -> Result<bool, Error> {
-    let found = items.find_one(doc! { "_id": item }).await?.ok_or("no such item")?;
-    if found.get_i32("stock")? <= 0 {
+    if items.find_one(doc! { "_id": item, "stock": { "$gt": 0 } }).await?.is_none() {
         return Ok(false);
     }
     items.update_one(doc! { "_id": item }, doc! { "$inc": { "stock": -1 } }).await?;
@@ -48,7 +47,8 @@ async fn main() -> Result<(), Error> {
         sold += u32::from(bought??);
     }
 
-    let left = items.find_one(phone).await?.ok_or("no such item")?.get_i32("stock")?;
+    let item = items.find_one(phone).await?.ok_or("no such item")?;
+    let left = item.get("stock").ok_or("the item has no stock")?;
     println!("sold {sold}, left {left}");
 
     // Waits for releases that are still in flight.

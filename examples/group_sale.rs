@@ -40,12 +40,15 @@ async fn sell(
         let mut stock = match found.as_ref().map(|found| found.get("stock")) {
             Some(Some(&Bson::Int32(stock))) => stock.into(),
             Some(Some(&Bson::Int64(stock))) => stock,
-            Some(_) => Err("the item's stock must be an integer")?,
+            Some(Some(&Bson::Double(stock))) if stock.fract() == 0.0 => stock as i64,
+            Some(_) => Err("the item's stock must be a whole number")?,
             None => return Ok(vec![Sale::UnknownItem; ids.len()]),
         };
+
+        // One batch holds a whole group, so no cursor stays open.
+        let find = orders.find(doc! { "_id": { "$in": &ids } }).batch_size(1001);
         let mut served = HashSet::new();
-        let mut earlier =
-            orders.find(doc! { "_id": { "$in": &ids } }).session(&mut *session).await?;
+        let mut earlier = find.session(&mut *session).await?;
         while let Some(order) = earlier.next(session).await {
             served.insert(order?.get_str("_id")?.to_owned());
         }

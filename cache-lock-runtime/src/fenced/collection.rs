@@ -30,20 +30,25 @@ impl LockGuard {
 ///
 /// ```
 /// use cache_lock::{FenceError, LockGuard};
-/// use mongodb::{Collection, bson::{Document, doc}};
+/// use mongodb::{Collection, bson::doc};
+///
+/// #[derive(serde::Deserialize)]
+/// struct Item {
+///     // An `f64` reads an Int32, an Int64 and a Double.
+///     stock: f64,
+/// }
 ///
 /// /// Sells one item. Returns `false` if none is left.
-/// async fn sell(lock: &LockGuard, items: &Collection<Document>) -> Result<bool, FenceError> {
+/// async fn sell(lock: &LockGuard, items: &Collection<Item>) -> Result<bool, FenceError> {
 ///     let items = lock.fenced(items);
 ///     // The first write raises the fence. From here on, older holders are rejected.
 ///     let Some(item) = items.find_one_and_update(doc! { "_id": 7 }, doc! {}).await? else {
 ///         return Ok(false);
 ///     };
-///     let stock = item.get_i32("stock").unwrap_or(0);
-///     if stock < 1 {
+///     if item.stock < 1.0 {
 ///         return Ok(false);
 ///     }
-///     items.update_one(doc! { "_id": 7 }, doc! { "$set": { "stock": stock - 1 } }).await
+///     items.update_one(doc! { "_id": 7 }, doc! { "$inc": { "stock": -1 } }).await
 /// }
 /// ```
 ///

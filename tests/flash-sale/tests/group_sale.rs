@@ -5,7 +5,7 @@ mod common;
 use cache_lock::LockManager;
 use mongodb::{
     Client, Database,
-    bson::{Document, doc},
+    bson::{Bson, Document, doc},
 };
 use test_support::{MongoServer, RedisServer, Running, leave_out, wait_until};
 
@@ -75,9 +75,23 @@ async fn stale_holder_sells_nothing() {
 }
 
 #[tokio::test]
-async fn stock_may_be_an_int64() {
+async fn stock_of_both_examples_may_be_an_int64_or_a_double() {
     let Some((redis, mongo)) = servers() else { return };
-    let item = doc! { "_id": 7, "stock": 20_i64 };
-    database(&mongo).await.collection("items").insert_one(item).await.expect("the item is new");
-    assert_eq!(counts(start(PROGRAM, &redis, &mongo))[0], 20);
+    let client = Client::with_uri_str(mongo.uri()).await.expect("the URI is valid");
+    let examples = [
+        (PROGRAM, "group_sale", Bson::from(7)),
+        (env!("CARGO_BIN_EXE_flash-sale-locked"), "flash_sale", Bson::from("phone")),
+    ];
+
+    for (program, name, id) in examples {
+        for stock in [Bson::Int64(20), Bson::Double(20.0)] {
+            let db = client.database(name);
+            db.drop().await.expect("the server replies");
+            let item = doc! { "_id": &id, "stock": &stock };
+            db.collection("items").insert_one(item).await.expect("the item is new");
+
+            let output = start(program, &redis, &mongo).finish();
+            assert!(output.stdout.starts_with("sold 20,"), "{name}, {stock:?}: {output:?}");
+        }
+    }
 }

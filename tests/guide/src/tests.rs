@@ -4,7 +4,7 @@ mod combined;
 mod fenced;
 
 use cache_lock::LockManager;
-use mongodb::bson::{Document, doc};
+use mongodb::bson::{Bson, Document, doc};
 use mongodb::{Client, Database};
 use test_support::{MongoServer, RedisServer, leave_out};
 
@@ -46,6 +46,21 @@ where
     }
     let item = items.find_one(doc! {}).await.expect("MongoDB runs").expect("the item exists");
     assert_eq!((placed, item.get_i32("stock").ok()), (STOCK as u64, Some(0)));
+
+    for (item, stock, sold_out) in
+        [(2, Bson::Int64(1), Bson::Int64(0)), (3, Bson::Double(1.0), Bson::Double(0.0))]
+    {
+        items.insert_one(doc! { "_id": item, "stock": &stock }).await.expect("MongoDB runs");
+
+        for (buyer, expected) in [("first", true), ("second", false)] {
+            let buying = buy(db.clone(), item, format!("{item}/{buyer}"));
+            let is_placed = locks.scope(buying).await.expect("the stock is a number");
+            assert_eq!(is_placed, expected, "the {buyer} buyer of {stock:?}");
+        }
+
+        let found = items.find_one(doc! { "_id": item }).await.expect("MongoDB runs");
+        assert_eq!(found.expect("the item exists").get("stock"), Some(&sold_out));
+    }
 }
 
 #[tokio::test]

@@ -6,6 +6,12 @@ use mongodb::bson::{Bson, Document, doc};
 
 use crate::Error;
 
+#[derive(serde::Deserialize)]
+struct Item {
+    // An `f64` reads an Int32, an Int64 and a Double.
+    stock: f64,
+}
+
 pub(crate) async fn buy(db: Database, item: i32, order: String) -> Result<bool, Error> {
     Ok(sell(db, item, vec![order]).await?[0])
 }
@@ -20,24 +26,36 @@ async fn sell(
     item: i32,
     ids: Vec<String>,
 ) -> Result<Vec<bool>, Error> {
-    let (items, orders) = (db.collection::<Document>("items"), db.collection::<Document>("orders"));
-    let (items, which) = (lock.fenced(&items), doc! { "_id": item });
+    let items = db.collection::<Item>("items");
+    let items = lock.fenced(&items);
+    let orders = db.collection::<Document>("orders");
+    let which = doc! { "_id": item };
+
     lock.transaction(&db, async |session| {
         let found = items.session(session).find_one_and_update(which.clone(), doc! {}).await?;
-        let mut stock = found.and_then(|item| item.get_i32("stock").ok()).unwrap_or(0);
-        let among_ids = doc! { "_id": { "$in": &ids } };
-        let mut placed = orders.distinct("_id", among_ids).session(&mut *session).await?;
+        let stock = found.map_or(0.0, |item| item.stock);
+
+        // One batch holds a whole group, so no cursor stays open.
+        let find = orders.find(doc! { "_id": { "$in": &ids } }).batch_size(1001);
+        let mut earlier = find.session(&mut *session).await?;
+        let mut placed = Vec::new();
+        while let Some(order) = earlier.next(session).await {
+            placed.extend(order?.remove("_id"));
+        }
+
+        let mut sold = 0;
         let mut new = Vec::new();
         for id in ids.iter().map(Bson::from) {
             // An order and its retry may be in the same group.
-            if stock > 0 && !placed.contains(&id) {
-                stock -= 1;
+            if f64::from(sold + 1) <= stock && !placed.contains(&id) {
+                sold += 1;
                 new.push(doc! { "_id": &id });
                 placed.push(id);
             }
         }
-        if !new.is_empty() {
-            let update = doc! { "$set": { "stock": stock } };
+
+        if sold > 0 {
+            let update = doc! { "$inc": { "stock": -sold } };
             items.session(session).update_one(which.clone(), update).await?;
             orders.insert_many(new).session(session).await?;
         }

@@ -6,22 +6,32 @@ use mongodb::bson::{Document, doc};
 
 use crate::Error;
 
+#[derive(serde::Deserialize)]
+struct Item {
+    // An `f64` reads an Int32, an Int64 and a Double.
+    stock: f64,
+}
+
 #[cache_lock(
     prefix = "stock", key = "{item}", timeout = "5s", on_drop = "finish", max_hold = "15s",
     bind = lock
 )]
 pub(crate) async fn buy(db: Database, item: i32, order: String) -> Result<bool, Error> {
-    let (items, orders) = (db.collection::<Document>("items"), db.collection::<Document>("orders"));
-    let (items, which) = (lock.fenced(&items), doc! { "_id": item });
+    let items = db.collection::<Item>("items");
+    let items = lock.fenced(&items);
+    let orders = db.collection::<Document>("orders");
+    let which = doc! { "_id": item };
+
     lock.transaction(&db, async |session| {
         // This write changes only the fence. From here on, all older holders are rejected.
         let found = items.session(session).find_one_and_update(which.clone(), doc! {}).await?;
         if orders.find_one(doc! { "_id": &order }).session(&mut *session).await?.is_some() {
             return Ok(true);
         }
-        if found.and_then(|item| item.get_i32("stock").ok()).unwrap_or(0) <= 0 {
+        if found.is_none_or(|item| item.stock < 1.0) {
             return Ok(false);
         }
+
         items.session(session).update_one(which.clone(), doc! { "$inc": { "stock": -1 } }).await?;
         orders.insert_one(doc! { "_id": &order }).session(session).await?;
         Ok(true)
