@@ -4,6 +4,7 @@ mod health;
 mod http;
 mod ledger;
 mod sale;
+mod session;
 mod store;
 
 use std::{env, error::Error, io, time::Duration};

@@ -9,10 +9,11 @@ use mongodb::error::Error;
 use mongodb::options::{
     CollectionOptions, DatabaseOptions, IndexOptions, ReadConcern, ReadPreference, WriteConcern,
 };
-use mongodb::{Client, ClientSession, Collection, Database, IndexModel};
+use mongodb::{Client, Collection, Database, IndexModel};
 use serde::{Deserialize, Deserializer, de::IgnoredAny};
 
 use crate::ledger::Order;
+use crate::session::Session;
 
 #[derive(Deserialize)]
 struct Item {
@@ -77,7 +78,7 @@ impl Store {
         lock: &'a LockGuard,
         item: u32,
     ) -> Result<LockedItem<'a>, Error> {
-        let session = self.db.client().start_session().await?;
+        let session = Session::new(self.db.client().start_session().await?);
         Ok(LockedItem { store: self, lock, item, session })
     }
 }
@@ -88,17 +89,18 @@ pub(crate) struct LockedItem<'a> {
     lock: &'a LockGuard,
     item: u32,
     /// Makes each read as recent as the writes before it, even across an election.
-    session: ClientSession,
+    session: Session,
 }
 
 impl LockedItem<'_> {
     /// Shuts out earlier holders and completes their work. Returns the stock, if the item exists.
     pub(crate) async fn take_over(&mut self) -> Result<Option<i64>, FenceError> {
         let items = self.lock.fenced(&self.store.items);
-        let mut items = items.session(&mut self.session);
-        let found = items.find_one_and_update(by_id(self.item), doc! {}).await?;
-        let Some(Item { stock, outbox }) = found else { return Ok(None) };
+        let mut items = items.session(self.session.begin_write());
+        let found = items.find_one_and_update(by_id(self.item), doc! {}).await;
+        self.session.end_write();
 
+        let Some(Item { stock, outbox }) = found? else { return Ok(None) };
         if outbox.is_some() {
             self.empty_outbox().await?;
         }
@@ -112,9 +114,9 @@ impl LockedItem<'_> {
         let same_buyer = doc! { "item": i64::from(self.item), "buyer": { "$in": buyers } };
         let filter = doc! { "$or": [{ "_id": { "$in": ids } }, same_buyer] };
 
-        let mut cursor = self.store.orders.find(filter).session(&mut self.session).await?;
+        let mut cursor = self.store.orders.find(filter).session(self.session.get()).await?;
         let mut related = Vec::new();
-        while let Some(order) = cursor.next(&mut self.session).await {
+        while let Some(order) = cursor.next(self.session.get()).await {
             related.push(order?);
         }
         Ok(related)
@@ -130,7 +132,10 @@ impl LockedItem<'_> {
         let sale = doc! { "$inc": { "stock": -sold }, "$set": { "outbox": outbox } };
 
         let items = self.lock.fenced(&self.store.items);
-        items.session(&mut self.session).update_one(in_stock, sale).await
+        let is_placed = items.session(self.session.begin_write()).update_one(in_stock, sale).await;
+        self.session.end_write();
+
+        is_placed
     }
 
     pub(crate) async fn empty_outbox(&mut self) -> Result<(), FenceError> {
@@ -142,14 +147,19 @@ impl LockedItem<'_> {
             doc! { "$replaceWith": "$outbox" },
             doc! { "$merge": { "into": "orders", "whenMatched": "keepExisting" } },
         ];
-        self.store.items.aggregate(copy).session(&mut self.session).await?;
+        self.store.items.aggregate(copy).session(self.session.get()).await?;
 
         // This need not wait for the replicas. If a failover undoes it, the copy is repeated.
         let quick = CollectionOptions::builder().write_concern(WriteConcern::nodes(1)).build();
         let items = self.store.db.collection_with_options::<Item>("items", quick);
         let remove = doc! { "$unset": { "outbox": 1 } };
-        self.lock.fenced(&items).update_one(by_id(self.item), remove).await?;
-        Ok(())
+
+        let items = self.lock.fenced(&items);
+        let mut items = items.session(self.session.begin_write());
+        let removed = items.update_one(by_id(self.item), remove).await;
+        self.session.end_write();
+
+        removed.map(drop)
     }
 }
 

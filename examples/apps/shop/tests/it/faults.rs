@@ -162,3 +162,23 @@ async fn stock_may_be_a_whole_double_and_may_be_raised_during_a_sale() {
     assert_eq!(get(address, "/items/2").await, (200, r#"{"stock":101}"#.to_owned()));
     assert_eq!(buy(address, 3, 0).await, Some(500));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cancelled_write_to_a_blocked_item_blocks_no_other_item() {
+    let Some(servers) = Servers::start().await else { return };
+    let (_shop, address) = servers.shop();
+    servers.stock(2, 10).await;
+
+    let mut session = servers.db.client().start_session().await.expect("MongoDB runs");
+    session.start_transaction().await.expect("the session is new");
+    let items = servers.db.collection::<Document>("items");
+    items.delete_one(doc! { "_id": 2 }).session(&mut session).await.expect("MongoDB runs");
+
+    let blocked = tokio::spawn(buy(&address, 2, 0));
+    wait_until("the sale loses its lock", || servers.redis.cli(&["DEL", "shop:item:2"]) == "1");
+    assert_eq!(blocked.await.expect("no panic"), Some(500));
+
+    for buyer in 0..3 {
+        assert_eq!(buy(&address, 1, buyer).await, Some(201));
+    }
+}
