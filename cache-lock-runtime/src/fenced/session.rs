@@ -16,6 +16,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     FenceError,
     fence::Fence,
+    topology::Topology,
     write_lock::{self, Transaction},
 };
 
@@ -264,7 +265,9 @@ impl<T: Send + Sync> FencedSession<'_, T> {
         if which != *filter && transaction.lock(&which).await? {
             return Ok(());
         }
-        let now = write_lock::is_stale_now(fence, &documents, filter);
+
+        let topology = Topology::of_session(transaction.session);
+        let now = write_lock::is_stale_now(fence, &documents, filter, topology);
         let (in_snapshot, is_stale_now) = join(self.check_stale(filter), now).await;
         in_snapshot?;
         if is_stale_now? { Err(FenceError::stale(fence.lock)) } else { Ok(()) }

@@ -1,11 +1,12 @@
 //! Finds out whether a MongoDB client is in load-balanced mode.
 //!
 //! The driver reveals its topology only in the client's `Debug` output. That output is scanned up
-//! to one field and never stored, since it also describes the client's options.
+//! to one field and never stored, since it also describes the client's options. In mongodb 3.11
+//! the output is empty, but that of a session shows whether its transaction has pinned a connection.
 
 use std::fmt::{self, Write as _};
 
-use mongodb::Client;
+use mongodb::{Client, ClientSession};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Topology {
@@ -18,15 +19,28 @@ pub(super) enum Topology {
 
 impl Topology {
     pub(super) fn of(client: &Client) -> Self {
-        let mut scanner = Scanner { is_at_field: false, topology: Self::Unknown };
+        Self::scan(client, "topology_type")
+    }
+
+    /// Also recognises a load balancer by the transaction, once that has sent a request.
+    pub(super) fn of_session(session: &ClientSession) -> Self {
+        match Self::of(&session.client()) {
+            Self::Unknown => Self::scan(session, "pinned"),
+            known => known,
+        }
+    }
+
+    fn scan(value: &dyn fmt::Debug, field: &'static str) -> Self {
+        let mut scanner = Scanner { field, is_at_field: false, topology: Self::Unknown };
 
         // The scanner returns an error to skip the rest of the output.
-        let _ = write!(scanner, "{client:?}");
+        let _ = write!(scanner, "{value:?}");
         scanner.topology
     }
 }
 
 struct Scanner {
+    field: &'static str,
     is_at_field: bool,
     topology: Topology,
 }
@@ -34,13 +48,13 @@ struct Scanner {
 impl fmt::Write for Scanner {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         if !self.is_at_field {
-            self.is_at_field = text == "topology_type";
+            self.is_at_field = text == self.field;
             return Ok(());
         }
 
         self.topology = match text {
-            ": " => return Ok(()),
-            "LoadBalanced" => Topology::LoadBalanced,
+            ": " | "Some" | "(" => return Ok(()),
+            "LoadBalanced" | "Connection" => Topology::LoadBalanced,
             "Single" | "Sharded" | "ReplicaSetWithPrimary" | "ReplicaSetNoPrimary" => {
                 Topology::Direct
             }

@@ -83,11 +83,14 @@ impl LockGuard {
         let retried = transaction.and_run(context, |session, (body, attempts, key)| {
             Box::pin(async move {
                 attempts.check()?;
-                load_balanced::report_limits(&session.client());
+                load_balanced::report_limits(session);
 
                 // The box keeps `watch` from storing a large body several times.
                 let running = Box::pin(body.clone().start(session));
                 let (result, had_transient_error) = transient::watch(running).await;
+
+                // Some drivers reveal a load balancer only after the first request.
+                load_balanced::report_limits(session);
 
                 match result {
                     Ok(value) => {

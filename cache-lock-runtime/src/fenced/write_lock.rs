@@ -54,13 +54,14 @@ pub(super) async fn is_stale_now(
     fence: Fence<'_>,
     documents: &Collection<Document>,
     filter: &Document,
+    topology: Topology,
 ) -> Result<bool> {
     // A read, since a write outside the transaction could wait for the transaction.
     let find = documents.find_one(fence.if_stale(filter)).projection(doc! { "_id": 1 });
     let find = find.selection_criteria(ReadPreference::Primary.into());
     let find = find.read_concern(ReadConcern::local());
 
-    if Topology::of(documents.client()) != Topology::LoadBalanced {
+    if topology != Topology::LoadBalanced {
         return Ok(find.await?.is_some());
     }
 

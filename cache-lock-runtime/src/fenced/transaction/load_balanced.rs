@@ -8,7 +8,7 @@
 use std::sync::Once;
 
 use futures_util::FutureExt as _;
-use mongodb::{Client, ClientSession};
+use mongodb::ClientSession;
 use tokio::task::{coop, yield_now};
 
 use crate::{fenced::topology::Topology, util::log};
@@ -28,10 +28,10 @@ pub(super) async fn unpin(session: &mut ClientSession) {
 }
 
 /// Reports once per process what [`unpin`] cannot prevent.
-pub(super) fn report_limits(client: &Client) {
+pub(super) fn report_limits(session: &ClientSession) {
     static REPORT: Once = Once::new();
 
-    if REPORT.is_completed() || Topology::of(client) != Topology::LoadBalanced {
+    if REPORT.is_completed() || Topology::of_session(session) != Topology::LoadBalanced {
         return;
     }
     REPORT.call_once(|| {
