@@ -1,4 +1,6 @@
 //! The group sale sells its stock exactly once, one item per buyer, in few transactions.
+//!
+//! Waiting for a program blocks the test's thread, so the MongoDB driver needs other threads.
 
 mod common;
 
@@ -40,7 +42,7 @@ async fn stock_and_orders(db: &Database) -> (i32, u64) {
     (stock.expect("a number"), orders.expect("the server replies"))
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn two_copies_with_the_same_buyers_sell_the_stock_once() {
     let Some((redis, mongo)) = servers() else { return };
     // Hold the lock until both copies wait for it, so that their sales overlap.
@@ -58,7 +60,7 @@ async fn two_copies_with_the_same_buyers_sell_the_stock_once() {
     assert_eq!(stock_and_orders(&database(&mongo).await).await, (0, 300));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn stale_holder_sells_nothing() {
     let Some((redis, mongo)) = servers() else { return };
     let db = database(&mongo).await;
@@ -74,7 +76,7 @@ async fn stale_holder_sells_nothing() {
     assert_eq!(stock_and_orders(&db).await, (300, 0));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn stock_of_both_examples_may_be_an_int64_or_a_double() {
     let Some((redis, mongo)) = servers() else { return };
     let client = Client::with_uri_str(mongo.uri()).await.expect("the URI is valid");
