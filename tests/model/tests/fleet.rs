@@ -27,7 +27,7 @@ fn items_run_at_most_once_and_each_call_gets_its_own_outcome() {
 }
 
 #[test]
-#[ignore = "takes about two minutes"]
+#[ignore = "takes several minutes"]
 fn properties_hold_with_more_calls_and_faults() {
     assert_holds(FleetModel { faults: 2, ..TWO_JOINS });
     assert_holds(FleetModel { calls: 3, faults: 2, ..NO_FAULT });
