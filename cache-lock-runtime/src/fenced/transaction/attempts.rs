@@ -2,7 +2,7 @@
 //!
 //! Any failed operation aborts its transaction. If the body ignores that error, the next operation
 //! or the commit fails with `NoSuchTransaction`. A failover has the same result, so the error is
-//! labelled as transient, and only repetition tells the two apart.
+//! labelled as transient, and only repetition distinguishes the two.
 
 use bson_2 as bson;
 use mongodb::error::{Error, ErrorKind, Result};

@@ -46,7 +46,7 @@ pub(crate) fn buy(
     async move { status(send(&address, item, &first_order_of(buyer)).await).await }
 }
 
-/// Retries after 500 and 503, as the README tells a client to.
+/// Retries after 500 and 503, as the README advises.
 pub(crate) async fn buy_until_confirmed(address: &str, item: u32, buyer: usize) {
     let confirmed = async {
         loop {
