@@ -50,7 +50,7 @@
 //! | `tls` | `rediss://` URLs, with the process's rustls provider, or else with `ring` |
 //! | `tls-no-provider` | `rediss://` URLs without `ring`; the program installs a provider |
 //! | `uuid` | `Uuid` as a key part |
-//! | `bson-2`, `bson-3` | `ObjectId` as a key part; `mongodb` 3 uses bson 2 by default |
+//! | `bson-2`, `bson-3` | `ObjectId` as a key part; `mongodb` includes `bson-2` |
 //! | `mongodb` | `LockGuard::fenced` and `LockGuard::transaction`, which reject the writes of a stale holder |
 //! | `metrics` | metrics through the [`metrics`](https://docs.rs/metrics) facade |
 //! | `serde` | `fleet`, single-flight values that processes share, [`LockOptions`] from a file, and serializing [`FencingToken`] and [`LockTicket`] |

@@ -6,6 +6,7 @@ use syn::{Expr, ExprClosure, ExprPath, Ident, LitBool, LitStr, Path, spanned::Sp
 use crate::key::Segment;
 
 mod combine;
+mod exact_key;
 mod kind;
 mod on_drop;
 mod parse;
@@ -16,6 +17,8 @@ mod values;
 pub(crate) struct Args {
     pub(crate) prefix: Option<Prefix>,
     pub(crate) key: Option<Template>,
+    /// An expression for the whole key, which is not escaped.
+    pub(crate) exact_key: Option<Expr>,
     /// An expression that yields one value for each lock of a set.
     pub(crate) keys: Option<Expr>,
     pub(crate) read: Option<Span>,
@@ -93,6 +96,11 @@ impl Args {
     /// Whether the attribute has a `key`, valid or not.
     pub(crate) fn has_key(&self) -> bool {
         self.has_seen("key")
+    }
+
+    /// Whether the attribute has an `exact_key`, valid or not.
+    pub(crate) fn has_exact_key(&self) -> bool {
+        self.has_seen("exact_key")
     }
 
     /// Whether the function is a reader or holds a permit.

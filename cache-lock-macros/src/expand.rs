@@ -19,7 +19,7 @@ use crate::{
     args::{Args, OnLostArg, OrElse, Prefix},
     crate_path::CratePath,
     function::Function,
-    options,
+    key, options,
     pattern::Binding,
     scope::{self, Part},
 };
@@ -233,7 +233,25 @@ impl Expansion<'_> {
         quote_spanned!(span=> #private::cloned(&#with))
     }
 
+    /// A parameter or a field is cloned, so that the body still has it.
+    fn exact_key(&self, key: &Expr) -> TokenStream {
+        let span = key.span().resolved_at(Span::mixed_site());
+        let private = self.crate_path.private(span);
+        let value = self.expression(key);
+
+        match key {
+            Expr::Path(_) | Expr::Field(_) => {
+                quote_spanned!(span=> #private::cloned_exact_key(&#value))
+            }
+            _ => quote_spanned!(span=> #private::exact_key(#value)),
+        }
+    }
+
     fn lock_key(&self) -> TokenStream {
+        if let Some(key) = &self.args.exact_key {
+            return self.exact_key(key);
+        }
+
         let site = Span::mixed_site();
         let private = self.crate_path.private(site);
         let prefix = match &self.args.prefix {
@@ -363,15 +381,21 @@ impl Expansion<'_> {
             OrElse::Path(path) => path.to_token_stream(),
             OrElse::Closure(closure) => closure.to_token_stream(),
         });
-        let expressions = [&args.keys, &args.permits, &args.options, &args.when, &args.with]
-            .into_iter()
-            .flatten();
+        let expressions =
+            [&args.exact_key, &args.keys, &args.permits, &args.options, &args.when, &args.with]
+                .into_iter()
+                .flatten();
         let expressions = expressions.map(|expr| self.expression(expr));
         let values = self.key.iter().filter_map(|part| match part {
             Part::Value(value, _) => Some(value.clone()),
             Part::Text(_) => None,
         });
-        expressions.chain(or_else).chain(values).any(|tokens| scope::mentions(tokens, name))
+
+        let is_in_format_string = |tokens: &TokenStream| {
+            key::names_in_braces(&tokens.to_string()).any(|captured| name.unraw() == captured)
+        };
+        let mut all = expressions.chain(or_else).chain(values);
+        all.any(|tokens| is_in_format_string(&tokens) || scope::mentions(tokens, name))
     }
 
     fn hold(&self) -> TokenStream {

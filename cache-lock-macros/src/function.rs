@@ -223,10 +223,11 @@ fn lock_keys(
     args: &Args,
     errors: &mut Errors,
 ) -> Vec<LockKeyParam> {
-    if args.has_key()
+    if (args.has_key() || args.has_exact_key())
         && let Some((_, attr)) = marked.first()
     {
-        errors.on(attr, "`#[lock_key]` and `key` both define the key; keep one of them");
+        let key = if args.has_key() { "key" } else { "exact_key" };
+        errors.on(attr, format!("`#[lock_key]` and `{key}` both define the key; keep one of them"));
         return Vec::new();
     }
     marked.iter().filter_map(|(input, attr)| errors.ok(lock_key(input, attr, boxed))).collect()

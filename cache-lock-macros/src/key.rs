@@ -120,10 +120,16 @@ fn parse_placeholder(inner: &str) -> Result<FieldPath, String> {
                 "`{{{inner}}}` must contain only the name of a value; write `{{{path}}}`, without spaces, `&` or `*`"
             ),
             None => format!(
-                "`{{{inner}}}` is not a parameter or a field path; only `{{name}}`, `{{name.field}}` and the name of a `const` are allowed in a key template"
+                "`{{{inner}}}` is not a parameter or a field path; only `{{name}}`, `{{name.field}}` and the name of a `const` are allowed in a key template; to compute the key, replace `prefix` and `key` with `exact_key = format!(..)`"
             ),
         }
     })
+}
+
+/// The names that follow an opening brace, such as `id` in `"JOB_{id:03}"`.
+pub(crate) fn names_in_braces(text: &str) -> impl Iterator<Item = &str> {
+    let ends_name = |c: char| !c.is_alphanumeric() && c != '_';
+    text.split('{').skip(1).filter_map(move |rest| rest.split(ends_name).next())
 }
 
 /// Whether a name is spelled like a constant: `N`, `SHARD_2`.

@@ -18,6 +18,9 @@ pub(crate) fn check(args: &Args, function: &Function, errors: &mut Errors) {
     if let Some(keys) = &args.keys {
         check_keys(keys, args, function, errors);
     }
+    if let Some(key) = &args.exact_key {
+        check_missing_format(key, function, errors);
+    }
     if let Some(template) = &args.key {
         check_floats(template, function, errors);
         if template.is_valid {
@@ -61,6 +64,7 @@ pub(crate) fn check(args: &Args, function: &Function, errors: &mut Errors) {
 fn check_forgotten_key(args: &Args, function: &Function, errors: &mut Errors) {
     // The warning is left out after any error, since that error may be about the key.
     if args.has_key()
+        || args.has_exact_key()
         || args.keys.is_some()
         || args.permits.is_some()
         || !function.lock_keys.is_empty()
@@ -81,6 +85,18 @@ fn check_forgotten_key(args: &Args, function: &Function, errors: &mut Errors) {
                 name.unraw()
             ),
         );
+    }
+}
+
+/// `exact_key = "job:{id}"` is a valid key with a hash tag, but the same for every `id`.
+fn check_missing_format(key: &Expr, function: &Function, errors: &mut Errors) {
+    let Expr::Lit(ExprLit { lit: Lit::Str(text), .. }) = key else { return };
+
+    if key::names_in_braces(&text.value())
+        .any(|name| name == "self" || function.parameter(name).is_some())
+    {
+        let text = text.token();
+        errors.on(key, format!("`exact_key` is not a template; write `exact_key = format!({text})`, or use a `const` if the braces are a Redis hash tag"));
     }
 }
 

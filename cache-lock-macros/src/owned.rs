@@ -25,7 +25,11 @@ pub(crate) fn check(
     match input {
         FnArg::Receiver(receiver) if matches!(&receiver.kind, ReceiverKind::Reference(_, lifetime, _) if is_non_static(lifetime.as_ref())) =>
         {
-            errors.on(receiver.self_token, format!("{reason} `self`; write `{owned_receiver}`"));
+            let delegate = "if a trait requires `&self`, move the attribute to a method that takes `self`, and call that on `self.clone()`";
+            errors.on(
+                receiver.self_token,
+                format!("{reason} `self`; write `{owned_receiver}`, or {delegate}"),
+            );
         }
         FnArg::Typed(typed) if has_reference(&typed.ty) => {
             let help = "take an owned value, such as a `String`, a `Vec` or an `Arc`";

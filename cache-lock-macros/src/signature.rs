@@ -79,7 +79,10 @@ pub(crate) fn check(
     };
     check_duplicate(item, errors);
     check_qualifiers(item, errors);
-    if !args.has_key() && args.keys.is_none() && args.permits.is_none() && !has_lock_key(item) {
+
+    let has_key =
+        args.has_key() || args.has_exact_key() || args.keys.is_some() || has_lock_key(item);
+    if !has_key && args.permits.is_none() {
         check_generics(item, errors);
     }
     check_return_type(&written, args, errors);

@@ -126,6 +126,34 @@ macro_rules! permits {
 
 permits!(u8, u16, u32, u64, usize);
 
+/// What `exact_key` takes.
+#[diagnostic::on_unimplemented(
+    message = "`exact_key` cannot be a `{Self}`",
+    label = "expected a `&str`, a `String` or a `LockKey`",
+    note = "build the whole key, as in `exact_key = format!(\"JOB_{{id}}\")`"
+)]
+pub trait ExactKey {
+    /// Converts the value.
+    fn into_key(self) -> LockKey;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: Into<LockKey>> ExactKey for T {
+    fn into_key(self) -> LockKey {
+        self.into()
+    }
+}
+
+/// The lock that `exact_key` names.
+pub fn exact_key(key: impl ExactKey) -> LockKey {
+    key.into_key().marked_exact()
+}
+
+/// Like [`exact_key`], for a parameter or a field.
+pub fn cloned_exact_key(key: &(impl ExactKey + Clone)) -> LockKey {
+    exact_key(key.clone())
+}
+
 /// The locks that `keys` names.
 pub fn keys<P: LockKeyPart>(prefix: &str, values: impl IntoIterator<Item = P>) -> Vec<LockKey> {
     values.into_iter().map(|value| LockKey::new(prefix).part(value)).collect()

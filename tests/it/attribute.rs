@@ -3,6 +3,7 @@
 mod arguments;
 mod body;
 mod drop_order;
+mod exact_key;
 mod future;
 mod handlers;
 mod key;

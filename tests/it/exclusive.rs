@@ -8,6 +8,7 @@ mod exclusion;
 mod fencing;
 mod kept;
 mod lease;
+mod migration;
 mod names;
 mod nested;
 mod ownership;

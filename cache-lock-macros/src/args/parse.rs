@@ -98,6 +98,11 @@ impl Args {
         match name {
             "prefix" => self.prefix = Some(values::prefix(input)?),
             "key" => self.key = Some(values::template(&values::template_literal(input)?, errors)),
+            "exact_key" => {
+                let expected = "`exact_key` must be an expression for the whole key, such as `exact_key = format!(\"JOB_{id}\")`";
+                self.exact_key =
+                    Some(input.parse().map_err(|error| syn::Error::new(error.span(), expected))?);
+            }
             "keys" => {
                 let expected = "`keys` must be an expression that yields one value for each lock, such as `keys = items`";
                 self.keys = Some(values::expression(name, input, expected)?);
@@ -212,13 +217,13 @@ impl Args {
     /// Runs the checks that need all arguments: that there is a prefix, and that no two arguments
     /// conflict.
     fn check(&self, errors: &mut Errors) {
-        if !self.has_seen("prefix") {
+        if !self.has_seen("prefix") && !self.has_exact_key() {
             errors.at(
                 Span::call_site(),
                 "missing required argument `prefix`, as in `#[cache_lock(prefix = \"orders\", ..)]`",
             );
         }
-        if self.check_combine(errors) && self.check_kind(errors) {
+        if self.check_exact_key(errors) && self.check_combine(errors) && self.check_kind(errors) {
             self.check_retain(errors);
             self.check_on_drop(errors);
         }

@@ -18,9 +18,10 @@ const fn row(
 }
 
 /// Every argument, in the order of the documentation.
-pub(super) const ARGUMENTS: [Argument; 26] = [
+pub(super) const ARGUMENTS: [Argument; 27] = [
     row("prefix", "prefix = \"orders\"", &["lockedPrefix", "namespace", "name", "resource"]),
     row("key", "key = \"{id}\"", &["id"]),
+    row("exact_key", "exact_key = format!(\"JOB_{id}\")", &["raw_key", "full_key", "key_expr"]),
     row("keys", "keys = items", &["ids", "multi"]),
     row("read", "read", &["shared", "reader", "read_only", "readonly"]),
     row("permits", "permits = 8", &["semaphore", "limit", "concurrency", "max"]),

@@ -80,9 +80,11 @@ pub(super) fn template_literal(input: ParseStream<'_>) -> syn::Result<LitStr> {
         Some(path) => format!("expected string literal; write `key = \"{{{path}}}\"`"),
         None => match format_string(&written) {
             Some(template) => format!(
-                "`key` is already a template; write `key = {template}`, with the name of a parameter in each pair of braces"
+                "`key` is already a template; write `key = {template}`, with the name of a parameter in each pair of braces, or replace `prefix` and `key` with `exact_key = format!(..)` to keep an existing key unescaped"
             ),
-            None => expected.to_owned(),
+            None => format!(
+                "{expected}; to compute the key, replace `prefix` and `key` with `exact_key`"
+            ),
         },
     };
     Err(syn::Error::new_spanned(written, message))

@@ -145,6 +145,20 @@ impl BlockingLockManager {
         Ok(guard.map(|guard| BlockingGuard { guard }))
     }
 
+    /// Like [`try_acquire`](Self::try_acquire), but without a fencing token, so the lock leaves
+    /// nothing in Redis after its release.
+    ///
+    /// # Errors
+    /// The same as [`try_acquire`](Self::try_acquire).
+    pub fn try_acquire_unfenced(
+        &self,
+        key: impl Into<LockKey>,
+        options: &LockOptions,
+    ) -> Result<Option<BlockingGuard<UnfencedGuard>>, LockError> {
+        let guard = wait(self.manager.core(), self.manager.try_acquire_unfenced(key, options))?;
+        Ok(guard.map(|guard| BlockingGuard { guard }))
+    }
+
     /// Takes over a lock from another process, like [`LockManager::adopt`].
     ///
     /// # Errors

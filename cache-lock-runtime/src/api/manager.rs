@@ -153,6 +153,9 @@ impl LockManager {
 
     /// Acquires a lock with the manager's default options. Dropping the guard releases the lock.
     ///
+    /// Each key leaves a fence in Redis for a day, even after its release. If you lock many different
+    /// keys and need no fencing token, use [`acquire_unfenced`](Self::acquire_unfenced).
+    ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
     /// let locks = cache_lock::LockManager::in_memory();
@@ -173,6 +176,9 @@ impl LockManager {
     }
 
     /// Acquires a lock with the manager's default options, or returns `None` if it is held.
+    ///
+    /// Each key leaves a fence in Redis for a day, even after its release. If you lock many different
+    /// keys and need no fencing token, use [`try_acquire_unfenced`](Self::try_acquire_unfenced).
     ///
     /// # Errors
     /// The same as [`try_acquire`](Self::try_acquire).
@@ -248,6 +254,22 @@ impl LockManager {
         options: &LockOptions,
     ) -> Result<Option<LockGuard>, LockError> {
         unless_contended(self.acquire(key, &options.timeout(Duration::ZERO)).await)
+    }
+
+    /// Like [`try_acquire`](Self::try_acquire), but without a fencing token, so the lock leaves
+    /// nothing in Redis after its release.
+    ///
+    /// # Errors
+    /// The same as [`acquire`](Self::acquire), except for [`LockError::Contended`].
+    ///
+    /// # Cancel safety
+    /// The same as [`acquire`](Self::acquire).
+    pub async fn try_acquire_unfenced(
+        &self,
+        key: impl Into<LockKey>,
+        options: &LockOptions,
+    ) -> Result<Option<UnfencedGuard>, LockError> {
+        unless_contended(self.acquire_unfenced(key, &options.timeout(Duration::ZERO)).await)
     }
 
     /// Acquires several locks, either all of them or none.

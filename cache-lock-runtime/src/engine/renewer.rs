@@ -417,7 +417,7 @@ fn warn_of_long_hold(lease: &Lease, now: Instant) {
     if is_due && lease.settings.max_hold.is_none() && !lease.settings.is_term {
         log::warn!(
             key = %lease.key, fence = lease.fence(), ?held,
-            "lock held for a long time and still being renewed; set `max_hold` to limit this"
+            "lock held for a long time and still being renewed; set `max_hold` to limit this, or to `Duration::MAX` if it is intended"
         );
     }
 }

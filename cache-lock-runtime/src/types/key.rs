@@ -76,6 +76,20 @@ impl LockKey {
         self.declared_prefix().or(self.as_str().split(':').next()).unwrap_or_default()
     }
 
+    /// Tells the metrics that the start of this key may be different in each call.
+    pub(crate) fn marked_exact(self) -> Self {
+        if !cfg!(feature = "metrics") || self.declared_prefix().is_some() {
+            return self;
+        }
+
+        KeyBuilder::with_header(Header::EXACT, self.as_str()).finish()
+    }
+
+    #[cfg(feature = "metrics")]
+    pub(crate) fn is_exact(&self) -> bool {
+        self.stored.as_bytes().starts_with(&Header::EXACT.bytes())
+    }
+
     /// All but the last part.
     pub(crate) fn group(&self) -> &str {
         self.as_str().rsplit_once(':').map_or(self.as_str(), |(group, _)| group)
@@ -228,6 +242,18 @@ impl From<&str> for LockKey {
 impl From<String> for LockKey {
     fn from(prefix: String) -> Self {
         Self::new(prefix)
+    }
+}
+
+impl From<&String> for LockKey {
+    fn from(prefix: &String) -> Self {
+        Self::new(prefix)
+    }
+}
+
+impl From<&Self> for LockKey {
+    fn from(key: &Self) -> Self {
+        key.clone()
     }
 }
 

@@ -2,6 +2,8 @@
 
 #[cfg(feature = "serde")]
 pub(crate) mod configured;
+#[cfg(feature = "serde")]
+mod serialized;
 
 use std::{collections::HashMap, iter, time::Duration};
 
@@ -31,7 +33,7 @@ pub(crate) const MAX_RETAIN: Duration = Duration::from_secs(1);
 ///     .on_lost(OnLost::Finish);
 /// ```
 ///
-/// With the `serde` feature, options can be deserialized from a configuration such as
+/// With the `serde` feature, options can be read from and written to a configuration such as
 /// `{ "timeout": "30s", "expire": "5s", "on_lost": "finish" }`.
 ///
 /// The values are checked when a lock is acquired, which fails with
@@ -96,7 +98,8 @@ impl LockOptions {
     ///
     /// After this time the lock is lost with [`LostReason::MaxHold`](crate::LostReason::MaxHold).
     /// The value must be at least `expire`. By default there is no limit: a body that hangs holds
-    /// the lock forever, and a warning is logged every 10 × `expire`.
+    /// the lock forever, and a warning is logged every 10 × `expire`. For a lock that is meant to be
+    /// held for the life of the process, pass `Duration::MAX`, which turns that warning off.
     pub const fn max_hold(mut self, max_hold: Duration) -> Self {
         self.max_hold = Some(max_hold);
         self

@@ -26,6 +26,7 @@ use crate::common::{
 on_each_store!(
     cancelled_waiter_leaves_the_gauge,
     groups_count_with_their_items,
+        exact_keys_leave_the_labels_to_other_prefixes,
     shutdown_leaves_no_waiter_and_counts_lost_locks,
     label_values_are_bounded;
     without_quorum:
@@ -161,6 +162,26 @@ async fn groups_count_with_their_items(fleet: Fleet) {
 
     locks.scope(run(vec![0])).await.expect_err("a result is missing");
     assert_eq!(number(&recorder, "cache_lock_failed_groups_total{prefix=job}"), 1.0);
+}
+
+async fn exact_keys_leave_the_labels_to_other_prefixes(fleet: Fleet) {
+    #[cache_lock::cache_lock(exact_key = format!("JOB_{id}"))]
+    async fn run(id: u32) -> Result<(), cache_lock::LockError> {
+        Ok(())
+    }
+
+    let recorder = recorder();
+    let _local = set_default_local_recorder(&recorder);
+    let locks = fleet.manager().await;
+    for id in 0..120 {
+        locks.scope(run(id)).await.expect("it is free");
+    }
+    drop(locks.lock("room:1").await.expect("it is free"));
+
+    let acquired =
+        |prefix| format!("cache_lock_acquisitions_total{{prefix={prefix},outcome=acquired}}");
+    assert_eq!(number(&recorder, &acquired("room")), 1.0);
+    assert_eq!(number(&recorder, &acquired("other")), 100.0);
 }
 
 async fn cancelled_waiter_leaves_the_gauge(fleet: Fleet) {

@@ -269,7 +269,8 @@ impl LockManagerBuilder {
 
     /// Sets how long the server keeps a lock's last fencing token after each fenced acquisition.
     ///
-    /// Each such record takes about 130 bytes, so shorten this if you lock many different keys.
+    /// Each such record takes 110 bytes plus up to twice the length of its key, so shorten this if
+    /// you lock many different keys.
     /// Once the record has expired, the next token comes from the server's clock alone. Tokens
     /// therefore keep rising only if that clock is never set back by more than this time, and if a
     /// promoted replica's clock is not further behind. Default: 24 h. Range: 1 s to 365 days.

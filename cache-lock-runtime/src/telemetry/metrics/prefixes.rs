@@ -8,12 +8,16 @@ use std::{
     },
 };
 
+use crate::types::key::LockKey;
+
 /// The number of prefixes per manager that get their own label value. All further ones share
 /// [`OTHER`].
 const MOST: usize = 100;
+/// The keys of `exact_key` may all begin differently, so they have a limit of their own.
+const MOST_EXACT: usize = 20;
 const OTHER: &str = "other";
 
-/// More than twice `MOST`, so that probing ends quickly.
+/// More than twice the sum of the limits, so that probing ends quickly.
 const PLACES: usize = 256;
 
 /// A prefix, as its index in [`Prefixes`].
@@ -25,7 +29,8 @@ pub(crate) struct Prefix(usize);
 pub(super) struct Prefixes<T> {
     /// A hash table with linear probing. The last slot is for [`OTHER`].
     places: Box<[OnceLock<Known<T>>]>,
-    len: AtomicUsize,
+    room: AtomicUsize,
+    room_for_exact: AtomicUsize,
 }
 
 /// A prefix's name and value.
@@ -34,22 +39,25 @@ type Known<T> = (Box<str>, T);
 impl<T> Prefixes<T> {
     pub(super) fn new() -> Self {
         let places = (0..=PLACES).map(|_| OnceLock::new()).collect();
-        Self { places, len: AtomicUsize::new(0) }
+        Self { places, room: MOST.into(), room_for_exact: MOST_EXACT.into() }
     }
 
     pub(super) fn get(&self, prefix: Prefix) -> Option<&T> {
         self.places[prefix.0].get().map(|(_, value)| value)
     }
 
-    /// Returns the slot of a prefix. If the prefix is new and there is room, `value` creates its
+    /// Returns the slot of a key's prefix. If the prefix is new and there is room, `value` creates its
     /// value.
-    pub(super) fn place(&self, name: &str, value: impl Fn(&str) -> T) -> Prefix {
+    pub(super) fn place(&self, key: &LockKey, value: impl Fn(&str) -> T) -> Prefix {
+        let name = key.prefix();
+        let room = if key.is_exact() { &self.room_for_exact } else { &self.room };
+
         let mut place = hash(name);
         loop {
             match self.places[place].get() {
                 Some((known, _)) if **known == *name => return Prefix(place),
                 Some(_) => place = (place + 1) % PLACES,
-                None if !self.has_room() => {
+                None if !reserve(room) => {
                     let other = &self.places[PLACES];
                     if other.get().is_none() {
                         let _ = other.set((OTHER.into(), value(OTHER)));
@@ -58,18 +66,17 @@ impl<T> Prefixes<T> {
                 }
                 // Another caller has filled the slot meanwhile, so the loop checks it again.
                 None if self.places[place].set((name.into(), value(name))).is_err() => {
-                    self.len.fetch_sub(1, Ordering::Relaxed);
+                    room.fetch_add(1, Ordering::Relaxed);
                 }
                 None => return Prefix(place),
             }
         }
     }
+}
 
-    /// Reserves room for one more prefix. Returns false if the table is full.
-    fn has_room(&self) -> bool {
-        let more = |len| (len < MOST).then_some(len + 1);
-        self.len.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok()
-    }
+/// Reserves room for one more prefix. Returns false if none is left.
+fn reserve(room: &AtomicUsize) -> bool {
+    room.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |room| room.checked_sub(1)).is_ok()
 }
 
 impl<T> fmt::Debug for Prefixes<T> {
@@ -93,7 +100,7 @@ mod tests {
     use super::*;
 
     fn name<'a>(prefixes: &'a Prefixes<String>, name: &str) -> &'a str {
-        let place = prefixes.place(name, str::to_owned);
+        let place = prefixes.place(&name.into(), str::to_owned);
         prefixes.get(place).expect("it was just made")
     }
 

@@ -54,7 +54,7 @@ impl LockMetrics {
     }
 
     pub(crate) fn prefix(&self, key: &LockKey) -> Prefix {
-        self.prefixes.place(key.prefix(), PrefixMetrics::new)
+        self.prefixes.place(key, PrefixMetrics::new)
     }
 
     pub(crate) fn waiter(&self, prefix: Prefix) -> Counted {

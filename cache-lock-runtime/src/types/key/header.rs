@@ -11,6 +11,8 @@ pub(super) struct Header([u8; Self::LEN]);
 impl Header {
     pub(super) const LEN: usize = 2;
     pub(super) const NO_PREFIX: Self = Self([0, 0]);
+    /// One string from `exact_key`. No valid key has a prefix of this length.
+    pub(super) const EXACT: Self = Self([0x7f, 0x7f]);
 
     /// A prefix whose length does not fit belongs to a key that is too long anyway.
     #[inline]

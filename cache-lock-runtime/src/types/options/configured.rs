@@ -75,19 +75,25 @@ impl Visitor<'_> for TimeVisitor {
 /// Read as the variant of an enum, which some formats write without quotes.
 struct Word(String);
 
+const WORDS: &[&str] = &["cancel", "finish", "background", "wait"];
+
 #[derive(Deserialize)]
 #[serde(field_identifier)]
 enum Variant {
-    Any(String),
+    Any(Identifier),
+}
+
+/// A binary format may store the position of a variant in place of its name.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Identifier {
+    Name(String),
+    Position(usize),
 }
 
 impl<'de> Deserialize<'de> for Word {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_enum(
-            "Word",
-            &["cancel", "finish", "background", "wait"],
-            WordVisitor,
-        )
+        deserializer.deserialize_enum("Word", WORDS, WordVisitor)
     }
 }
 
@@ -101,8 +107,13 @@ impl<'de> Visitor<'de> for WordVisitor {
     }
 
     fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<Word, A::Error> {
-        let (Variant::Any(word), variant) = data.variant()?;
-        variant.unit_variant().map(|()| Word(word))
+        let (Variant::Any(identifier), variant) = data.variant()?;
+        variant.unit_variant()?;
+
+        Ok(Word(match identifier {
+            Identifier::Name(name) => name,
+            Identifier::Position(at) => WORDS.get(at).map_or(at.to_string(), ToString::to_string),
+        }))
     }
 }
 

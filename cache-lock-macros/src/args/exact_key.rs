@@ -1,0 +1,33 @@
+//! The arguments that `exact_key` replaces or excludes.
+
+use super::Args;
+use crate::errors::Errors;
+
+const CONFLICTS: [(&str, &str); 4] = [
+    (
+        "keys",
+        "`exact_key` names a single lock, but `keys` names several; for several exact keys, call `LockManager::acquire_all`",
+    ),
+    (
+        "combine",
+        "`exact_key` does not work with `combine`, which must check that the calls of a group have the same arguments; write `prefix` and `key`",
+    ),
+    (
+        "prefix",
+        "`exact_key` is the whole key; remove `prefix` and `key`, and put their text into the expression",
+    ),
+    ("key", "`exact_key` is the whole key; remove `key`, and put its text into the expression"),
+];
+
+impl Args {
+    /// Reports the first argument that conflicts with `exact_key`. Returns true if there is none.
+    pub(super) fn check_exact_key(&self, errors: &mut Errors) -> bool {
+        let Some(key) = &self.exact_key else { return true };
+        let Some((_, message)) = CONFLICTS.iter().find(|(name, _)| self.has_seen(name)) else {
+            return true;
+        };
+
+        errors.on(key, message);
+        false
+    }
+}

@@ -1,0 +1,117 @@
+//! What a service needs when it replaces a hand-written lock; see `docs/migrating.md`.
+
+use std::time::Duration;
+
+use cache_lock::{LockError, LockManager, LockOptions, cache_lock};
+use test_support::RedisServer;
+use tokio::time::{Instant, sleep};
+
+use crate::common::{
+    fleet::{Fleet, PATIENT, release},
+    log::Log,
+    simulated::{ms, simulated},
+};
+
+simulated! {
+    alone: exact_key_and_set_nx_exclude_each_other;
+    each_store:
+        unfenced_try_does_not_wait_and_leaves_no_record,
+        endless_max_hold_ends_the_advice_to_set_one;
+}
+
+const OLD_KEY: &str = "lock:shop_17_pay_9";
+
+fn old_code_gets_in(server: &RedisServer) -> bool {
+    server.cli(&["SET", OLD_KEY, "old", "NX", "EX", "600"]) == "OK"
+}
+
+#[cache_lock(exact_key = format!("lock:{shop}_{payment}"), options = PATIENT)]
+async fn pay(server: &RedisServer, shop: &str, payment: &str) -> Result<bool, LockError> {
+    Ok(old_code_gets_in(server))
+}
+
+#[cache_lock(prefix = "lock", key = "{shop}_{payment}", bind = lock)]
+async fn key_of_template(shop: &str, payment: &str) -> Result<String, LockError> {
+    Ok(lock.key().to_string())
+}
+
+async fn exact_key_and_set_nx_exclude_each_other() {
+    let server = RedisServer::start();
+    let locks = LockManager::connect(&server.url()).await.expect("it runs");
+    assert!(old_code_gets_in(&server));
+
+    let escaped = locks.scope(key_of_template("shop_17", "pay_9")).await;
+    assert_eq!(escaped.expect("it is another lock"), "lock:shop%5F17_pay_9");
+
+    let start = Instant::now();
+    let old_code = async {
+        sleep(ms(3000)).await;
+        assert_eq!(server.cli(&["GETDEL", OLD_KEY]), "old");
+    };
+    let new_code = async {
+        let has_overlapped = locks.scope(pay(&server, "shop_17", "pay_9")).await;
+        assert!(!has_overlapped.expect("the lock is released"));
+        assert!((ms(3000)..ms(3100)).contains(&start.elapsed()), "{:?}", start.elapsed());
+    };
+
+    tokio::join!(old_code, new_code);
+    assert!(old_code_gets_in(&server));
+}
+
+async fn unfenced_try_does_not_wait_and_leaves_no_record(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let other = fleet.manager().await;
+    let name = "JOB_7".to_owned();
+
+    let guard = locks.try_acquire_unfenced(&name, &PATIENT).await.expect("the store runs");
+    let guard = guard.expect("it is free");
+
+    let start = Instant::now();
+    let second = other.try_acquire_unfenced(guard.key(), &PATIENT).await;
+    assert!(second.expect("the store runs").is_none());
+    assert!(start.elapsed() < ms(20), "{:?}", start.elapsed());
+
+    guard.release().await.expect("the store runs");
+    if let Some(server) = fleet.server() {
+        assert_eq!(server.cli(&["KEYS", "*JOB_7*"]), "");
+    }
+}
+
+async fn endless_max_hold_ends_the_advice_to_set_one(fleet: Fleet) {
+    let locks = fleet.manager().await;
+    let usual = LockOptions::new().expire(ms(1000));
+
+    for (options, expected) in [(usual, 2), (usual.max_hold(Duration::MAX), 0)] {
+        let log = Log::record();
+        let guard = locks.acquire("singleton", &options).await.expect("it is free");
+
+        sleep(ms(25_000)).await;
+        assert!(!guard.is_lost());
+        assert_eq!(log.matching(|record| record.message().contains("`max_hold`")).len(), expected);
+
+        release(guard).await;
+    }
+}
+
+#[cfg(feature = "serde")]
+#[test]
+fn serialized_options_read_back_equal() {
+    use cache_lock::OnLost;
+
+    let few = LockOptions::new().timeout(ms(90_000)).on_lost(OnLost::Finish);
+    let times = few.timeout(Duration::MAX).expire(Duration::new(1, 1001)).retain(Duration::ZERO);
+    let times = times.max_hold(Duration::from_secs(40 * 86_400)).hold_at_least(ms(1));
+    let all = times.renew(false).background_release(true).reentrant(true).fair(false);
+
+    let text = toml::to_string(&few).expect("it has a text form");
+    assert_eq!(text, "timeout = \"1m 30s\"\non_lost = \"finish\"\n");
+
+    for options in [LockOptions::new(), few, all.on_lost(OnLost::Cancel)] {
+        let text = toml::to_string(&options).expect("it has a text form");
+        assert_eq!(toml::from_str(&text), Ok(options));
+
+        let mut buffer = [0; 256];
+        let bytes = postcard::to_slice(&options, &mut buffer).expect("it fits");
+        assert_eq!(postcard::from_bytes(bytes), Ok(options));
+    }
+}

@@ -1,0 +1,8 @@
+use cache_lock::{LockError, cache_lock};
+
+#[cache_lock(exact_key = , timeout = "5s")]
+async fn run(id: u32) -> Result<Vec<u32>, LockError> {
+    Ok(vec![id])
+}
+
+fn main() {}
