@@ -33,7 +33,7 @@ fi
 rm -rf "$work"
 mkdir -p "$sources"
 git ls-files -z | tar --create --null --files-from - | tar --extract --touch --directory "$sources"
-sed --in-place 's/"\(=\?\)0\.1\.0"/"\10.1.0-broken"/' "$sources/Cargo.toml"
+sed --in-place -E 's/^((cache-lock.* )?version = "[^"]+)"/\1-broken"/' "$sources/Cargo.toml"
 
 build() {
     local cargo=(cargo build --release)
