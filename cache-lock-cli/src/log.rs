@@ -6,6 +6,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
+use cache_lock::private::warning;
 use tracing::{
     Event, Subscriber,
     field::{Field, Visit},
@@ -18,51 +19,36 @@ use tracing_subscriber::{
 
 use crate::error::Warning;
 
-/// The beginnings of warnings that the command reports in its own words, or that do not apply to
-/// it.
-const REPLACED: [&str; 5] = [
-    "lock lost",
-    "locks lost",
-    "lock not released",
-    "lock held for a long time",
-    "only locks without a fencing token",
-];
-/// The beginning of the warning that waiters have to poll.
-const POLLING: &str = "no push notifications";
-/// The modules that warn of suspicious input. `doctor` has checks of its own for the other
-/// warnings.
-const INPUT: [&str; 3] = ["::url", "::namespace", "cache_lock::server"];
-/// This warning is about input too, although it takes a connection to find out.
-const WRONG_SEED: &str = "the URL's seeds";
+/// The warnings that the command reports in its own words, or that do not apply to it.
+const REPLACED: [&str; 4] =
+    [warning::LOCK_LOST, warning::NOT_RELEASED, warning::LONG_HOLD, warning::NO_FENCING];
 
 /// Prints warnings to standard error from now on. Polling is of no interest to a command that never
 /// waits.
 pub(crate) fn print(json: bool, waits: bool) {
-    listen(move |_, text| {
-        let is_replaced = REPLACED.iter().any(|start| text.starts_with(start));
-        if !is_replaced && (waits || !text.starts_with(POLLING)) {
+    listen(move |kind, text| {
+        let is_replaced = REPLACED.contains(&kind);
+        if !is_replaced && (waits || kind != warning::POLLING) {
             Warning::Logged(text).report(json);
         }
     });
 }
 
 /// Collects the warnings about suspicious input from now on. The returned function returns them,
-/// each once.
+/// each once. `doctor` has checks of its own for the other warnings.
 pub(crate) fn collect() -> impl Fn() -> Vec<String> {
     let collected = Arc::new(Mutex::new(Vec::new()));
     let warnings = Arc::clone(&collected);
-    listen(move |module, text| {
+    listen(move |kind, text| {
         let mut warnings = warnings.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_of_input =
-            INPUT.iter().any(|end| module.ends_with(end)) || text.starts_with(WRONG_SEED);
-        if is_of_input && !warnings.contains(&text) {
+        if kind == warning::SUSPICIOUS_INPUT && !warnings.contains(&text) {
             warnings.push(text);
         }
     });
     move || collected.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
-/// Passes the module and the text of each warning to `report`.
+/// Passes the kind and the text of each warning to `report`.
 fn listen(report: impl Fn(&str, String) + Send + Sync + 'static) {
     let subscriber = Registry::default().with(LevelFilter::WARN).with(Listener(report));
     // Each run of the command calls this once.
@@ -78,12 +64,14 @@ impl<S: Subscriber, F: Fn(&str, String) + 'static> Layer<S> for Listener<F> {
         if !text.fields.is_empty() {
             let _ = write!(text.message, " ({})", text.fields.join(", "));
         }
-        self.0(event.metadata().target(), text.message);
+        self.0(&text.kind, text.message);
     }
 }
 
 #[derive(Default)]
 struct Text {
+    /// The field `warning`, or empty if the event has none.
+    kind: String,
     message: String,
     fields: Vec<String>,
 }
@@ -96,7 +84,21 @@ impl Visit for Text {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         match field.name() {
             "message" => self.message = format!("{value:?}"),
+            warning::FIELD => self.kind = format!("{value:?}"),
             name => self.fields.push(format!("{name}: {value:?}")),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn input_is_recognised_by_its_field_alone() {
+        let collected = super::collect();
+
+        tracing::warn!(warning = "suspicious_input", server = "a", "any words");
+        tracing::warn!("the URL's seeds are slow");
+
+        assert_eq!(collected(), ["any words (server: a)"]);
     }
 }

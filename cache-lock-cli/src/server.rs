@@ -1,6 +1,6 @@
 //! The global options.
 
-use cache_lock::{LockManager, LockManagerBuilder};
+use cache_lock::{LockManager, LockManagerBuilder, private::warning};
 use clap::Args;
 
 use crate::error::Error;
@@ -44,6 +44,7 @@ impl Server {
             && self.namespace.as_ref() != Some(&outer)
         {
             tracing::warn!(
+                warning = warning::SUSPICIOUS_INPUT,
                 "this command does not use the namespace of the `exec` around it; add `--namespace {outer}`, or pass another `--namespace` if that is intended"
             );
         }

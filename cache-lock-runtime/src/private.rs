@@ -30,6 +30,7 @@ pub use crate::types::duration::parse_duration;
 pub use crate::{
     api::body::{hold, hold_to_end, release},
     types::key::KeyBuilder,
+    util::warning,
 };
 
 /// The manager of the scope, else the installed one.

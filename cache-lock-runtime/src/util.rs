@@ -13,3 +13,4 @@ pub(crate) mod slot;
 pub(crate) mod task_stack;
 pub(crate) mod timer_queue;
 pub(crate) mod wait_group;
+pub mod warning;

@@ -40,6 +40,7 @@ use crate::util::{
     log,
     mutex::Mutex,
     signal::{Notification, Signal},
+    warning,
 };
 
 /// The part of a lease that never changes.
@@ -223,7 +224,7 @@ impl Lease {
         if self.state.lose(reason) {
             self.wake_bodies();
             let (key, fence, held) = (&self.key, self.fence(), self.acquired().elapsed());
-            log::warn!(%key, fence, ?held, "lock lost: {reason}");
+            log::warn!(warning = warning::LOCK_LOST, %key, fence, ?held, "lock lost: {reason}");
         }
     }
 

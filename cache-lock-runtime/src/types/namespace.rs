@@ -9,7 +9,7 @@ use super::{
     error::LockError,
     key::{KeyBuilder, LockKey},
 };
-use crate::util::log;
+use crate::util::{log, warning};
 
 const MAX_LEN: usize = 128;
 
@@ -57,6 +57,7 @@ impl Namespace {
             return;
         };
         log::warn!(
+            warning = warning::SUSPICIOUS_INPUT,
             namespace = %self.name().split_inclusive("://").next().unwrap_or_default(),
             "the namespace looks wrong, because {cause}; processes with the intended name are not excluded"
         );

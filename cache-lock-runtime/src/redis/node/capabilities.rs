@@ -11,7 +11,11 @@ use super::{
     connection::Connection,
     failure::{self, NO_TIME, describe, is_over},
 };
-use crate::{redis::wire::call::Rights, types::error::BackendErrorKind, util::log};
+use crate::{
+    redis::wire::call::Rights,
+    types::error::BackendErrorKind,
+    util::{log, warning},
+};
 
 /// The key that the probe and a ping name if the server refuses scripts without keys. It is never
 /// written.
@@ -150,6 +154,7 @@ impl Capabilities {
         if !time.is_empty() && !self.warned_of_time.swap(true, Relaxed) {
             let why = &*String::from_utf8_lossy(time);
             log::warn!(
+                warning = warning::NO_FENCING,
                 server,
                 why,
                 "only locks without a fencing token can be acquired: {NO_TIME}"

@@ -32,7 +32,7 @@ use crate::{
         key::LockKey,
         owner::{Listening, SilenceReason},
     },
-    util::log,
+    util::{log, warning},
 };
 
 /// The first and the longest pause before the inbox tries to subscribe again.
@@ -202,6 +202,7 @@ impl Inbox {
     fn warn(&self, server: &Server, why: &str) {
         if !self.has_warned.swap(true, Ordering::Relaxed) {
             log::warn!(
+                warning = warning::POLLING,
                 server = server.name(),
                 why,
                 "no push notifications, so waiters poll the server; notifications need RESP3 and a \

@@ -14,7 +14,7 @@ use crate::{
     redis::node::link::{Link, Order, Proof},
     store::Release,
     types::{error::BackendError, key::LockKey},
-    util::{log, mutex::Mutex},
+    util::{log, mutex::Mutex, warning},
 };
 
 impl Quorum {
@@ -194,7 +194,10 @@ impl Ending {
         {
             drop(outcomes);
             let error = no_majority(cause.kind(), self.servers, &cause.to_string());
-            log::warn!(key = %self.key, %error, "lock not released yet; trying again");
+            log::warn!(
+                warning = warning::NOT_RELEASED, key = %self.key, %error,
+                "lock not released yet; trying again"
+            );
             caller.failed(&error);
         }
     }

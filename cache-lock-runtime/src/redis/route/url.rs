@@ -16,7 +16,7 @@ use crate::{
         wire::cluster::Announced,
     },
     types::error::{BackendError, BackendErrorKind},
-    util::log,
+    util::{log, warning},
 };
 
 /// What a URL says.
@@ -59,6 +59,7 @@ pub(crate) fn parse(url: &str, settings: &RedisSettings) -> Result<Parsed, Backe
     let name = address.name();
     if let Some(parameters) = query.ignored(&address.info) {
         log::warn!(
+            warning = warning::SUSPICIOUS_INPUT,
             server = &*name,
             parameters = &*parameters,
             "unknown URL parameters are ignored"
@@ -66,12 +67,14 @@ pub(crate) fn parse(url: &str, settings: &RedisSettings) -> Result<Parsed, Backe
     }
     if query.get("node").is_some() {
         log::warn!(
+            warning = warning::SUSPICIOUS_INPUT,
             server = &*name,
             "only this server is used; for several, write `redis-quorum://` or `redis-cluster://`"
         );
     }
     if query.get("namespace").is_some() {
         log::warn!(
+            warning = warning::SUSPICIOUS_INPUT,
             server = &*name,
             "a URL cannot set the namespace; use `LockManagerBuilder::namespace`, or `--namespace` for the command"
         );
@@ -263,6 +266,7 @@ pub(super) fn node(text: &str, default_port: u16) -> Option<(String, u16)> {
     if let Some(character) = host.chars().find(|c| "/?#@&=;\"'$".contains(*c) || c.is_whitespace())
     {
         log::warn!(
+            warning = warning::SUSPICIOUS_INPUT,
             ?character,
             "a `node` of the URL is not a host name, so that server is never reached; {ONE_NODE}"
         );

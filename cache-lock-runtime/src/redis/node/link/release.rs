@@ -27,7 +27,7 @@ use crate::{
     },
     store::Release,
     types::{error::BackendError, key::LockKey},
-    util::{clock::Instant, log},
+    util::{clock::Instant, log, warning},
 };
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -142,12 +142,18 @@ impl Link {
             on_failure(&error);
             if Instant::now() >= expires_by {
                 if warns {
-                    log::warn!(%key, %error, "lock not released; its lease has expired");
+                    log::warn!(
+                        warning = warning::NOT_RELEASED, %key, %error,
+                        "lock not released; its lease has expired"
+                    );
                 }
                 return None;
             }
             if !std::mem::replace(&mut has_warned, true) {
-                log::warn!(%key, %error, "lock not released yet; trying again");
+                log::warn!(
+                    warning = warning::NOT_RELEASED, %key, %error,
+                    "lock not released yet; trying again"
+                );
             }
             self.route(key.as_str()).pause(&mut pauses, expires_by).await;
         }

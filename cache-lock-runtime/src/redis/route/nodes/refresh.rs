@@ -25,7 +25,7 @@ use crate::{
     },
     store::Event,
     types::error::{BackendError, BackendErrorKind},
-    util::{clock::Instant, log},
+    util::{clock::Instant, log, warning},
 };
 
 /// The least time between two runs of a task.
@@ -106,6 +106,7 @@ impl Nodes {
         let has_warned = mem::replace(&mut self.refresh.lock().has_warned_of_disagreement, true);
         if !has_warned {
             log::warn!(
+                warning = warning::SUSPICIOUS_INPUT,
                 server = self.first.server.name(),
                 "the URL's seeds belong to different clusters, so processes may not exclude each other; remove the wrong seed"
             );

@@ -1,0 +1,18 @@
+//! The values of the field `warning`, by which a subscriber recognises an event whatever its text.
+//! They must not change.
+
+/// The name of the field.
+pub const FIELD: &str = "warning";
+
+/// A URL or a namespace is accepted, although it is probably a mistake.
+pub const SUSPICIOUS_INPUT: &str = "suspicious_input";
+/// One or more leases were lost.
+pub const LOCK_LOST: &str = "lock_lost";
+/// A release has failed.
+pub const NOT_RELEASED: &str = "not_released";
+/// A lock without `max_hold` has been held for a long time.
+pub const LONG_HOLD: &str = "long_hold";
+/// The server cannot issue fencing tokens.
+pub const NO_FENCING: &str = "no_fencing";
+/// The server sends no push notifications, so waiters poll.
+pub const POLLING: &str = "polling";
