@@ -25,6 +25,7 @@ Examples:
 Exit codes:
   64   the command line is wrong
   69   the server cannot be reached, or refuses a request
+  74   the output cannot be written
   `cache-lock exec --help` lists the exit codes of exec.";
 
 #[derive(Debug, Subcommand)]

@@ -17,6 +17,8 @@ pub(crate) const USAGE: u8 = 64;
 pub(crate) const UNAVAILABLE: u8 = 69;
 /// `EX_OSERR`.
 const SYSTEM: u8 = 71;
+/// `EX_IOERR`.
+const NOT_WRITTEN: u8 = 74;
 /// `EX_TEMPFAIL`.
 pub(crate) const CONTENDED: u8 = 75;
 /// sysexits.h has no code for a lost lock, so this is the code after `CONTENDED`.
@@ -65,6 +67,8 @@ pub(crate) enum Error {
     NoTerminal,
     #[error("cannot supervise the command: {0}")]
     System(#[from] io::Error),
+    #[error("cannot write the result: {0}")]
+    Write(io::Error),
 }
 
 impl Error {
@@ -98,6 +102,7 @@ impl Error {
             | Self::NoToken(_)
             | Self::Unexpected(_) => UNAVAILABLE,
             Self::System(_) => SYSTEM,
+            Self::Write(_) => NOT_WRITTEN,
         }
     }
 
@@ -140,10 +145,14 @@ impl Warning {
     }
 }
 
-/// Writes to standard error.
 fn report(text: &str, json: Option<Value>) {
     let line =
         json.map_or_else(|| format!("cache-lock: {}\n", Shown(text)), |json| shown::json(&json));
+    note(&line);
+}
+
+/// Writes to standard error. Unlike `eprint!`, it does not panic if that fails.
+pub(crate) fn note(text: &str) {
     // If standard error is closed, there is nowhere else to report.
-    let _ = write!(io::stderr(), "{line}");
+    let _ = write!(io::stderr(), "{text}");
 }

@@ -6,6 +6,7 @@ mod command;
 mod duration;
 mod error;
 mod log;
+mod output;
 mod server;
 mod shown;
 
@@ -13,7 +14,10 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
 
-use crate::cli::{Command, Options};
+use crate::{
+    cli::{Command, Options},
+    error::Error,
+};
 
 fn main() -> ExitCode {
     // The program name selects the watchdog, so that it does not appear among the subcommands or
@@ -34,35 +38,48 @@ fn requests_json() -> bool {
 async fn run() -> ExitCode {
     let options = match Options::try_parse() {
         Ok(options) => options,
-        Err(message) if message.use_stderr() => {
-            let text = shown::usage_error(&message.to_string());
-            if requests_json() {
-                return error::Error::Usage(text.trim_start_matches("error: ").to_owned())
-                    .end(true);
-            }
-            eprintln!("{text}");
-            return ExitCode::from(error::USAGE);
-        }
-        // Help and the version are not errors, and go to standard output.
-        Err(message) => {
-            let _ = message.print();
-            return ExitCode::SUCCESS;
-        }
+        Err(message) => return print_usage(&message),
     };
+
+    // `man` has no JSON form, even for its errors.
+    let json = options.server.json && !matches!(options.command, Command::Man(_));
     match &options.command {
         Command::Doctor(_) => {}
-        Command::Exec(exec) => log::print(options.server.json, exec.waits()),
-        _ => log::print(options.server.json, false),
+        Command::Exec(exec) => log::print(json, exec.waits()),
+        _ => log::print(json, false),
     }
-    match options.command {
-        Command::Exec(exec) => command::exec::run(&options.server, exec).await,
-        Command::Ls(ls) => command::ls::run(&options.server, ls).await,
-        Command::Show(show) => command::show::run(&options.server, show).await,
-        Command::Doctor(doctor) => command::doctor::run(&options.server, doctor).await,
-        Command::Release(release) => command::release::run(&options.server, release).await,
-        Command::Completions(completions) => {
-            command::completions::run(Options::command(), &completions)
-        }
-        Command::Man(man) => command::man::run(Options::command(), &man),
+
+    run_subcommand(options, json).await.unwrap_or_else(|error| error.end(json))
+}
+
+async fn run_subcommand(options: Options, json: bool) -> Result<ExitCode, Error> {
+    let server = &options.server;
+    let output = match &options.command {
+        // Standard output belongs to the command that `exec` runs.
+        Command::Exec(exec) => return command::exec::run(server, exec).await,
+        Command::Ls(ls) => command::ls::run(server, ls).await?,
+        Command::Show(show) => command::show::run(server, show).await?,
+        Command::Doctor(doctor) => command::doctor::run(server, doctor).await?,
+        Command::Release(release) => command::release::run(server, release).await?,
+        Command::Completions(shell) => command::completions::run(Options::command(), shell),
+        Command::Man(man) => command::man::run(Options::command(), man)?,
+    };
+
+    Ok(output.print(json))
+}
+
+fn print_usage(message: &clap::Error) -> ExitCode {
+    // Help and the version are not errors, and go to standard output.
+    if !message.use_stderr() {
+        let written = message.print();
+        return output::finish(written, output::SUCCESS, requests_json());
     }
+
+    let text = shown::usage_error(&message.to_string());
+    if requests_json() {
+        return Error::Usage(text.trim_start_matches("error: ").to_owned()).end(true);
+    }
+
+    error::note(&format!("{text}\n"));
+    ExitCode::from(error::USAGE)
 }

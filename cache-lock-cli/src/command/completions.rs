@@ -1,11 +1,8 @@
 //! `cache-lock completions`.
 
-use std::{
-    io::{self, Write},
-    process::ExitCode,
-};
-
 use clap_complete::Shell;
+
+use crate::output::{Output, SUCCESS};
 
 /// Prints a shell completion script
 ///
@@ -15,13 +12,12 @@ pub(crate) struct Options {
     shell: Shell,
 }
 
-pub(crate) fn run(mut command: clap::Command, options: &Options) -> ExitCode {
+pub(crate) fn run(mut command: clap::Command, options: &Options) -> Output {
     let mut script = Vec::new();
     clap_complete::generate(options.shell, &mut command, "cache-lock", &mut script);
     // clap_complete 4.6 spells a hyphenated name in two ways, which stops bash from completing
     // subcommands (github.com/clap-rs/clap/issues/6421).
     let script = String::from_utf8_lossy(&script).replace("cache__subcmd__lock", "cache__lock");
-    // It is not an error if the reader closes the pipe early.
-    let _ = io::stdout().write_all(script.as_bytes());
-    ExitCode::SUCCESS
+
+    Output::new(script, SUCCESS)
 }

@@ -11,8 +11,6 @@ mod sentinels;
 mod settings;
 mod trial;
 
-use std::process::ExitCode;
-
 use cache_lock::LockManager;
 
 use self::{
@@ -21,11 +19,12 @@ use self::{
 };
 use super::{
     client::{command, connect},
-    text::{json, print},
+    text::json,
 };
 use crate::{
     error::{Error, Warning},
     log,
+    output::{Output, SUCCESS},
     server::Server,
 };
 
@@ -37,7 +36,8 @@ Exit codes:
   0   no error was found (with --strict, no warning either)
   1   an error was found (with --strict, an error or a warning)
   64  an argument is wrong
-  69  the server cannot be reached";
+  69  the server cannot be reached
+  74  the output cannot be written";
 
 /// The exit code for an error, or for a warning with `--strict`.
 const UNSOUND: u8 = 1;
@@ -62,11 +62,7 @@ pub(crate) struct Options {
     keys: u64,
 }
 
-pub(crate) async fn run(server: &Server, options: Options) -> ExitCode {
-    examine(server, &options).await.unwrap_or_else(|error| error.end(server.json))
-}
-
-async fn examine(server: &Server, options: &Options) -> Result<ExitCode, Error> {
+pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Error> {
     let warnings = log::collect();
     let report_all =
         || warnings().into_iter().for_each(|text| Warning::Logged(text).report(server.json));
@@ -79,10 +75,12 @@ async fn examine(server: &Server, options: &Options) -> Result<ExitCode, Error> 
         None => check_nodes(&locks, options, &mut report).await,
     }
     warnings().into_iter().for_each(|text| report.find(Problem::Input, text));
-    print(&if server.json { json(&report) } else { report.text() });
+
+    let text = if server.json { json(&report) } else { report.text() };
     let counts = if options.strict { Severity::Warning } else { Severity::Error };
     let is_sound = report.worst().is_none_or(|worst| worst > counts);
-    Ok(if is_sound { ExitCode::SUCCESS } else { ExitCode::from(UNSOUND) })
+    let exit_code = if is_sound { SUCCESS } else { UNSOUND };
+    Ok(Output::new(text, exit_code))
 }
 
 /// Checks the only server, or each node of a cluster.

@@ -128,18 +128,18 @@ enum OnLost {
     Warn,
 }
 
-pub(crate) async fn run(server: &Server, options: Options) -> ExitCode {
-    match connect_and_hold(server, &options).await {
-        Ok(ended) => ended.exit_code(),
+pub(crate) async fn run(server: &Server, options: &Options) -> Result<ExitCode, Error> {
+    match connect_and_hold(server, options).await {
+        Ok(ended) => Ok(ended.exit_code()),
         Err(Error::Lock(error)) if error.is_contended() => {
             let exit_code = options.conflict_exit_code;
             // With -n, a held lock is an expected result, which only the exit code reports.
             if options.nonblock {
-                return ExitCode::from(exit_code);
+                return Ok(ExitCode::from(exit_code));
             }
-            Error::Lock(error).end_with(exit_code, server.json)
+            Ok(Error::Lock(error).end_with(exit_code, server.json))
         }
-        Err(error) => error.end(server.json),
+        Err(error) => Err(error),
     }
 }
 

@@ -1,13 +1,17 @@
 //! `cache-lock ls`.
 
-use std::{fmt::Write as _, process::ExitCode};
+use std::fmt::Write as _;
 
 use super::{
     client::connect,
     records::{Found, Lease, LockRecords, Search},
-    text::{Shown, aligned, json, print},
+    text::{Shown, aligned, json},
 };
-use crate::{error::Error, server::Server};
+use crate::{
+    error::{Error, note},
+    output::{Output, SUCCESS},
+    server::Server,
+};
 
 const AFTER_HELP: &str = "\
 WAITING PROCESSES counts the other processes on the lock's waiting list. Each counts once, however many of its callers \
@@ -24,7 +28,8 @@ The server's user needs `+scan +eval +getrange +get +pttl +zrange`, and on a clu
 Exit codes:
   0   the list has all locks that the user may read, even if it is empty
   64  an argument is wrong
-  69  the server cannot be reached, or the list is incomplete: a node or a command is refused";
+  69  the server cannot be reached, or the list is incomplete: a node or a command is refused
+  74  the output cannot be written";
 
 /// Lists the locks that are held.
 #[derive(Debug, clap::Args)]
@@ -39,11 +44,7 @@ pub(crate) struct Options {
     all: bool,
 }
 
-pub(crate) async fn run(server: &Server, options: Options) -> ExitCode {
-    list(server, &options).await.unwrap_or_else(|error| error.end(server.json))
-}
-
-async fn list(server: &Server, options: &Options) -> Result<ExitCode, Error> {
+pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Error> {
     let locks = connect(server).await?;
     let search = Search {
         namespace: locks.namespace(),
@@ -68,26 +69,29 @@ async fn list(server: &Server, options: &Options) -> Result<ExitCode, Error> {
     // For a user who is limited to some keys, a list of those keys is complete.
     let is_limited = found.denied > 0 && found.why.contains("permissions to access");
     if is_limited {
-        eprintln!("keys that the user may not read, and that are not listed: {}", found.denied);
+        note(&format!(
+            "keys that the user may not read, and that are not listed: {}\n",
+            found.denied
+        ));
     } else if found.denied > 0 {
         gaps.push(Error::Unreadable { why: found.why });
     }
+
+    let mut text = String::new();
     if server.json {
-        print(&found.locks.iter().map(json).collect::<String>());
+        text = found.locks.iter().map(json).collect();
     } else if !found.locks.is_empty() {
-        print(&table(&found.locks));
+        text = table(&found.locks);
     } else if gaps.is_empty() && !is_limited {
         let (pattern, strings) = (Shown(options.pattern.trim_end_matches(':')), found.strings);
         let is_glob = options.pattern.contains(['*', '?', '[']);
         let hint =
             if is_glob { String::new() } else { format!("; for a prefix, write `{pattern}:*`") };
-        eprintln!("no lock is held{} (keys checked: {strings}){hint}", server.place());
+        note(&format!("no lock is held{} (keys checked: {strings}){hint}\n", server.place()));
     }
-    let mut code = ExitCode::SUCCESS;
-    for gap in gaps {
-        code = gap.end(server.json);
-    }
-    Ok(code)
+
+    let exit_code = gaps.last().map_or(SUCCESS, Error::exit_code);
+    Ok(Output { text, gaps, exit_code })
 }
 
 /// Names a few labels of the readers or permits. `show` lists all holders.

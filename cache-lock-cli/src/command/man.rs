@@ -1,13 +1,11 @@
 //! `cache-lock man`.
 
-use std::{
-    io::{self, Write},
-    process::ExitCode,
-};
-
 use clap_mangen::Man;
 
-use crate::error::Error;
+use crate::{
+    error::Error,
+    output::{Output, SUCCESS},
+};
 
 /// Prints a man page
 ///
@@ -18,18 +16,7 @@ pub(crate) struct Options {
     command: Option<String>,
 }
 
-pub(crate) fn run(program: clap::Command, options: &Options) -> ExitCode {
-    match page(program, options) {
-        Ok(page) => {
-            // It is not an error if the reader closes the pipe early.
-            let _ = io::stdout().write_all(&page);
-            ExitCode::SUCCESS
-        }
-        Err(error) => error.end(false),
-    }
-}
-
-fn page(program: clap::Command, options: &Options) -> Result<Vec<u8>, Error> {
+pub(crate) fn run(program: clap::Command, options: &Options) -> Result<Output, Error> {
     let mut program = program.disable_help_subcommand(true);
     // Gives the subcommands their full names and the global options.
     program.build();
@@ -42,5 +29,6 @@ fn page(program: clap::Command, options: &Options) -> Result<Vec<u8>, Error> {
     let mut page = Vec::new();
     let version = concat!("cache-lock ", env!("CARGO_PKG_VERSION"));
     Man::new(command.clone()).source(version).render(&mut page)?;
-    Ok(page)
+
+    Ok(Output::new(String::from_utf8_lossy(&page).into_owned(), SUCCESS))
 }

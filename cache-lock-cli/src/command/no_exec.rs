@@ -18,8 +18,8 @@ impl Options {
     }
 }
 
-pub(crate) async fn run(server: &Server, _: Options) -> ExitCode {
+pub(crate) async fn run(_: &Server, _: &Options) -> Result<ExitCode, Error> {
     let message = "`exec` is not available on this system, since it needs the process groups and \
                    signals of Unix to stop a command whose lock is lost; on Windows, run it in WSL";
-    Error::Usage(message.to_owned()).end(server.json)
+    Err(Error::Usage(message.to_owned()))
 }

@@ -1,9 +1,6 @@
 //! `cache-lock release`.
 
-use std::{
-    io::{self, IsTerminal as _},
-    process::ExitCode,
-};
+use std::io::{self, IsTerminal as _};
 
 use cache_lock::{LockKey, LockKind};
 use serde::Serialize;
@@ -11,9 +8,13 @@ use serde::Serialize;
 use super::{
     client::connect,
     records::{Lease, Process, read},
-    text::{Shown, json, print},
+    text::{Shown, json},
 };
-use crate::{error::Error, server::Server};
+use crate::{
+    error::{Error, note},
+    output::{Output, SUCCESS},
+    server::Server,
+};
 
 const AFTER_HELP: &str = "\
 The holder is not stopped. It may keep running and writing until its next renewal (within a third \
@@ -24,7 +25,8 @@ Exit codes:
   0   the lock was taken away
   1   the lock was free, or has a new holder; nothing was changed
   64  an argument is wrong or missing
-  69  the server cannot be reached, or refuses the request";
+  69  the server cannot be reached, or refuses the request
+  74  the lock was taken away, but the output cannot be written";
 
 /// The quorum of an earlier release does not mark its records, so they look like those of a manager
 /// without notifications.
@@ -57,11 +59,7 @@ struct Outcome<'a> {
     fence: Option<i64>,
 }
 
-pub(crate) async fn run(server: &Server, options: Options) -> ExitCode {
-    release(server, &options).await.unwrap_or_else(|error| error.end(server.json))
-}
-
-async fn release(server: &Server, options: &Options) -> Result<ExitCode, Error> {
+pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Error> {
     let (name, key) = (Shown(&options.key), LockKey::new(&*options.key));
     if !options.force {
         return Err(Error::NoForce);
@@ -80,7 +78,8 @@ async fn release(server: &Server, options: &Options) -> Result<ExitCode, Error> 
     let fencing_token = fencing_token.as_i64();
     let may_be_a_vote =
         locks.restart_wait().is_none() && !lease.kept && lease.token.starts_with(b"cl0:");
-    print(&if server.json {
+
+    let text = if server.json {
         let holder = lease.holder.as_ref();
         json(&Outcome { key: &options.key, released: true, holder, fence: Some(fencing_token) })
     } else {
@@ -90,8 +89,8 @@ async fn release(server: &Server, options: &Options) -> Result<ExitCode, Error> 
             consequence(&lease, fencing_token),
             if may_be_a_vote { MAY_BE_A_VOTE } else { "" }
         )
-    });
-    Ok(ExitCode::SUCCESS)
+    };
+    Ok(Output::new(text, SUCCESS))
 }
 
 /// What the operator should know after a forced release.
@@ -112,18 +111,18 @@ fn confirmed(key: &str, lease: &Lease) -> Result<bool, Error> {
         return Err(Error::NoTerminal);
     }
     let warning = lease.foreign_value_warning().unwrap_or_default();
-    eprint!("{warning}{} is held by {}. Take it away? [y/N] ", Shown(key), lease.held_by());
+    note(&format!("{warning}{} is held by {}. Take it away? [y/N] ", Shown(key), lease.held_by()));
     let mut answer = String::new();
     let read = io::stdin().read_line(&mut answer);
     Ok(read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
-fn unchanged(server: &Server, options: &Options, why: &str) -> ExitCode {
+fn unchanged(server: &Server, options: &Options, why: &str) -> Output {
     if server.json {
         let outcome = Outcome { key: &options.key, released: false, holder: None, fence: None };
-        print(&json(&outcome));
-    } else {
-        eprintln!("{} {why}", Shown(&options.key));
+        return Output::new(json(&outcome), UNCHANGED);
     }
-    ExitCode::from(UNCHANGED)
+
+    note(&format!("{} {why}\n", Shown(&options.key)));
+    Output::new(String::new(), UNCHANGED)
 }

@@ -1,15 +1,19 @@
 //! `cache-lock show`.
 
-use std::{collections::BTreeMap, fmt::Write as _, process::ExitCode, time::Duration};
+use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
 use cache_lock::{LockKey, LockKind};
 
 use super::{
     client::connect,
     records::{Lease, LockRecords, read},
-    text::{Shown, aligned, json, print},
+    text::{Shown, aligned, json},
 };
-use crate::{error::Error, server::Server};
+use crate::{
+    error::Error,
+    output::{Output, SUCCESS},
+    server::Server,
+};
 
 const AFTER_HELP: &str = "\
 With --json, the output has the same format as `cache-lock ls`; `lease` is null if the lock is free.
@@ -18,7 +22,8 @@ Exit codes:
   0   the lock is held
   1   the lock is free
   64  an argument is wrong
-  69  the server cannot be reached, or refuses the request";
+  69  the server cannot be reached, or refuses the request
+  74  the output cannot be written";
 
 /// The exit code if the lock is free.
 const FREE: u8 = 1;
@@ -40,15 +45,13 @@ pub(crate) struct Options {
     key: String,
 }
 
-pub(crate) async fn run(server: &Server, options: Options) -> ExitCode {
-    show(server, &options).await.unwrap_or_else(|error| error.end(server.json))
-}
-
-async fn show(server: &Server, options: &Options) -> Result<ExitCode, Error> {
+pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Error> {
     let locks = connect(server).await?;
     let lock = read(&locks, &LockKey::new(&*options.key)).await?;
-    print(&if server.json { json(&lock) } else { described(&lock, server) });
-    Ok(if lock.lease.is_some() { ExitCode::SUCCESS } else { ExitCode::from(FREE) })
+
+    let text = if server.json { json(&lock) } else { described(&lock, server) };
+    let exit_code = if lock.lease.is_some() { SUCCESS } else { FREE };
+    Ok(Output::new(text, exit_code))
 }
 
 fn described(lock: &LockRecords, server: &Server) -> String {

@@ -7,6 +7,8 @@ mod input;
 mod ls;
 mod namespace;
 mod other_servers;
+#[cfg(target_os = "linux")]
+mod output;
 mod quorum;
 mod release;
 mod shares;
