@@ -2,15 +2,14 @@
 
 mod sale;
 
-use std::{env, time::Duration};
+use std::{env, io, time::Duration};
 
 use axum::extract::{Path, State};
 use axum::{Router, http::StatusCode, routing::put};
 use cache_lock::{FenceError, LockError, LockManager};
 use mongodb::bson::{Document, doc};
 use mongodb::{Client, Database};
-use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::{net::TcpListener, signal};
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
@@ -47,17 +46,26 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let routes = Router::new().route("/items/{item}/orders/{id}", put(order)).with_state(db);
     let listener = TcpListener::bind(env::var("LISTEN")?).await?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    let stop = async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = tokio::signal::ctrl_c() => {}
-        }
-    };
+    let stop = stop_signal()?;
     axum::serve(listener, routes).with_graceful_shutdown(stop).await?;
     // The purchases of clients that have disconnected may still be running.
     locks.drain(Duration::from_secs(25)).await;
     Ok(())
+}
+
+/// Listens from now on, so that an early signal does not kill the process.
+fn stop_signal() -> io::Result<impl Future<Output = ()>> {
+    #[cfg(unix)]
+    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
+    #[cfg(windows)]
+    let mut terminate = signal::windows::ctrl_shutdown()?;
+
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = signal::ctrl_c() => {}
+        }
+    })
 }
 
 #[cfg(test)]

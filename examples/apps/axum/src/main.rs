@@ -1,6 +1,6 @@
 //! The smallest service in axum whose handler is a critical section; README.md explains it.
 
-use std::{collections::HashMap, env, sync::Arc, time::Duration};
+use std::{collections::HashMap, env, io, sync::Arc, time::Duration};
 
 use axum::{
     Router,
@@ -10,11 +10,7 @@ use axum::{
     routing::{get, post},
 };
 use cache_lock::{LockError, LockManager, cache_lock};
-use tokio::{
-    net::TcpListener,
-    signal::unix::{SignalKind, signal},
-    sync::Mutex,
-};
+use tokio::{net::TcpListener, signal, sync::Mutex};
 
 /// The state that all handlers share.
 #[derive(Clone)]
@@ -96,19 +92,28 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         Ok(url) => LockManager::builder().connect_lazy(&url)?,
         Err(_) => LockManager::in_memory(),
     };
-    let mut terminate = signal(SignalKind::terminate())?;
+    let stop = stop_signal()?;
     let listener = TcpListener::bind("127.0.0.1:3000").await?;
     println!("http://{}", listener.local_addr()?);
-    let ended = async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = tokio::signal::ctrl_c() => {}
-        }
-    };
-    axum::serve(listener, router(locks.clone())).with_graceful_shutdown(ended).await?;
+    axum::serve(listener, router(locks.clone())).with_graceful_shutdown(stop).await?;
     // axum does not wait for a reservation whose client has disconnected.
     locks.drain(Duration::from_secs(20)).await;
     Ok(())
+}
+
+/// Listens from now on, so that an early signal does not kill the process.
+fn stop_signal() -> io::Result<impl Future<Output = ()>> {
+    #[cfg(unix)]
+    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
+    #[cfg(windows)]
+    let mut terminate = signal::windows::ctrl_shutdown()?;
+
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = signal::ctrl_c() => {}
+        }
+    })
 }
 
 #[cfg(test)]
