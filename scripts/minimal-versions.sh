@@ -35,5 +35,10 @@ cache-lock-runtime = { path = "cache-lock-runtime-$version" }
 MANIFEST
 
 cd "$home"
+# The feature `bson-2` allows an older bson than the oldest MongoDB driver does.
+sed --in-place '/^\[dependencies.bson-2\]$/{n;s/"2"/"2.11"/;}' "cache-lock-runtime-$version/Cargo.toml"
 cargo +nightly update --quiet -Z direct-minimal-versions
+# The MongoDB driver allows later versions of its macros, but does not compile with them.
+driver=$(sed -n '/^name = "mongodb"$/{n;s/^version = "\(.*\)"/\1/p;}' Cargo.lock)
+cargo update --quiet mongodb-internal-macros --precise "$driver"
 cargo ${1:+"$1"} check --workspace --lib --all-features --target-dir "$cache"
