@@ -6,7 +6,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 usage() {
     echo "usage: scripts/test.sh         tests the library, the attribute, the command and seckill"
     echo "       scripts/test.sh --all   adds the cluster and quorum tests, lints, docs, the other applications, the fault lab, the seeded search and the release checks"
-    echo "       scripts/test.sh --soak  runs the fault lab and the seeded search for longer, and tries large bursts and other servers, toolchains, platforms and features"
+    echo "       scripts/test.sh --soak  runs the fault lab and the seeded search for longer, and tries large bursts and other servers, toolchains, platforms, features and dependencies"
 }
 mode=$*
 case $mode in
@@ -158,6 +158,7 @@ soak() {
     step "A debug build with a CPU limit" cargo test --test it -- --ignored starved::unoptimised
     step "HAProxy and twemproxy" cargo test --test it -- --ignored deployed:: --skip kvrocks
     step "Applications, each alone" applications_alone
+    step "The latest dependencies" scripts/test-fresh.sh
     if command -v micromamba >/dev/null; then
         step "Oldest Rust, macOS and Windows" scripts/check-platforms.sh
         step "Other servers" scripts/test-servers.sh

@@ -1,0 +1,51 @@
+#!/usr/bin/env bash
+# Tests with the latest dependencies, which a new project gets and our Cargo.lock hides. The tests
+# share one project, target/fresh/sale, since the MongoDB driver takes minutes to build.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+root=$PWD
+mkdir -p "${CARGO_TARGET_DIR:=target}"
+CARGO_TARGET_DIR=$(cd "$CARGO_TARGET_DIR" && pwd)
+export CARGO_TARGET_DIR CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
+
+project=$CARGO_TARGET_DIR/fresh/sale
+rm -rf "$project"
+mkdir -p "$project"/{src/bin,tests}
+cp -R tests/guide/src/. "$project/src"
+cp tests/fresh/own_client.rs "$project/src/bin"
+cp tests/fresh/tls.rs "$project/tests"
+cp -R tests/fenced/tests/it "$project/tests/fenced"
+# These two modules need the drivers of other databases.
+grep -vE '^mod (objects|sql);' tests/fenced/tests/it/main.rs >"$project/tests/fenced/main.rs"
+
+# Without `rust-version`, Cargo picks the latest versions that the toolchain can build.
+cd "$project"
+cat >Cargo.toml <<MANIFEST
+[workspace]
+
+[package]
+name = "sale"
+edition = "2024"
+
+[features]
+tls = ["cache-lock/tls"]
+
+[dependencies]
+cache-lock = { path = "$root", features = ["mongodb", "serde", "tls-no-provider"] }
+MANIFEST
+cargo add --quiet anyhow axum mongodb rustls thiserror
+cargo add --quiet tokio --features macros,net,rt-multi-thread,signal
+cargo add --quiet redis --features tokio-rustls-comp
+cargo add --quiet --dev serde serde_json tracing tracing-subscriber --features serde/derive
+cargo add --quiet --dev --path "$root/tests/support"
+cargo tree --quiet --depth 1 --edges normal
+
+echo "the guide, and a Redis client beside the feature tls-no-provider"
+cargo test --quiet --bin sale --test tls
+
+# These rely on how the driver pools its sessions and connections.
+echo "dropped transactions, also with loadBalanced"
+cargo test --quiet --test fenced dropped::
+
+echo "a Redis client beside the feature tls"
+cargo test --quiet --test tls --features tls
