@@ -14,9 +14,10 @@ mkdir -p "$project"/{src/bin,tests}
 cp -R tests/guide/src/. "$project/src"
 cp tests/fresh/own_client.rs "$project/src/bin"
 cp tests/fresh/tls.rs "$project/tests"
-cp -R tests/fenced/tests/it "$project/tests/fenced"
-# These two modules need the drivers of other databases.
-grep -vE '^mod (objects|sql);' tests/fenced/tests/it/main.rs >"$project/tests/fenced/main.rs"
+# The fenced tests stay in place, since they include pages of the manual. Two of their modules need
+# the drivers of other databases.
+sed -E -e '/^mod (objects|sql);/d' -e "s|^mod (.*);|#[path = \"$root/tests/fenced/tests/it/\1.rs\"] &|" \
+    tests/fenced/tests/it/main.rs >"$project/tests/fenced.rs"
 
 # Without `rust-version`, Cargo picks the latest versions that the toolchain can build.
 cd "$project"
