@@ -45,8 +45,8 @@ echo "the guide, and a Redis client beside the feature tls-no-provider"
 cargo test --quiet --bin sale --test tls
 
 # These rely on how the driver pools its sessions and connections.
-echo "dropped transactions, also with loadBalanced"
-cargo test --quiet --test fenced dropped::
+echo "fenced writes, also with loadBalanced"
+cargo test --quiet --test fenced
 
 echo "a Redis client beside the feature tls"
 cargo test --quiet --test tls --features tls
