@@ -91,13 +91,16 @@ fn each_argument_fills_its_own_field_and_is_documented() {
     for Argument { name, example, .. } in ARGUMENTS {
         let (args, errors) = read(&format!("prefix = \"a\", {example}"));
         let is_expected = |error: &str| {
-            error.starts_with("duplicate argument") || error.contains("add `combine = ..`")
+            error.starts_with("duplicate argument")
+                || error.contains("add `combine = ..`")
+                || error.contains("`exact_key` is the whole key")
         };
         let errors: Vec<_> = errors.iter().filter(|error| !is_expected(error)).collect();
         assert_eq!(errors, [""; 0], "{example}");
         let fields = [
             ("prefix", args.prefix.is_some()),
             ("key", args.key.is_some()),
+            ("exact_key", args.exact_key.is_some()),
             ("keys", args.keys.is_some()),
             ("read", args.read.is_some()),
             ("permits", args.permits.is_some()),

@@ -24,7 +24,7 @@ use crate::{
     },
     util::{
         catch_panic::catch_panic, clock::Instant, log, mutex::Mutex, seams::HashMap,
-        signal::Signal, timer_queue::TimerQueue,
+        signal::Signal, timer_queue::TimerQueue, warning,
     },
 };
 
@@ -330,7 +330,7 @@ impl Renewer {
         let lost = leases.iter().filter(|lease| self.drain(lease)).count();
         leases.iter().for_each(|lease| self.enter(lease));
         if lost > 0 {
-            log::warn!(lost, "locks lost: {}", LostReason::ShutDown);
+            log::warn!(warning = warning::LOCK_LOST, lost, "locks lost: {}", LostReason::ShutDown);
         }
     }
 
@@ -416,7 +416,7 @@ fn warn_of_long_hold(lease: &Lease, now: Instant) {
     drop(renewal);
     if is_due && lease.settings.max_hold.is_none() && !lease.settings.is_term {
         log::warn!(
-            key = %lease.key, fence = lease.fence(), ?held,
+            warning = warning::LONG_HOLD, key = %lease.key, fence = lease.fence(), ?held,
             "lock held for a long time and still being renewed; set `max_hold` to limit this, or to `Duration::MAX` if it is intended"
         );
     }

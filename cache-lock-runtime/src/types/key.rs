@@ -76,7 +76,7 @@ impl LockKey {
         self.declared_prefix().or(self.as_str().split(':').next()).unwrap_or_default()
     }
 
-    /// Tells the metrics that the start of this key may be different in each call.
+    /// Marks the key for the metrics, since its start may be different in each call.
     pub(crate) fn marked_exact(self) -> Self {
         if !cfg!(feature = "metrics") || self.declared_prefix().is_some() {
             return self;
