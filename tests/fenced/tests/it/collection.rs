@@ -426,6 +426,6 @@ async fn filter_for_other_drivers_matches_a_document_without_a_fence() {
 /// This package enables only the feature `mongodb`.
 #[test]
 fn object_id_is_a_key_part() {
-    let id = mongodb::bson::oid::ObjectId::from_bytes([1; 12]);
+    let id = ObjectId::from_bytes([1; 12]);
     assert_eq!(cache_lock::LockKey::new("item").part(id).as_str(), format!("item:{id}"));
 }
