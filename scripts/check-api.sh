@@ -43,7 +43,7 @@ status=0
 for features in all none; do
     # Deprecated names are hidden from the docs, but must still be listed.
     today=$(RUSTDOCFLAGS=--document-hidden-items listing $features)
-    for released in tests/releases/*/api-"$features".txt; do
+    for released in tests/compat/releases/*/api-"$features".txt; do
         accepted=$(dirname "$released")/api-changes.txt
         [ -f "$accepted" ] || accepted=/dev/null
         gone=$(comm -23 "$released" <(sort <<<"$today") | grep -vxFf "$accepted" || true)

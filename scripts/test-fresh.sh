@@ -11,13 +11,13 @@ export CARGO_TARGET_DIR CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
 project=$CARGO_TARGET_DIR/fresh/sale
 rm -rf "$project"
 mkdir -p "$project"/{src/bin,tests}
-cp -R tests/guide/src/. "$project/src"
-cp tests/fresh/own_client.rs "$project/src/bin"
-cp tests/fresh/tls.rs "$project/tests"
+cp -R examples/apps/guide/src/. "$project/src"
+cp tests/compat/fresh/own_client.rs "$project/src/bin"
+cp tests/compat/fresh/tls.rs "$project/tests"
 # The fenced tests stay in place, since they include pages of the manual. Two of their modules need
 # the drivers of other databases.
-sed -E -e '/^mod (objects|sql);/d' -e "s|^mod (.*);|#[path = \"$root/tests/fenced/tests/it/\1.rs\"] &|" \
-    tests/fenced/tests/it/main.rs >"$project/tests/fenced.rs"
+sed -E -e '/^mod (objects|sql);/d' -e "s|^mod (.*);|#[path = \"$root/tests/databases/tests/fenced/\1.rs\"] &|" \
+    tests/databases/tests/fenced/main.rs >"$project/tests/fenced.rs"
 
 # Without `rust-version`, Cargo picks the latest versions that the toolchain can build.
 cd "$project"

@@ -31,7 +31,7 @@ last_release=8673af64
 # differ, and cargo would build them again.
 packages=(--workspace)
 if ! $all; then
-    packages=(cache-lock cache-lock-{cli,macros,runtime} pass-{2021,2024} {fenced,flash-sale,fork,ui}-tests seckill)
+    packages=(cache-lock cache-lock-{cli,macros,runtime} pass-{2021,2024} {database,fork,ui}-tests seckill)
     packages=("${packages[@]/#/--package=}")
 fi
 

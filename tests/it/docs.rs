@@ -136,7 +136,7 @@ fn unindented(source: &str) -> String {
 /// Each listing is either a doc-test of its page or an excerpt of a source file.
 #[test]
 fn every_listing_is_built() {
-    let tested = read("tests/pass-2024/src/lib.rs");
+    let tested = read("tests/ui/edition-2024/src/lib.rs");
     let is_tested = |page: &Path| {
         let path = page.strip_prefix(ROOT).expect("it is ours").display();
         tested.contains(&format!("include_str!(\"../../../{path}\")"))

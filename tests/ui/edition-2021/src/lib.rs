@@ -2,5 +2,5 @@
 
 #[cfg(test)]
 #[rustfmt::skip] // The crate `pass-2024` formats this module, in its own edition.
-#[path = "../../ui/pass.rs"]
+#[path = "../../pass.rs"]
 mod cases;

@@ -1,1 +1,0 @@
-//! This crate contains only tests. See `tests/`.
