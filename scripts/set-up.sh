@@ -28,6 +28,8 @@ if [ "${1:-}" = --all ]; then
     if ! has actionlint && ! has "$target/actionlint/bin/actionlint" && has micromamba; then
         micromamba create --quiet --yes --prefix "$target/actionlint" --override-channels --channel conda-forge actionlint
     fi
+fi
+if [ $# != 0 ]; then
     # The booking service's tests need a browser for its web page, and Prometheus for its metrics.
     has chromium || has google-chrome || packages+=(chromium fonts-dejavu-core)
     has chromedriver || packages+=(chromium-driver)
@@ -59,7 +61,7 @@ if [ ${#packages[@]} = 0 ]; then
     exit
 fi
 if [ "$(id -u)" != 0 ] || ! has apt-get; then
-    echo "missing, by their names in Debian: ${packages[*]}" >&2
+    echo "missing Debian packages: ${packages[*]}" >&2
     if has apt-get; then echo "install them: sudo apt-get install ${packages[*]}" >&2; fi
     exit 1
 fi

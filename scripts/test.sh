@@ -6,7 +6,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 usage() {
     echo "usage: scripts/test.sh         tests the library, the attribute, the command and seckill"
     echo "       scripts/test.sh --all   adds the cluster and quorum tests, lints, docs, the other applications, the fault lab, the seeded search and the release checks"
-    echo "       scripts/test.sh --soak  runs the fault lab and the seeded search for longer, and tries large bursts and other servers, toolchains, platforms, features and dependencies"
+    echo "       scripts/test.sh --soak  runs the fault lab, the seeded search and the model for longer, tests the benchmark, and tries large bursts and other dates, servers, toolchains, platforms, features and dependencies"
 }
 mode=$*
 case $mode in
@@ -23,6 +23,7 @@ export PATH="$PATH:${CARGO_HOME:-${HOME:-/root}/.cargo}/bin:$PWD/target/actionli
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-false}
 target=${CARGO_TARGET_DIR:-target}
 last_release=8673af64
+benchmark=benches/comparison/suite/Cargo.toml
 
 # shellcheck source=scripts/steps.sh
 . scripts/steps.sh
@@ -105,9 +106,8 @@ clippy() {
 }
 
 benchmark() {
-    local manifest=benches/comparison/suite/Cargo.toml
-    cargo fmt --manifest-path $manifest --check
-    cargo clippy --manifest-path $manifest --target-dir "$target" --locked --all-targets -- -D warnings
+    cargo fmt --manifest-path $benchmark --check
+    cargo clippy --manifest-path $benchmark --target-dir "$target" --locked --all-targets -- -D warnings
 }
 
 tls_choices() { # ARGUMENT...
@@ -146,26 +146,54 @@ public_api() {
     fi
 }
 
-soak() {
-    step "Build" cargo build --package fault-lab
-    faults 2
+# These tests saturate the processor or measure its share, so nothing runs beside them.
+heavy_load() {
+    local alone=(--test it -- --ignored --test-threads 1)
+    # In a debug build, the manager's thread needs more CPU for this load than it gets on two cores.
+    step "Renewals beside bursts of callers" cargo test --release "${alone[@]}" bursts:: quorum::load::
+    step "Processes with a CPU limit" cargo test --release "${alone[@]}" starved::limited
+    step "A debug build with a CPU limit" tests "${alone[@]}" starved::unoptimised
+}
+
+# These checks do not depend on the wall clock, so they can run while the tests wait.
+untimed_checks() {
     local seed=$(($(date +%s) * 10000))
     step "Seeded search from seed $seed" cargo run --release --package simulation -- --seeds "$seed..$((seed + 10000))"
-    # In a debug build, the manager's thread needs more CPU for this load than it gets on two cores.
-    step "Renewals beside bursts of callers" cargo test --config profile.dev.package.cache-lock-runtime.opt-level=2 \
-        --test it -- --ignored --test-threads 1 bursts:: quorum::load::
-    step "Processes with a CPU limit" cargo test --release --test it -- --ignored --test-threads 1 starved::limited
-    step "A debug build with a CPU limit" cargo test --test it -- --ignored starved::unoptimised
-    step "HAProxy and twemproxy" cargo test --test it -- --ignored deployed:: --skip kvrocks
-    step "Applications, each alone" applications_alone
-    step "The latest dependencies" scripts/test-fresh.sh
+    step "The larger models of fleet groups" cargo test --release --package lock-model --test fleet -- --ignored --nocapture
+
     if command -v micromamba >/dev/null; then
         step "Oldest Rust, macOS and Windows" scripts/check-platforms.sh
-        step "Other servers" scripts/test-servers.sh
-        step "Kvrocks" env KVROCKS="$(scripts/fetch-server.sh kvrocks=2.14)" cargo test --test it -- --ignored kvrocks
     else
-        leave_out "Other servers, toolchains and platforms" "they need micromamba"
+        leave_out "Other toolchains and platforms" "they need micromamba"
     fi
+}
+
+other_servers() {
+    step "HAProxy and twemproxy" tests --test it -- --ignored deployed:: --skip kvrocks
+
+    if command -v micromamba >/dev/null; then
+        KVROCKS=$(scripts/fetch-server.sh kvrocks=2.14) step "Kvrocks" tests --test it -- --ignored kvrocks
+        step "Other servers" scripts/test-servers.sh
+    else
+        leave_out "Other servers" "they need micromamba"
+    fi
+}
+
+soak() {
+    # test-servers.sh selects the same packages, so the tests are built once.
+    packages=(--package={cache-lock,cache-lock-cli,cache-lock-runtime,test-support})
+    heavy_load
+
+    start_background untimed_checks
+    other_servers
+    step "Booking at unusual hours" scripts/test-hours.sh
+    step "Build the fault lab" cargo build --package fault-lab
+    faults 2
+    step "The latest dependencies" scripts/test-fresh.sh
+    step "Applications, each alone" applications_alone
+    join_background
+
+    step "The benchmark's tests" cargo test --release --manifest-path $benchmark --target-dir "$target" --locked
 }
 
 applications() {

@@ -41,13 +41,13 @@ jobs:
     name: ${{ matrix.name }}
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 240
     strategy:
       fail-fast: false
       matrix:
         include:
-          - { name: "Soak", command: "./scripts/test.sh --soak" }
-          - { name: "Deliberate breaks", command: "./scripts/fault-breaks.sh" }
+          - { name: "Soak", mode: "--soak", command: "./scripts/test.sh --soak" }
+          - { name: "Deliberate breaks", mode: "--all", command: "./scripts/fault-breaks.sh" }
     steps:
       - uses: actions/checkout@v4
         with:
@@ -55,6 +55,8 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/set-up
+        with:
+          mode: ${{ matrix.mode }}
       - run: ${{ matrix.command }}
 
   advisories:

@@ -1,6 +1,11 @@
 name: Set up
 description: Installs the pinned toolchain, Redis, MongoDB and the other programs that the tests need.
 
+inputs:
+  mode:
+    description: The argument with which the job calls scripts/test.sh.
+    default: --all
+
 runs:
   using: composite
   steps:
@@ -12,9 +17,11 @@ runs:
         init-shell: none
     - run: |
         sudo env "PATH=$PATH" CARGO_HOME="$HOME/.cargo" RUSTUP_HOME="$HOME/.rustup" RUSTUP_TOOLCHAIN="$RUSTUP_TOOLCHAIN" \
-          ./scripts/set-up.sh --all
+          ./scripts/set-up.sh "$MODE"
         sudo chown --recursive "$USER" target
         ./scripts/mongodb.sh --has-mongod
+      env:
+        MODE: ${{ inputs.mode }}
       shell: bash
     # Ubuntu restricts user namespaces, which the tests of DNS and of containers need.
     - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
