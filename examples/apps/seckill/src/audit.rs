@@ -16,7 +16,7 @@ pub struct Audit {
     pub left: i64,
     /// Orders in excess of the stock that was deducted.
     pub oversold: i64,
-    /// Pieces deducted without an order, or orders that were confirmed to a buyer but not stored.
+    /// Units deducted without an order, or orders that were confirmed to a buyer but not stored.
     pub lost: i64,
 }
 
@@ -85,7 +85,7 @@ mod tests {
     fn orders_and_stock_must_agree() {
         assert_eq!(oversold_and_lost(300, 0, 300, 0), (0, 0));
         assert_eq!(oversold_and_lost(300, 100, 200, 0), (0, 0));
-        // A lost update: two orders, one piece gone.
+        // A lost update: two orders, one unit gone.
         assert_eq!(oversold_and_lost(300, 299, 2, 0), (1, 0));
         // Sold below zero.
         assert_eq!(oversold_and_lost(300, -5, 305, 0), (5, 0));

@@ -1,4 +1,4 @@
-//! A flash sale over MongoDB, guarded by `cache-lock`: many buyers at once, few pieces.
+//! A flash sale over MongoDB, guarded by `cache-lock`: many buyers at once, few units.
 //!
 //! Start with [`shop`]. It makes the same purchase without a lock, under a lock, under a lock with
 //! fenced writes, as one conditional update, and for a whole group of buyers from one process or

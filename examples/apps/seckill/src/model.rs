@@ -8,7 +8,7 @@ pub struct Item {
     /// Unique per run and mode, so that runs can share a server.
     #[serde(rename = "_id")]
     pub id: String,
-    /// Pieces that are left. Signed, because a sale without exclusion can drive it below zero.
+    /// Units that are left. Signed, because a sale without exclusion can drive it below zero.
     pub stock: i64,
     /// The highest fencing token that has written this document.
     pub fence: i64,
@@ -39,13 +39,13 @@ pub struct Order {
     pub item: String,
     /// The number of the buyer.
     pub buyer: u32,
-    /// The fencing token under which the piece was sold, if any.
+    /// The fencing token under which the unit was sold, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<i64>,
 }
 
 impl Order {
-    /// The order of `buyer` for a piece of `item`.
+    /// The order of `buyer` for a unit of `item`.
     #[must_use]
     pub fn new(item: &str, buyer: u32, token: Option<i64>) -> Self {
         let id = format!("{}{buyer}", Self::id_prefix(item));

@@ -59,7 +59,7 @@ impl std::iter::Sum for LockCounts {
 pub struct Process {
     /// The number of its buyers.
     pub buyers: u32,
-    /// The number of its buyers that bought a piece.
+    /// The number of its buyers that bought a unit.
     pub bought: u64,
     /// `None` if the process died before reporting its lock counts.
     pub locks: Option<LockCounts>,

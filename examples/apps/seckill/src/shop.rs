@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 pub use self::purchases::settle;
-use self::purchases::{buy_combined, buy_fenced, buy_in_fleet, buy_unfenced};
+use self::purchases::{buy, buy_combined, buy_fenced, buy_in_fleet, buy_unfenced};
 use crate::cli::{Mode, Step};
 use crate::inventory::{Inventory, InventoryError};
 use crate::model::{Item, Order};
@@ -17,7 +17,7 @@ use crate::model::{Item, Order};
 /// How a purchase ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Purchase {
-    /// The buyer has a piece, and the order is stored.
+    /// The buyer has a unit, and the order is stored.
     Bought,
     /// The item is sold out.
     SoldOut,
@@ -107,7 +107,7 @@ pub struct Shop<I> {
 }
 
 impl<I: Inventory> Shop<I> {
-    /// Buys a piece of `item_id` under the protection of `mode`.
+    /// Buys a unit of `item_id` under the protection of `mode`.
     ///
     /// # Errors
     /// See [`PurchaseError`].
@@ -122,7 +122,10 @@ impl<I: Inventory> Shop<I> {
         buyer: u32,
         pause: Pause,
     ) -> Result<Purchase, PurchaseError> {
+        let has_fault = self.crash_after.is_some() || matches!(pause, Pause::Freeze { .. });
+
         Ok(match mode {
+            Mode::Lock if !has_fault => buy(self, item_id, buyer).await?,
             Mode::Naive | Mode::Lock => buy_unfenced(self, mode, item_id, buyer, pause).await?,
             Mode::Fenced => buy_fenced(self, item_id, buyer, pause).await?,
             Mode::Atomic => self.update_if_available(item_id, buyer).await?,
@@ -168,7 +171,7 @@ impl<I: Inventory> Shop<I> {
         Ok(())
     }
 
-    /// Gives a piece to each buyer in turn, until the stock runs out. It writes nothing.
+    /// Gives a unit to each buyer in turn, until the stock runs out. It writes nothing.
     async fn allocate(
         &self,
         lock: &LockGuard,
@@ -180,19 +183,23 @@ impl<I: Inventory> Shop<I> {
             buyers.iter().map(|&buyer| Order::new(&item.id, buyer, token)).collect();
         // A buyer may have bought in an earlier group, or be in this group twice.
         let mut served = self.inventory.existing_orders(&wanted).await?;
-        let (mut stock_left, mut orders, mut purchases) = (item.stock, Vec::new(), Vec::new());
+
+        let mut stock_left = item.stock;
+        let mut orders = Vec::new();
+        let mut purchases = Vec::new();
         for order in wanted {
-            purchases.push(if served.contains(&order.id) {
-                Purchase::Bought
+            if served.contains(&order.id) {
+                purchases.push(Purchase::Bought);
             } else if stock_left < 1 {
-                Purchase::SoldOut
+                purchases.push(Purchase::SoldOut);
             } else {
                 stock_left -= 1;
                 served.insert(order.id.clone());
                 orders.push(order);
-                Purchase::Bought
-            });
+                purchases.push(Purchase::Bought);
+            }
         }
+
         Ok(Allocation { purchases, orders, stock_left })
     }
 

@@ -9,7 +9,27 @@ use crate::cli::{Mode, Step};
 use crate::inventory::Inventory;
 use crate::model::Order;
 
-/// The modes `lock` and `naive`: a read and two writes, which are safe only with exclusive access.
+/// The mode `lock`: a read and two writes, which are safe only with exclusive access.
+#[cache_lock(prefix = "seckill", key = "{item_id}", timeout = "120s", expire = "5s")]
+pub(super) async fn buy<I: Inventory>(
+    shop: &Shop<I>,
+    item_id: &str,
+    buyer: u32,
+) -> Result<Purchase, PurchaseError> {
+    let item = shop.inventory.item(item_id).await?;
+    if item.stock < 1 {
+        return Ok(Purchase::SoldOut);
+    }
+
+    tokio::time::sleep(shop.think).await;
+
+    shop.inventory.write_stock(item_id, item.stock - 1).await?;
+    shop.inventory.insert_order(&Order::new(item_id, buyer, None)).await?;
+    Ok(Purchase::Bought)
+}
+
+/// The steps of [`buy`] with faults: the mode `naive` omits the lock, `--stall` freezes a buyer, and
+/// `--crash-after` aborts the process.
 #[cache_lock(
     prefix = "seckill", key = "{item_id}", timeout = "120s", options = pause.lease(),
     when = mode != Mode::Naive
@@ -25,7 +45,9 @@ pub(super) async fn buy_unfenced<I: Inventory>(
     if item.stock < 1 {
         return Ok(Purchase::SoldOut);
     }
+
     shop.spend(pause, &item).await?;
+
     shop.inventory.write_stock(item_id, item.stock - 1).await?;
     shop.reached(Step::ItemUpdate);
     shop.inventory.insert_order(&Order::new(item_id, buyer, None)).await?;
@@ -47,6 +69,7 @@ pub(super) async fn buy_fenced<I: Inventory>(
 ) -> Result<Purchase, PurchaseError> {
     let item = shop.claim_and_settle(lock, item_id).await?;
     let order = Order::new(item_id, buyer, Some(lock.token().as_i64()));
+
     // The buyer may be retrying after an error that left the outcome unknown.
     if shop.inventory.has_order(&order.id).await? {
         return Ok(Purchase::Bought);
@@ -54,7 +77,9 @@ pub(super) async fn buy_fenced<I: Inventory>(
     if item.stock < 1 {
         return Ok(Purchase::SoldOut);
     }
+
     shop.spend(pause, &item).await?;
+
     shop.inventory.sell(lock, item.stock - 1, &order).await?;
     shop.reached(Step::ItemUpdate);
     shop.complete(&order).await?;
@@ -98,12 +123,14 @@ async fn buy_as_group<I: Inventory>(
 ) -> Result<Vec<Purchase>, PurchaseError> {
     let item = shop.claim_and_settle(lock, item_id).await?;
     let group = shop.allocate(lock, &item, buyers).await?;
+
     if !group.orders.is_empty() {
         shop.spend(pause, &item).await?;
         shop.inventory.sell_group(lock, item_id, group.stock_left, &group.orders).await?;
         shop.reached(Step::ItemUpdate);
         shop.complete_group(&group.orders).await?;
     }
+
     Ok(group.purchases)
 }
 

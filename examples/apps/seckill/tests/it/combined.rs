@@ -53,7 +53,7 @@ impl<I: Inventory> Sale<I> {
     }
 }
 
-async fn repeated_buyer_gets_one_piece(inventory: impl Inventory) -> Result {
+async fn repeated_buyer_gets_one_unit(inventory: impl Inventory) -> Result {
     let sale = Sale::open(inventory, 3).await?;
     assert_eq!(sale.buy(&[1, 1, 2]).await?, [Bought; 3]);
     assert_eq!(
@@ -124,7 +124,7 @@ macro_rules! on_both_inventories {
 }
 
 on_both_inventories!(
-    repeated_buyer_gets_one_piece,
+    repeated_buyer_gets_one_unit,
     next_holder_completes_a_group_that_is_half_inserted,
     stale_group_sells_nothing,
     stale_holder_leaves_a_newer_pending_group_alone

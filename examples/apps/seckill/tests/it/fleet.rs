@@ -1,4 +1,4 @@
-//! The mode `fleet`: when it runs, and which buyers get the last pieces.
+//! The mode `fleet`: when it runs, and which buyers get the last units.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use test_support::{RedisServer, wait_until};
 use crate::command::{json, number};
 use crate::servers::on;
 
-/// Four pieces of one item, and two managers that stand for two processes.
+/// Four units of one item, and two managers that stand for two processes.
 struct Sale {
     redis: RedisServer,
     shop: Shop<MongoInventory>,
@@ -51,7 +51,7 @@ impl Sale {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fleet_gives_the_last_pieces_to_the_first_buyers_of_any_process() {
+async fn fleet_gives_the_last_units_to_the_first_buyers_of_any_process() {
     let sale = Sale::open().await;
     let other = LockManager::connect(&sale.redis.url()).await.expect("Redis runs");
     let held = other.lock("seckill:item").await.expect("the lock is free");
@@ -68,7 +68,7 @@ async fn fleet_gives_the_last_pieces_to_the_first_buyers_of_any_process() {
 }
 
 #[tokio::test]
-async fn combined_gives_the_last_pieces_to_one_process() {
+async fn combined_gives_the_last_units_to_one_process() {
     let sale = Sale::open().await;
     let other = LockManager::connect(&sale.redis.url()).await.expect("Redis runs");
     let held = other.lock("seckill:item").await.expect("the lock is free");

@@ -36,7 +36,7 @@ async fn keeps_its_promises(inventory: impl Inventory) -> seckill::inventory::Re
     inventory.item("another").await.expect_err("there is none");
     inventory.write_stock("another", 1).await.expect_err("there is none");
 
-    // One piece at a time, while there are any.
+    // One unit at a time, while there are any.
     assert!(inventory.take_piece(ITEM).await?);
     inventory.write_stock(ITEM, 1).await?;
     assert!(inventory.take_piece(ITEM).await?);
@@ -121,7 +121,7 @@ async fn older_holders_are_shut_out_before_the_stock_is_read() {
 
 /// A buyer retries after its response was lost.
 #[tokio::test]
-async fn a_buyer_who_retries_has_one_order_and_one_piece() {
+async fn a_buyer_who_retries_has_one_order_and_one_unit() {
     let locks = LockManager::in_memory();
     let inventory = LocalInventory::default();
     inventory.add_items(&[Item::new(ITEM.to_owned(), 3)]).await.expect("it cannot fail");

@@ -67,7 +67,7 @@ async fn buyers_with_the_same_error_are_counted_together() {
     assert_eq!(reasons, ["no lock: others held it until the timeout"; 2]);
 }
 
-/// A sale of 4 pieces to 8 buyers of two processes, or of one.
+/// A sale of 4 units to 8 buyers of two processes, or of one.
 fn sale(mode: Mode, locks: &[Option<LockCounts>]) -> Report {
     let responses: Vec<Response> = (0..8)
         .map(|buyer| {

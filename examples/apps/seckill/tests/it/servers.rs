@@ -52,7 +52,7 @@ fn all_modes_in_one_process() {
 }
 
 #[test]
-fn several_processes_sell_every_piece_once() {
+fn several_processes_sell_every_unit_once() {
     let redis = RedisServer::start();
     for mode in ["lock", "fenced", "atomic"] {
         let sale = ["--mode", mode, "--processes", "4", "--buyers", "400", "--stock", "120"];
@@ -80,7 +80,7 @@ fn several_processes_sell_every_piece_once() {
 }
 
 #[test]
-fn several_processes_sell_every_piece_once_in_groups() {
+fn several_processes_sell_every_unit_once_in_groups() {
     let redis = RedisServer::start();
     let row = sound_row(&on(&redis, &["--mode", "combined", "--processes", "4", "--json"]));
     let numbers = ["sold", "left", "turned_away", "errors"].map(|name| number(&row, name));
@@ -210,7 +210,7 @@ fn kill_a_holder_after_each_step(mode: &str) {
     for step in ["claim", "item-update", "order-insert"] {
         let output = on(&redis, &[&CRASH[..], &["--mode", mode, "--crash-after", step]].concat());
         let row = sound_row(&output);
-        // The surviving process has 30 buyers. The crashed one sold a piece too, unless it died
+        // The surviving process has 30 buyers. The crashed one sold a unit too, unless it died
         // right after the claim.
         let sold = number(&row, "sold");
         assert_eq!(sold + number(&row, "left"), 45, "{step}: {row}");
