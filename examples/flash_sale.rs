@@ -42,6 +42,7 @@ async fn main() -> Result<(), Error> {
         let items = items.clone();
         buyers.spawn(async move { buy(&items, "phone").await });
     }
+
     let mut sold = 0;
     while let Some(bought) = buyers.join_next().await {
         sold += u32::from(bought??);

@@ -1,5 +1,5 @@
 //! A flash sale that serves all waiting buyers in one fenced MongoDB transaction. 500 buyers each
-//! click twice, and get at most one of 300 pieces. Any number of copies may run at once.
+//! click twice, and get at most one of 300 units. Any number of copies may run at once.
 //!
 //! `scripts/with-services.sh cargo run --example group_sale --features mongodb`
 
@@ -30,19 +30,24 @@ async fn sell(
     item: u32,
     buyers: Vec<u32>,
 ) -> Result<Vec<Sale>, Error> {
-    let (items, orders) = (db.collection::<Document>("items"), db.collection::<Document>("orders"));
+    let items = db.collection::<Document>("items");
+    let items = lock.fenced(&items);
+    let orders = db.collection::<Document>("orders");
+    let which = doc! { "_id": item };
+
     // An order's ID names its buyer, so a buyer can safely retry after an error.
     let ids: Vec<_> = buyers.iter().map(|buyer| format!("{item}/{buyer}")).collect();
-    let (items, which) = (lock.fenced(&items), doc! { "_id": item });
+
     lock.transaction(&db, async |session| {
         // This write raises the fence, so it guards the whole transaction.
         let found = items.session(session).find_one_and_update(which.clone(), doc! {}).await?;
-        let mut stock = match found.as_ref().map(|found| found.get("stock")) {
-            Some(Some(&Bson::Int32(stock))) => stock.into(),
-            Some(Some(&Bson::Int64(stock))) => stock,
-            Some(Some(&Bson::Double(stock))) if stock.fract() == 0.0 => stock as i64,
-            Some(_) => Err("the item's stock must be a whole number")?,
-            None => return Ok(vec![Sale::UnknownItem; ids.len()]),
+        let Some(found) = found else { return Ok(vec![Sale::UnknownItem; ids.len()]) };
+
+        let mut stock = match found.get("stock") {
+            Some(&Bson::Int32(stock)) => i64::from(stock),
+            Some(&Bson::Int64(stock)) => stock,
+            Some(&Bson::Double(stock)) if stock.fract() == 0.0 => stock as i64,
+            _ => Err("the item's stock must be a whole number")?,
         };
 
         // One batch holds a whole group, so no cursor stays open.
@@ -53,24 +58,27 @@ async fn sell(
             served.insert(order?.get_str("_id")?.to_owned());
         }
 
-        let (mut sales, mut new_orders) = (Vec::new(), Vec::new());
+        let mut sales = Vec::new();
+        let mut new_orders = Vec::new();
         for id in &ids {
-            sales.push(if served.contains(id) {
-                Sale::AlreadyBought
+            if served.contains(id) {
+                sales.push(Sale::AlreadyBought);
             } else if stock < 1 {
-                Sale::SoldOut
+                sales.push(Sale::SoldOut);
             } else {
                 stock -= 1;
                 served.insert(id.clone());
                 new_orders.push(doc! { "_id": id, "item": item });
-                Sale::Bought
-            });
+                sales.push(Sale::Bought);
+            }
         }
+
         if !new_orders.is_empty() {
             let take = doc! { "$inc": { "stock": -i32::try_from(new_orders.len())? } };
             items.session(session).update_one(which.clone(), take).await?;
             orders.insert_many(new_orders).session(session).await?;
         }
+
         Ok(sales)
     })
     .await
@@ -80,21 +88,31 @@ async fn sell(
 async fn main() -> Result<(), Error> {
     let redis = env::var("REDIS_URL").map_err(|_| "set REDIS_URL, e.g. redis://localhost")?;
     let mongo = env::var("MONGODB_URI").map_err(|_| "set MONGODB_URI to a replica set")?;
+
     let locks = LockManager::connect(&redis).await?;
     locks.install()?;
 
     // Only the first copy creates the stock. To sell it again, drop the database `group_sale`.
     let db = Client::with_uri_str(mongo).await?.database("group_sale");
-    let (items, stock) = (db.collection::<Document>("items"), doc! { "stock": 300 });
+    let items = db.collection::<Document>("items");
+    let stock = doc! { "stock": 300 };
     items.update_one(doc! { "_id": 7 }, doc! { "$setOnInsert": stock }).upsert(true).await?;
 
-    let clicks: JoinSet<_> = (0..1000).map(|click| sell(db.clone(), 7, vec![click / 2])).collect();
+    let mut clicks = JoinSet::new();
+    for click in 0..1000 {
+        let buyer = click / 2;
+        clicks.spawn(sell(db.clone(), 7, vec![buyer]));
+    }
+
     let mut sales = Vec::new();
     for sale in clicks.join_all().await {
         sales.extend(sale?);
     }
+
     let count = |wanted| sales.iter().filter(|sale| **sale == wanted).count();
-    let [sold, repeated, refused] = [Sale::Bought, Sale::AlreadyBought, Sale::SoldOut].map(count);
+    let sold = count(Sale::Bought);
+    let repeated = count(Sale::AlreadyBought);
+    let refused = count(Sale::SoldOut);
     let groups = locks.stats().groups;
     println!("sold {sold}, repeated {repeated}, refused {refused}, transactions {groups}");
 

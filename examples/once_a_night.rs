@@ -1,4 +1,4 @@
-//! A job that a fleet does once a night, though the timer of each process goes off.
+//! A job that runs once a night, although a timer fires in every process.
 //!
 //! `skip_if_locked` is not enough: it keeps two runs from overlapping. A process whose timer goes
 //! off after the first run has ended finds the lock free, and would run the job again.
@@ -15,12 +15,12 @@ use cache_lock::{
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// The record lasts until no timer of the night can go off any more. A process that waits takes
-/// over when the one that imports fails or dies.
+/// The recorded result outlasts the night's last timer. If the importing process fails or dies, a
+/// waiting process takes over.
 const ONCE: SingleFlight<Recorded> =
     SingleFlight::new().lock(LockOptions::new().timeout(HOUR)).record(HOUR.saturating_mul(20));
 
-/// The rows that were imported in this night, by this process or another one.
+/// Returns the number of rows that this process or another one has imported for `night`.
 pub(crate) async fn once<E>(
     locks: &LockManager,
     night: &str,
@@ -37,12 +37,15 @@ async fn main() -> Result<(), SingleFlightError<LockError>> {
             Ok(url) => LockManager::connect(&url).await?,
             Err(_) => LockManager::builder().in_memory(store.clone())?,
         };
+
         let rows = once(&locks, "2026-12-01", async |token| {
             println!("the {process} process imports; its writes carry the token {token}");
             Ok(1200)
         });
         println!("{} rows, knows the {process} process", rows.await?);
+
         locks.shutdown().await;
     }
+
     Ok(())
 }

@@ -22,6 +22,7 @@ async fn main() -> Result<(), LockError> {
 
     let (ann, bob) = tokio::join!(reserve(42, "Ann"), reserve(42, "Bob"));
     println!("{}\n{}", ann?, bob?);
+
     locks.shutdown().await;
     Ok(())
 }

@@ -32,6 +32,7 @@ async fn reserve(
     if app.rooms.lock().await.contains_key(&room) {
         return Err(Refusal::Taken);
     }
+
     tokio::time::sleep(Duration::from_millis(20)).await;
     app.rooms.lock().await.insert(room, student.clone());
     Ok(format!("{student} has room {room}\n"))
@@ -53,6 +54,7 @@ enum Refusal {
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
         let again = [(RETRY_AFTER, "1")];
+
         match self {
             Self::Taken => (StatusCode::CONFLICT, "the room is taken\n").into_response(),
             Self::Lock(error) if error.is_contended() => {
@@ -92,10 +94,12 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         Ok(url) => LockManager::builder().connect_lazy(&url)?,
         Err(_) => LockManager::in_memory(),
     };
+
     let stop = stop_signal()?;
     let listener = TcpListener::bind("127.0.0.1:3000").await?;
     println!("http://{}", listener.local_addr()?);
     axum::serve(listener, router(locks.clone())).with_graceful_shutdown(stop).await?;
+
     // axum does not wait for a reservation whose client has disconnected.
     locks.drain(Duration::from_secs(20)).await;
     Ok(())
@@ -132,8 +136,12 @@ mod tests {
     #[tokio::test]
     async fn only_one_of_two_requests_gets_the_room() {
         let router = router(LockManager::in_memory());
-        let both = tokio::join!(post(&router, "/rooms/42/ann"), post(&router, "/rooms/42/bob"));
-        assert_eq!((both.0.status(), both.1.status()), (StatusCode::OK, StatusCode::CONFLICT));
+
+        let (ann, bob) =
+            tokio::join!(post(&router, "/rooms/42/ann"), post(&router, "/rooms/42/bob"));
+
+        assert_eq!(ann.status(), StatusCode::OK);
+        assert_eq!(bob.status(), StatusCode::CONFLICT);
     }
 
     #[tokio::test]
@@ -142,6 +150,7 @@ mod tests {
         let router = router(locks.clone());
         let room = LockKey::new("room").part(42);
         let _held = locks.acquire(room, &LockOptions::new()).await.expect("it is free");
+
         let response = post(&router, "/rooms/42/ann").await;
         assert_eq!(response.status(), StatusCode::CONFLICT);
         assert!(response.headers().contains_key(RETRY_AFTER));

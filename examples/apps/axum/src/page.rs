@@ -27,6 +27,7 @@ fn the_listings_are_the_program_and_its_tests() {
         .expect("the program, then its tests");
     let (_, program) = program.split_once("\n\n").expect("a description, then the program");
     let (tests, _) = tests.split_once("\n#[cfg(test)]\nmod page;").expect("the page is last");
+
     for listing in [program.trim_end(), &format!("#[cfg(test)]\nmod tests {{{}", tests.trim_end())]
     {
         assert!(page.contains(&format!("```rust\n{listing}\n```")), "write it there:\n{listing}");
@@ -38,15 +39,18 @@ fn the_listings_are_the_program_and_its_tests() {
 async fn a_service_that_starts_before_redis_sends_retry_after() {
     let server = RedisServer::start();
     server.kill();
-    let locks = LockManager::builder().connect_lazy(&server.url()).expect("the URL is one");
+    let locks = LockManager::builder().connect_lazy(&server.url()).expect("the URL is valid");
     let router = router(locks);
+
     for request in [Request::post("/rooms/42/ann"), Request::get("/healthz")] {
         let response = send(&router, request).await;
         assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
         assert!(response.headers().contains_key(RETRY_AFTER));
     }
+
     server.restart(Data::Lose);
     wait_until("the server is up", || server.command(&["PING"]).is_ok());
+
     let reserved = async {
         while send(&router, Request::post("/rooms/42/ann")).await.status() != StatusCode::OK {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -40,14 +40,17 @@ async fn order(State(db): State<Database>, Path((item, id)): Path<(i32, String)>
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let locks = LockManager::builder().namespace("locks").connect(&env::var("REDIS_URL")?).await?;
     locks.install()?;
+
     let db = Client::with_uri_str(env::var("MONGODB_URI")?).await?.database("sale");
-    let (items, stock) = (db.collection::<Document>("items"), doc! { "stock": 100 });
+    let items = db.collection::<Document>("items");
+    let stock = doc! { "stock": 100 };
     items.update_one(doc! { "_id": 1 }, doc! { "$setOnInsert": stock }).upsert(true).await?;
 
     let routes = Router::new().route("/items/{item}/orders/{id}", put(order)).with_state(db);
     let listener = TcpListener::bind(env::var("LISTEN")?).await?;
     let stop = stop_signal()?;
     axum::serve(listener, routes).with_graceful_shutdown(stop).await?;
+
     // The purchases of clients that have disconnected may still be running.
     locks.drain(Duration::from_secs(25)).await;
     Ok(())

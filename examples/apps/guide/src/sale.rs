@@ -15,13 +15,16 @@ use crate::Error;
     max_hold = "15s"
 )]
 pub(crate) async fn buy(db: Database, item: i32, order: String) -> Result<bool, Error> {
-    let (items, orders) = (db.collection::<Document>("items"), db.collection::<Document>("orders"));
+    let items = db.collection::<Document>("items");
+    let orders = db.collection::<Document>("orders");
+
     if orders.find_one(doc! { "_id": &order }).await?.is_some() {
         return Ok(true);
     }
     if items.find_one(doc! { "_id": item, "stock": { "$gt": 0 } }).await?.is_none() {
         return Ok(false);
     }
+
     items.update_one(doc! { "_id": item }, doc! { "$inc": { "stock": -1 } }).await?;
     orders.insert_one(doc! { "_id": order }).await?;
     Ok(true)

@@ -19,31 +19,40 @@ where
     let Some(mongo) = MongoServer::replica_set() else {
         return leave_out("transactions need mongod");
     };
-    let (redis, client) = (RedisServer::start(), Client::with_uri_str(mongo.uri()).await);
+
+    let redis = RedisServer::start();
+    let client = Client::with_uri_str(mongo.uri()).await;
     let locks = LockManager::connect(&redis.url()).await.expect("Redis runs");
+
     let db = client.expect("the URI is valid").database("sale");
-    let (items, orders) = (db.collection::<Document>("items"), db.collection::<Document>("orders"));
+    let items = db.collection::<Document>("items");
+    let orders = db.collection::<Document>("orders");
     items.insert_one(doc! { "_id": 1, "stock": STOCK }).await.expect("MongoDB runs");
 
     let mut placed = 0;
     for id in 0..STOCK + 2 {
         let before = locks.stats().acquired;
         let call = || {
-            let (locks, buying) = (locks.clone(), buy(db.clone(), 1, id.to_string()));
+            let locks = locks.clone();
+            let buying = buy(db.clone(), 1, id.to_string());
             tokio::spawn(async move { locks.scope(buying).await })
         };
+
         let disconnecting = call();
         while locks.stats().acquired == before {
             tokio::task::yield_now().await;
         }
         disconnecting.abort();
+
         // The retry's own timeout must not depend on the speed of MongoDB.
-        let patient = cache_lock::LockOptions::new().timeout(test_support::LONG_LEASE);
-        locks.run("stock:1", &patient, async |_| ()).await.expect("the purchase ends");
+        let long_wait = cache_lock::LockOptions::new().timeout(test_support::LONG_LEASE);
+        locks.run("stock:1", &long_wait, async |_| ()).await.expect("the purchase ends");
+
         let stored = orders.count_documents(doc! {}).await.expect("MongoDB runs");
         placed += u64::from(call().await.expect("no panic").expect("the retry succeeds"));
         assert_eq!(stored, placed, "the dropped call has finished, and its retry is recognised");
     }
+
     let item = items.find_one(doc! {}).await.expect("MongoDB runs").expect("the item exists");
     assert_eq!((placed, item.get_i32("stock").ok()), (STOCK as u64, Some(0)));
 

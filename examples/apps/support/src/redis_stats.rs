@@ -7,7 +7,7 @@ use redis::aio::MultiplexedConnection;
 
 use crate::url::ServerUrl;
 
-/// The names of the commands that count.
+/// The Redis commands to include in the total.
 pub type Counted = &'static [&'static str];
 
 /// Script calls. The server counts a command that a script calls together with the same command

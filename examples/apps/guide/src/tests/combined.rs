@@ -40,14 +40,17 @@ async fn sell(
         let mut earlier = find.session(&mut *session).await?;
         let mut placed = Vec::new();
         while let Some(order) = earlier.next(session).await {
-            placed.extend(order?.remove("_id"));
+            if let Some(id) = order?.remove("_id") {
+                placed.push(id);
+            }
         }
 
         let mut sold = 0;
         let mut new = Vec::new();
         for id in ids.iter().map(Bson::from) {
+            let is_in_stock = f64::from(sold + 1) <= stock;
             // An order and its retry may be in the same group.
-            if f64::from(sold + 1) <= stock && !placed.contains(&id) {
+            if is_in_stock && !placed.contains(&id) {
                 sold += 1;
                 new.push(doc! { "_id": &id });
                 placed.push(id);
@@ -59,6 +62,7 @@ async fn sell(
             items.session(session).update_one(which.clone(), update).await?;
             orders.insert_many(new).session(session).await?;
         }
+
         Ok(ids.iter().map(|id| placed.contains(&id.into())).collect())
     })
     .await

@@ -30,7 +30,7 @@ on_both![
     a_bed_is_reserved_moved_and_cancelled,
     a_full_room_keeps_its_occupants,
     a_missing_student_takes_no_bed,
-    a_missing_room_costs_nothing,
+    a_missing_room_is_refused_without_a_charge,
     a_student_has_one_bed,
     a_call_can_be_made_again_with_its_key,
     a_key_is_for_one_purpose,
@@ -99,7 +99,7 @@ async fn a_missing_student_takes_no_bed<S: Store, P: Provider>(hostel: Hostel<S,
     assert_eq!((books[0].amount, books[0].state), (900, Held::Refunded));
 }
 
-async fn a_missing_room_costs_nothing<S: Store, P: Provider>(hostel: Hostel<S, P>) {
+async fn a_missing_room_is_refused_without_a_charge<S: Store, P: Provider>(hostel: Hostel<S, P>) {
     let reserved = hostel.reserve("ann", 9, "a").await;
     assert!(matches!(reserved, Err(HostelError::NoSuchRoom(9))), "{reserved:?}");
     hostel.reserve("ann", 1, "b").await.expect("it is free");

@@ -146,7 +146,8 @@ impl Clients {
         let mut confirmed = Vec::new();
         for number in (0..).take_while(|_| !self.has_ended.load(SeqCst)) {
             // Each buyer's three orders may exceed the limit.
-            let (id, quantity) = (format!("{client}-{number}"), fastrand::i64(1..=3));
+            let id = format!("{client}-{number}");
+            let quantity = fastrand::i64(1..=3);
             let body = order(&id, &format!("{client}-{}", number / 3), quantity);
             for _ in 0..fastrand::u8(..6) {
                 let stream = self.send(&body).await;
@@ -201,9 +202,12 @@ async fn sale_survives_disconnects_a_rolling_restart_and_a_restart_of_redis() {
     clients.has_ended.store(true, SeqCst);
     let confirmed =
         timeout(Duration::from_secs(60), buying.join_all()).await.expect("the item is not blocked");
-    new.into_iter().for_each(stop);
+    for shop in new {
+        stop(shop);
+    }
 
-    let (mut stored, mut bought) = (HashMap::new(), HashMap::<_, i64>::new());
+    let mut stored = HashMap::new();
+    let mut bought = HashMap::<_, i64>::new();
     for order in servers.all("orders").await {
         let text = |field| order.get_str(field).expect("a string").to_owned();
         let quantity = order.get_i64("quantity").expect("a number");
