@@ -16,7 +16,6 @@ use crate::Error;
 pub(super) const BLUE: RGBColor = RGBColor(0, 114, 178);
 pub(super) const ORANGE: RGBColor = RGBColor(230, 159, 0);
 pub(super) const GREEN: RGBColor = RGBColor(0, 158, 115);
-pub(super) const PURPLE: RGBColor = RGBColor(204, 121, 167);
 const INK: RGBColor = RGBColor(30, 36, 44);
 const GREY: RGBColor = RGBColor(90, 98, 108);
 
@@ -52,6 +51,7 @@ pub(super) struct Bar {
 /// Bars that stand close together.
 #[derive(Debug)]
 pub(super) struct Panel {
+    pub(super) heading: Option<&'static str>,
     pub(super) bars: Vec<Bar>,
 }
 
@@ -70,6 +70,7 @@ impl Chart {
         root.fill(&WHITE)?;
         root.draw(&Text::new(&*self.title, (MARGIN, 22), style(21, INK, HPos::Left)))?;
         root.draw(&Text::new(self.subtitle, (MARGIN, 45), style(16, GREY, HPos::Left)))?;
+
         let mut x = MARGIN;
         for Series { name, colour } in self.legend() {
             root.draw(&Rectangle::new(
@@ -79,9 +80,16 @@ impl Chart {
             root.draw(&Text::new(name, (x + 18, LEGEND_Y), style(16, INK, HPos::Left)))?;
             x += 36 + CHARACTER_WIDTH * name.len() as i32;
         }
-        let (bar_x, mut y) = (self.bar_x(), PANELS_Y + ROW_HEIGHT / 2);
+
+        let bar_x = self.bar_x();
+        let mut y = PANELS_Y + ROW_HEIGHT / 2;
         for panel in &self.panels {
             y += PANEL_GAP;
+            if let Some(heading) = panel.heading {
+                root.draw(&Text::new(heading, (bar_x, y), style(19, INK, HPos::Left)))?;
+                y += ROW_HEIGHT;
+            }
+
             for bar in &panel.bars {
                 let end = bar_x + self.length(bar);
                 root.draw(&Text::new(&*bar.label, (bar_x - 8, y), style(16, INK, HPos::Right)))?;
@@ -93,6 +101,7 @@ impl Chart {
                 y += ROW_HEIGHT;
             }
         }
+
         Ok(root.present()?)
     }
 
@@ -127,7 +136,8 @@ impl Chart {
 
 impl Panel {
     fn height(&self) -> i32 {
-        PANEL_GAP + ROW_HEIGHT * self.bars.len() as i32
+        let rows = usize::from(self.heading.is_some()) + self.bars.len();
+        PANEL_GAP + ROW_HEIGHT * rows as i32
     }
 }
 
@@ -143,7 +153,9 @@ mod tests {
     fn bars_of_all_panels_are_proportional_and_always_visible() {
         let series = Series { name: "", colour: BLUE };
         let bar = |value| Bar { label: String::new(), value, text: String::new(), series };
-        let panels = [0.1, 500.0, 1000.0].map(|value| Panel { bars: vec![bar(value)] }).into();
+        let panels = [0.1, 500.0, 1000.0]
+            .map(|value| Panel { heading: None, bars: vec![bar(value)] })
+            .into();
         let chart = Chart { title: String::new(), subtitle: "", panels };
         let lengths: Vec<_> = chart.bars().map(|bar| chart.length(bar)).collect();
         assert_eq!(lengths, [2, 371, 742]);

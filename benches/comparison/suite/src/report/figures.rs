@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use super::{
     Row,
-    chart::{BLUE, Bar, Chart, GREEN, ORANGE, PURPLE, Panel, Series},
+    chart::{BLUE, Bar, Chart, GREEN, ORANGE, Panel, Series},
     format::{rate, time},
 };
 use crate::{
@@ -18,12 +18,14 @@ use crate::{
 const OURS: Series = Series { name: "cache-lock", colour: BLUE };
 const BASELINE: Series = Series { name: "baseline of raw commands", colour: ORANGE };
 const PEER: Series = Series { name: "other crate", colour: GREEN };
+const NO_LOCK: Series = Series { name: "no lock", colour: ORANGE };
 
-#[rustfmt::skip]
-const SALE: [(Strategy, Series); 3] = [
-    (Strategy::Fleet, Series { name: "cache-lock with combine and fleet", colour: BLUE }),
-    (Strategy::Combined, Series { name: "cache-lock with combine", colour: PURPLE }),
-    (Strategy::LockFreeGrouped, Series { name: "lock-free update, grouped in each process", colour: ORANGE }),
+const SALE: [(Strategy, &str, Series); 5] = [
+    (Strategy::Locked, "plain lock", OURS),
+    (Strategy::Combined, "with combine", OURS),
+    (Strategy::Fleet, "with combine and fleet", OURS),
+    (Strategy::LockFree, "plain lock-free update", NO_LOCK),
+    (Strategy::LockFreeGrouped, "grouped in each process", NO_LOCK),
 ];
 
 /// Returns the chart of a workload, if it has one.
@@ -77,7 +79,7 @@ fn times(results: &Results<'_>, is_wanted: fn(&Measured) -> bool) -> Panel {
         };
         Bar { label, value: row.figure_us, text: time(row.figure_us), series }
     });
-    Panel { bars: bars.collect() }
+    Panel { heading: None, bars: bars.collect() }
 }
 
 /// Returns `None` for the variants that only the tables show.
@@ -90,16 +92,15 @@ fn series(kind: Kind) -> Option<Series> {
     }
 }
 
-/// One bar for each strategy that groups its buyers. Returns `None` if the run lacks this setup.
-fn purchases(results: &Results<'_>, setup: &str) -> Option<Panel> {
-    let bar = |(strategy, series)| {
+/// One bar for each strategy. Returns `None` if the run lacks this setup.
+fn purchases(results: &Results<'_>, setup: &'static str) -> Option<Panel> {
+    let bar = |(strategy, label, series): (_, &str, _)| {
         let figure_us = row(results, results.find(Kind::Sale(strategy), setup)?)?.figure_us;
-        Some(Bar { label: String::new(), value: 1e6 / figure_us, text: rate(figure_us), series })
+        Some(Bar { label: label.to_owned(), value: 1e6 / figure_us, text: rate(figure_us), series })
     };
-    let mut bars: Vec<_> = SALE.into_iter().filter_map(bar).collect();
-    let middle = bars.len() / 2;
-    bars.get_mut(middle)?.label = setup.to_owned();
-    Some(Panel { bars })
+
+    let bars: Vec<_> = SALE.into_iter().filter_map(bar).collect();
+    (!bars.is_empty()).then_some(Panel { heading: Some(setup), bars })
 }
 
 /// Returns `None` for a case with errors, because its time is not comparable.

@@ -28,7 +28,7 @@ const INTRODUCTION: &str = "\
 
 Each purchase decrements the stock of one item and inserts an order. [`combine`](../combine.md) does this once for all buyers
 that wait in a process, and `fleet` does it once for the buyers of all processes.
-`cargo run --release -p lock-bench -- --only sale --docs docs` generates this page in about 15 minutes. It needs `mongod`, which
+`cargo run --release -p lock-bench -- --only sale --docs docs` generates this page in about 20 minutes. It needs `mongod`, which
 `scripts/set-up.sh` installs.
 ";
 
@@ -111,7 +111,7 @@ enum Measure {
 }
 
 #[rustfmt::skip]
-const TARGETS: [Target; 16] = {
+const TARGETS: [Target; 17] = {
     use Measure::{P99, Rate};
     [
         Target { setup: FOUR, ours: Fleet, other: Combined, measure: Rate, ratio: Some(1.0) },
@@ -127,6 +127,7 @@ const TARGETS: [Target; 16] = {
         Target { setup: SLOW, ours: Fleet, other: LockFreeGrouped, measure: P99, ratio: None },
         Target { setup: LONE, ours: Fleet, other: Combined, measure: Rate, ratio: Some(0.8) },
         Target { setup: LONE, ours: Combined, other: Locked, measure: Rate, ratio: Some(0.9) },
+        Target { setup: FOUR, ours: Locked, other: LockFree, measure: Rate, ratio: None },
         Target { setup: FOUR, ours: Combined, other: LockFree, measure: Rate, ratio: Some(20.0) },
         Target { setup: FOUR, ours: Combined, other: LockFree, measure: P99, ratio: Some(1.0) },
         Target { setup: FOUR, ours: Transaction, other: LockFree, measure: Rate, ratio: Some(15.0) },
@@ -189,13 +190,13 @@ pub(super) fn headline(results: &Results<'_>) -> Option<String> {
         false => "",
     };
     Some(format!(
-        "With 64 processes, `fleet` sells {} times as fast as `combine` alone, and {} times as fast as a lock-free update that each\n\
-         process groups itself. With 4 processes, these ratios are {} and {}. The processes, Redis and MongoDB share\n\
-         {} cores{saturation}.\n{}",
-        ratio(SIXTY_FOUR, Fleet, Combined)?,
-        ratio(SIXTY_FOUR, Fleet, LockFreeGrouped)?,
-        ratio(FOUR, Fleet, Combined)?,
+        "With 4 processes, the plain lock sells {} times as fast as the plain lock-free update, and `combine` {} times as fast.\n\
+         `fleet` sells {} times as fast as the grouped update with 4 processes, and {} times as fast with 64.\n\
+         The processes, Redis and MongoDB share {} cores{saturation}.\n{}",
+        ratio(FOUR, Locked, LockFree)?,
+        ratio(FOUR, Combined, LockFree)?,
         ratio(FOUR, Fleet, LockFreeGrouped)?,
+        ratio(SIXTY_FOUR, Fleet, LockFreeGrouped)?,
         machine::cores(),
         disturbance(results),
     ))

@@ -27,16 +27,16 @@ pub(crate) struct Setup {
 }
 
 const GROUPED: &[Strategy] = &[Fleet, Combined, LockFreeGrouped];
+const UNFENCED: &[Strategy] = &[Fleet, Combined, LockFreeGrouped, LockFree, Locked];
 
 /// 1,024 buyers in this many processes.
 const fn crowd(name: &'static str, processes: u32) -> Setup {
-    Setup { name, processes, layout: Layout::Managers(1), buyers: Some(1024), strategies: GROUPED }
+    Setup { name, processes, layout: Layout::Managers(1), buyers: Some(1024), strategies: UNFENCED }
 }
 
 /// This many buyers in at most four processes.
 const fn few(name: &'static str, buyers: u32) -> Setup {
-    let strategies = &[Fleet, Combined, LockFreeGrouped, LockFree, Locked];
-    Setup { buyers: Some(buyers), strategies, ..crowd(name, if buyers < 4 { buyers } else { 4 }) }
+    Setup { buyers: Some(buyers), ..crowd(name, if buyers < 4 { buyers } else { 4 }) }
 }
 
 pub(crate) const FOUR: Setup = Setup { strategies: &Strategy::ALL, ..crowd("4 processes", 4) };
@@ -44,11 +44,18 @@ pub(crate) const SIXTEEN: Setup = crowd("16 processes", 16);
 pub(crate) const SIXTY_FOUR: Setup = crowd("64 processes", 64);
 pub(crate) const BY_PROCESSES: [Setup; 4] = [crowd("1 process", 1), FOUR, SIXTEEN, SIXTY_FOUR];
 
-pub(crate) const RUNTIMES: Setup =
-    Setup { layout: Layout::Runtimes(16), ..crowd("4 processes with 16 runtimes each", 4) };
-pub(crate) const MANAGERS: Setup =
-    Setup { layout: Layout::Managers(64), ..crowd("64 managers in one process", 1) };
-pub(crate) const SLOW: Setup = Setup { buyers: None, ..crowd("64 processes, slow sections", 64) };
+pub(crate) const RUNTIMES: Setup = Setup {
+    layout: Layout::Runtimes(16),
+    strategies: GROUPED,
+    ..crowd("4 processes with 16 runtimes each", 4)
+};
+pub(crate) const MANAGERS: Setup = Setup {
+    layout: Layout::Managers(64),
+    strategies: GROUPED,
+    ..crowd("64 managers in one process", 1)
+};
+pub(crate) const SLOW: Setup =
+    Setup { buyers: None, strategies: GROUPED, ..crowd("64 processes, slow sections", 64) };
 
 pub(crate) const LONE: Setup = few("1 buyer", 1);
 pub(crate) const BY_BUYERS: [Setup; 4] =
