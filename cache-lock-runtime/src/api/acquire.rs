@@ -1,7 +1,6 @@
 //! An acquisition from the call to the guard.
 
 use std::{
-    mem,
     pin::pin,
     slice,
     sync::{Arc, atomic::Ordering},
@@ -49,9 +48,12 @@ impl Access {
     }
 
     pub(crate) fn permit(permits: usize) -> Result<Self, LockError> {
-        let limit = u16::try_from(permits).ok().filter(|_| (1..=MAX_PERMITS).contains(&permits));
-        let permits = limit.ok_or(LockError::InvalidPermits { permits })?;
-        Ok(Self { lane: Lane::Permit, permits, ..Self::UNFENCED })
+        match u16::try_from(permits) {
+            Ok(limit) if (1..=MAX_PERMITS).contains(&permits) => {
+                Ok(Self { lane: Lane::Permit, permits: limit, ..Self::UNFENCED })
+            }
+            _ => Err(LockError::InvalidPermits { permits }),
+        }
     }
 
     pub(crate) fn kind(self) -> LockKind {
@@ -79,21 +81,26 @@ pub(crate) async fn acquire(
             ..resolve(manager, &key, &options.for_share()?, false)?
         },
     };
+
     if settings.reentrant && access.is_for_body {
         if let Some(caller) = reentry::enclosing(manager, &key, settings.lane) {
             // Boxed, so that the user's future stays small.
             return Box::pin(reentry::reenter(manager, caller, settings, started)).await;
         }
+
         // An inner call may need the token.
         settings.fenced = settings.lane == Lane::Exclusive;
     }
+
     start(manager, &key, &settings)?;
     check_keys(manager, slice::from_ref(&key), settings.timeout, settings.lane)?;
+
     let guard = wait(manager, key, settings, started).await?;
     // The task may have yielded since the grant, long enough for a shutdown to release the lock.
     if manager.refuses(&settings) {
         return Err(LockError::ShutDown);
     }
+
     guard.lease().begin();
     Ok(guard)
 }
@@ -107,7 +114,8 @@ pub(crate) fn settings(
     fenced: bool,
 ) -> Result<Settings, LockError> {
     let settings = resolve(manager, key, options, fenced)?;
-    start(manager, key, &settings).map(|()| settings)
+    start(manager, key, &settings)?;
+    Ok(settings)
 }
 
 const FAIR_WITH_HOLD_AT_LEAST: &str = "`fair` does not order the callers that wait for `hold_at_least` to end; to keep \
@@ -121,21 +129,27 @@ fn resolve(
 ) -> Result<Settings, LockError> {
     let mut settings = manager.prefixes.refined(key, options).resolve(&manager.defaults, fenced)?;
     settings.is_enclosed = scope::is_enclosed(manager.id);
+
     let capabilities = &manager.backend.capabilities;
     if let Some(reason) = capabilities.ignores_retain
-        && !mem::take(&mut settings.retain).is_zero()
-        && !manager.has_warned_of_retain.swap(true, Ordering::Relaxed)
+        && !settings.retain.is_zero()
     {
-        log::warn!(%key, "{reason}");
+        settings.retain = Duration::ZERO;
+
+        let has_warned = manager.has_warned_of_retain.swap(true, Ordering::Relaxed);
+        if !has_warned {
+            log::warn!(%key, "{reason}");
+        }
     }
     capabilities.check(&settings)?;
 
-    if settings.fair
-        && !settings.hold_at_least.is_zero()
-        && !manager.has_warned_of_fair.swap(true, Ordering::Relaxed)
-    {
-        log::warn!(%key, "{FAIR_WITH_HOLD_AT_LEAST}");
+    if settings.fair && !settings.hold_at_least.is_zero() {
+        let has_warned = manager.has_warned_of_fair.swap(true, Ordering::Relaxed);
+        if !has_warned {
+            log::warn!(%key, "{FAIR_WITH_HOLD_AT_LEAST}");
+        }
     }
+
     Ok(settings)
 }
 
@@ -144,6 +158,7 @@ fn start(manager: &Core, key: &LockKey, settings: &Settings) -> Result<(), LockE
     if manager.refuses(settings) {
         return Err(LockError::ShutDown);
     }
+
     manager.start().map_err(|error| LockError::backend(key, Duration::ZERO, error))
 }
 
@@ -158,16 +173,19 @@ pub(crate) fn check_keys(
     for key in keys {
         key.validate().map_err(|problem| LockError::InvalidKey { key: key.clone(), problem })?;
     }
+
     let held = scope::enclosing_keys(manager.id);
     if let Some(key) = held.iter().find(|key| keys.binary_search(key).is_ok()) {
         let outer = scope::enclosing_on(manager.id, key).map(|body| body.lease.settings.lane);
         let is_upgrade = outer == Some(Lane::Read) && lane == Lane::Exclusive;
         return Err(LockError::Nested { key: key.clone(), is_upgrade });
     }
-    // A caller that does not wait blocks no other.
+
+    // A caller that does not wait cannot deadlock.
     if !timeout.is_zero() && held.len() + keys.len() > 1 {
         manager.order.check(&held, keys);
     }
+
     Ok(())
 }
 
@@ -179,10 +197,13 @@ pub(crate) async fn wait(
     started: Instant,
 ) -> Result<UnfencedGuard, LockError> {
     let call = AcquireCall::new(manager, key, settings, started);
+
     // A lock of a set may be requested late, and still gets one attempt.
     let now = Instant::now();
-    let mut acquire =
-        call.begin(now, call.response_deadline().max(now + manager.attempt(settings.expire)), None);
+    let attempt_end = now + manager.attempt(settings.expire);
+    let response_deadline = call.response_deadline().max(attempt_end);
+    let mut acquire = call.begin(now, response_deadline, None);
+
     if let Some(acquired) = acquire.at_once() {
         let guard = UnfencedGuard::new(Arc::clone(manager), acquired, Duration::ZERO);
         log::debug!(
@@ -190,10 +211,12 @@ pub(crate) async fn wait(
         );
         drop(acquire);
         drop(call);
+
         // Otherwise a loop of calls that never wait would starve the other tasks on its thread.
         tokio::task::coop::consume_budget().await;
         return Ok(guard);
     }
+
     // Boxed, so that the user's future stays small.
     Box::pin(call.wait(acquire)).await
 }
@@ -238,6 +261,7 @@ impl<'a> AcquireCall<'a> {
             || tracing::debug_span!("cache_lock.acquire", %key, waited = Empty, outcome = Empty),
         );
         let acquired = span.around(pin!(self.guard(acquire))).await;
+
         let waited = self.started.elapsed();
         let outcome = match &acquired {
             Ok(_) => "acquired",
@@ -247,6 +271,7 @@ impl<'a> AcquireCall<'a> {
         };
         span.record(waited, outcome);
         let _entered = span.enter();
+
         let Self { manager, key, .. } = &self;
         match acquired {
             Ok(guard) => {
@@ -289,7 +314,9 @@ impl<'a> AcquireCall<'a> {
 
     /// Waits for a guard.
     async fn guard(&self, mut acquire: Wait<'a>) -> Result<UnfencedGuard, Refusal> {
-        let (manager, mut delay) = (self.manager, None);
+        let manager = self.manager;
+        let mut delay = None;
+
         loop {
             let acquired = match acquire.await {
                 // The caller is being polled now, so it joins again.
@@ -300,6 +327,7 @@ impl<'a> AcquireCall<'a> {
                 }
                 outcome => outcome?,
             };
+
             let now = Instant::now();
             // The process may have been paused since the response, so check the lease against the
             // clock.
@@ -308,9 +336,11 @@ impl<'a> AcquireCall<'a> {
                 if manager.refuses(&self.settings) {
                     return Err(Refusal::ShutDown);
                 }
+
                 acquire = self.begin(now, self.response_deadline(), delay);
                 continue;
             }
+
             // The guard is made before anything is logged: a subscriber may panic.
             return Ok(UnfencedGuard::new(Arc::clone(manager), acquired, now - self.started));
         }

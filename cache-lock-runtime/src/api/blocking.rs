@@ -120,7 +120,8 @@ impl BlockingLockManager {
         access: Access,
     ) -> Result<BlockingGuard<UnfencedGuard>, LockError> {
         let core = self.manager.core();
-        Ok(BlockingGuard { guard: wait(core, acquire::acquire(core, key, options, access))? })
+        let guard = wait(core, acquire::acquire(core, key, options, access))?;
+        Ok(BlockingGuard { guard })
     }
 
     pub(crate) fn acquire_fenced(
@@ -129,7 +130,8 @@ impl BlockingLockManager {
         options: &LockOptions,
         access: Access,
     ) -> Result<BlockingGuard, LockError> {
-        Ok(BlockingGuard { guard: LockGuard::new(self.acquire_as(key, options, access)?.guard)? })
+        let unfenced = self.acquire_as(key, options, access)?;
+        Ok(BlockingGuard { guard: LockGuard::new(unfenced.guard)? })
     }
 
     /// Acquires a lock without waiting, or returns `None` if it is held.
@@ -204,6 +206,7 @@ impl BlockingLockManager {
     ) -> Result<T, LockError> {
         let options = options.on_lost(OnLost::Finish);
         let guard = self.acquire_fenced(key.into(), &options, Access::FENCED.for_body())?;
+
         let value = guard.hold_to_end(|| body(&guard));
         guard.finish();
         Ok(value)
@@ -283,9 +286,9 @@ impl<G> BlockingGuard<G> {
     where
         G: Guards,
     {
-        let Some(core) = self.guard.lock_at(0).map(|lock| Arc::clone(lock.manager())) else {
-            return;
-        };
+        let Some(lock) = self.guard.lock_at(0) else { return };
+        let core = Arc::clone(lock.manager());
+
         // The caller gets the body's outcome. A failed release is logged and retried.
         let _ = wait(&core, async {
             release(self.guard).await;
@@ -331,10 +334,12 @@ fn wait<T>(
     if polled::is_polled() {
         return Err(LockError::InAsyncCode);
     }
+
     // `future` also starts the thread, and returns the error if that fails.
     let _ = core.start();
-    // Requests go over the connection of the manager's thread. The thread may have entered a
-    // runtime that nothing drives, or that waits for this call.
+
+    // Requests go over the connection of the manager's thread. The calling thread may have entered
+    // a runtime that nothing drives, or that waits for this call.
     let _entered = core.driver.handle().map(|runtime| runtime.enter());
     park::block_on(future)
 }

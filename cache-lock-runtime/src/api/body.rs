@@ -87,17 +87,22 @@ pub async fn hold<G: Guards, F: Future>(
         Some((None, OnLost::Cancel)) => {}
         _ => return Ok(hold_to_end(guards, body).await),
     }
+
     let mut losses = SmallVec::<[_; 1]>::from_iter(leases(guards).map(|_| None));
     poll_fn(|context| {
         let _busy = busy(guards);
         let now = Instant::now();
-        leases(guards).try_for_each(|lease| lease.check(now))?;
+        for lease in leases(guards) {
+            lease.check(now)?;
+        }
+
         let polled = poll_body(guards, body.as_mut(), false, context);
         if polled.is_pending() {
             for (lease, loss) in leases(guards).zip(&mut losses) {
                 lease.watch(loss, now, context)?;
             }
         }
+
         polled.map(Ok)
     })
     .await
@@ -109,7 +114,8 @@ pub async fn hold<G: Guards, F: Future>(
 /// The same as the body.
 pub async fn hold_to_end<G: Guards, F: Future>(guards: &G, mut body: Pin<&mut F>) -> F::Output {
     let reentry = guards.lock_at(0).and_then(UnfencedGuard::reentry);
-    let _busy = reentry.is_none().then(|| busy(guards));
+    let _busy = if reentry.is_none() { Some(busy(guards)) } else { None };
+
     poll_fn(|context| match reentry {
         Some(reentry) => reentry.poll(body.as_mut(), context),
         None => poll_body(guards, body.as_mut(), true, context),

@@ -50,7 +50,6 @@ pub struct LockGuard {
 }
 
 impl LockGuard {
-    /// # Errors
     /// Wraps a guard. Fails if its lease has no fencing token.
     pub(crate) fn new(guard: UnfencedGuard) -> Result<Self, LockError> {
         match guard.acquired.lease.fence {
@@ -314,23 +313,29 @@ impl UnfencedGuard {
     pub async fn extend(&self, duration: Duration) -> Result<(), LockError> {
         check_lease("extend", duration)?;
         self.manager.backend.capabilities.check_lease("extend", duration)?;
+
         let lease = &self.acquired.lease;
         let check = || lease.check(Instant::now());
         check()?;
         self.check_process()?;
+
         let started = Instant::now();
         if started + duration > lease.hold_limit() {
             let limit = "it would exceed `max_hold`";
             return Err(LockError::invalid_option("extend", duration, limit));
         }
+
         let give_up = self.manager.attempt_end(started, lease.settings.expire);
-        let (key, token) = (lease.key.clone(), lease.owner.clone());
+        let key = lease.key.clone();
+        let token = lease.owner.clone();
         // The request may be sent as late as `give_up`.
         lease.before_extension(give_up, duration);
+
         let extension = [Extension { key, token, expire: duration }];
         let extended = self.manager.backend.store.extend(&extension, Deadline::at(give_up)).await;
         let (sent_at, kept) =
             extended.map_err(|source| LockError::backend(&lease.key, started.elapsed(), source))?;
+
         match kept[..] {
             [Extended::Held | Extended::Barred] => {
                 lease.on_extended(Instant::now(), sent_at, duration)
@@ -345,6 +350,7 @@ impl UnfencedGuard {
             }
             _ => self.manager.queues.lose_tenure(lease),
         }
+
         check()
     }
 
@@ -372,6 +378,7 @@ impl UnfencedGuard {
     /// Releases the lock. Also returns whether its lease was still valid.
     pub(crate) async fn release_in_time(mut self) -> Result<(ReleaseOutcome, bool), LockError> {
         self.check_process()?;
+
         let (releasing, in_time) = self.begin_release(Instant::now());
         let released = match releasing {
             ReleaseStep::Done(released) => released,
@@ -380,6 +387,7 @@ impl UnfencedGuard {
                 Box::pin(self.send_release(release, reply)).await?
             }
         };
+
         Ok((released, in_time))
     }
 
@@ -388,12 +396,15 @@ impl UnfencedGuard {
         release: Arc<dyn Release>,
         reply: Arc<ReleaseSlot>,
     ) -> Result<ReleaseOutcome, LockError> {
-        let (started, key) = (Instant::now(), self.key());
+        let started = Instant::now();
+        let key = self.key();
         let span = Span::new(
             || tracing::debug_span!("cache_lock.release", %key, waited = Empty, outcome = Empty),
         );
+
         self.manager.backend.store.release(&[release]);
         let released = span.around(pin!(reply.take())).await;
+
         let waited = started.elapsed();
         let outcome = match &released {
             Ok(ReleaseOutcome::Released) => "released",
@@ -403,11 +414,16 @@ impl UnfencedGuard {
         };
         span.record(waited, outcome);
         let _entered = span.enter();
-        let released = released.map_err(|source| {
-            // The next attempt, in the background, warns if it fails as well.
-            log::debug!(%key, error = %source, "lock not released yet");
-            LockError::backend(key, waited, source)
-        })?;
+
+        let released = match released {
+            Ok(released) => released,
+            Err(source) => {
+                // The next attempt, in the background, warns if it fails as well.
+                log::debug!(%key, error = %source, "lock not released yet");
+                return Err(LockError::backend(key, waited, source));
+            }
+        };
+
         let held = started - self.acquired.lease.acquired();
         log::debug!(%key, ?released, ?waited, ?held, "lock released");
         Ok(released)
@@ -417,6 +433,7 @@ impl UnfencedGuard {
     pub(crate) fn begin_release(&mut self, now: Instant) -> (ReleaseStep, bool) {
         // A shutdown waits for this thread, though the lease has left the renewer.
         let _running = self.manager.driver.running();
+
         let (outcome, in_time) = match self.state {
             GuardState::Held => self.let_go(now),
             GuardState::Releasing(_) | GuardState::Reentered(_) | GuardState::Done => (None, true),
@@ -424,7 +441,9 @@ impl UnfencedGuard {
         let GuardState::Releasing(request) = mem::replace(&mut self.state, GuardState::Done) else {
             return (ReleaseStep::Done(outcome.unwrap_or(ReleaseOutcome::Released)), in_time);
         };
-        let (queues, reply) = (&self.manager.queues, Arc::new(ReleaseSlot::default()));
+
+        let queues = &self.manager.queues;
+        let reply = Arc::new(ReleaseSlot::default());
         let request = ReleaseRequest { in_time, ..request };
         let release = queues.new_release(&self.acquired.entry, request, Some(Arc::clone(&reply)));
         (ReleaseStep::Pending(release, reply), in_time)
@@ -443,13 +462,16 @@ impl UnfencedGuard {
             self.state = GuardState::Done;
             return (Some(ReleaseOutcome::Released), true);
         }
+
         let (ending, in_time) = self.manager.end(&self.acquired, now);
         self.manager.sections.end(&self.acquired.lease);
+
         let lease = &self.acquired.lease;
         // A lease that drained during a shutdown is released in time, but its holder has seen it as
         // lost.
         let in_time = in_time && lease.state().lost_reason().is_none();
         self.manager.counts.let_go(self.prefix, lease, now, in_time);
+
         let released = match ending {
             Ending::Release(_) if lease.state_at(now).lost_reason() == Some(LostReason::Gone) => {
                 self.manager.queues.released(&self.acquired, now);
@@ -464,6 +486,7 @@ impl UnfencedGuard {
             Ending::Done => ReleaseOutcome::AlreadyExpired,
         };
         self.state = GuardState::Done;
+
         let held = now - self.acquired.lease.acquired();
         log::debug!(key = %self.acquired.lease.key, ?released, ?held, "lock released");
         (Some(released), in_time)
@@ -474,16 +497,17 @@ impl UnfencedGuard {
     fn defer_release(&self) -> bool {
         let Self { manager, acquired, waited, prefix, .. } = self;
         let Some(calls) = acquired.lease.inner_calls.get() else { return false };
+
         let is_deferred = calls.end(|| {
-            let (manager, acquired) = (Arc::clone(manager), acquired.clone());
             Box::new(Self {
-                manager,
-                acquired,
+                manager: Arc::clone(manager),
+                acquired: acquired.clone(),
                 waited: *waited,
                 prefix: *prefix,
                 state: GuardState::Held,
             })
         });
+
         acquired.lease.wake_bodies();
         is_deferred
     }
@@ -511,6 +535,7 @@ impl UnfencedGuard {
         if self.reentry().is_some() {
             return None;
         }
+
         let lease = &self.acquired.lease;
         // A retained lock is not free when the call returns, so there is no response to wait for.
         let background = lease.settings.background_release || lease.owner.is_retainable();
@@ -520,19 +545,24 @@ impl UnfencedGuard {
         if !background && !self.manager.queues.ends_at_once(&self.acquired) {
             return Some(self);
         }
+
         // A shutdown waits for this thread, though the lease has left the renewer.
         let _running = self.manager.driver.running();
-        if self.let_go(Instant::now()).0.is_some() {
+        let (outcome, _) = self.let_go(Instant::now());
+        if outcome.is_some() {
             return None;
         }
+
         // A release is needed after all if the waiter has cancelled meanwhile.
-        if background
-            && let GuardState::Releasing(request) = mem::replace(&mut self.state, GuardState::Done)
-        {
-            self.manager.queues.release_in_background(&self.acquired.entry, request);
-            return None;
+        if !background {
+            return Some(self);
         }
-        Some(self)
+
+        let GuardState::Releasing(request) = mem::replace(&mut self.state, GuardState::Done) else {
+            return Some(self);
+        };
+        self.manager.queues.release_in_background(&self.acquired.entry, request);
+        None
     }
 }
 
@@ -548,6 +578,7 @@ impl Drop for UnfencedGuard {
         if matches!(self.state, GuardState::Done) {
             return;
         }
+
         let _running = self.manager.driver.running();
         if matches!(self.state, GuardState::Held) {
             let _ = self.let_go(Instant::now());

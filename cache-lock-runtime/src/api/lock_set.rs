@@ -83,15 +83,18 @@ impl fmt::Debug for LockSet {
     }
 }
 
-/// Releases locks. One request serves all that are neither kept nor yielded.
+/// Releases locks. All that are neither kept nor yielded share one request.
 async fn release_all(guards: Vec<UnfencedGuard>) -> Result<ReleaseOutcome, LockError> {
     let mut outcome = ReleaseOutcome::Released;
     let Some(first) = guards.first() else { return Ok(outcome) };
     first.check_process()?;
-    let (manager, key) = (Arc::clone(first.manager()), first.key().clone());
+
+    let manager = Arc::clone(first.manager());
+    let key = first.key().clone();
     let started = Instant::now();
-    let (mut releases, mut replies) =
-        (Vec::with_capacity(guards.len()), Vec::with_capacity(guards.len()));
+
+    let mut releases = Vec::with_capacity(guards.len());
+    let mut replies = Vec::with_capacity(guards.len());
     for mut guard in guards {
         match guard.begin_release(started).0 {
             ReleaseStep::Done(released) => outcome = worse(outcome, released),
@@ -101,10 +104,12 @@ async fn release_all(guards: Vec<UnfencedGuard>) -> Result<ReleaseOutcome, LockE
             }
         }
     }
+
     manager.backend.store.release(&releases);
     // A shutdown waits for a release as long as it exists, and this future may go unpolled.
     drop(releases);
-    let mut failed = Ok(());
+
+    let mut first_error = None;
     for reply in replies {
         let released = match reply.try_take() {
             Some(released) => released,
@@ -113,11 +118,12 @@ async fn release_all(guards: Vec<UnfencedGuard>) -> Result<ReleaseOutcome, LockE
         match released {
             Ok(released) => outcome = worse(outcome, released),
             Err(error) => {
-                failed = failed.and(Err(LockError::backend(&key, started.elapsed(), error)))
+                first_error.get_or_insert(LockError::backend(&key, started.elapsed(), error));
             }
         }
     }
-    failed.map(|()| outcome)
+
+    first_error.map_or(Ok(outcome), Err)
 }
 
 fn worse(one: ReleaseOutcome, other: ReleaseOutcome) -> ReleaseOutcome {

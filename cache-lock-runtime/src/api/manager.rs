@@ -348,6 +348,7 @@ impl LockManager {
         let access = Access::FENCED.for_body();
         let guard =
             LockGuard::new(acquire::acquire(&self.core, key.into(), options, access).await?)?;
+
         let outcome = hold(&guard, pin!(body(&guard))).await;
         release(guard).await;
         outcome
@@ -382,6 +383,7 @@ impl LockManager {
             scope::enclosing_on(self.core.id, &key).is_some_and(|Body { lease, .. }| {
                 !lease.settings.lane.is_shared() && lease.is_valid(Instant::now())
             });
+
         assert!(
             is_held,
             "lock `{key}` is not held by an enclosing body of this task; call this function inside \
@@ -407,8 +409,10 @@ impl LockManager {
         if self.core.is_closed() || self.core.queues.is_draining() {
             return Err(LockError::ShutDown);
         }
+
         let error = |source| LockError::ping(&backend.name, source);
         self.core.start().map_err(error)?;
+
         let give_up = Instant::now() + *attempt_timeout;
         backend.store.ping(give_up).await.map_err(error)
     }

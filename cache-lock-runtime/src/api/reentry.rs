@@ -37,17 +37,20 @@ pub(super) async fn reenter(
     if manager.is_closed() && !caller.outlasts_shutdown {
         return Err(LockError::ShutDown);
     }
+
     let in_process = manager.driver.check_process();
     in_process.map_err(|error| LockError::backend(&lease.key, Duration::ZERO, error))?;
     if settings.fenced && lease.fence.is_none() {
         return Err(LockError::NestedWithoutToken { key: lease.key.clone() });
     }
+
     let turn = match lease.settings.lane {
         Lane::Read => None,
         Lane::Exclusive | Lane::Permit => {
             wait_for_turn(manager, &caller, settings.timeout, started).await?
         }
     };
+
     let reentry = Reentry::begin(&caller, settings.on_lost, turn)?;
     let acquired =
         manager.queues.acquired(lease).ok_or_else(|| lease.lost_error(LostReason::Gone))?;
@@ -63,6 +66,7 @@ async fn wait_for_turn(
 ) -> Result<Option<Turn>, LockError> {
     let calls = caller.inner_calls();
     let candidate = calls.turns.join();
+
     loop {
         let woken = candidate.woken.notified();
         if calls.has_ended() {
@@ -71,11 +75,14 @@ async fn wait_for_turn(
         if let Some(turn) = candidate.try_take() {
             return Ok(Some(turn));
         }
-        let (now, deadline) = (Instant::now(), started + timeout);
+
+        let now = Instant::now();
+        let deadline = started + timeout;
         if now >= deadline {
             manager.counts.contended(&caller.lease.key, timeout);
             return Err(LockError::contended(caller.lease.key.clone(), now - started));
         }
+
         manager.driver.within(deadline.min(now + HEAD_START), woken).await;
     }
 }

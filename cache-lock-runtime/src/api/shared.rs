@@ -30,7 +30,8 @@ impl LockManager {
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
     /// use cache_lock::{LockManager, LockOptions};
     ///
-    /// let (locks, options) = (LockManager::in_memory(), LockOptions::new());
+    /// let locks = LockManager::in_memory();
+    /// let options = LockOptions::new();
     /// let reading = locks.acquire_read("doc:7", &options).await?;
     /// assert!(locks.try_acquire_read("doc:7", &options).await?.is_some());
     /// assert!(locks.try_acquire("doc:7", &options).await?.is_none());
@@ -76,7 +77,8 @@ impl LockManager {
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
     /// use cache_lock::{LockManager, LockOptions};
     ///
-    /// let (locks, options) = (LockManager::in_memory(), LockOptions::new());
+    /// let locks = LockManager::in_memory();
+    /// let options = LockOptions::new();
     /// let _first = locks.acquire_permit("gateway", 2, &options).await?;
     /// let _second = locks.acquire_permit("gateway", 2, &options).await?;
     /// assert!(locks.try_acquire_permit("gateway", 2, &options).await?.is_none());
@@ -137,7 +139,8 @@ impl SharedGuard {
         access: Access,
     ) -> Result<Self, LockError> {
         let guard = acquire::acquire(manager, key, options, access).await?;
-        Ok(Self { _counted: manager.counts.share(guard.key(), access.kind()), guard })
+        let _counted = manager.counts.share(guard.key(), access.kind());
+        Ok(Self { guard, _counted })
     }
 
     /// Returns the key of the lock.

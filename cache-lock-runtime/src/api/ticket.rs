@@ -89,18 +89,22 @@ impl FromStr for LockTicket {
     /// [`LockError::InvalidTicket`] if the string is not a ticket.
     fn from_str(text: &str) -> Result<Self, LockError> {
         let text = text.trim_start_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
-        let is_record = |(record, key): &(&str, &str)| {
-            record.len() <= LONGEST_RECORD && key.len() <= LONGEST_KEY && may_have_ticket(record)
-        };
-        let (record, written) =
-            text.split_once(' ').filter(is_record).ok_or(LockError::InvalidTicket)?;
+        let (record, written) = text.split_once(' ').ok_or(LockError::InvalidTicket)?;
+
+        let is_too_long = record.len() > LONGEST_RECORD || written.len() > LONGEST_KEY;
+        if is_too_long || !may_have_ticket(record) {
+            return Err(LockError::InvalidTicket);
+        }
+
         // The whitespace may also belong to the key.
         let mut keys = [written.trim_end(), written]
             .map(LockKey::new)
             .into_iter()
             .filter(|key| key.validate().is_ok());
         let key = keys.next().ok_or(LockError::InvalidTicket)?;
-        Ok(Self { untrimmed: keys.find(|untrimmed| *untrimmed != key), key, record: record.into() })
+        let untrimmed = keys.find(|untrimmed| *untrimmed != key);
+
+        Ok(Self { key, untrimmed, record: record.into() })
     }
 }
 
@@ -155,15 +159,19 @@ impl LockGuard {
     pub async fn into_ticket(self) -> Result<LockTicket, LockError> {
         let lease = Arc::clone(self.lease());
         let until = Instant::now() + lease.settings.expire;
+
         self.check_process()?;
         if let Err(error) = &self.manager().backend.tickets {
             return Err(LockError::backend(&lease.key, Duration::ZERO, error.clone()));
         }
-        let (manager, mut unissued) = (Arc::clone(self.manager()), None);
+
+        let manager = Arc::clone(self.manager());
+        let mut unissued = None;
         if !self.is_lost() {
             lease.write_ticket(until);
             unissued = Some(Unissued { manager: &manager, lease: &lease, until });
         }
+
         match UnfencedGuard::from(self).release_in_time().await? {
             // If the connection broke, the adoption will show whether the lock was kept.
             (ReleaseOutcome::Released | ReleaseOutcome::Unknown, true) => {
@@ -236,25 +244,34 @@ impl LockManager {
     ) -> Result<LockGuard, LockError> {
         let core = self.core();
         let mut settings = acquire::settings(core, key, options, true)?;
-        (settings.retain, settings.hold_at_least) = (Duration::ZERO, Duration::ZERO);
+        settings.retain = Duration::ZERO;
+        settings.hold_at_least = Duration::ZERO;
         acquire::check_keys(core, slice::from_ref(key), Duration::ZERO, Lane::Exclusive)?;
+
         // A shutdown waits for this call, and so for any release that its cancellation causes.
         let _running = core.driver.running();
-        let (started, expire) = (Instant::now(), settings.expire);
+        let started = Instant::now();
+        let expire = settings.expire;
         let token = core.queues.token_to_adopt();
         let adoption = Adoption { key: key.clone(), ticket: Arc::clone(record), token, expire };
+
         let adopted = async {
             core.backend.tickets.clone()?.adopt(&adoption, core.attempt_end(started, expire)).await
         }
         .await;
-        let adopted = adopted.map_err(|error| {
-            core.counts.failed(key);
-            LockError::backend(key, started.elapsed(), error)
-        })?;
+
         let lost = |reason| LockError::Lost { key: key.clone(), reason };
-        let (number, sent_at) = adopted.ok_or_else(|| lost(LostReason::TicketOver))?;
+        let (fence, sent_at) = match adopted {
+            Ok(Some(adopted)) => adopted,
+            Ok(None) => return Err(lost(LostReason::TicketOver)),
+            Err(error) => {
+                core.counts.failed(key);
+                return Err(LockError::backend(key, started.elapsed(), error));
+            }
+        };
+
         let adopter = Waiter::new(settings, started, started);
-        let fencing_tokens = TokenRange::new(number.as_i64(), number.as_i64());
+        let fencing_tokens = TokenRange::new(fence.as_i64(), fence.as_i64());
         let acquired = core.queues.adopt(adopter, adoption, fencing_tokens, sent_at);
         // The process may have been paused since the response, so check the lease against the
         // clock.
@@ -262,11 +279,13 @@ impl LockManager {
             core.give_back(&acquired);
             return Err(lost(LostReason::Expired));
         }
+
         let guard = UnfencedGuard::new(Arc::clone(core), acquired, started.elapsed());
         // Checked after the renewer has the lease, so that a later shutdown finds it there.
         if core.is_closed() {
             return Err(LockError::ShutDown);
         }
+
         LockGuard::new(guard)
     }
 }

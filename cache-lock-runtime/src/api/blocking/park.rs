@@ -15,6 +15,7 @@ pub(super) fn block_on<F: Future>(future: F) -> F::Output {
     let parked = Arc::new(Parked { thread: thread::current(), woken: AtomicBool::new(false) });
     let waker = Waker::from(Arc::clone(&parked));
     let mut context = Context::from_waker(&waker);
+
     loop {
         if let Poll::Ready(output) = future.as_mut().poll(&mut context) {
             return output;
@@ -62,6 +63,7 @@ mod tests {
             }));
             sender.send(polls).expect("the test waits");
         });
+
         assert_eq!(done.recv_timeout(Duration::from_secs(30)), Ok(2));
     }
 }

@@ -15,9 +15,14 @@ pub(super) fn is_polled() -> bool {
     if Handle::try_current().is_err() {
         return false;
     }
+
     let mut context = Context::from_waker(Waker::noop());
     // Gives the task its budget back when it is dropped.
     let Poll::Ready(_budget) = poll_proceed(&mut context) else { return true };
-    (0..BEYOND_BUDGET)
-        .any(|_| poll_proceed(&mut context).map(|unit| unit.made_progress()).is_pending())
+
+    for _ in 0..BEYOND_BUDGET {
+        let Poll::Ready(unit) = poll_proceed(&mut context) else { return true };
+        unit.made_progress();
+    }
+    false
 }

@@ -69,7 +69,8 @@ impl BlockingLockManager {
         access: Access,
     ) -> Result<BlockingGuard<SharedGuard>, LockError> {
         let core = self.manager.core();
-        Ok(BlockingGuard { guard: wait(core, SharedGuard::acquire(core, key, options, access))? })
+        let guard = wait(core, SharedGuard::acquire(core, key, options, access))?;
+        Ok(BlockingGuard { guard })
     }
 }
 

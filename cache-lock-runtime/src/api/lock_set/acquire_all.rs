@@ -31,25 +31,32 @@ pub(crate) async fn acquire_all(
     options: &LockOptions,
 ) -> Result<LockSet, LockError> {
     let started = Instant::now();
+
     keys.sort_unstable();
     keys.dedup();
-    let Some(first) = keys.first().filter(|_| keys.len() <= MAX_LOCKS) else {
+    if keys.is_empty() || keys.len() > MAX_LOCKS {
         return Err(LockError::InvalidSet { locks: keys.len() });
-    };
+    }
+
     // All leases have the same length, so the options of the first key apply to all.
+    let first = &keys[0];
     let settings =
         Settings { is_in_set: true, ..acquire::settings(manager, first, options, true)? };
     acquire::check_keys(manager, &keys, settings.timeout, settings.lane)?;
+
     let attempt = manager.attempt(settings.expire);
     let end = started + settings.timeout.max(attempt);
     // Free locks are still requested for one attempt after the wait has ended.
     let last_request = end + attempt;
-    let (mut guards, mut delay) = (Vec::with_capacity(keys.len()), None);
+
+    let mut guards = Vec::with_capacity(keys.len());
+    let mut delay = None;
     loop {
         let rest = &keys[guards.len()..];
         if rest.len() > 1 && manager.backend.store.supports_set(rest) {
             acquire_free(manager, rest, settings, started, end, &mut guards, &mut delay).await?;
         }
+
         if let Some(next) = keys.get(guards.len()) {
             if Instant::now() >= last_request {
                 manager.counts.failed(next);
@@ -59,33 +66,51 @@ pub(crate) async fn acquire_all(
                 };
                 return Err(LockError::backend(next, started.elapsed(), error));
             }
+
             let guard = acquire::wait(manager, next.clone(), settings, started).await?;
             guards.push(LockGuard::new(guard)?);
         }
         if guards.len() < keys.len() {
             continue;
         }
+
         // Otherwise a loop of calls that never wait would starve the other tasks on its thread.
         tokio::task::coop::consume_budget().await;
+
         let give_up = Instant::now().min(last_request) + attempt;
         let aligned = align(manager, &guards, give_up).await;
         count_as_section(manager, &guards);
         if manager.refuses(&settings) {
             return Err(LockError::ShutDown);
         }
+
         let now = Instant::now();
-        let aligned = aligned.map_err(|error| LockError::backend(first, now - started, error));
-        match aligned.and_then(|()| guards.iter().try_for_each(|guard| guard.lease().check(now))) {
+        let checked = match aligned {
+            Ok(()) => check_leases(&guards, now),
+            Err(error) => Err(LockError::backend(first, now - started, error)),
+        };
+        match checked {
             Ok(()) => break,
             Err(error) if now >= end => return Err(error),
             // A lock was lost while the caller waited for another, or could not be extended.
             Err(_) => guards.clear(),
         }
     }
+
     // After the last await: a set that its caller never receives must not be kept for
     // `hold_at_least`.
-    guards.iter().for_each(|guard| guard.lease().begin());
+    for guard in &guards {
+        guard.lease().begin();
+    }
+
     Ok(LockSet { guards })
+}
+
+fn check_leases(guards: &[LockGuard], now: Instant) -> Result<(), LockError> {
+    for guard in guards {
+        guard.lease().check(now)?;
+    }
+    Ok(())
 }
 
 /// Makes a drain wait for the set.
@@ -111,18 +136,22 @@ fn out_of_time(acquired: usize, locks: usize) -> BackendError {
 async fn align(manager: &Core, guards: &[LockGuard], give_up: Instant) -> Result<(), BackendError> {
     let leases = guards.iter().map(|guard| guard.lease());
     let Some(last) = leases.clone().max_by_key(|lease| lease.acquired()) else { return Ok(()) };
+
     let mut behind = Vec::new();
     for lease in leases {
         if !lease.count_from(last.acquired()) {
             continue;
         }
+
         // Its timer may be set for the end of `max_hold`, which has moved.
         manager.renewer.enter(lease);
+
         // A difference within the allowance for clock drift is not worth a round trip.
         if lease.deadline() + drift(lease.settings.expire) < last.deadline() {
             behind.push(lease);
         }
     }
+
     let batches = behind.chunks(manager.backend.store.status().leases_per_request);
     let requests = batches.map(|batch| Box::pin(manager.renewer.refresh(batch, give_up)));
     all(requests.collect()).await.into_iter().collect()
@@ -139,11 +168,13 @@ async fn acquire_free(
     delay: &mut Option<Duration>,
 ) -> Result<(), LockError> {
     let _running = manager.driver.running();
+
     // These waiters time out at once: each gets its lock or a refusal with the response.
     let requested_at = Instant::now();
     let reply_by = end.max(requested_at + manager.attempt(settings.expire));
     let waiter = || Waiter::new(settings, requested_at, reply_by).of_call(started, *delay);
     let mut waits = manager.queues.acquire_all(keys, requested_at, waiter);
+
     let mut now = Instant::now();
     for (wait, key) in waits.iter_mut().zip(keys) {
         let outcome = match wait.at_once() {
@@ -154,6 +185,7 @@ async fn acquire_free(
                 outcome
             }
         };
+
         let acquired = match outcome {
             Ok(acquired) => acquired,
             // Another request would take the time of another attempt.
@@ -171,29 +203,36 @@ async fn acquire_free(
             }
             Err(_) => break,
         };
+
         if !acquired.lease.is_valid(now) {
             manager.give_back(&acquired);
             break;
         }
+
         let guard = UnfencedGuard::new(Arc::clone(manager), acquired, now - started);
         guards.push(LockGuard::new(guard)?);
     }
+
     Ok(())
 }
 
 /// Waits for all futures at the same time.
 async fn all<F: Future + Unpin>(mut futures: Vec<F>) -> Vec<F::Output> {
     let mut outputs: Vec<_> = futures.iter().map(|_| None).collect();
+
     std::future::poll_fn(|context| {
         for (future, output) in futures.iter_mut().zip(&mut outputs) {
-            if output.is_none()
-                && let Poll::Ready(value) = Pin::new(future).poll(context)
-            {
+            if output.is_some() {
+                continue;
+            }
+            if let Poll::Ready(value) = Pin::new(future).poll(context) {
                 *output = Some(value);
             }
         }
+
         if outputs.iter().all(Option::is_some) { Poll::Ready(()) } else { Poll::Pending }
     })
     .await;
+
     outputs.into_iter().flatten().collect()
 }

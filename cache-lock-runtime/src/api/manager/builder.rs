@@ -367,31 +367,45 @@ impl LockManagerBuilder {
         check_lease("expire", defaults.expire)?;
         capabilities.check_lease("expire", defaults.expire)?;
         check_retain(self.retain, defaults.expire)?;
+
         self.namespace.check()?;
-        self.label.iter().try_for_each(|label| label::check(label))?;
+        if let Some(label) = &self.label {
+            label::check(label)?;
+        }
         self.prefixes.check(&defaults, |settings| capabilities.check(&settings))?;
+
         let between = |option, value, least, most, limit| {
             let fits = (least..=most).contains(&value);
             if fits { Ok(()) } else { Err(LockError::invalid_option(option, value, limit)) }
         };
-        let (least, minute) = (Duration::from_millis(10), Duration::from_secs(60));
+
+        let least = Duration::from_millis(10);
+        let minute = Duration::from_secs(60);
         let limit = "it must be from 10ms to 1min";
         between("attempt_timeout", self.attempt_timeout, least, minute, limit)?;
+
         #[cfg(feature = "redis")]
         {
             between("connect_timeout", self.redis.connect_timeout, least, minute, limit)?;
-            let (second, hour) = (Duration::from_secs(1), Duration::from_secs(3600));
-            between("keepalive", self.redis.keepalive, second, hour, "it must be from 1s to 1h")?;
-            let refresh = self.redis.cluster_refresh;
-            between("cluster_refresh", refresh, second, hour, "it must be from 1s to 1h")?;
-            let (year, limit) = (hour * 24 * 365, "it must be from 1s to 365 days");
+
+            let second = Duration::from_secs(1);
+            let hour = Duration::from_secs(3600);
+            let limit = "it must be from 1s to 1h";
+            between("keepalive", self.redis.keepalive, second, hour, limit)?;
+            between("cluster_refresh", self.redis.cluster_refresh, second, hour, limit)?;
+
+            let year = hour * 24 * 365;
+            let limit = "it must be from 1s to 365 days";
             between("fence_lifetime", self.redis.fence_lifetime, second, year, limit)?;
         }
+
         Ok(())
     }
 
     pub(super) fn build_in_memory(self, store: MemoryStore) -> Arc<Core> {
-        let (driver, tokens) = (Arc::new(Driver::new()), Arc::new(TokenSource::local()));
+        let driver = Arc::new(Driver::new());
+        let tokens = Arc::new(TokenSource::local());
+
         Arc::new_cyclic(|core: &Weak<Core>| {
             let core = core.clone();
             let on_loss = Arc::new(move |key: &_, token: &_| {
@@ -399,6 +413,7 @@ impl LockManagerBuilder {
                     core.queues.record_is_gone(key, token);
                 }
             });
+
             let store = store.of_manager(self.namespace.clone(), self.label.clone(), on_loss);
             self.build(store.into_backend(), driver, tokens)
         })
@@ -416,8 +431,11 @@ impl LockManagerBuilder {
     fn build(self, backend: Backend, driver: Arc<Driver>, tokens: Arc<TokenSource>) -> Core {
         self.namespace.warn_if_suspicious();
         let backend = namespaced::wrap(backend, &self.namespace);
-        let (id, attempt_timeout) = (TokenSource::number(), self.attempt_timeout);
+
+        let id = TokenSource::number();
+        let attempt_timeout = self.attempt_timeout;
         let counts = Arc::new(Counts::new());
+
         let queues = Arc::new(KeyQueues::new(
             id,
             &backend,
@@ -433,6 +451,7 @@ impl LockManagerBuilder {
             Arc::clone(&counts),
             attempt_timeout,
         );
+
         Core {
             id,
             backend,

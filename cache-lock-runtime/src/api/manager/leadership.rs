@@ -65,7 +65,9 @@ impl LockManager {
         options: &LockOptions,
         mut term: impl AsyncFnMut(&LockGuard) -> ControlFlow<T>,
     ) -> Result<T, LockError> {
-        let (key, options) = (key.into(), options.for_term());
+        let key = key.into();
+        let options = options.for_term();
+
         loop {
             match self.run(key.clone(), &options, &mut term).await {
                 Ok(ControlFlow::Break(value)) => return Ok(value),

@@ -62,6 +62,7 @@ impl LockManager {
     pub async fn holder(&self, key: impl Into<LockKey>) -> Result<Option<Holder>, LockError> {
         let key = key.into();
         let found = self.find(&key).await?;
+
         Ok(found.map(|FoundRecord { process, label, remaining, kind, count, .. }| Holder {
             process,
             label,
@@ -122,6 +123,7 @@ impl LockManager {
         if let Err(error) = self.core.start() {
             return Some(Err(error));
         }
+
         Some(store.command(command, self.reply_deadline()).await)
     }
 
@@ -130,7 +132,8 @@ impl LockManager {
     #[cfg(feature = "redis")]
     #[doc(hidden)]
     pub async fn servers(&self) -> (Vec<crate::redis::ServerHandle>, Option<BackendError>) {
-        match (&self.core.servers, self.core.start()) {
+        let started = self.core.start();
+        match (&self.core.servers, started) {
             (Some(servers), Ok(())) => servers.handles(self.reply_deadline()).await,
             (_, started) => (Vec::new(), started.err()),
         }
@@ -141,8 +144,8 @@ impl LockManager {
     #[must_use]
     pub fn restart_wait(&self) -> Option<Duration> {
         let capabilities = self.core.backend.capabilities;
-        (capabilities.waiting == Waiting::Polled)
-            .then(|| capabilities.longest_lease.unwrap_or_default())
+        let is_quorum = capabilities.waiting == Waiting::Polled;
+        is_quorum.then(|| capabilities.longest_lease.unwrap_or_default())
     }
 
     /// Returns each sentinel's address, and its reply to `SENTINEL <question> <service>`.
@@ -168,6 +171,7 @@ impl LockManager {
         let Some(store) = self.core.servers.as_ref().and_then(|servers| servers.single()) else {
             return Ok(false);
         };
+
         self.core.start()?;
         store.receives_pushes(self.reply_deadline()).await
     }
@@ -195,10 +199,13 @@ impl LockManager {
         if let Err(problem) = key.validate() {
             return Err(LockError::InvalidKey { key: key.clone(), problem });
         }
+
         self.core.start().map_err(|error| self.unanswered(key, error))?;
         let found = self.core.backend.operator.find(key, self.reply_deadline()).await;
+        let found = found.map_err(|error| self.unanswered(key, error))?;
+
         // A record without holders only reserves the lock for a writer.
-        Ok(found.map_err(|error| self.unanswered(key, error))?.filter(|found| found.count > 0))
+        Ok(found.filter(|found| found.count > 0))
     }
 
     fn reply_deadline(&self) -> Instant {

@@ -84,19 +84,23 @@ impl LockManager {
     /// Steps that have started continue in the background. Call it again to wait for them.
     pub async fn shutdown(&self) {
         let Core { renewer, queues, driver, attempt_timeout, .. } = &*self.core;
+
         self.core.close();
         if driver.check_process().is_err() {
             return; // The locks belong to the parent process.
         }
+
         queues.close();
         renewer.close();
         self.core.flights.close();
         #[cfg(feature = "serde")]
         self.core.fleets.wake_all();
+
         // Runs on the driver, since this future may be dropped, and a guard would then be renewed
         // forever.
         let core = Arc::clone(&self.core);
         driver.spawn(async move { core.release_stopped().await });
+
         driver.within(Instant::now() + *attempt_timeout * 3, driver.idle()).await;
     }
 

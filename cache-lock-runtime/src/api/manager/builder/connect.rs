@@ -101,11 +101,13 @@ impl LockManagerBuilder {
     async fn connect_checked(self, target: Target<'_>) -> Result<LockManager, LockError> {
         let give_up = Instant::now() + self.redis.connect_timeout;
         let core = Arc::new(self.build_on_redis(target)?);
+
         let error = |error| LockError::connect(&core.backend.name, error);
         core.start().map_err(error)?;
         if let Some(servers) = &core.servers {
             servers.check(give_up).await.map_err(error)?;
         }
+
         Ok(core.into())
     }
 
@@ -123,17 +125,22 @@ impl LockManagerBuilder {
         }
 
         let tokens = Arc::new(TokenSource::new().with_label(self.label.clone()));
-        let (for_store, source) = (Arc::clone(&driver), Arc::clone(&tokens));
-        let servers: Arc<dyn Deployment> = match servers {
-            Servers::Single(parsed) => {
-                Arc::new(RedisStore::new(*parsed, settings, for_store, source))
-            }
-            Servers::Quorum(servers) => {
-                Arc::new(QuorumStore::new(servers, settings, for_store, source))
+        let servers: Arc<dyn Deployment> = {
+            let driver = Arc::clone(&driver);
+            let tokens = Arc::clone(&tokens);
+            match servers {
+                Servers::Single(parsed) => {
+                    Arc::new(RedisStore::new(*parsed, settings, driver, tokens))
+                }
+                Servers::Quorum(quorum) => {
+                    Arc::new(QuorumStore::new(quorum, settings, driver, tokens))
+                }
             }
         };
+
         let backend = Arc::clone(&servers).into_backend();
         self.check(&backend.capabilities)?;
+
         let mut core = self.build(backend, driver, tokens);
         core.servers = Some(servers);
         Ok(core)
