@@ -81,6 +81,7 @@ impl QuorumStore {
     ) -> Self {
         tokens.set_silent(SilenceReason::Store, true);
         let longest_lease = Some(servers.restart_wait).filter(|wait| !wait.is_zero());
+
         let (sender, events) = mpsc::unbounded_channel();
         let members = Members::new(servers, &settings, &driver, tokens, sender);
         let quorum = Quorum {
@@ -90,6 +91,7 @@ impl QuorumStore {
             settings,
             driver,
         };
+
         Self { quorum: Arc::new(quorum), events: Mutex::new(events), longest_lease }
     }
 }
@@ -106,6 +108,7 @@ impl Deployment for QuorumStore {
                 "a quorum has no waiting list, so remove it, or use one server, Sentinel or a cluster",
             ),
         };
+
         Backend {
             name: self.quorum.members.name.clone(),
             capabilities,
@@ -148,6 +151,7 @@ impl Store for QuorumStore {
                 // Three callers could each get two of three votes for two permits.
                 Lane::Permit => "permits",
             };
+
             if acquisition.progress().begin(Instant::now()) {
                 let error = BackendError::not_on_quorum(feature);
                 acquisition.complete(Err(AcquireError { error, fate: Fate::NotExecuted }));
@@ -156,7 +160,9 @@ impl Store for QuorumStore {
     }
 
     fn release(&self, releases: &[Arc<dyn Release>]) {
-        releases.iter().for_each(|release| self.quorum.release(release));
+        for release in releases {
+            self.quorum.release(release);
+        }
     }
 
     fn supports_set(&self, _: &[LockKey]) -> bool {
@@ -169,14 +175,18 @@ impl Store for QuorumStore {
         deadline: Deadline<'a>,
     ) -> Response<'a, (Instant, Vec<Extended>)> {
         Box::pin(async move {
-            let (quorum, leases) = (Arc::clone(&self.quorum), leases.to_vec());
-            let (started, result, give_up) =
-                (Instant::now(), Arc::new(Slot::default()), deadline.overdue);
+            let quorum = Arc::clone(&self.quorum);
+            let leases = leases.to_vec();
+            let started = Instant::now();
+            let result = Arc::new(Slot::default());
+            let give_up = deadline.overdue;
+
             // The task outlives this future, since the replies of a minority still lead to repairs.
             self.quorum.driver.spawn({
                 let result = Arc::clone(&result);
                 async move { quorum.extend(&leases, give_up, &result).await }
             });
+
             Ok((started, result.take().await?))
         })
     }
@@ -195,6 +205,7 @@ impl Store for QuorumStore {
     fn status(&self) -> Status {
         let servers = self.quorum.members.links.iter().map(|link| &link.server);
         let limits = servers.clone().map(|server| server.capabilities.sharding.leases_per_script());
+
         Status {
             leases_per_request: limits.min().unwrap_or(1),
             connections: servers.map(|server| server.connections()).sum(),

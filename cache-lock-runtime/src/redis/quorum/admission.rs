@@ -50,10 +50,13 @@ impl Registered {
         if self.run_id.as_ref() == Some(&run_id) {
             return;
         }
+
         let ran_beside_the_old =
             self.ran_until.is_some_and(|last| uptime > (now - last).as_secs() as i64 + 1);
         self.has_moved = self.run_id.is_some() && (ran_beside_the_old || was_replica(info));
-        (self.run_id, self.first_seen) = (Some(run_id), Some(now));
+
+        self.run_id = Some(run_id);
+        self.first_seen = Some(now);
     }
 
     /// How long the server still has to stay out.
@@ -61,8 +64,10 @@ impl Registered {
         // The uptime is a difference of whole seconds, so it may be up to a second too high.
         let wait = if wait.is_zero() { wait } else { wait + Duration::from_secs(1) };
         let since_start = wait.saturating_sub(Duration::from_secs(uptime.try_into().unwrap_or(0)));
+
         // This bound also holds if the server's clock is set back, which lowers its uptime.
         let since_seen = self.first_seen.map_or(wait, |seen| seen + wait - now);
+
         if self.has_moved { since_seen } else { since_seen.min(since_start) }
     }
 }
@@ -105,16 +110,22 @@ impl Register {
     /// The estimate falls at once and rises slowly, since most long round trips come from a busy
     /// machine.
     pub(super) fn note_reply(&self, server: usize, sent_at: Instant) {
-        let (now, server) = (Instant::now(), &mut self.servers.lock()[server]);
-        let (last, sample) = (server.round_trip, now - sent_at);
+        let now = Instant::now();
+        let server = &mut self.servers.lock()[server];
+
+        let last = server.round_trip;
+        let sample = now - sent_at;
         server.round_trip = if last.is_zero() { sample } else { sample.min(last + last / 64) };
     }
 
     fn admit(&self, server: usize, info: &InfoDict) -> Result<(), BackendError> {
         let refused =
             |message: String| Err(BackendError::new(BackendErrorKind::Configuration, message));
+
         let mut servers = self.servers.lock();
-        (servers[server].is_waiting, servers[server].is_misnamed) = (false, false);
+        servers[server].is_waiting = false;
+        servers[server].is_misnamed = false;
+
         // Valkey has its own name for the field.
         let mode = info.get::<String>("redis_mode").or_else(|| info.get("server_mode"));
         if let Some(mode @ ("cluster" | "sentinel")) = mode.as_deref() {
@@ -123,16 +134,19 @@ impl Register {
                 "the server runs in {mode} mode; a quorum needs independent servers without failover"
             ));
         }
+
         if info.get::<String>("role").is_some_and(|role| role != "master") {
             return refused(
                 "the server is a replica; a quorum needs independent servers".to_owned(),
             );
         }
-        let (Some(run_id), Some(uptime)) =
-            (info.get::<String>("run_id"), info.get::<i64>("uptime_in_seconds"))
-        else {
+
+        let run_id = info.get::<String>("run_id");
+        let uptime = info.get::<i64>("uptime_in_seconds");
+        let (Some(run_id), Some(uptime)) = (run_id, uptime) else {
             return refused("`INFO` lacks `run_id` or `uptime_in_seconds`, which a quorum needs; connect without a proxy".to_owned());
         };
+
         let is_same = |(number, other): &(usize, &Registered)| {
             *number != server && other.run_id.as_ref() == Some(&run_id)
         };
@@ -143,16 +157,23 @@ impl Register {
             );
             servers[server].is_misnamed = true;
             // Otherwise two servers that have swapped their addresses would keep each other out.
-            servers[server].run_id.iter_mut().for_each(String::clear);
+            if let Some(old_id) = &mut servers[server].run_id {
+                old_id.clear();
+            }
             return refused(message);
         }
-        let (wait, now, server) = (self.restart_wait, Instant::now(), &mut servers[server]);
+
+        let now = Instant::now();
+        let server = &mut servers[server];
         server.note_run(run_id, info, uptime, now);
+
+        let wait = self.restart_wait;
         let remaining = server.remaining(wait, uptime, now);
         server.is_waiting = !remaining.is_zero();
         if !server.is_waiting {
             return Ok(());
         }
+
         let seconds = remaining.as_millis().div_ceil(1000);
         let message = format!(
             "the server has just started, and grants no lock for another {seconds}s, until any lease that it may have \
@@ -179,25 +200,28 @@ impl Admission for Entry {
                 let message = "a lock cannot be released without `GET`; add the ACL rule `+get`";
                 return Err(BackendError::new(BackendErrorKind::Denied, message));
             }
+
             let sent_at = Instant::now();
-            let reply =
-                session.connection.request(&cmd("INFO")).await.map_err(|error| match is_denied(
-                    &error,
-                ) {
-                    true => BackendError::new(
-                        BackendErrorKind::Denied,
-                        "a quorum needs `INFO` to detect restarts; add the ACL rule `+info`",
-                    ),
-                    false => describe(error),
-                })?;
+            let reply = session.connection.request(&cmd("INFO")).await.map_err(|error| {
+                if is_denied(&error) {
+                    let message =
+                        "a quorum needs `INFO` to detect restarts; add the ACL rule `+info`";
+                    BackendError::new(BackendErrorKind::Denied, message)
+                } else {
+                    describe(error)
+                }
+            })?;
             let info = InfoDict::from_redis_value(reply).unwrap_or_else(|_| InfoDict::new(""));
+
             self.register.admit(self.server, &info)?;
             self.register.note_reply(self.server, sent_at);
+
             let limit = info.get::<u64>("maxmemory").filter(|limit| *limit > 0);
             if limit.is_some() && info.get("used_memory") > limit {
                 let server = self.register.servers.lock()[self.server].name.clone();
                 log::warn!(server, "a server of the quorum is out of memory");
             }
+
             Ok(())
         })
     }

@@ -29,9 +29,11 @@ const STARTING: usize = 16;
 /// An acquisition, and its share of the gauge of queued requests.
 type Queued = (Arc<dyn Acquisition>, Counted);
 
-/// This many polls may always run at once. One more may for each such part of a round trip, up to
-/// half of the limit.
-const POLLS: (usize, Duration) = (8, Duration::from_micros(250));
+/// This many polls may always run at once.
+const MIN_POLLS: usize = 8;
+
+/// One more poll may run for each such interval in a round trip, up to half of `LIMIT`.
+const POLL_SPACING: Duration = Duration::from_micros(250);
 
 #[derive(Default)]
 pub(super) struct Backlog {
@@ -60,10 +62,14 @@ impl Backlog {
             return None;
         }
 
-        let next = match self.queues.releasing.pop_front().or_else(|| self.next_caller(now)) {
-            Some(next) => next,
-            None if self.running_polls < most_polls => self.queues.polls.pop_front()?,
-            None => return None,
+        let next = if let Some(releasing) = self.queues.releasing.pop_front() {
+            releasing
+        } else if let Some(caller) = self.next_caller(now) {
+            caller
+        } else if self.running_polls < most_polls {
+            self.queues.polls.pop_front()?
+        } else {
+            return None;
         };
 
         self.starting += 1;
@@ -136,8 +142,8 @@ impl Quorum {
     }
 
     fn start_next(self: &Arc<Self>) {
-        let in_flight = self.members.round_trip().div_duration_f64(POLLS.1) as usize;
-        let most_polls = (POLLS.0 + in_flight).min(LIMIT / 2);
+        let in_flight = self.members.round_trip().div_duration_f64(POLL_SPACING) as usize;
+        let most_polls = (MIN_POLLS + in_flight).min(LIMIT / 2);
         let now = Instant::now();
 
         loop {

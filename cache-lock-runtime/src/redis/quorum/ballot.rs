@@ -45,6 +45,7 @@ impl Seat {
             };
             self.refusal = Some(failure.clone().into_error()).filter(is_lasting);
         }
+
         match (&exchange.reply, Order::after(exchange)) {
             (Ok(reply), _) => {
                 self.may_hold |= *reply != Value::Nil && read_rival(reply).is_none();
@@ -99,14 +100,16 @@ impl Ballots {
     pub(super) fn remove(&self, key: &LockKey, token: &OwnerToken) -> Option<Ballot> {
         let mut ballots = self.0.lock();
         let of_key = ballots.get_mut(key)?;
-        let (_, ballot) =
-            of_key.swap_remove(of_key.iter().position(|(holder, _)| holder == token)?);
+        let position = of_key.iter().position(|(holder, _)| holder == token)?;
+        let (_, ballot) = of_key.swap_remove(position);
+
         if of_key.is_empty() {
             ballots.remove(key);
         }
         if ballots.is_empty() {
             ballots.shrink_to(CAPACITY);
         }
+
         Some(ballot)
     }
 }

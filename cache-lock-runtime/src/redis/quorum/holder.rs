@@ -37,11 +37,9 @@ impl Quorum {
         record: &[u8],
     ) -> Result<Option<FencingToken>, BackendError> {
         let lifetime = self.settings.fence_lifetime;
-        let fence = self
-            .on_each(&Call::revoke(key, record, 0, lifetime))
-            .await?
-            .into_iter()
-            .fold(0, i64::max);
+        let fences = self.on_each(&Call::revoke(key, record, 0, lifetime)).await?;
+        let fence = fences.into_iter().fold(0, i64::max);
+
         let call = Call::revoke(key, record, fence, lifetime);
         for round in 0..ROUNDS {
             if self.on_each(&call).await?.iter().all(|deleted| *deleted == 0) {
@@ -49,13 +47,15 @@ impl Quorum {
             }
             self.driver.sleep_until(Instant::now() + REPAIR + self.members.round_trip() * 2).await;
         }
+
         let message = "the holder keeps restoring its lock; try again";
         Err(BackendError::new(BackendErrorKind::Unavailable, message))
     }
 
-    /// Returns the numbers with which at least a majority has replied.
+    /// Sends a call to the servers, and returns their integer replies. Fails without a majority.
     async fn on_each(&self, call: &Call) -> Result<Vec<i64>, BackendError> {
-        let (members, give_up) = (&self.members, Instant::now() + self.settings.attempt);
+        let members = &self.members;
+        let give_up = Instant::now() + self.settings.attempt;
         let send = |server: usize| async move {
             let reply = members.links[server].call(call.clone(), Priority::Release, give_up).await;
             let number = reply.and_then(|reply| match reply.value {
@@ -64,12 +64,18 @@ impl Quorum {
             });
             number.map_err(|error| members.locate(server, error))
         };
+
         let mut replies: FuturesUnordered<_> =
             members.to_ask(Instant::now()).into_iter().map(send).collect();
-        let (mut numbers, mut errors) = (Vec::new(), Vec::new());
+        let mut numbers = Vec::new();
+        let mut errors = Vec::new();
         while let Some(reply) = replies.next().await {
-            reply.map_or_else(|error| errors.push(error), |number| numbers.push(number));
+            match reply {
+                Ok(number) => numbers.push(number),
+                Err(error) => errors.push(error),
+            }
         }
+
         if numbers.len() < members.majority() {
             Err(members.summarize(errors))
         } else {
@@ -93,8 +99,11 @@ impl Quorum {
             });
             found.map_err(|error| members.locate(server, error))
         };
+
         let mut replies: FuturesUnordered<_> = (0..members.len()).map(read).collect();
-        let (mut records, mut errors, mut most_alike) = (Vec::<FoundRecord>::new(), Vec::new(), 0);
+        let mut records = Vec::<FoundRecord>::new();
+        let mut errors = Vec::new();
+        let mut most_alike = 0;
         while let Some(reply) = replies.next().await {
             match reply {
                 Ok(Some(mut record)) => {
@@ -110,10 +119,13 @@ impl Quorum {
                 Ok(None) => {}
                 Err(error) => errors.push(error),
             }
-            if most_alike + replies.len() + errors.len() < members.majority() {
+
+            let most_possible = most_alike + replies.len() + errors.len();
+            if most_possible < members.majority() {
                 return Ok(None);
             }
         }
+
         Err(members.summarize(errors))
     }
 }

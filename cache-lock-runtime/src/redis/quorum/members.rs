@@ -64,23 +64,18 @@ impl Members {
         let presence = Mutex::new(vec![Presence::Responsive; names.len()]);
         let is_refusing = names.iter().map(|_| AtomicBool::new(false)).collect();
         let register = Register::new(names.into_iter(), restart_wait);
+
         let link = |(number, address)| {
             let mut server = server(address, settings, &tokens);
             server.admission = Some(register.admission(number));
             Arc::new(Link::new(server, Arc::clone(driver), events.clone(), None))
         };
-        Self {
-            links: addresses.into_iter().enumerate().map(link).collect(),
-            name,
-            register,
-            presence,
-            is_refusing,
-            tokens,
-            events,
-        }
+        let links = addresses.into_iter().enumerate().map(link).collect();
+
+        Self { links, name, register, presence, is_refusing, tokens, events }
     }
 
-    /// New links without the check of their connections.
+    /// New links whose connections skip the admission check.
     pub(super) fn unchecked_links(&self, driver: &Arc<Driver>) -> impl Iterator<Item = Arc<Link>> {
         self.links.iter().map(|link| {
             let server =
@@ -130,21 +125,24 @@ impl Members {
     /// operator would not notice.
     pub(super) fn note_refusal(&self, server: usize, refusal: Option<&BackendError>) {
         let has_warned = self.is_refusing[server].swap(refusal.is_some(), Ordering::Relaxed);
-        if let Some(error) = refusal.filter(|_| !has_warned) {
+        if !has_warned && let Some(error) = refusal {
             log::warn!(server = self.links[server].server.name(), %error, "a server of the quorum refuses locks");
         }
     }
 
     /// The servers that respond, and the others. Logs the changes.
     pub(super) fn survey(&self, now: Instant) -> (PerServer<usize>, PerServer<usize>) {
+        let is_responsive = |server: &usize| {
+            let stalled_after = STALLED + self.register.round_trip(*server) * 2;
+            self.links[*server].is_responsive(now - stalled_after)
+        };
         let (responsive, others): (PerServer<_>, PerServer<_>) =
-            (0..self.len()).partition(|server| {
-                self.links[*server]
-                    .is_responsive(now - (STALLED + self.register.round_trip(*server) * 2))
-            });
+            (0..self.len()).partition(is_responsive);
+
         for (server, presence) in self.presence.lock().iter_mut().enumerate() {
             presence.update(responsive.contains(&server), now, self.links[server].server.name());
         }
+
         (responsive, others)
     }
 
@@ -155,6 +153,7 @@ impl Members {
         if responsive.len() < self.majority() {
             return (0..self.len()).collect();
         }
+
         for link in others.into_iter().map(|server| &self.links[server]) {
             link.keep_trying_until(now + link.server.settings.attempt);
         }
@@ -168,13 +167,15 @@ impl Members {
     /// One error for the failures of several servers. It is permanent only if the permanent ones
     /// alone prevent a majority.
     pub(super) fn summarize(&self, errors: Vec<BackendError>) -> BackendError {
-        let is_permanent =
-            self.is_blocking(errors.iter().filter(|error| !error.is_transient()).count());
+        let permanent_errors = errors.iter().filter(|error| !error.is_transient()).count();
+        let is_permanent = self.is_blocking(permanent_errors);
+
         let cause = errors.iter().find(|error| error.is_transient() != is_permanent);
         let kind = cause.map_or(BackendErrorKind::Unavailable, BackendError::kind);
         let cause = cause
             .or(errors.first())
             .map_or_else(|| "the servers disagree".to_owned(), ToString::to_string);
+
         no_majority(kind, self.len(), &cause)
     }
 
@@ -188,10 +189,12 @@ impl Members {
         let connect =
             move |server: usize| async move { (server, self.links[server].connect(give_up).await) };
         let mut results: FuturesUnordered<_> = (0..self.len()).map(connect).collect();
-        let (mut errors, mut reached) = (Vec::new(), 0);
+
+        let mut errors = Vec::new();
+        let mut reached = 0;
         let mut silent = Vec::from_iter(0..self.len());
-        while let Some(Some((server, result))) =
-            driver.within(give_up + STALLED, results.next()).await
+        while let Some((server, result)) =
+            driver.within(give_up + STALLED, results.next()).await.flatten()
         {
             silent.retain(|other| *other != server);
             match result.map_err(|error| self.locate(server, error)) {
@@ -203,18 +206,22 @@ impl Members {
                 Err(error) => log::warn!(%error, "a server of the quorum is not ready yet"),
                 Ok(()) => {}
             }
+
             reached += 1;
             if reached == self.majority() {
                 // A silent minority must not hold up the start for long.
                 give_up = give_up.min(Instant::now() + self.links[server].server.settings.attempt);
             }
         }
+
         let silence =
             BackendError::new(BackendErrorKind::Unavailable, "the server did not respond");
         errors.extend(silent.into_iter().map(|server| self.locate(server, silence.clone())));
+
         if reached < self.majority() {
             return Err(self.summarize(errors));
         }
+
         if reached < self.len() {
             let error = Vec::from_iter(errors.iter().map(ToString::to_string)).join("; ");
             log::warn!(
@@ -224,6 +231,7 @@ impl Members {
                 "some servers of the quorum cannot be used"
             );
         }
+
         Ok(())
     }
 }

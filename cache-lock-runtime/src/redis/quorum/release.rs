@@ -19,7 +19,9 @@ use crate::{
 
 impl Quorum {
     pub(super) fn release(&self, release: &Arc<dyn Release>) {
-        let (key, request) = (release.key(), release.request());
+        let key = release.key();
+        let request = release.request();
+
         match self.held.remove(key, &request.token) {
             Some(ballot) => self.release_ballot(key, request, ballot, Some(Arc::clone(release))),
             // A pass has released the token, or a renewal has found it gone.
@@ -48,6 +50,7 @@ impl Quorum {
                 self.members.note_refusal(server, seat.refusal.as_ref());
             }
         }
+
         let is_needed = |seat: &Seat| seat.may_hold || !seat.open.is_empty();
         let outcomes = Outcomes {
             pending: ballot.iter().filter(|seat| is_needed(seat)).count(),
@@ -65,15 +68,16 @@ impl Quorum {
             driver: Arc::clone(&self.driver),
             _running: self.driver.running(),
         });
-        for (seat, link) in
-            ballot.into_iter().zip(&self.members.links).filter(|(seat, _)| is_needed(seat))
-        {
-            let state = Mutex::new((seat, false));
-            link.release(&[Arc::new(ServerRelease {
-                ending: Arc::clone(&ending),
-                link: Arc::clone(link),
-                state,
-            })]);
+
+        for (seat, link) in ballot.into_iter().zip(&self.members.links) {
+            if !is_needed(&seat) {
+                continue;
+            }
+
+            let state = Mutex::new(ServerState { seat, has_failed: false });
+            let release =
+                ServerRelease { ending: Arc::clone(&ending), link: Arc::clone(link), state };
+            link.release(&[Arc::new(release)]);
         }
     }
 }
@@ -90,7 +94,7 @@ struct Ending {
     _running: Running,
 }
 
-/// Numbers of servers.
+/// How many servers have reached each stage of the release.
 #[derive(Default)]
 struct Outcomes {
     /// The release has not completed.
@@ -109,10 +113,11 @@ struct Outcomes {
 }
 
 impl Outcomes {
-    /// How many servers are as the request wants them. A kept lock needs records, and a released
-    /// one needs their absence.
+    /// How many servers are in the requested state. A kept lock needs records, and a released one
+    /// needs their absence.
     fn done(&self, request: &ReleaseRequest) -> usize {
-        self.released + self.unknown + if request.keeps.is_some() { 0 } else { self.without_record }
+        let with_record = self.released + self.unknown;
+        if request.keeps.is_some() { with_record } else { with_record + self.without_record }
     }
 
     fn outcome(&self, request: &ReleaseRequest, majority: usize) -> Option<ReleaseOutcome> {
@@ -120,10 +125,14 @@ impl Outcomes {
         // The servers' records expire at different times, so another holder may have a majority
         // while a minority still has one.
         let was_held = request.in_time || self.released + self.unknown >= majority;
-        match (was_held && self.done(request) >= majority, self.released, self.unknown) {
-            (true, 1.., _) => Some(ReleaseOutcome::Released),
-            (true, 0, 1..) => Some(ReleaseOutcome::Unknown),
-            _ => has_replies.then_some(ReleaseOutcome::AlreadyExpired),
+        let has_succeeded = was_held && self.done(request) >= majority;
+
+        if has_succeeded && self.released > 0 {
+            Some(ReleaseOutcome::Released)
+        } else if has_succeeded && self.unknown > 0 {
+            Some(ReleaseOutcome::Unknown)
+        } else {
+            has_replies.then_some(ReleaseOutcome::AlreadyExpired)
         }
     }
 }
@@ -132,8 +141,14 @@ impl Outcomes {
 struct ServerRelease {
     ending: Arc<Ending>,
     link: Arc<Link>,
-    /// The server's seat, and whether the release has failed before.
-    state: Mutex<(Seat, bool)>,
+    state: Mutex<ServerState>,
+}
+
+#[derive(Default)]
+struct ServerState {
+    seat: Seat,
+    /// The release has failed at least once.
+    has_failed: bool,
 }
 
 impl Release for ServerRelease {
@@ -146,7 +161,8 @@ impl Release for ServerRelease {
     }
 
     fn failed(&self, error: &BackendError) {
-        if !mem::replace(&mut self.state.lock().1, true) {
+        let had_failed = mem::replace(&mut self.state.lock().has_failed, true);
+        if !had_failed {
             let error = error.clone().at("server", self.link.server.name());
             self.ending.update(|outcomes| {
                 outcomes.failing += 1;
@@ -156,11 +172,13 @@ impl Release for ServerRelease {
     }
 
     fn complete(&self, outcome: Option<ReleaseOutcome>) {
-        let (seat, has_failed) = mem::take(&mut *self.state.lock());
+        let ServerState { seat, has_failed } = mem::take(&mut *self.state.lock());
+
         // Without an outcome, the server has been unreachable until the record expired.
         if let Some(outcome) = outcome {
             self.take_back(seat, outcome == ReleaseOutcome::Released);
         }
+
         self.ending.update(|outcomes| {
             outcomes.pending -= 1;
             outcomes.failing -= usize::from(has_failed);
@@ -175,24 +193,28 @@ impl Release for ServerRelease {
 }
 
 impl Ending {
-    /// Records one server's news, and notifies the caller once a majority is done or cannot be
+    /// Records one server's result, and notifies the caller once a majority is done or cannot be
     /// reached.
     fn update(&self, change: impl FnOnce(&mut Outcomes)) {
         let mut outcomes = self.outcomes.lock();
         change(&mut outcomes);
+
         let outcome = outcomes.outcome(&self.request, self.majority);
         let done = outcomes.done(&self.request);
-        let is_stuck =
-            done + outcomes.pending - outcomes.failing < self.majority && outcomes.failing > 0;
+        let reachable = done + outcomes.pending - outcomes.failing;
+        let is_stuck = reachable < self.majority && outcomes.failing > 0;
+
         if done >= self.majority || outcomes.pending == 0 {
             let caller = outcomes.caller.take();
             drop(outcomes);
-            caller.inspect(|caller| caller.complete(outcome));
-        } else if is_stuck
-            && let Some(caller) = outcomes.caller.clone()
-            && let Some(cause) = outcomes.error.take()
-        {
+
+            if let Some(caller) = caller {
+                caller.complete(outcome);
+            }
+        } else if is_stuck && let Some(caller) = outcomes.caller.clone() {
+            let Some(cause) = outcomes.error.take() else { return };
             drop(outcomes);
+
             let error = no_majority(cause.kind(), self.servers, &cause.to_string());
             log::warn!(
                 warning = warning::NOT_RELEASED, key = %self.key, %error,
@@ -209,14 +231,19 @@ impl ServerRelease {
     fn take_back(&self, mut seat: Seat, was_released: bool) {
         seat.may_hold = false;
         seat.collect();
-        if seat.open.is_empty() && seat.unanswered.is_none() && (was_released || !seat.may_hold) {
+
+        let is_answered = seat.open.is_empty() && seat.unanswered.is_none();
+        if is_answered && (was_released || !seat.may_hold) {
             return;
         }
-        let (ending, link) = (Arc::clone(&self.ending), Arc::clone(&self.link));
+
+        let ending = Arc::clone(&self.ending);
+        let link = Arc::clone(&self.link);
         self.ending.driver.spawn(async move {
             for request in mem::take(&mut seat.open) {
                 seat.note(&request.exchange().await);
             }
+
             // A vote that was resent with its script's text may have been executed after the
             // release.
             let overtaken = (seat.may_hold && !was_released).then_some(Order::Executed);

@@ -38,32 +38,42 @@ impl Quorum {
         let extend = |server: usize| async move {
             (server, members.links[server].extend(leases, Deadline::at(give_up)).await)
         };
+
         let now = Instant::now();
         members.survey(now);
         let mut replies: FuturesUnordered<_> = (0..members.len()).map(extend).collect();
-        let (mut counts, mut errors, mut replied) =
-            (vec![Count::default(); leases.len()], Vec::new(), 0);
+
         // A silent server must leave time for the next renewal, which counts the repaired records.
-        let (mut result, halfway) = (Some(result), now + (give_up - now) / 2);
+        let halfway = now + (give_up - now) / 2;
+
+        let mut counts = vec![Count::default(); leases.len()];
+        let mut errors = Vec::new();
+        let mut replied = 0;
+        let mut is_delivered = false;
         let outcomes =
             |counts: &[Count]| Vec::from_iter(counts.iter().map(|count| self.outcome(count)));
+
         while !replies.is_empty() {
-            let next = match result.is_some() && replied >= members.majority() {
-                true => self.driver.within(halfway, replies.next()).await.flatten(),
-                false => replies.next().await,
+            let next = if !is_delivered && replied >= members.majority() {
+                self.driver.within(halfway, replies.next()).await.flatten()
+            } else {
+                replies.next().await
             };
             let Some((server, reply)) = next else {
-                result.take().inspect(|result| result.put(Ok(outcomes(&counts))));
+                if !is_delivered {
+                    result.put(Ok(outcomes(&counts)));
+                    is_delivered = true;
+                }
                 continue;
             };
+
             match reply {
                 Ok((sent_at, extended)) => {
                     members.register.note_reply(server, sent_at);
                     replied += 1;
-                    counts
-                        .iter_mut()
-                        .zip(extended)
-                        .for_each(|(count, extended)| count.add(server, extended));
+                    for (count, extended) in counts.iter_mut().zip(extended) {
+                        count.add(server, extended);
+                    }
                 }
                 Err(error) => {
                     // Once the link has reconnected, all leases are renewed, and so repaired.
@@ -74,17 +84,20 @@ impl Quorum {
             if replied < members.majority() {
                 continue;
             }
-            leases
-                .iter()
-                .zip(&mut counts)
-                .for_each(|(lease, count)| self.repair_or_end(lease, count));
+
+            for (lease, count) in leases.iter().zip(&mut counts) {
+                self.repair_or_end(lease, count);
+            }
+
             let outcomes = outcomes(&counts);
             let is_final = replies.is_empty() || !outcomes.contains(&Extended::Unconfirmed);
-            if let Some(result) = result.take_if(|_| is_final) {
+            if is_final && !is_delivered {
                 result.put(Ok(outcomes));
+                is_delivered = true;
             }
         }
-        if let Some(result) = result {
+
+        if !is_delivered {
             result.put(Err(members.summarize(errors)));
         }
     }
@@ -104,18 +117,20 @@ impl Quorum {
         if self.outcome(count) == Extended::Gone {
             // The holder sends no release for a lease that is gone, but a minority may still have
             // its record.
-            return self
-                .end(key, &ReleaseRequest::new(token.clone(), *expire, Instant::now() + *expire));
+            let release = ReleaseRequest::new(token.clone(), *expire, Instant::now() + *expire);
+            self.end(key, &release);
+            return;
         }
+
         for server in count.to_repair.drain(..) {
             let repair = Call::set(key, token, (*expire).max(Duration::from_millis(1)));
             self.held.update(key, token, |ballot| {
-                ballot[server].collect();
-                ballot[server].open.push(self.members.links[server].submit_call(
-                    repair,
-                    Priority::Urgent,
-                    self.settings.attempt,
-                ));
+                let seat = &mut ballot[server];
+                seat.collect();
+
+                let link = &self.members.links[server];
+                let request = link.submit_call(repair, Priority::Urgent, self.settings.attempt);
+                seat.open.push(request);
             });
         }
     }

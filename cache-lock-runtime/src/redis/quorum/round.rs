@@ -67,6 +67,7 @@ impl Tally {
     fn add(&mut self, server: usize, exchange: Exchange) -> Result<(), BackendError> {
         self.is_broken |= matches!(exchange.reply, Err(Failure::Closed(_)));
         let reply = exchange.reply.map_err(Failure::into_error)?;
+
         match (read_acquired(&reply, exchange.sent_at), read_rival(&reply)) {
             (Some(AcquireResponse::Acquired { fencing_tokens, sent_at, .. }), _) => {
                 let (tokens, first) = self.grant.unwrap_or((fencing_tokens, sent_at));
@@ -82,6 +83,7 @@ impl Tally {
             }
             _ => return Err(unexpected(&reply)),
         }
+
         Ok(())
     }
 
@@ -127,7 +129,10 @@ impl Quorum {
     /// round.
     pub(super) async fn run(&self, round: Round<'_>, tally: &mut Tally, ballot: &mut Ballot) {
         let Round { call, poll, first, fall_back, give_up, old } = round;
-        let (members, majority, now) = (&self.members, self.members.majority(), Instant::now());
+        let members = &self.members;
+        let majority = members.majority();
+        let now = Instant::now();
+
         let read_for =
             |server| poll.filter(|(voters, _)| !voters.contains(server)).map(|(_, read)| read);
         let is_voter = |server| read_for(server).is_none();
@@ -135,10 +140,12 @@ impl Quorum {
             let call = read_for(server).unwrap_or(call);
             members.links[server].submit_call(call.clone(), Priority::Acquisition, give_up - now)
         };
+
         let sent: PerServer<_> = members.links.iter().map(|_| OnceLock::new()).collect();
         for server in first {
             sent[server].get_or_init(|| submit(server, now));
         }
+
         let reply = |server: usize| {
             let sent = &sent[server];
             async move {
@@ -150,23 +157,26 @@ impl Quorum {
             }
         };
 
-        let (mut replied, mut end) = (PerServer::new(), None);
+        let mut replied = PerServer::new();
+        let mut end = None;
         let undecided = (0..members.len()).filter(|server| !tally.granted.contains(server));
         let mut replies: FuturesUnordered<_> = undecided.map(reply).collect();
+
         while tally.granted.len() < majority
             && tally.rival_with(majority, old).is_none()
             && tally.replies() + replies.len() >= majority
         {
-            let owing = (0..members.len())
+            let awaited = (0..members.len())
                 .filter(|server| sent[*server].get().is_some() && !replied.contains(server));
-            if tally.granted.len() + tally.free >= majority && !owing.clone().any(is_voter) {
+            let is_free = tally.granted.len() + tally.free >= majority;
+            if is_free && !awaited.clone().any(is_voter) {
                 break;
             }
 
             let next = if tally.replies() < majority {
                 replies.next().await
             } else if let Some(farthest) =
-                owing.map(|server| members.register.round_trip(server)).max()
+                awaited.map(|server| members.register.round_trip(server)).max()
             {
                 let end =
                     *end.get_or_insert_with(|| Instant::now().max(now + farthest * 2) + STRAGGLERS);
@@ -175,6 +185,7 @@ impl Quorum {
                 None
             };
             let Some((server, exchange)) = next else { break };
+
             replied.push(server);
             if exchange.reply.is_ok() {
                 members.register.note_reply(server, exchange.sent_at);
@@ -187,6 +198,7 @@ impl Quorum {
             }
         }
         drop(replies);
+
         for (server, sent) in sent.into_iter().enumerate() {
             if is_voter(server) && !replied.contains(&server) {
                 ballot[server].open.extend(sent.into_inner());

@@ -43,6 +43,7 @@ impl Quorum {
     async fn attempt(&self, request: &AcquireRequest) -> Response {
         let AcquireRequest { key, token, expire, .. } = request;
         let ended = || ReleaseRequest::new(token.clone(), *expire, Instant::now() + *expire);
+
         match &request.kind {
             RequestKind::Pass(old) => {
                 self.end(key, old);
@@ -68,20 +69,22 @@ impl Quorum {
         };
         let has_voted = request.last_seen.is_none() || !tally.granted.is_empty();
 
-        let response = match tally.grant.filter(|_| tally.granted.len() >= self.members.majority())
-        {
-            Some(grant) => self.win(request, &tally, grant).await,
-            None => self.lose(request, tally),
+        let has_majority = tally.granted.len() >= self.members.majority();
+        let response = match tally.grant {
+            Some(grant) if has_majority => self.win(request, &tally, grant).await,
+            _ => self.lose(request, tally),
         };
         match response {
             Ok(AcquireResponse::Acquired { .. }) => self.held.insert(key, token, ballot),
             _ => self.release_ballot(key, &ended(), ballot, None),
         }
+
         if has_voted && matches!(response, Ok(AcquireResponse::Undecided(_))) {
             // The winner of the tie needs a round trip to take the released votes.
             let pause = self.members.round_trip().mul_f64(1.0 + fastrand::f64());
             self.driver.sleep_until(Instant::now() + pause).await;
         }
+
         response
     }
 
@@ -92,6 +95,7 @@ impl Quorum {
     fn round<'a>(&self, request: &'a AcquireRequest, call: &'a Call) -> Round<'a> {
         let now = Instant::now();
         let (fall_back, give_up) = self.deadlines(request, now);
+
         Round {
             call,
             poll: None,
@@ -145,8 +149,10 @@ impl Quorum {
         let mut round = self.round(request, &call);
         round.first.retain(|server| !tally.granted.contains(server));
 
-        let (majority, give_up, old) = (self.members.majority(), round.give_up, round.old);
+        let majority = self.members.majority();
+        let Round { give_up, old, .. } = round;
         self.run(round, &mut tally, ballot).await;
+
         for pause in TIE_PAUSES {
             let is_split = tally.granted.len() < majority
                 && tally.replies() >= majority
@@ -160,14 +166,12 @@ impl Quorum {
             // A pass may only have met its own old record.
             tally.was_tied = old.is_none();
             self.driver.sleep_until(start).await;
+
             let first = tally.rivals.drain(..).map(|rival| rival.server).collect();
-            self.run(
-                Round { call: &call, poll: None, first, fall_back: give_up, give_up, old },
-                &mut tally,
-                ballot,
-            )
-            .await;
+            let round = Round { call: &call, poll: None, first, fall_back: give_up, give_up, old };
+            self.run(round, &mut tally, ballot).await;
         }
+
         tally
     }
 
@@ -175,7 +179,9 @@ impl Quorum {
     /// shortly before its caller gives up, so that the caller gets an error that names a server.
     fn deadlines(&self, request: &AcquireRequest, now: Instant) -> (Instant, Instant) {
         let timeout = attempt(self.settings.attempt, request.expire);
-        (now + STALLED.min(timeout / 4), now + (timeout - timeout / 10))
+        let fall_back = now + STALLED.min(timeout / 4);
+        let give_up = now + (timeout - timeout / 10);
+        (fall_back, give_up)
     }
 
     async fn win(
@@ -188,6 +194,7 @@ impl Quorum {
             let raised = self.raise(request, &tally.granted, fencing_tokens).await;
             raised.map_err(|error| AcquireError { error, fate: Fate::Unanswered })?;
         }
+
         // A rival needs up to a round trip to find the lock free, and another to vote.
         let distance = self.members.round_trip() * 5 / 2;
         Ok(AcquireResponse::Acquired {
@@ -228,18 +235,22 @@ impl Quorum {
         let members = &self.members;
         let call = &Call::raise(request, tokens.highest(), self.settings.fence_lifetime);
         let (fall_back, give_up) = self.deadlines(request, Instant::now());
+
         let raise = |server: usize| async move {
             if !granted.contains(&server) {
                 self.driver.sleep_until(fall_back).await;
             }
+
             let reply = members.links[server].call(call.clone(), Priority::Release, give_up).await;
             let raised = reply.and_then(|reply| {
-                is_raised(&reply.value).then_some(()).ok_or_else(BackendError::unconfirmed)
+                if is_raised(&reply.value) { Ok(()) } else { Err(BackendError::unconfirmed()) }
             });
             raised.map_err(|error| members.locate(server, error))
         };
+
         let mut replies: FuturesUnordered<_> = (0..members.len()).map(raise).collect();
-        let (mut raised, mut errors) = (0, Vec::new());
+        let mut raised = 0;
+        let mut errors = Vec::new();
         while raised < members.majority() && !members.is_blocking(errors.len()) {
             match replies.next().await {
                 Some(Ok(())) => raised += 1,
@@ -247,6 +258,7 @@ impl Quorum {
                 None => break,
             }
         }
+
         if raised < members.majority() { Err(members.summarize(errors)) } else { Ok(()) }
     }
 }
