@@ -13,7 +13,7 @@ mod route;
 mod tests;
 pub(crate) mod wire;
 
-use std::{borrow::Cow, fmt, future::poll_fn, iter, sync::Arc};
+use std::{borrow::Cow, fmt, future::poll_fn, slice, sync::Arc};
 
 use redis::{Cmd, Value};
 use tokio::sync::mpsc;
@@ -88,8 +88,9 @@ impl RedisStore {
     ) -> Self {
         let Parsed { endpoint, sentinels, seeds } = parsed;
         let (sender, events) = mpsc::unbounded_channel();
-        let nodes =
-            Nodes::new(Server::new(endpoint, settings, tokens), seeds, Arc::clone(&driver), sender);
+        let server = Server::new(endpoint, settings, tokens);
+        let nodes = Nodes::new(server, seeds, Arc::clone(&driver), sender);
+
         Self { nodes, sentinels, driver, events: Mutex::new(events) }
     }
 
@@ -99,12 +100,9 @@ impl RedisStore {
         command: Cmd,
         give_up: Instant,
     ) -> Result<Value, BackendError> {
-        Ok(self
-            .nodes
-            .link("")
-            .call(Call::plain(command), Priority::Acquisition, give_up)
-            .await?
-            .value)
+        let link = self.nodes.any();
+        let reply = link.call(Call::plain(command), Priority::Acquisition, give_up).await?;
+        Ok(reply.value)
     }
 
     /// Returns each sentinel's address, and its reply to `SENTINEL <command> <service>`.
@@ -123,9 +121,11 @@ impl RedisStore {
         let link = self.nodes.any();
         link.connect(give_up).await?;
         link.watch();
+
         while link.pushes() == Pushes::Possible && Instant::now() < give_up {
             self.driver.sleep_until(Instant::now() + std::time::Duration::from_millis(1)).await;
         }
+
         Ok(link.pushes() == Pushes::Live)
     }
 
@@ -169,15 +169,17 @@ impl Deployment for RedisStore {
         give_up: Instant,
     ) -> BoxFuture<'_, (Vec<ServerHandle>, Option<BackendError>)> {
         Box::pin(async move {
-            let (all, error) = self.nodes.all(give_up).await;
-            let handles = iter::zip(all, [false, true]).flat_map(|(links, is_replica)| {
-                links.into_iter().map(move |link| ServerHandle {
-                    link,
-                    nodes: Some(Arc::clone(&self.nodes)),
-                    is_replica,
-                })
-            });
-            (handles.collect(), error)
+            let ([primaries, replicas], error) = self.nodes.all(give_up).await;
+
+            let handle = |link, is_replica| ServerHandle {
+                link,
+                nodes: Some(Arc::clone(&self.nodes)),
+                is_replica,
+            };
+            let primaries = primaries.into_iter().map(|link| handle(link, false));
+            let replicas = replicas.into_iter().map(|link| handle(link, true));
+
+            (primaries.chain(replicas).collect(), error)
         })
     }
 
@@ -195,11 +197,15 @@ impl Store for RedisStore {
 
     fn release(&self, releases: &[Arc<dyn Release>]) {
         let Some(first) = releases.first() else { return };
+
         let link = self.link(first.key());
         if releases.len() == 1 || link.supports_set(releases.iter().map(|one| one.key())) {
             return link.release(releases);
         }
-        releases.chunks(1).for_each(|one| self.link(one[0].key()).release(one));
+
+        for release in releases {
+            self.link(release.key()).release(slice::from_ref(release));
+        }
     }
 
     fn supports_set(&self, keys: &[LockKey]) -> bool {
@@ -234,12 +240,11 @@ impl Store for RedisStore {
     fn status(&self) -> Status {
         let first = &self.nodes.first;
         let sharding = &first.server.capabilities.sharding;
+        let leases_per_request =
+            if self.nodes.is_cluster() { 1 } else { sharding.leases_per_script() };
+
         Status {
-            leases_per_request: if self.nodes.is_cluster() {
-                1
-            } else {
-                sharding.leases_per_script()
-            },
+            leases_per_request,
             connections: first.server.connections(),
             // The nodes of a cluster get no batches.
             batches: first.batches(),
@@ -276,6 +281,7 @@ impl Operator for RedisStore {
                                release it through the quorum's URL";
                 return Err(BackendError::new(BackendErrorKind::Configuration, message));
             }
+
             let call = Call::force(key, token, self.nodes.first.server.settings.fence_lifetime);
             let reply = self.link(key).call(call, Priority::Release, give_up).await?;
             match reply.value {
@@ -316,6 +322,7 @@ impl Values for RedisStore {
                 let call = Call::recorded(name, Some(usize::try_from(size).unwrap_or(0)));
                 reply = self.call(&name.key, call, give_up).await?;
             }
+
             match reply {
                 Value::Nil => Ok(None),
                 value => reply::read_value(value).map(Some).map_err(|value| unexpected(&value)),
@@ -336,6 +343,7 @@ impl Values for RedisStore {
             // The value may queue behind others. Its lock is held meanwhile, so no other process
             // computes it.
             let queued = self.nodes.first.server.settings.longest_flight();
+
             match self.call(&name.key, call, give_up + queued).await? {
                 Value::Int(recorded) => Ok(recorded == 1),
                 other => Err(unexpected(&other)),

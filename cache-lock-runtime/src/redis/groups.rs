@@ -37,6 +37,7 @@ impl RedisStore {
         let link = self.link(&fleet.key);
         let give_up = Instant::now() + link.server.settings.attempt;
         let reply = link.call(call, Priority::Release, give_up).await?;
+
         // The reply may contain users' data, so the error does not quote it.
         T::from_redis_value(reply.value).map_err(|_| {
             BackendError::new(
@@ -57,22 +58,20 @@ impl Groups for RedisStore {
         Box::pin(async move {
             let link = self.link(&fleet.key);
             let attempt = link.server.settings.attempt;
-            let join = link.submit_call(
-                Call::join_group(fleet, open, parcel),
-                Priority::Acquisition,
-                attempt,
-            );
+            let call = Call::join_group(fleet, open, parcel);
+            let join = link.submit_call(call, Priority::Acquisition, attempt);
+
             let failure = match link.wait_for(&join, Instant::now() + attempt).await.reply {
                 Ok(Value::Int(MEMBER)) => return Ok(Joined::AsMember),
                 Ok(Value::Int(LEADER)) => return Ok(Joined::AsLeader),
                 Ok(Value::BulkString(open)) => {
-                    return Ok(Joined::TryAgain(
-                        String::from_utf8(open).ok().filter(|id| !id.is_empty()),
-                    ));
+                    let open = String::from_utf8(open).ok().filter(|id| !id.is_empty());
+                    return Ok(Joined::TryAgain(open));
                 }
                 Ok(other) => Failure::Unknown(unexpected(&other)),
                 Err(failure) => failure,
             };
+
             let fate = match failure {
                 // Adding the parcel is the script's last command, so an aborted script has not
                 // added it.
@@ -92,6 +91,7 @@ impl Groups for RedisStore {
     fn take<'a>(&'a self, fleet: &'a Fleet, group: &'a str) -> Response<'a, ByParcel> {
         Box::pin(async move {
             let fields: ByParcel = self.for_group(fleet, Call::take_group(fleet, group)).await?;
+
             let parcel = |(id, mut value): (String, Vec<u8>)| {
                 let space = value.iter().position(|byte| *byte == b' ')?;
                 let position: u64 = str::from_utf8(&value[..space]).ok()?.parse().ok()?;
@@ -99,6 +99,7 @@ impl Groups for RedisStore {
             };
             let mut parcels: Vec<_> = fields.into_iter().filter_map(parcel).collect();
             parcels.sort_unstable_by_key(|(position, _)| *position);
+
             Ok(parcels.into_iter().map(|(_, parcel)| parcel).collect())
         })
     }
@@ -121,12 +122,13 @@ impl Groups for RedisStore {
         Box::pin(async move {
             let (remaining, outcomes): (i64, Vec<Option<Vec<u8>>>) =
                 self.for_group(fleet, Call::read_group(fleet, group, parcels)).await?;
+
+            let remaining = u64::try_from(remaining).ok().map(Duration::from_millis);
             let is_done = outcomes.len() == parcels.len();
-            Ok(GroupState {
-                remaining: u64::try_from(remaining).ok().map(Duration::from_millis),
-                verdict: is_done
-                    .then(|| outcomes.into_iter().map(Option::unwrap_or_default).collect()),
-            })
+            let verdict =
+                is_done.then(|| outcomes.into_iter().map(Option::unwrap_or_default).collect());
+
+            Ok(GroupState { remaining, verdict })
         })
     }
 }

@@ -46,6 +46,7 @@ impl ServerHandle {
         let Some(nodes) = self.nodes.as_ref().filter(|nodes| !nodes.is_direct()) else {
             return !self.is_replica;
         };
+
         nodes.link(key).server.endpoint.address.is_same(&self.link.server.endpoint.address)
     }
 

@@ -35,8 +35,9 @@ pub(crate) struct Rights {
 /// constant.
 const CLAIM: Duration = Duration::from_millis(500);
 
-/// Most commands have no more arguments and bytes than this, and need no second allocation.
-const CAPACITY: (usize, usize) = (16, 320);
+// Most commands have no more arguments and bytes than this, and need no second allocation.
+const USUAL_ARGUMENTS: usize = 16;
+const USUAL_BYTES: usize = 320;
 
 /// The largest value that a read returns before its size is known. Such a read counts as a quarter
 /// of this in flight.
@@ -64,7 +65,7 @@ pub(crate) struct Call {
 impl Call {
     /// Starts a call with `keys` keys. The arguments are then written in place.
     fn new(script: &'static LuaScript, keys: usize) -> Self {
-        let mut command = Cmd::with_capacity(CAPACITY.0, CAPACITY.1);
+        let mut command = Cmd::with_capacity(USUAL_ARGUMENTS, USUAL_BYTES);
         command.arg("EVALSHA").arg(&script.hash).arg(keys);
         Self { script: Some(script), first_key: Some(3), ..Self::plain(command) }
     }
@@ -111,8 +112,12 @@ impl Call {
         if let Some(first) = self.first_key {
             arguments.copy_within(first..first + self.lists, first + self.lists);
         }
+
         let mut command = Cmd::new();
-        arguments.into_iter().for_each(|argument| command.write_arg(argument));
+        for argument in arguments {
+            command.write_arg(argument);
+        }
+
         Self { command, ..self }
     }
 
@@ -123,7 +128,9 @@ impl Call {
 
     /// Appends the names of the locks' companion records.
     fn record_names<'k>(&mut self, names: impl IntoIterator<Item = RecordName<'k>>) -> &mut Self {
-        names.into_iter().for_each(|name| self.command.write_arg_fmt(name));
+        for name in names {
+            self.command.write_arg_fmt(name);
+        }
         self
     }
 
@@ -146,9 +153,11 @@ impl Call {
             }
             return call;
         }
+
         if matches!(kind, RequestKind::Plain) && rights.reads && !rights.is_restricted {
             return Self::set(key, token, *expire);
         }
+
         let old = match kind {
             RequestKind::Pass(old) => Some(old),
             _ => None,
@@ -160,15 +169,18 @@ impl Call {
             (Some(_), None) => &script::PASS,
             (Some(_), Some(_)) => &script::PASS_FAIR,
         };
+
         let mut call = Self::new(script, 3);
         call.arg(key.as_str()).record_names([key.fence_key(), key.waiting_key()]);
         call.arg(token.as_str()).arg(milliseconds(*expire));
+
         let listed = matches!(kind, RequestKind::Again | RequestKind::Claim) || !rights.reads;
         // Each argument costs the server as much as a tenth of a command.
         if *block == 1 && joins && !listed && old.is_none() {
             call.arg(age);
             return call.with_fence_lifetime(fence_lifetime);
         }
+
         call.arg(*block).arg(wait_mode(request, joins));
         match old {
             Some(old) => {
@@ -194,12 +206,14 @@ impl Call {
         call.may_fail_in_part = true;
         call.locks(keys.clone()).record_names(keys.clone().map(LockKey::fence_key));
         call.record_names(keys.map(LockKey::waiting_key));
+
         for request in requests {
             call.arg(request.token.as_str());
         }
         if let Some(first) = requests.first() {
             call.arg(milliseconds(first.expire)).arg(first.block).arg(wait_mode(first, joins));
         }
+
         call.with_fence_lifetime(fence_lifetime)
     }
 
@@ -215,6 +229,7 @@ impl Call {
         let mut call = Self::new(&script::ACQUIRE_ALL, 2 * requests.len());
         call.may_fail_in_part = true;
         call.locks(keys.clone()).record_names(keys.map(LockKey::fence_key));
+
         if let Some(first) = requests.first() {
             debug_assert!(requests.iter().all(|request| request.token == first.token));
             call.arg(first.token.as_str()).arg(milliseconds(first.expire));
@@ -222,17 +237,20 @@ impl Call {
                 call.arg(first.block);
             }
         }
+
         call.with_fence_lifetime(fence_lifetime)
     }
 
     fn locks<'k>(&mut self, keys: impl Iterator<Item = &'k LockKey>) -> &mut Self {
-        keys.for_each(|key| self.command.write_arg(key.as_str().as_bytes()));
+        for key in keys {
+            self.command.write_arg(key.as_str().as_bytes());
+        }
         self
     }
 
     /// Takes the lock if it is free.
     pub(crate) fn set(key: &LockKey, token: &OwnerToken, expire: Duration) -> Self {
-        let mut call = Self::plain(Cmd::with_capacity(CAPACITY.0, CAPACITY.1));
+        let mut call = Self::plain(Cmd::with_capacity(USUAL_ARGUMENTS, USUAL_BYTES));
         call.arg("SET").arg(key.as_str()).arg(token.as_str());
         call.arg("NX").arg("PX").arg(milliseconds(expire));
         call
@@ -287,14 +305,17 @@ impl Call {
             (None, Some(_)) => &script::UNKEEP,
             (None, None) => &script::RELEASE,
         };
+
         let mut call = Self::new(script, 2);
         call.lists = 1;
         call.arg(key.as_str()).record_names([key.waiting_key()]);
         call.arg(request.token.as_str());
+
         if let Some((rest, until)) = kept.zip(request.keeps) {
             call.arg(milliseconds(rest)).arg(request.token.kept(key, until));
             return call;
         }
+
         let claim = claim(request);
         if let Some(until) = request.unkeeps {
             call.arg(claim).arg(request.token.kept(key, until)).uncounted(rights);
@@ -326,23 +347,24 @@ impl Call {
     pub(crate) fn release_any(ended: &[(LockKey, ReleaseRequest)], rights: Rights) -> Self {
         match ended {
             [(key, request)] => Self::release(key, request, rights),
-            _ => Self::release_all(
-                &ended.iter().map(|(key, request)| (key, request)).collect::<Vec<_>>(),
-                rights,
-            ),
+            _ => {
+                let requests: Vec<_> = ended.iter().map(|(key, request)| (key, request)).collect();
+                Self::release_all(&requests, rights)
+            }
         }
     }
 
     /// Releases several locks whose claims have the same length.
     pub(crate) fn release_all(requests: &[(&LockKey, &ReleaseRequest)], rights: Rights) -> Self {
-        let tokens = distinct_tokens(requests).len();
         let keys = requests.iter().map(|(key, _)| *key);
         let mut call = Self::new(&script::RELEASE_ALL, 2 * requests.len());
-        (call.weight, call.lists) = (requests.len(), requests.len());
+        call.weight = requests.len();
+        call.lists = requests.len();
         call.locks(keys.clone()).record_names(keys.map(LockKey::waiting_key));
-        call.arg(requests.iter().map(|(_, request)| claim(request)).min().unwrap_or_default());
-        call.arg(!rights.counts);
-        for (_, request) in requests.iter().take(tokens) {
+
+        let shortest_claim = requests.iter().map(|(_, request)| claim(request)).min();
+        call.arg(shortest_claim.unwrap_or_default()).arg(!rights.counts);
+        for (_, request) in distinct_tokens(requests) {
             call.arg(request.token.as_str());
         }
         call
@@ -407,7 +429,9 @@ impl Call {
     pub(crate) fn in_full(&self) -> Option<Cmd> {
         let mut in_full = redis::cmd("EVAL");
         in_full.arg(self.script?.source);
-        self.args().skip(2).for_each(|argument| in_full.write_arg(argument));
+        for argument in self.args().skip(2) {
+            in_full.write_arg(argument);
+        }
         Some(in_full)
     }
 }
@@ -422,7 +446,11 @@ fn distinct_tokens<'a, K>(
 
 /// What the scripts do if the lock is taken: 0 nothing, 1 list the token, 2 only bar new shares.
 fn wait_mode(request: &AcquireRequest, joins: bool) -> u8 {
-    if joins { 1 } else { 2 * u8::from(request.wait) }
+    match (joins, request.wait) {
+        (false, false) => 0,
+        (true, _) => 1,
+        (false, true) => 2,
+    }
 }
 
 /// Rounds up: a lease is never shorter on the server than its holder believes.

@@ -24,8 +24,12 @@ impl Announced {
     /// `None` if the node that replied does not know the address.
     fn new(host: &str, port: u16) -> Option<Self> {
         let host = host.trim_start_matches('[').trim_end_matches(']');
-        (host != "?" && port != 0)
-            .then(|| Self { host: (!host.is_empty()).then(|| host.to_owned()), port })
+        if host == "?" || port == 0 {
+            return None;
+        }
+
+        let host = (!host.is_empty()).then(|| host.to_owned());
+        Some(Self { host, port })
     }
 }
 
@@ -48,11 +52,12 @@ impl Redirect {
             let (slot, address) = error.detail()?.split_once(' ')?;
             // An IPv6 address has colons of its own.
             let (host, port) = address.rsplit_once(':')?;
-            Some((
-                slot.parse().ok().filter(|slot| *slot < SLOTS)?,
-                Announced::new(host, port.parse().ok()?)?,
-            ))
+
+            let slot = slot.parse().ok().filter(|slot| *slot < SLOTS)?;
+            let to = Announced::new(host, port.parse().ok()?)?;
+            Some((slot, to))
         };
+
         match error.code()? {
             "MOVED" => Some(target().map_or(Self::Down, |(slot, to)| Self::Moved { slot, to })),
             "ASK" => Some(target().map_or(Self::Down, |(_, to)| Self::Ask { to })),
@@ -92,6 +97,7 @@ pub(crate) fn read_slots(reply: &Value) -> Option<Slots> {
     let ranges = reply.as_sequence()?;
     let nodes = ranges.iter().filter_map(Value::as_sequence).flatten();
     let node_ids = nodes.filter_map(read_id).collect();
+
     let known: Vec<_> = ranges.iter().filter_map(read_range).collect();
     Some(Slots { is_partial: known.len() < ranges.len(), ranges: known, node_ids })
 }
@@ -107,15 +113,18 @@ fn read_range(range: &Value) -> Option<SlotRange> {
     let [Value::Int(first), Value::Int(last), primary, replicas @ ..] = range.as_sequence()? else {
         return None;
     };
-    let slots =
-        usize::try_from(*first).ok()?..=usize::try_from(*last).ok().filter(|last| *last < SLOTS)?;
-    let primary_id = read_id(primary).unwrap_or_default();
-    let replicas = replicas.iter().filter_map(read_node).collect();
-    (!slots.is_empty()).then_some(SlotRange {
-        slots,
+
+    let first = usize::try_from(*first).ok()?;
+    let last = usize::try_from(*last).ok()?;
+    if first > last || last >= SLOTS {
+        return None;
+    }
+
+    Some(SlotRange {
+        slots: first..=last,
         primary: read_node(primary)?,
-        primary_id,
-        replicas,
+        primary_id: read_id(primary).unwrap_or_default(),
+        replicas: replicas.iter().filter_map(read_node).collect(),
     })
 }
 
@@ -126,6 +135,7 @@ fn read_node(node: &Value) -> Option<Announced> {
         Value::Nil => "",
         _ => return None,
     };
+
     Announced::new(host, u16::try_from(*port).ok()?)
 }
 

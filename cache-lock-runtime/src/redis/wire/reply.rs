@@ -47,6 +47,7 @@ pub(crate) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
             distance: Duration::ZERO,
         })
     };
+
     let reply = match value {
         Value::Array(reply) => &reply[..],
         Value::Okay => return acquired(TokenRange::NONE, false),
@@ -54,6 +55,7 @@ pub(crate) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
         Value::BulkString(number) => return acquired(read_token_range(number, 1)?, false),
         _ => return None,
     };
+
     match reply {
         [Value::Int(ACQUIRED), Value::Nil, Value::Int(0), Value::Int(others)] => {
             acquired(TokenRange::NONE, *others > 0)
@@ -77,6 +79,7 @@ pub(crate) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
                 [Value::Int(WRITER_WAITS)] => Contention::WaitingWriter,
                 _ => return None,
             };
+
             Some(AcquireResponse::Busy {
                 remaining: u64::try_from(*remaining).ok().map(Duration::from_millis),
                 holder,
@@ -97,6 +100,7 @@ pub(crate) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
                 },
                 _ => return None,
             };
+
             let count = usize::try_from(*count).ok()?;
             Some(AcquireResponse::Permitted { count, sent_at, others: *others > 0, next })
         }
@@ -111,7 +115,8 @@ pub(crate) fn read_acquired(value: &Value, sent_at: Instant) -> Option<AcquireRe
 /// The fencing tokens that a script has reserved: the highest as text, and their count.
 fn read_token_range(high: &[u8], count: i64) -> Option<TokenRange> {
     let high: i64 = str::from_utf8(high).ok()?.parse().ok()?;
-    (0 < count && count <= high && high < 1 << 53).then(|| TokenRange::new(high - count + 1, high))
+    let is_valid = 0 < count && count <= high && high < (1 << 53);
+    is_valid.then(|| TokenRange::new(high - count + 1, high))
 }
 
 /// The reply to `extend` for this number of leases.
@@ -122,6 +127,7 @@ pub(crate) fn read_extended(value: &Value, leases: usize) -> Option<Vec<Extended
         Value::Int(NOT_HELD) => Some(Extended::Gone),
         _ => None,
     };
+
     match value {
         Value::Array(kept) if kept.len() == leases => kept.iter().map(extended).collect(),
         _ => None,
@@ -169,7 +175,8 @@ pub(crate) fn read_unhandled(value: &Value, locks: usize) -> Option<Vec<bool>> {
     let mut unhandled = vec![false; locks];
     for place in value.as_sequence()? {
         let Value::Int(place) = place else { return None };
-        *unhandled.get_mut(usize::try_from(place - 1).ok()?)? = true;
+        let index = usize::try_from(place - 1).ok()?;
+        *unhandled.get_mut(index)? = true;
     }
     Some(unhandled)
 }
@@ -179,22 +186,26 @@ pub(crate) fn read_record(value: &Value) -> Option<FoundRecord> {
     let [Value::BulkString(record), Value::Int(remaining)] = value.as_sequence()? else {
         return None;
     };
+
     // A waiter may mark the record at any time.
     let token = record.strip_suffix(b"+").unwrap_or(record).to_vec();
     let remaining = u64::try_from(*remaining).ok().map(Duration::from_millis);
     let text = str::from_utf8(&token).unwrap_or_default();
-    let (kind, count, (holder, remaining)) =
-        match Shares::read(text, remaining.unwrap_or(Duration::MAX)) {
-            Some(Shares { kind, holders, .. }) => (
-                kind,
-                holders.len(),
-                holders.last().map_or(("", None), |(last, left)| (*last, Some(*left))),
-            ),
-            None => (LockKind::Exclusive, 1, (text, remaining)),
-        };
+
+    let shares = Shares::read(text, remaining.unwrap_or(Duration::MAX));
+    let kind = shares.as_ref().map_or(LockKind::Exclusive, |shares| shares.kind);
+    let count = shares.as_ref().map_or(1, |shares| shares.holders.len());
+    let (holder, remaining) = match shares {
+        Some(Shares { holders, .. }) => {
+            holders.last().map_or(("", None), |(last, left)| (*last, Some(*left)))
+        }
+        None => (text, remaining),
+    };
+
     let process =
         process_in(holder).filter(|process| label::is_printable(process)).map(str::to_owned);
     let label = process.as_ref().and_then(|_| label::of_token(holder));
+
     Some(FoundRecord { token, process, label, remaining, kind, count })
 }
 
@@ -208,6 +219,7 @@ pub(crate) fn read_value(mut value: Value) -> Result<StoredValue, Value> {
         let remaining = u64::try_from(*left).map_or(Duration::MAX, Duration::from_millis);
         return Ok(StoredValue { text: std::mem::take(text), remaining });
     }
+
     Err(value)
 }
 
@@ -216,7 +228,9 @@ pub(crate) fn read_push(message: &Value) -> Option<Push> {
     let Value::BulkString(text) = message else { return None };
     let (what, rest) = str::from_utf8(text).ok()?.split_once(' ')?;
     let (token, key) = rest.split_once(' ')?;
-    let (token, key) = (token.to_owned(), LockKey::from(key));
+    let token = token.to_owned();
+    let key = LockKey::from(key);
+
     match what {
         "grant" => Some(Push::Grant { key, token }),
         "demand" => Some(Push::Demand { key, token }),

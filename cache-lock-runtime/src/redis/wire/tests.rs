@@ -37,6 +37,7 @@ impl Database {
             cmd("SELECT").arg(number).exec(&mut connection).expect("it exists");
             connection
         };
+
         Self { user: connect(server.url_of_user(user)), admin: connect(server.url()) }
     }
 
@@ -53,6 +54,7 @@ impl Database {
                 or kind == 'zset' and table.concat(redis.call('ZRANGE', key, 0, -1), ' ') or kind \
             if #text == 16 and text:find('^[1-7]%d+$') then text = 'time' end \
             all[#all + 1] = {key, text, math.ceil(redis.call('PTTL', key) / 600000)} end return all";
+
         let all: Vec<(String, String, i64)> =
             cmd("EVAL").arg(DUMP).arg(0).query(&mut self.admin).expect("it replies");
         all.into_iter().map(|(key, text, left)| (key, (text, left))).collect()
@@ -62,10 +64,13 @@ impl Database {
 /// The commands that give a lock's records a random state. `usual` leaves out waiting lists, which
 /// take a batch off its fast path.
 fn random_records(key: &LockKey, holder: &str, usual: bool, random: &mut Rng) -> redis::Pipeline {
-    let (lock, fence, list) =
-        (key.as_str(), key.fence_key().to_string(), key.waiting_key().to_string());
+    let lock = key.as_str();
+    let fence = key.fence_key().to_string();
+    let list = key.waiting_key().to_string();
+
     let mut records = redis::pipe();
     records.del(&[lock, &fence, &list]);
+
     match random.u8(..10) {
         0 => records.pset_ex(lock, holder, 1_800_000),
         1 => records.pset_ex(lock, format!("{holder}+"), 1_800_000),
@@ -73,6 +78,7 @@ fn random_records(key: &LockKey, holder: &str, usual: bool, random: &mut Rng) ->
         3 => records.hset(lock, "wrong", "type"),
         _ => &mut records,
     };
+
     match random.u8(..8) {
         0 => records.set(&fence, "7"),
         1 => records.set(&fence, AHEAD),
@@ -81,11 +87,13 @@ fn random_records(key: &LockKey, holder: &str, usual: bool, random: &mut Rng) ->
         4 => records.hset(&fence, "wrong", "type"),
         _ => &mut records,
     };
+
     match random.u8(..8) {
         0 if !usual => records.zadd(&list, holder, 1),
         1 if !usual => records.set(&list, "wrong type"),
         _ => &mut records,
     };
+
     records
 }
 
@@ -116,12 +124,14 @@ fn release_together(
 ) -> Vec<Option<bool>> {
     let reply = database.call(Call::release_unmarked(releases));
     let unhandled = read_unhandled(&reply, releases.len()).expect("a list");
+
     let rest: Vec<_> = releases
         .iter()
         .zip(&unhandled)
         .filter(|(_, is_left)| **is_left)
         .map(|(one, _)| *one)
         .collect();
+
     let mut replies = Vec::new().into_iter();
     if !rest.is_empty() {
         replies = database
@@ -130,6 +140,7 @@ fn release_together(
             .expect("a list")
             .into_iter();
     }
+
     unhandled
         .iter()
         .map(|is_left| if *is_left { read_released(&replies.next()?) } else { Some(true) })
@@ -142,14 +153,20 @@ fn batch_is_equivalent_to_single_requests() {
         .user("all", "word", "~* &* +@all")
         .user("minimal", "word", MINIMAL)
         .start();
-    let (tokens, others) = (Arc::new(TokenSource::new()), Arc::new(TokenSource::new()));
+    let tokens = Arc::new(TokenSource::new());
+    let others = Arc::new(TokenSource::new());
+
     for seed in 0..150 {
         let mut random = Rng::with_seed(seed);
         let user = if seed % 5 == 0 { "minimal" } else { "all" };
-        let [mut batched, mut singly] = [1, 2].map(|number| Database::open(&server, user, number));
+        let mut batched = Database::open(&server, user, 1);
+        let mut singly = Database::open(&server, user, 2);
         server.cli(&["FLUSHALL"]);
-        let (wait, usual, block) =
-            (random.bool(), random.bool(), [1, 1, 1, 0, 3][random.usize(..5)]);
+
+        let wait = random.bool();
+        let usual = random.bool();
+        let block = [1, 1, 1, 0, 3][random.usize(..5)];
+
         let mut requests = Vec::new();
         for number in 0..random.usize(1..30) {
             let key = LockKey::new("room").part(number);
@@ -157,17 +174,18 @@ fn batch_is_equivalent_to_single_requests() {
             for database in [&mut batched, &mut singly] {
                 records.exec(&mut database.admin).expect("it replies");
             }
+
             // The script must not rely on distinct keys.
-            for _ in 0..if block == 1 && seed % 7 == 0 { 2 } else { 1 } {
-                let (key, token, kind) = (key.clone(), tokens.next(), RequestKind::New);
+            let repeats = if block == 1 && seed % 7 == 0 { 2 } else { 1 };
+            for _ in 0..repeats {
                 requests.push(AcquireRequest {
                     further: Vec::new(),
                     arrived: None,
                     last_seen: None,
                     deadline: Instant::FAR,
-                    key,
-                    token,
-                    kind,
+                    key: key.clone(),
+                    token: tokens.next(),
+                    kind: RequestKind::New,
                     expire: EXPIRE,
                     block,
                     wait,

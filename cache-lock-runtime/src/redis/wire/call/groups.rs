@@ -27,12 +27,11 @@ fn group(fleet: &Fleet, id: &str) -> String {
 impl Call {
     pub(crate) fn join_group(fleet: &Fleet, open: Option<&str>, parcel: Parcel<'_>) -> Self {
         let Parcel { id, json, items, most_items, deadline } = parcel;
+        let most_items = most_items.min(u32::MAX as usize);
+
         let mut call = Self::new(&script::GROUP_JOIN, 3);
         call.arg(pointer(fleet)).arg(group(fleet, open.unwrap_or(id))).arg(group(fleet, id));
-        call.arg(open.unwrap_or_default())
-            .arg(id)
-            .arg(items)
-            .arg(most_items.min(u32::MAX as usize));
+        call.arg(open.unwrap_or_default()).arg(id).arg(items).arg(most_items);
         call.arg(milliseconds(deadline - Instant::now()).max(1)).arg(json);
         call
     }
