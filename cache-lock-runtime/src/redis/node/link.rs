@@ -119,6 +119,7 @@ impl Link {
             has_room: true,
             alarm: Instant::FAR,
         };
+
         Self {
             replicas: Replicas::new(server.settings.replicas),
             server: Arc::new(server),
@@ -167,20 +168,25 @@ impl Link {
         if state.connectivity.is_connected() {
             return;
         }
-        let is_elsewhere = |queued: &Queued| queued.request.routing_key().is_some();
+
+        let is_routable = |queued: &Queued| queued.request.routing_key().is_some();
         let (unsent, staying): (Vec<_>, Vec<_>) =
-            state.queue.take_all().into_iter().partition(is_elsewhere);
-        staying.into_iter().for_each(|queued| state.queue.push(queued));
+            state.queue.take_all().into_iter().partition(is_routable);
+        for queued in staying {
+            state.queue.push(queued);
+        }
         drop(state);
+
         self.refuse(unsent, &self.why_queued(), Urgency::MayWaitForMap);
     }
 
-    /// Ends the present connection, since the server's address has come to lead elsewhere.
+    /// Closes the current connection, since the address now leads to another server.
     pub(crate) fn reconnect(self: &Arc<Self>) {
         let number = self.pipeline.lock().as_ref().map(|pipeline| pipeline.number);
+        let Some(number) = number else { return };
+
         let message = "the server is unreachable: its address now leads to another server";
-        let error = BackendError::new(BackendErrorKind::Unreachable, message);
-        number.into_iter().for_each(|number| self.break_off(number, error.clone()));
+        self.break_off(number, BackendError::new(BackendErrorKind::Unreachable, message));
     }
 
     /// Takes over a request. Never waits for the network.
@@ -193,35 +199,42 @@ impl Link {
         if self.driver.check_process().is_err() {
             return;
         }
+
         let priority = queued.request.priority();
         let mut state = self.state.lock();
         if !state.connectivity.is_connected() {
             return self.submit_while_disconnected(state, queued);
         }
+
         let is_idle = state.load < BUSY && state.queue.is_empty();
         state.queue.push(queued);
         let is_calm = state.load + state.queue.len() <= CALM;
         let next_host = state.hosting.note_submitter(is_calm, &self.driver);
+
         if is_idle {
             drop(state);
             self.write_now();
         } else {
-            let can_go = state.has_room || priority == Priority::Urgent;
-            let reader = state.hosting.reader.take_if(|_| can_go);
+            let can_send = state.has_room || priority == Priority::Urgent;
+            let reader = if can_send { state.hosting.reader.take() } else { None };
             drop(state);
-            reader.into_iter().for_each(Waker::wake);
+            if let Some(reader) = reader {
+                reader.wake();
+            }
         }
+
         if let Some(next_host) = next_host {
             self.spawn_reader(next_host);
         }
     }
 
-    /// Writes from the current thread, and leaves to the reader what the socket does not take at
-    /// once.
+    /// Writes from the current thread. If that cannot finish at once, the reader writes the rest.
     fn write_now(self: &Arc<Self>) {
         if self.write(&mut Context::from_waker(Waker::noop())).is_pending() {
             let reader = self.state.lock().hosting.reader.take();
-            reader.into_iter().for_each(Waker::wake);
+            if let Some(reader) = reader {
+                reader.wake();
+            }
         }
     }
 
@@ -231,29 +244,36 @@ impl Link {
         let Some(pipeline) = slot.as_mut().filter(|pipeline| pipeline.end.is_none()) else {
             return Poll::Ready(());
         };
-        let (mut finished, batch) = (Vec::new(), self.largest_batch());
+
+        let largest_batch = self.largest_batch();
         let mut state = self.state.lock();
         // The socket may still be registered with a runtime that has ended. The next reader writes
         // once it has moved it.
         if !state.hosting.is_settled() {
             return Poll::Ready(());
         }
+
         let follows_pause = !state.queue.is_empty() && pipeline.has_paused();
+        let mut finished = Vec::new();
         let mut locks = 0;
         loop {
             let lowest = if locks < LOCKS_PER_WRITE { pipeline.admits() } else { Priority::Urgent };
-            let Some(queued) = state.queue.pop(lowest, batch) else { break };
+            let Some(queued) = state.queue.pop(lowest, largest_batch) else { break };
 
             locks += queued.request.weight();
             state.load += 1;
             let is_lent = state.hosting.is_lent();
             drop(state);
+
             let due = pipeline.send(queued, self, is_lent, &mut finished);
             state = self.state.lock();
             self.set_alarm(&mut state, due);
         }
-        (state.load, state.has_room) = (pipeline.load(), pipeline.has_room());
+
+        state.load = pipeline.load();
+        state.has_room = pipeline.has_room();
         drop(state);
+
         let flushed = pipeline.poll_flush(context);
         self.finish(pipeline.end.is_some(), slot, finished);
         if follows_pause {
@@ -286,6 +306,7 @@ impl Link {
             };
             exchange.reply =
                 exchange.reply.map_err(|failure| failure.map(|error| self.locate(error)));
+
             // A panic in one completion must not affect the other requests.
             catch_panic(|| match request {
                 Request::Acquire(all, form) => self.on_acquire_reply(all, form, exchange),
@@ -307,13 +328,16 @@ impl Link {
     /// Completes requests that were never sent.
     fn refuse(self: &Arc<Self>, requests: Vec<Queued>, error: &BackendError, urgency: Urgency) {
         let now = Instant::now();
-        let unsent = |Queued { request, mut detour, .. }| {
+        let mut finished = Vec::new();
+        for Queued { request, mut detour, .. } in requests {
+            let Some(request) = request.begin(now) else { continue };
+
             detour.has_waited |= urgency == Urgency::AtOnce;
-            let finished =
-                Finished::unsent(request.begin(now)?, Err(Failure::NotSent(error.clone())));
-            Some(Finished { detour, ..finished })
-        };
-        self.complete(requests.into_iter().filter_map(unsent).collect());
+            let unsent = Finished::unsent(request, Err(Failure::NotSent(error.clone())));
+            finished.push(Finished { detour, ..unsent });
+        }
+
+        self.complete(finished);
     }
 
     /// The supervisor sleeps until the alarm even if its request completed long ago, so most

@@ -44,6 +44,7 @@ impl Link {
             [_] => AcquireForm::Single,
             _ => AcquireForm::Set,
         };
+
         self.submit(Request::Acquire(acquisitions.iter().cloned().collect(), form));
     }
 
@@ -58,9 +59,11 @@ impl Link {
     /// count as taken, and the caller requests them one by one.
     pub(super) fn encode_acquire(&self, all: &Acquisitions, form: AcquireForm) -> Option<Call> {
         let requests = all.iter().map(|one| one.request());
-        let (first, lifetime) = (all[0].request(), self.server.settings.fence_lifetime);
+        let first = all[0].request();
+        let lifetime = self.server.settings.fence_lifetime;
         // A token joins the waiting list only if its grant would arrive.
         let joins = first.may_join() && self.pushes() == Pushes::Live;
+
         match form {
             AcquireForm::Single => {
                 Some(Call::acquire(first, joins, self.server.capabilities.rights(), lifetime))
@@ -68,9 +71,11 @@ impl Link {
             AcquireForm::Batch => {
                 Some(Call::acquire_batch(&Vec::from_iter(requests), joins, lifetime))
             }
-            AcquireForm::Set => self
-                .supports_set(requests.clone().map(|request| &request.key))
-                .then(|| Call::acquire_all(&Vec::from_iter(requests), lifetime)),
+            AcquireForm::Set => {
+                let keys = requests.clone().map(|request| &request.key);
+                self.supports_set(keys)
+                    .then(|| Call::acquire_all(&Vec::from_iter(requests), lifetime))
+            }
         }
     }
 
@@ -83,12 +88,14 @@ impl Link {
         let Exchange { reply, sent_at, connection } = exchange;
         let read = |value| self.read_acquisition(value, sent_at, connection);
         let keys = all.iter().map(|one| &one.request().key);
+
         let responses: Responses = match (form, reply) {
             (AcquireForm::Batch, Err(failure)) if self.refuses_together(&failure, keys) => {
-                return all.into_iter().for_each(|one| {
+                for one in all {
                     one.progress().requeue();
                     self.submit(Request::Acquire(smallvec![one], form));
-                });
+                }
+                return;
             }
             // The script has stopped at the first lock that is taken.
             (AcquireForm::Set, Ok(Value::Array(each))) => {
@@ -108,14 +115,18 @@ impl Link {
                 iter::zip(all, iter::repeat(for_all)).collect()
             }
         };
+
         if form != AcquireForm::Batch || self.replicas.is_none() {
             return self.settle(responses, sent_at, connection);
         }
+
         // The replicas confirm each lock of a batch on its own, and a caller without a lock does
         // not wait for them.
         let (granted, rest): (Responses, _) =
             responses.into_iter().partition(|(_, response)| is_grant(response));
-        granted.into_iter().for_each(|one| self.settle(smallvec![one], sent_at, connection));
+        for one in granted {
+            self.settle(smallvec![one], sent_at, connection);
+        }
         self.complete_acquisitions(rest, sent_at, connection);
     }
 
@@ -136,17 +147,23 @@ impl Link {
         if let Value::ServerError(error) = value {
             return Err(RedisError::from(error).into());
         }
+
         if reports_denial(&value) {
             self.inbox.note_denial(&self.server);
         }
-        let response =
-            read_acquired(&value, sent_at).ok_or_else(|| self.out_of_step(&value, connection))?;
-        if !matches!(
+
+        let Some(response) = read_acquired(&value, sent_at) else {
+            return Err(self.out_of_step(&value, connection));
+        };
+
+        let is_fully_granted = matches!(
             response,
             AcquireResponse::Acquired { .. } | AcquireResponse::Permitted { next: None, .. }
-        ) {
+        );
+        if !is_fully_granted {
             self.watch();
         }
+
         Ok(response)
     }
 
@@ -156,16 +173,18 @@ impl Link {
         if self.replicas.is_none() || !responses.iter().any(|(_, response)| is_grant(response)) {
             return self.complete_acquisitions(responses, sent_at, connection);
         }
+
         let link = Arc::clone(self);
         self.driver.spawn(async move {
             let leases =
                 responses.iter().flat_map(|(one, response)| leases_of(one.request(), response));
             let leases: Vec<_> = leases.collect();
             if let Err(error) = link.confirm_or_release(&leases, sent_at).await {
-                responses
-                    .iter_mut()
-                    .for_each(|(_, response)| *response = Err(Failure::Aborted(error.clone())));
+                for (_, response) in &mut responses {
+                    *response = Err(Failure::Aborted(error.clone()));
+                }
             }
+
             link.complete_acquisitions(responses, sent_at, connection);
         });
     }
@@ -176,10 +195,8 @@ impl Link {
         sent_at: Instant,
     ) -> Result<(), BackendError> {
         let give_up = sent_at + attempt(self.server.settings.attempt, leases[0].expire);
-        let error = match self
-            .confirm(leases, vec![Extended::Held; leases.len()], None, sent_at, give_up)
-            .await
-        {
+        let all_held = vec![Extended::Held; leases.len()];
+        let error = match self.confirm(leases, all_held, None, sent_at, give_up).await {
             Ok(confirmed) if confirmed.iter().all(|lease| lease.is_held()) => {
                 return Ok(());
             }
@@ -189,6 +206,7 @@ impl Link {
             }
             Err(error) => error,
         };
+
         // The process may end as soon as the caller has the error. If this release fails, the
         // take-back repeats it.
         let release = |Extension { key, token, expire }| {
@@ -205,16 +223,17 @@ impl Link {
         sent_at: Instant,
         connection: u64,
     ) {
-        let (mut tokens, mut order) = (Vec::new(), None);
+        let mut tokens = Vec::new();
+        let mut order = None;
         for (acquisition, response) in &responses {
             let Err(failure) = response else { continue };
-            if let Some(after) =
-                Order::after(&Exchange { reply: Err(failure.clone()), sent_at, connection })
-            {
+            let exchange = Exchange { reply: Err(failure.clone()), sent_at, connection };
+            if let Some(after) = Order::after(&exchange) {
                 tokens.extend(tokens_of(acquisition.request()));
                 order = Some(after);
             }
         }
+
         if let Some(order) = order {
             // A request of another kind is always alone.
             let proof = match responses[0].0.request().kind {
@@ -224,19 +243,21 @@ impl Link {
             };
             self.take_back(tokens, order, proof);
         }
+
         for (acquisition, response) in responses {
-            acquisition.complete(response.map_err(|failure| {
-                let fate = match failure {
-                    Failure::NotSent(_) | Failure::Refused(_) => Fate::NotExecuted,
-                    Failure::Aborted(_) | Failure::Unknown(_) | Failure::Overdue(_) => {
-                        Fate::Unanswered
-                    }
-                    Failure::Closed(_) => Fate::Broken,
-                };
-                AcquireError { error: failure.into_error(), fate }
-            }));
+            acquisition.complete(response.map_err(acquire_error));
         }
     }
+}
+
+fn acquire_error(failure: Failure) -> AcquireError {
+    let fate = match failure {
+        Failure::NotSent(_) | Failure::Refused(_) => Fate::NotExecuted,
+        Failure::Aborted(_) | Failure::Unknown(_) | Failure::Overdue(_) => Fate::Unanswered,
+        Failure::Closed(_) => Fate::Broken,
+    };
+
+    AcquireError { error: failure.into_error(), fate }
 }
 
 /// How many of the request's tokens hold the lock.
@@ -272,5 +293,6 @@ fn tokens_of(request: &AcquireRequest) -> impl Iterator<Item = Ended> {
         RequestKind::Pass(old) => Some(ReleaseRequest { yields: false, ..old.clone() }),
         _ => None,
     };
+
     request.tokens().map(new).chain(old).map(|release| (key.clone(), release))
 }

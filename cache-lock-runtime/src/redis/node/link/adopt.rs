@@ -27,8 +27,9 @@ impl Link {
         give_up: Instant,
     ) -> Result<Option<(FencingToken, Instant)>, BackendError> {
         let Adoption { key, token, expire, .. } = adoption;
-        let (call, mut retries) =
-            (Call::adopt(adoption, self.server.settings.fence_lifetime), Retries::default());
+        let call = Call::adopt(adoption, self.server.settings.fence_lifetime);
+        let mut retries = Retries::default();
+
         // The request may be sent twice, and the lease counts from the first time.
         let sent_at = Instant::now();
         let mut doubt = Doubt { link: self, adoption, in_flight: None, order: None };
@@ -38,18 +39,20 @@ impl Link {
             let exchange = self.wait_for(submitted, give_up).await;
             doubt.in_flight = None;
             doubt.note(Order::after(&exchange));
+
             match exchange.reply {
                 Ok(value) => break value,
                 Err(failure) => retries.allow(failure, give_up)?,
             }
         };
+
         let adopted = match value {
             Value::Int(0) => None,
             Value::Int(number) => {
                 let lease = Extension { key: key.clone(), token: token.clone(), expire: *expire };
-                if self.confirm(&[lease], vec![Extended::Held], None, sent_at, give_up).await?
-                    != [Extended::Held]
-                {
+                let confirmed =
+                    self.confirm(&[lease], vec![Extended::Held], None, sent_at, give_up).await?;
+                if confirmed != [Extended::Held] {
                     let message = "too few replicas have the lock";
                     return Err(BackendError::new(BackendErrorKind::Unavailable, message));
                 }
@@ -57,6 +60,7 @@ impl Link {
             }
             value => return Err(unexpected(&value)),
         };
+
         // An earlier attempt that arrives late does no harm: it finds the adopter's record, or that
         // the ticket is invalid.
         doubt.order = None;
@@ -82,25 +86,31 @@ impl Doubt<'_> {
 
 impl Drop for Doubt<'_> {
     fn drop(&mut self) {
-        let (link, Adoption { key, token, expire, .. }) = (self.link, self.adoption);
-        let release =
-            [(key.clone(), ReleaseRequest::new(token.clone(), *expire, Instant::now() + *expire))];
+        let link = self.link;
+        let Adoption { key, token, expire, .. } = self.adoption;
+        let request = ReleaseRequest::new(token.clone(), *expire, Instant::now() + *expire);
+        let release = [(key.clone(), request)];
         let order = self.order;
-        match self.in_flight.take().filter(|submitted| !submitted.withdraw()) {
-            // The link reports on every request, and the report says whether the take-back can
-            // follow it.
-            Some(submitted) => {
+
+        if let Some(submitted) = self.in_flight.take() {
+            let was_sent = !submitted.withdraw();
+            if was_sent {
+                // Every request gets an outcome, which shows whether the take-back is sure to be
+                // executed after it.
                 let waiting = Arc::clone(link);
                 link.driver.spawn(async move {
                     let last = Order::after(&submitted.exchange().await);
-                    if let Some(order) = order.map(|_| Order::Lost).or(last) {
+                    let order = if order.is_some() { Some(Order::Lost) } else { last };
+                    if let Some(order) = order {
                         waiting.take_back(release.into(), order, Proof::AnyRecord);
                     }
                 });
+                return;
             }
-            None => order
-                .into_iter()
-                .for_each(|order| link.take_back(release.to_vec(), order, Proof::AnyRecord)),
+        }
+
+        if let Some(order) = order {
+            link.take_back(release.to_vec(), order, Proof::AnyRecord);
         }
     }
 }

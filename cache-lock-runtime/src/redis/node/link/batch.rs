@@ -39,13 +39,16 @@ impl Shape {
         match request {
             Request::Acquire(one, AcquireForm::Single) => {
                 let request = one[0].request();
-                let (expire, block, waits) = (request.expire, request.block, request.wait);
                 let is_first =
                     matches!(request.kind, RequestKind::New) && request.arrived.is_none();
-                (is_first && !request.token.lane().is_shared()).then(|| Self::Acquisition {
-                    expire,
-                    block,
-                    waits,
+                if !is_first || request.token.lane().is_shared() {
+                    return None;
+                }
+
+                Some(Self::Acquisition {
+                    expire: request.expire,
+                    block: request.block,
+                    waits: request.wait,
                     may_join: request.may_join(),
                 })
             }
@@ -57,6 +60,7 @@ impl Shape {
                         yields: request.yields,
                     });
                 }
+
                 (request.is_plain() && !request.likely_marked).then_some(Self::Release)
             }
             _ => None,

@@ -52,7 +52,7 @@ pub(crate) struct Reply {
     pub(crate) is_repeated: bool,
 }
 
-/// Decides whether a request that does no harm if it is executed twice is sent again at once.
+/// Decides whether an idempotent request is retried at once.
 #[derive(Clone, Default)]
 pub(super) struct Retries {
     pub(super) is_repeated: bool,
@@ -74,9 +74,11 @@ impl Retries {
             }
             failure => failure.into_error(),
         };
+
         if error.kind() != BackendErrorKind::ReadOnly || Instant::now() >= give_up {
             return Err(error);
         }
+
         self.of_replica = Some(error);
         Ok(())
     }
@@ -89,16 +91,16 @@ impl Link {
         priority: Priority,
         timeout: Duration,
     ) -> Submitted {
-        let (progress, exchange) = (Progress::default(), Slot::default());
         let link = call.first_key().map_or(Cow::Borrowed(self), |key| self.route(key));
         let pending = Arc::new(PendingCall {
             call,
             priority,
             timeout,
-            progress,
-            exchange,
+            progress: Progress::default(),
+            exchange: Slot::default(),
             ask_target: Mutex::default(),
         });
+
         link.submit(Request::Call(Arc::clone(&pending)));
         Submitted(pending)
     }
@@ -137,7 +139,7 @@ impl Link {
         submitted.exchange().await.reply
     }
 
-    /// Sends a command that does no harm if it is executed twice.
+    /// Sends an idempotent command.
     pub(crate) async fn call(
         self: &Arc<Self>,
         call: Call,
@@ -155,8 +157,10 @@ impl Link {
         mut retries: Retries,
     ) -> Result<Reply, BackendError> {
         self.driver.check_process()?;
+
         loop {
-            match self.wait_for(&self.submit_until(call, priority, give_up), give_up).await.reply {
+            let submitted = self.submit_until(call, priority, give_up);
+            match self.wait_for(&submitted, give_up).await.reply {
                 Ok(value) => return Ok(Reply { value, is_repeated: retries.is_repeated }),
                 Err(failure) => retries.allow(failure, give_up)?,
             }
@@ -169,7 +173,9 @@ impl Link {
         deadline: Deadline<'_>,
     ) -> Result<(Instant, Vec<Extended>), BackendError> {
         let Deadline { overdue, on_overdue, give_up } = deadline;
-        let (call, mut retries) = (Call::extend(leases), Retries::default());
+        let call = Call::extend(leases);
+        let mut retries = Retries::default();
+
         let (sent_at, value, ask_target) = loop {
             let submitted = self.submit_until(&call, Priority::Urgent, overdue);
             let Exchange { reply, sent_at, .. } = self.wait_for(&submitted, overdue).await;
@@ -179,13 +185,11 @@ impl Link {
                 // valid.
                 Err(Failure::Overdue(error)) => {
                     on_overdue(&error);
+
                     let lost = give_up.min(sent_at + self.server.settings.longest_flight());
                     let late = self.driver.within(lost, submitted.exchange()).await.ok_or(error)?;
-                    break (
-                        sent_at,
-                        late.reply.map_err(Failure::into_error)?,
-                        submitted.0.ask_target.lock().take(),
-                    );
+                    let value = late.reply.map_err(Failure::into_error)?;
+                    break (sent_at, value, submitted.0.ask_target.lock().take());
                 }
                 Err(failure) => {
                     if matches!(failure, Failure::NotSent(_)) && overdue < give_up {
@@ -195,9 +199,11 @@ impl Link {
                 }
             }
         };
+
         let extended = read_extended(&value, leases.len()).ok_or_else(|| unexpected(&value))?;
         let give_up = give_up.min(Instant::now() + self.server.settings.attempt);
-        Ok((sent_at, self.confirm(leases, extended, ask_target, sent_at, give_up).await?))
+        let confirmed = self.confirm(leases, extended, ask_target, sent_at, give_up).await?;
+        Ok((sent_at, confirmed))
     }
 
     /// Waits until enough replicas have the leases that the server has extended. `ask_target` is
@@ -214,22 +220,27 @@ impl Link {
         if self.replicas.is_none() || !extended.iter().any(is_held) {
             return Ok(extended);
         }
+
         let is_asking = ask_target.is_some();
         let link = ask_target.map_or_else(|| self.route(leases[0].key.as_str()), Cow::Owned);
         let Some(replicas) = &link.replicas else { return Ok(extended) };
+
         let held = leases.iter().zip(&extended).filter(|(_, extended)| is_held(extended));
         let held = held.map(|(lease, _)| lease.clone()).collect();
         let confirmed =
             replicas.confirm(&link.server, &self.driver, held, is_asking, sent_at, give_up).await;
+
         let mut confirmed = match confirmed {
             Ok(confirmed) => confirmed.into_iter(),
             Err(error) if extended.iter().all(is_held) => return Err(error),
             // The holders of the leases that are gone must still be notified.
             Err(_) => Vec::new().into_iter(),
         };
+
         for extended in extended.iter_mut().filter(|extended| is_held(extended)) {
             *extended = confirmed.next().unwrap_or(Extended::Unconfirmed);
         }
+
         Ok(extended)
     }
 }

@@ -44,7 +44,8 @@ impl Limit {
     }
 
     pub(super) fn allows(&self, load: usize) -> bool {
-        load < if self.is_draining { 1 } else { self.locks }
+        let limit = if self.is_draining { 1 } else { self.locks };
+        load < limit
     }
 
     /// `was_first`: no other request is in flight.
@@ -57,13 +58,17 @@ impl Limit {
     pub(super) fn note_reply(&mut self, sent_at: Instant, now: Instant, is_sample: bool) {
         let trip = now - sent_at;
         self.shortest_trip = if is_sample { trip } else { self.shortest_trip.min(trip) };
-        let (waited, acceptable) = (trip - self.shortest_trip, self.shortest_trip.max(ACCEPTABLE));
+
+        let waited = trip - self.shortest_trip;
+        let acceptable = self.shortest_trip.max(ACCEPTABLE);
         let is_long = waited > acceptable * 2;
+
         if sent_at >= self.changed_at {
             // Renewals ignore the limit, and may keep the connection from ever being empty. Their
             // replies end the drain.
             self.is_draining = is_long && self.locks == LOWEST && !self.is_draining;
         }
+
         if is_long {
             self.note_overdue(sent_at, now);
         } else if self.was_reached && waited < acceptable / 2 {
@@ -77,7 +82,8 @@ impl Limit {
 
     fn change(&mut self, locks: usize, sent_at: Instant, now: Instant) {
         if sent_at >= self.changed_at {
-            (self.locks, self.changed_at) = (locks.clamp(LOWEST, HIGHEST), now);
+            self.locks = locks.clamp(LOWEST, HIGHEST);
+            self.changed_at = now;
             self.was_reached = false;
         }
     }
@@ -94,18 +100,26 @@ mod tests {
     /// at the server in the second half.
     fn simulate_change(first_trip: Duration, trip: Duration, work: Duration) -> (f64, Duration) {
         const REQUESTS: u32 = 200_000;
-        let (mut limit, mut in_flight) = (Limit::new(), VecDeque::new());
+
+        let mut limit = Limit::new();
+        let mut in_flight = VecDeque::new();
         let start = Instant::from_nanos(1);
-        let (mut now, mut last_reply, mut sent, mut longest) = (start, start, 0, Duration::ZERO);
+        let mut now = start;
+        let mut last_reply = start;
+        let mut sent = 0;
+        let mut longest = Duration::ZERO;
+
         loop {
             while sent < REQUESTS && limit.allows(in_flight.len()) {
-                last_reply =
-                    last_reply.max(now + if sent < 1000 { first_trip } else { trip }) + work;
+                let current_trip = if sent < 1000 { first_trip } else { trip };
+                last_reply = last_reply.max(now + current_trip) + work;
+
                 let was_first = in_flight.is_empty();
                 in_flight.push_back((now, last_reply, was_first));
                 limit.note_sent(in_flight.len(), was_first);
                 sent += 1;
             }
+
             let Some((sent_at, replied_at, was_first)) = in_flight.pop_front() else { break };
             now = replied_at;
             limit.note_reply(sent_at, now, was_first);
@@ -113,6 +127,7 @@ mod tests {
                 longest = longest.max(now - sent_at - trip);
             }
         }
+
         ((work * REQUESTS).div_duration_f64(now - start), longest)
     }
 
@@ -122,7 +137,8 @@ mod tests {
 
     #[test]
     fn server_stays_busy_after_the_round_trip_rises() {
-        let (near, far) = (Duration::from_micros(200), Duration::from_millis(60));
+        let near = Duration::from_micros(200);
+        let far = Duration::from_millis(60);
         let (busy, _) = simulate_change(near, far, Duration::from_micros(20));
         assert!(busy > 0.75, "{busy}");
     }
@@ -135,6 +151,7 @@ mod tests {
             limit.note_sent(1, true);
             limit.note_reply(sent_at, sent_at + Duration::from_millis(trip), true);
         }
+
         assert!(limit.allows(FIRST - 1));
     }
 
@@ -159,6 +176,7 @@ mod tests {
             limit.note_sent(1, true);
             limit.note_reply(sent_at, sent_at + Duration::from_micros(100), true);
         }
+
         assert!(!limit.allows(FIRST));
     }
 }

@@ -5,7 +5,7 @@ use std::{
     collections::VecDeque,
     mem,
     sync::{Arc, atomic::Ordering::Relaxed},
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -54,10 +54,10 @@ pub(super) struct Pipeline {
     pub(super) session: Session,
     pub(super) number: u64,
     in_flight: VecDeque<Sent>,
-    /// The sum of their weights.
+    /// The total weight of the requests in flight.
     load: usize,
     limit: Limit,
-    /// The bytes of the single flights' values among them.
+    /// The total size of the single-flight values in those requests.
     bulk_bytes: usize,
     has_replied: bool,
     /// The last read may have left replies in the connection's buffer.
@@ -99,6 +99,12 @@ impl Sent {
             (false, true) => self.sent_at + LONGEST_STALL.min(self.timeout / 5),
             (false, false) => self.sent_at + self.timeout,
         }
+    }
+
+    /// Whether the request may be sent again with its script's text.
+    fn may_resend_in_full(&self) -> bool {
+        let Some(request) = &self.request else { return false };
+        !self.is_in_full && (!self.is_overdue || request.may_be_repeated_late())
     }
 }
 
@@ -190,8 +196,10 @@ impl Pipeline {
         is_lent: bool,
         finished: &mut Vec<Finished>,
     ) -> Instant {
-        let (server, sent_at) = (&*link.server, Instant::now());
+        let server = &*link.server;
+        let sent_at = Instant::now();
         let Some(request) = queued.request.begin(sent_at) else { return Instant::FAR };
+
         let call = match &request {
             Request::Acquire(all, form) => match link.encode_acquire(all, *form) {
                 Some(call) => call,
@@ -203,19 +211,22 @@ impl Pipeline {
             Request::Release(all, form) => link.encode_release(all, *form),
             Request::Call(pending) => pending.call.clone(),
         };
+
         let detour = queued.detour;
         let call = if detour.is_migrating { call.without_lists() } else { call };
         if detour.is_asking {
             self.send_asking(server, sent_at);
         }
+
         // A restarted server knows no script, and a holder should learn of its loss in one round
         // trip.
         let may_be_unknown = !self.has_replied && request.priority() == Priority::Urgent;
         // A refusal of the script's hash would use up the `ASKING`.
-        let in_full =
+        let needs_text =
             may_be_unknown || detour.is_asking || server.capabilities.lacks_evalsha.load(Relaxed);
-        let in_full = if in_full { call.in_full() } else { None };
+        let in_full = if needs_text { call.in_full() } else { None };
         self.session.connection.send(in_full.as_ref().unwrap_or(&call.command));
+
         let sent = Sent {
             call,
             is_in_full: in_full.is_some(),
@@ -229,10 +240,12 @@ impl Pipeline {
             _gauge: server.metrics.requests_in_flight(queued.joined),
         };
         let due = sent.due(is_lent);
+
         self.load += sent.weight;
         self.bulk_bytes += sent.call.bulk_bytes;
         self.limit.note_sent(self.load, sent.was_first);
         self.in_flight.push_back(sent);
+
         due
     }
 
@@ -240,6 +253,7 @@ impl Pipeline {
     fn send_asking(&mut self, server: &Server, sent_at: Instant) {
         let call = Call::plain(cmd("ASKING"));
         self.session.connection.send(&call.command);
+
         self.in_flight.push_back(Sent {
             request: None,
             call,
@@ -255,11 +269,10 @@ impl Pipeline {
     }
 
     pub(super) fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        self.session.connection.poll_flush(context).map(|flushed| {
-            if let Err(error) = flushed {
-                self.break_off(Failure::from(error).into_error());
-            }
-        })
+        if let Err(error) = ready!(self.session.connection.poll_flush(context)) {
+            self.break_off(Failure::from(error).into_error());
+        }
+        Poll::Ready(())
     }
 
     /// Reads the replies that have arrived.
@@ -271,13 +284,19 @@ impl Pipeline {
                 context.waker().wake_by_ref();
                 break;
             }
+
             match self.session.connection.poll_value(context) {
                 Poll::Pending => break,
                 Poll::Ready(Ok(Value::Push { .. })) => {}
-                Poll::Ready(Ok(value)) => finished.extend(self.match_reply(value, server)),
+                Poll::Ready(Ok(value)) => {
+                    if let Some(request) = self.match_reply(value, server) {
+                        finished.push(request);
+                    }
+                }
                 Poll::Ready(Err(error)) => self.break_off(Failure::from(error).into_error()),
             }
         }
+
         finished
     }
 
@@ -286,23 +305,25 @@ impl Pipeline {
             self.break_off(unexpected(&value));
             return None;
         };
+
         let now = Instant::now();
-        (self.overdue_in_a_row, self.last_reply) = (0, now);
-        // A value's own transfer says nothing about the round trip.
-        let is_sample = mem::take(&mut sent.was_first) && sent.call.bulk_bytes == 0;
+        self.overdue_in_a_row = 0;
+        self.last_reply = now;
+
+        let was_first = mem::take(&mut sent.was_first);
+        // The time to transfer a single flight's value says nothing about the round trip.
+        let is_sample = was_first && sent.call.bulk_bytes == 0;
         self.limit.note_reply(sent.sent_at, now, is_sample);
+
         let reply = match value {
             // The error is that of one lock, and the script may have acquired others.
             Value::Array(_) if sent.call.may_fail_in_part => Ok(value),
             value => value.extract_error(),
         };
+
         if let Err(error) = &reply
             && names_no_script(error)
-            && !sent.is_in_full
-            && sent
-                .request
-                .as_ref()
-                .is_some_and(|request| !sent.is_overdue || request.may_be_repeated_late())
+            && sent.may_resend_in_full()
             && let Some(in_full) = sent.call.in_full()
         {
             server.capabilities.lacks_evalsha.fetch_or(is_unknown_command(error), Relaxed);
@@ -311,21 +332,30 @@ impl Pipeline {
             self.in_flight.push_back(sent);
             return None;
         }
+
         self.load -= sent.weight;
         self.bulk_bytes -= sent.call.bulk_bytes;
-        let reply = reply.inspect_err(|error| server.capabilities.sharding.note_error(error));
+        if let Err(error) = &reply {
+            server.capabilities.sharding.note_error(error);
+        }
+
         // A request that was reported as overdue may have been taken back, so it follows no
         // redirect.
-        let redirect = reply.as_ref().err().filter(|_| !sent.is_overdue).and_then(Redirect::of);
-        let redirect = redirect.map(Box::new);
+        let redirect = match &reply {
+            Err(error) if !sent.is_overdue => Redirect::of(error).map(Box::new),
+            _ => None,
+        };
         let reply = reply.map_err(Failure::from);
+
         match &reply {
             Err(Failure::Closed(error)) => self.break_off(error.clone()),
             // The server's name may lead to the new primary.
             Err(Failure::Refused(error) | Failure::Aborted(error))
                 if error.kind() == BackendErrorKind::ReadOnly =>
             {
-                self.end.get_or_insert_with(|| End::ReadOnly(error.clone()));
+                if self.end.is_none() {
+                    self.end = Some(End::ReadOnly(error.clone()));
+                }
             }
             _ if self.has_replied => {}
             _ => {
@@ -333,6 +363,7 @@ impl Pipeline {
                 server.has_replied.store(true, Relaxed);
             }
         }
+
         let exchange = Exchange { reply, sent_at: sent.sent_at, connection: self.number };
         Some(Finished { request: sent.request?, exchange, redirect, detour: sent.detour })
     }
@@ -360,37 +391,43 @@ impl Pipeline {
             sent.is_overdue = true;
             self.overdue_in_a_row += 1;
             self.limit.note_overdue(sent.sent_at, now);
+
             let request = match &sent.request {
                 Some(Request::Call(call)) => Some(Request::Call(Arc::clone(call))),
                 _ => sent.request.take(),
             };
+            let Some(request) = request else { continue };
+
             let reply = Err(Failure::overdue());
             let exchange = Exchange { reply, sent_at: sent.sent_at, connection: self.number };
-            finished.extend(request.map(|request| Finished::new(request, exchange)));
+            finished.push(Finished::new(request, exchange));
         }
+
         finished
     }
 
     /// Takes out all acquisitions before the connection is given up, so that their take-backs can
     /// still follow them. The server may be executing requests although its replies do not arrive.
     pub(super) fn take_acquisitions(&mut self) -> Vec<Finished> {
-        let take = |sent: &mut Sent| {
-            let request = sent.request.take_if(|request| request.is_acquisition())?;
-            let reply = Err(Failure::overdue());
-            Some(Finished::new(
-                request,
-                Exchange { reply, sent_at: sent.sent_at, connection: self.number },
-            ))
-        };
-        self.in_flight.iter_mut().filter_map(take).collect()
+        let mut finished = Vec::new();
+        for sent in &mut self.in_flight {
+            if let Some(request) = sent.request.take_if(|request| request.is_acquisition()) {
+                let reply = Err(Failure::overdue());
+                let exchange = Exchange { reply, sent_at: sent.sent_at, connection: self.number };
+                finished.push(Finished::new(request, exchange));
+            }
+        }
+
+        finished
     }
 
     /// When the connection counts as dead unless a reply arrives.
     pub(super) fn dead_at(&self, attempt: Duration) -> Instant {
         let Some(oldest) = self.in_flight.front() else { return Instant::FAR };
+
         // Without room no further request is sent, so none would become overdue.
-        let is_suspect =
-            self.overdue_in_a_row >= OVERDUE_IN_A_ROW || oldest.is_overdue && !self.has_room();
+        let is_blocked = oldest.is_overdue && !self.has_room();
+        let is_suspect = self.overdue_in_a_row >= OVERDUE_IN_A_ROW || is_blocked;
         if is_suspect { oldest.sent_at.max(self.last_reply) + attempt } else { Instant::FAR }
     }
 
@@ -401,6 +438,7 @@ impl Pipeline {
             let exchange = Exchange { reply, sent_at: sent.sent_at, connection: self.number };
             Some(Finished::new(sent.request?, exchange))
         };
+
         self.in_flight.into_iter().filter_map(finished).collect()
     }
 }

@@ -41,11 +41,12 @@ impl Queued {
     }
 
     /// When the request fails if there is still no connection. That is shortly before its caller
-    /// gives up, so that the caller learns why. It counts from the first call.
+    /// gives up, so that the caller learns why. The first call of this method fixes the deadline.
     pub(super) fn connect_by(&mut self, now: Instant, server: &Server) -> Instant {
-        *self
-            .connect_by
-            .get_or_insert_with(|| now + self.request.timeout(server.settings.attempt) / 10 * 9)
+        *self.connect_by.get_or_insert_with(|| {
+            let timeout = self.request.timeout(server.settings.attempt);
+            now + timeout / 10 * 9
+        })
     }
 }
 
@@ -74,6 +75,7 @@ impl Queue {
         let queue =
             self.by_priority[..=lowest as usize].iter_mut().find(|queue| !queue.is_empty())?;
         let mut next = queue.pop_front()?;
+
         if next.shape.is_some() {
             let mut skipped = 0;
             for _ in 1..largest_batch.min(queue.len() + 1) {
@@ -84,14 +86,17 @@ impl Queue {
                     next.joined += 1;
                 }
             }
+
             if next.joined > 1 {
                 self.batches.scripts += 1;
                 self.batches.requests += u64::from(next.joined);
             }
         }
+
         if queue.is_empty() {
             queue.shrink_to(CAPACITY);
         }
+
         Some(next)
     }
 
@@ -99,9 +104,10 @@ impl Queue {
         mem::take(&mut self.by_priority).into_iter().flatten().collect()
     }
 
-    /// Removes the requests that needed a connection by `now`. Also returns when the next one does.
+    /// Removes the requests that needed a connection by `now`. Also returns the next such deadline.
     pub(super) fn take_overdue(&mut self, now: Instant, server: &Server) -> (Vec<Queued>, Instant) {
-        let (mut overdue, mut next) = (Vec::new(), Instant::FAR);
+        let mut overdue = Vec::new();
+        let mut next = Instant::FAR;
         for mut queued in self.take_all() {
             let connect_by = queued.connect_by(now, server);
             if connect_by <= now {
@@ -111,6 +117,7 @@ impl Queue {
                 self.push(queued);
             }
         }
+
         (overdue, next)
     }
 }

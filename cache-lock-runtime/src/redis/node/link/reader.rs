@@ -64,17 +64,27 @@ impl Hosting {
     pub(super) fn note_submitter(&mut self, is_calm: bool, driver: &Driver) -> Option<NextHost> {
         let is_of_caller =
             |runtime: &Handle| driver.handle().is_some_and(|own| own.id() != runtime.id());
-        let runtime = is_calm.then(Handle::try_current).and_then(Result::ok).filter(is_of_caller);
+        let runtime = if is_calm { Handle::try_current().ok().filter(is_of_caller) } else { None };
         let id = runtime.as_ref().map(Handle::id);
+
         if self.is_lent() {
-            return (self.lent_to != id).then(|| self.recall());
+            return if self.lent_to == id { None } else { Some(self.recall()) };
         }
-        let before = self.streak.take().filter(|(last, _)| Some(*last) == id);
-        let (id, streak) = (id?, before.map_or(1, |(_, streak)| streak.saturating_add(1)));
+
+        let Some(id) = id else {
+            self.streak = None;
+            return None;
+        };
+
+        let streak = match self.streak {
+            Some((last, streak)) if last == id => streak.saturating_add(1),
+            _ => 1,
+        };
         self.streak = Some((id, streak));
         if streak != STREAK || self.without_io.contains(&id) {
             return None;
         }
+
         // The socket moves only once that runtime has run the task.
         self.issued += 1;
         Some(NextHost { number: self.issued, runtime, previous: None })
@@ -89,8 +99,11 @@ impl Hosting {
     /// Makes all readers exit. Returns the waker of the one that was in charge.
     pub(super) fn dismiss(&mut self) -> Option<Waker> {
         self.issued += 1;
-        (self.current, self.is_moving) = (self.issued, true);
-        (self.lent_to, self.streak) = (None, None);
+        self.current = self.issued;
+        self.is_moving = true;
+        self.lent_to = None;
+        self.streak = None;
+
         self.reader.take()
     }
 }
@@ -98,7 +111,10 @@ impl Hosting {
 impl Link {
     pub(super) fn spawn_reader(self: &Arc<Self>, host: NextHost) {
         let NextHost { number, runtime, previous } = host;
-        previous.into_iter().for_each(Waker::wake);
+        if let Some(previous) = previous {
+            previous.wake();
+        }
+
         let guest = runtime.as_ref().map(Handle::id);
         let reader = Reader { link: Arc::downgrade(self), number, guest, has_socket: false };
         if let Some(runtime) = runtime.as_ref().or(self.driver.handle()) {
@@ -122,19 +138,25 @@ impl Reader {
     fn register(link: &Link, runtime: Id) -> Option<Registered> {
         let duplicate =
             link.pipeline.lock().as_ref()?.session.connection.socket().duplicate().ok()?;
-        let registered = catch_unwind(AssertUnwindSafe(|| duplicate.register()));
-        if registered.is_err() {
+
+        let Ok(registered) = catch_unwind(AssertUnwindSafe(|| duplicate.register())) else {
             link.state.lock().hosting.without_io.push(runtime);
-        }
-        registered.ok()?.ok()
+            return None;
+        };
+
+        registered.ok()
     }
 
     /// Moves the socket to the current runtime. Returns false if this reader is no longer wanted.
     fn take_socket(&self, link: &Link) -> bool {
-        let registered = match self.guest.map(|runtime| Self::register(link, runtime)) {
-            Some(None) => return false,
-            registered => registered.flatten(),
+        let registered = match self.guest {
+            Some(runtime) => {
+                let Some(registered) = Self::register(link, runtime) else { return false };
+                Some(registered)
+            }
+            None => None,
         };
+
         let mut slot = link.pipeline.lock();
         let Some(pipeline) = &mut *slot else { return false };
         // The state stays locked, so that a recall cannot come between the check and the move.
@@ -142,18 +164,26 @@ impl Reader {
         if self.number != state.hosting.issued && self.number != state.hosting.current {
             return false;
         }
+
         let socket = pipeline.session.connection.socket();
         if let Some(registered) = registered {
             socket.replace(registered);
         } else if let Err(error) = socket.move_here() {
             pipeline.break_off(describe(RedisError::from(error)));
         }
+
         let hosting = &mut state.hosting;
-        (hosting.current, hosting.lent_to, hosting.is_moving) = (self.number, self.guest, false);
+        hosting.current = self.number;
+        hosting.lent_to = self.guest;
+        hosting.is_moving = false;
         let previous = hosting.reader.take();
         link.set_alarm(&mut state, pipeline.next_due(self.guest.is_some()));
-        drop((state, slot));
-        previous.into_iter().for_each(Waker::wake);
+        drop(state);
+        drop(slot);
+
+        if let Some(previous) = previous {
+            previous.wake();
+        }
         true
     }
 
@@ -170,20 +200,27 @@ impl Future for Reader {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let Some(link) = self.link() else { return Poll::Ready(()) };
-        if !self.has_socket && !self.take_socket(&link) {
+        if !self.has_socket {
+            self.has_socket = self.take_socket(&link);
+        }
+        if !self.has_socket {
             return Poll::Ready(());
         }
-        self.has_socket = true;
+
         let mut slot = link.pipeline.lock();
         let Some(pipeline) = &mut *slot else { return Poll::Ready(()) };
         if link.state.lock().hosting.current != self.number {
             return Poll::Ready(());
         }
+
         let finished = pipeline.read(&link.server, context);
         let mut state = link.state.lock();
-        (state.load, state.has_room) = (pipeline.load(), pipeline.has_room());
+        state.load = pipeline.load();
+        state.has_room = pipeline.has_room();
         // What the completions submit is written below, so they need not wake this task.
-        state.hosting.reader.take_if(|waker| waker.will_wake(context.waker()));
+        if state.hosting.reader.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
+            state.hosting.reader = None;
+        }
         drop(state);
         link.finish(pipeline.end.is_some(), slot, finished);
 
@@ -193,20 +230,31 @@ impl Future for Reader {
         }
         state.hosting.reader = Some(context.waker().clone());
         drop(state);
+
         let _ = link.write(context);
         Poll::Pending
     }
 }
 
 impl Drop for Reader {
-    /// A caller's runtime has ended.
+    /// Returns the socket to the driver when a caller's runtime shuts down.
     fn drop(&mut self) {
-        let Some(link) = self.link().filter(|_| self.guest.is_some()) else { return };
+        let Some(link) = self.link() else { return };
+        if self.guest.is_none() {
+            return;
+        }
+
         // A write that is under way ends before that runtime's I/O driver does.
         let pipeline = link.pipeline.lock();
         let mut state = link.state.lock();
-        let next = (state.hosting.current == self.number).then(|| state.hosting.recall());
-        drop((state, pipeline));
-        next.into_iter().for_each(|host| link.spawn_reader(host));
+        if state.hosting.current != self.number {
+            return;
+        }
+
+        let next_host = state.hosting.recall();
+        drop(state);
+        drop(pipeline);
+
+        link.spawn_reader(next_host);
     }
 }

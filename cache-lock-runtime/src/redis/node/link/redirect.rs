@@ -78,19 +78,19 @@ impl Link {
 
     /// Adds this server's name to an error, if it is a node of a cluster.
     pub(crate) fn locate(&self, error: BackendError) -> BackendError {
-        match self.router().is_some_and(|router| router.is_cluster()) {
-            true => error.at_node(&self.server.endpoint.address.name()),
-            false => error,
-        }
+        let is_cluster = self.router().is_some_and(|router| router.is_cluster());
+        if is_cluster { error.at_node(&self.server.endpoint.address.name()) } else { error }
     }
 
     /// Redirects a failed request, or returns it if it has to complete.
     pub(super) fn follow_redirect(self: &Arc<Self>, mut finished: Finished) -> Option<Finished> {
-        let Some(router) = finished.exchange.reply.as_ref().err().and_then(|_| self.router())
-        else {
+        if finished.exchange.reply.is_ok() {
             return Some(finished);
-        };
-        let (here, before) = (&self.server.endpoint.address, finished.detour);
+        }
+        let Some(router) = self.router() else { return Some(finished) };
+
+        let here = &self.server.endpoint.address;
+        let before = finished.detour;
         let is_acquisition = finished.request.is_acquisition();
         let Some(redirect) = finished.redirect.take().map(|boxed| *boxed) else {
             return match finished.exchange.reply {
@@ -102,6 +102,7 @@ impl Link {
                 _ => Some(finished),
             };
         };
+
         let mut detour = Detour { hops: before.hops + 1, ..before };
         let target = match redirect {
             Redirect::Down if matches!(finished.exchange.reply, Err(Failure::Refused(_))) => {
@@ -119,26 +120,30 @@ impl Link {
                 self.explain_migration(&mut finished);
                 None
             }
-            // Redis 6.2 replies so even if only the waiting list is missing, so the lock may still
-            // be here.
+            // Redis 6.2 replies `ASK` even if only the waiting list is missing, so the lock may
+            // still be here.
             Redirect::Ask { .. } if !before.is_migrating && names_lists(&finished.request) => {
                 detour.is_migrating = true;
                 Some(Arc::clone(self))
             }
             Redirect::Ask { to } => {
-                (detour.is_asking, detour.is_migrating) = (true, true);
+                detour.is_asking = true;
+                detour.is_migrating = true;
                 router.redirect(here, to, None)
             }
             Redirect::TryAgain => {
                 detour.is_migrating = true;
                 self.explain_migration(&mut finished);
-                (!before.is_migrating && self.server.capabilities.sharding.is_cluster())
-                    .then(|| Arc::clone(self))
+
+                let retries_here =
+                    !before.is_migrating && self.server.capabilities.sharding.is_cluster();
+                retries_here.then(|| Arc::clone(self))
             }
         };
         let Some(target) = target.filter(|_| before.hops < Detour::LONGEST) else {
             return Some(finished);
         };
+
         match finished.request {
             // The locks of a set may be on both nodes.
             Request::Release(releases, ReleaseForm::Short | ReleaseForm::Full)
@@ -154,18 +159,21 @@ impl Link {
                 target.submit_queued(Queued::redirected(request, detour, &target.server));
             }
         }
+
         None
     }
 
     /// Sends a request that was not executed to the present owner of its slot. If that is still
     /// this node, the request waits for a new slot map, once and for half of its timeout at most.
     fn reroute(self: &Arc<Self>, router: Arc<dyn Router>, finished: Finished) -> Option<Finished> {
-        let (here, before) = (&self.server.endpoint.address, finished.detour);
+        let here = &self.server.endpoint.address;
+        let before = finished.detour;
         let Some(key) = finished.request.routing_key().filter(|_| before.hops < Detour::LONGEST)
         else {
             router.suspect(here);
             return Some(finished);
         };
+
         let owner = router.owner(key);
         if !Arc::ptr_eq(&owner, self) && !before.is_asking {
             let detour = Detour { hops: before.hops + 1, ..before };
@@ -173,32 +181,40 @@ impl Link {
             owner.submit_queued(Queued::redirected(finished.request, detour, &owner.server));
             return None;
         }
+
         Arc::clone(&router).suspect(here);
         if before.has_waited || before.is_asking || !router.is_cluster() {
             return Some(finished);
         }
-        let (link, key) = (Arc::clone(self), key.to_owned());
+
+        let link = Arc::clone(self);
+        let key = key.to_owned();
         let give_up = Instant::now() + finished.request.timeout(self.server.settings.attempt) / 2;
         self.driver.spawn(async move {
             Arc::clone(&router).reloaded(&link, &key, give_up).await;
+
             let finished = Finished { detour: Detour { has_waited: true, ..before }, ..finished };
-            link.complete(link.reroute(router, finished).into_iter().collect());
+            if let Some(finished) = link.reroute(router, finished) {
+                link.complete(vec![finished]);
+            }
         });
+
         None
     }
 
     fn explain_migration(&self, finished: &mut Finished) {
-        let key = finished.request.routing_key();
-        if let Some(slot) =
-            key.filter(|_| self.server.capabilities.sharding.is_cluster()).map(slot_of)
-        {
-            let message = format!(
-                "the cluster is migrating slot {slot}, and refuses this request meanwhile; if that lasts, finish the \
-                 migration with `redis-cli --cluster fix`"
-            );
-            finished.exchange.reply =
-                Err(Failure::Refused(BackendError::new(BackendErrorKind::Unavailable, message)));
+        let Some(key) = finished.request.routing_key() else { return };
+        if !self.server.capabilities.sharding.is_cluster() {
+            return;
         }
+
+        let slot = slot_of(key);
+        let message = format!(
+            "the cluster is migrating slot {slot}, and refuses this request meanwhile; if that \
+             lasts, finish the migration with `redis-cli --cluster fix`"
+        );
+        let error = BackendError::new(BackendErrorKind::Unavailable, message);
+        finished.exchange.reply = Err(Failure::Refused(error));
     }
 }
 

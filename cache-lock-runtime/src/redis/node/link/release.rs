@@ -47,21 +47,26 @@ impl Link {
             .iter()
             .cloned()
             .partition(|one| releases.len() > 1 && one.request().is_plain());
+
         if !plain.is_empty() {
             let is_marked = plain.iter().any(|release| release.request().likely_marked);
             let form = if is_marked { ReleaseForm::Full } else { ReleaseForm::Short };
             self.submit(Request::Release(plain, form));
         }
+
         self.release_singly(others, ReleaseForm::Single);
     }
 
     pub(super) fn release_singly(self: &Arc<Self>, releases: Releases, form: ReleaseForm) {
-        releases.into_iter().for_each(|one| self.submit(Request::Release(smallvec![one], form)));
+        for one in releases {
+            self.submit(Request::Release(smallvec![one], form));
+        }
     }
 
     pub(super) fn encode_release(&self, all: &Releases, form: ReleaseForm) -> Call {
         let ended = || Vec::from_iter(all.iter().map(|one| (one.key(), one.request())));
         let rights = self.server.capabilities.rights();
+
         match form {
             ReleaseForm::Single => Call::release(all[0].key(), all[0].request(), rights),
             ReleaseForm::Short => Call::release_unmarked(&ended()),
@@ -84,18 +89,25 @@ impl Link {
             }
             Err(failure) => return self.retry(releases, failure, exchange.sent_at),
         };
+
         if form != ReleaseForm::Short {
-            return match self.read_releases(&value, releases.len(), false) {
-                Ok(outcomes) => iter::zip(releases, outcomes)
-                    .for_each(|(one, outcome)| one.complete(Some(outcome))),
+            match self.read_releases(&value, releases.len(), false) {
+                Ok(outcomes) => {
+                    for (release, outcome) in iter::zip(releases, outcomes) {
+                        release.complete(Some(outcome));
+                    }
+                }
                 Err(error) => self.retry(releases, Failure::Aborted(error), exchange.sent_at),
-            };
+            }
+            return;
         }
+
         let Some(unhandled) = read_unhandled(&value, releases.len()) else {
             return self.retry(releases, Failure::Aborted(unexpected(&value)), exchange.sent_at);
         };
         let (rest, done): (Vec<_>, Vec<_>) =
             iter::zip(releases, unhandled).partition(|(_, is_left)| *is_left);
+
         if !rest.is_empty() {
             // From now on a demand announces a waiter before the release, which saves this second
             // request.
@@ -103,7 +115,10 @@ impl Link {
             let rest = rest.into_iter().map(|(release, _)| release).collect();
             self.submit(Request::Release(rest, ReleaseForm::Full));
         }
-        done.into_iter().for_each(|(release, _)| release.complete(Some(ReleaseOutcome::Released)));
+
+        for (release, _) in done {
+            release.complete(Some(ReleaseOutcome::Released));
+        }
     }
 
     fn retry(self: &Arc<Self>, releases: Releases, failure: Failure, sent_at: Instant) {
@@ -111,14 +126,22 @@ impl Link {
         self.driver.spawn(async move {
             let ended: Vec<_> =
                 releases.iter().map(|one| (one.key().clone(), one.request().clone())).collect();
-            let report = |error: &BackendError| releases.iter().for_each(|one| one.failed(error));
+            let report = |error: &BackendError| {
+                for release in &releases {
+                    release.failed(error);
+                }
+            };
+
             let mut retries = Retries::default();
             if let Err(error) = retries.allow(failure, sent_at + link.server.settings.attempt) {
                 report(&error);
             }
+
             let mut outcomes =
                 link.release_with_retries(&ended, retries, report).await.into_iter().flatten();
-            releases.iter().for_each(|release| release.complete(outcomes.next()));
+            for release in &releases {
+                release.complete(outcomes.next());
+            }
         });
     }
 
@@ -131,15 +154,18 @@ impl Link {
     ) -> Option<Outcomes> {
         let key = &ended.first()?.0;
         let expires_by = ended.iter().map(|(_, release)| release.expires_by).max()?;
+
         // A quorum warns only if a majority fails.
         let warns = self.server.admission.is_none();
-        let (mut pauses, mut has_warned) = (PAUSES, !warns);
+        let mut has_warned = false;
+        let mut pauses = PAUSES;
         loop {
             let error = match self.release_once(ended, std::mem::take(&mut retries)).await {
                 Ok(outcomes) => return Some(outcomes),
                 Err(error) => error,
             };
             on_failure(&error);
+
             if Instant::now() >= expires_by {
                 if warns {
                     log::warn!(
@@ -149,12 +175,15 @@ impl Link {
                 }
                 return None;
             }
-            if !std::mem::replace(&mut has_warned, true) {
+
+            if warns && !has_warned {
+                has_warned = true;
                 log::warn!(
                     warning = warning::NOT_RELEASED, %key, %error,
                     "lock not released yet; trying again"
                 );
             }
+
             self.route(key.as_str()).pause(&mut pauses, expires_by).await;
         }
     }
@@ -170,6 +199,7 @@ impl Link {
             let reply = self.call_again(&call, Priority::Release, give_up, retries.clone()).await?;
             self.read_releases(&reply.value, ended.len(), reply.is_repeated)
         };
+
         let has_slots = self.server.capabilities.sharding.has_slots();
         if !has_slots && self.supports_set(ended.iter().map(|(key, _)| key)) {
             match send(ended).await {
@@ -177,10 +207,12 @@ impl Link {
                 outcomes => return outcomes,
             }
         }
+
         // The keys may be in several slots or on both sides of a migration, or an ACL may forbid
         // one of them.
         let each = join_all(ended.iter().map(|one| send(slice::from_ref(one)))).await;
-        Ok(each.into_iter().collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect())
+        let outcomes = each.into_iter().collect::<Result<Vec<_>, _>>()?;
+        Ok(outcomes.into_iter().flatten().collect())
     }
 
     /// Reads the reply to [`Call::release_any`].
@@ -197,9 +229,11 @@ impl Link {
         if each.len() != locks {
             return Err(unexpected(value));
         }
+
         if each.iter().any(reports_denial) {
             self.inbox.note_denial(&self.server);
         }
+
         let outcome = |one| match read_released(one) {
             Some(true) => Ok(ReleaseOutcome::Released),
             // The first attempt may have released the lock.
@@ -214,6 +248,7 @@ impl Link {
     pub(super) async fn pause(&self, pauses: &mut Doubling, until: Instant) {
         let now = Instant::now();
         let end = (now + pauses.next()).min(until);
+
         // A server that accepts connections but executes nothing must not be retried without a
         // pause.
         self.driver.sleep_until((now + FIRST_PAUSE).min(end)).await;

@@ -133,7 +133,11 @@ impl Request {
     /// Undoes [`begin`](Self::begin) for a request that the server has refused.
     pub(super) fn requeue(&self) {
         match self {
-            Self::Acquire(all, _) => all.iter().for_each(|one| one.progress().requeue()),
+            Self::Acquire(all, _) => {
+                for one in all {
+                    one.progress().requeue();
+                }
+            }
             Self::Release(..) => {}
             Self::Call(call) => call.progress.requeue(),
         }
@@ -167,6 +171,7 @@ impl Request {
             Self::Release(..) => true,
             Self::Call(call) => call.progress.begin(now),
         };
+
         is_wanted.then_some(self)
     }
 }

@@ -9,7 +9,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    task::{Poll, Waker},
+    task::Poll,
     time::Duration,
 };
 
@@ -17,7 +17,7 @@ use futures_util::future::{Either, select};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    Link, Router, State, Urgency,
+    Link, State, Urgency,
     pipeline::{End, Pipeline},
     queue::Queued,
     request::Priority,
@@ -39,7 +39,7 @@ use crate::{
 /// A connection attempt or a first reply that takes this long is reported to the router.
 const SLOW: Duration = Duration::from_millis(150);
 
-/// The least time between two searches for overdue requests, each of which looks at all of them.
+/// The minimum interval between searches for overdue requests, since each scans all requests.
 const SEARCH_PAUSE: Duration = Duration::from_millis(2);
 
 pub(super) struct Connectivity {
@@ -91,6 +91,7 @@ impl Link {
             state.connectivity.is_wanted_once = true;
             self.wake_supervisor(state);
         }
+
         let has_result = self.driver.within(give_up, attempted).await.is_some();
         let failure = self.state.lock().connectivity.failure.clone();
         match failure {
@@ -122,31 +123,35 @@ impl Link {
     }
 
     fn why_closed(&self) -> BackendError {
-        let message = match self.is_retired() {
-            true => "the node is no longer a primary",
-            false => "the lock manager's thread has exited",
+        let message = if self.is_retired() {
+            "the node is no longer a primary"
+        } else {
+            "the lock manager's thread has exited"
         };
         BackendError::new(BackendErrorKind::Unreachable, message)
     }
 
-    /// After a pause, the node of an open connection may have gone silent and been replaced. If the
-    /// request that was just sent gets no reply soon, the slot map shows that while its caller
-    /// still has time.
+    /// Notifies the router if the first request after a pause gets no reply soon. The node may have
+    /// been replaced meanwhile, and a new slot map can show that before the caller times out.
     pub(super) fn watch_first_reply(self: &Arc<Self>) {
         let is_cluster = self.router().is_some_and(|router| router.is_cluster());
         if !is_cluster {
             return;
         }
 
-        let (link, sent_at) = (Arc::clone(self), Instant::now());
+        let link = Arc::clone(self);
+        let sent_at = Instant::now();
         self.driver.spawn_background(async move {
             sleep(link.slow_after()).await;
+
             let is_silent = link
                 .pipeline
                 .lock()
                 .as_ref()
                 .is_some_and(|pipeline| pipeline.is_silent_since(sent_at));
-            link.router().filter(|_| is_silent).into_iter().for_each(Router::is_slow);
+            if is_silent && let Some(router) = link.router() {
+                router.is_slow();
+            }
         });
     }
 
@@ -171,8 +176,10 @@ impl Link {
             drop(state);
             return self.refuse(vec![queued], &self.why_closed(), Urgency::AtOnce);
         }
+
         let is_first = state.queue.is_empty();
-        self.set_alarm(&mut state, queued.connect_by(Instant::now(), &self.server));
+        let connect_by = queued.connect_by(Instant::now(), &self.server);
+        self.set_alarm(&mut state, connect_by);
         state.queue.push(queued);
         if is_first {
             self.wake_supervisor(state);
@@ -204,6 +211,7 @@ impl Supervisor {
                 race(link.changed.notified(), link.retired()).await;
                 continue;
             }
+
             let connecting = async {
                 let pause = backoff.pause(Instant::now());
                 if !pause.is_zero() {
@@ -217,19 +225,25 @@ impl Supervisor {
                         backoff.note_useless_server(Instant::now());
                         link.state.lock().connectivity.failure = Some(error);
                     }
+
                     if let Some(admission) = &link.server.admission {
                         admission.closed();
-                        // If the next server has to wait, that time then passes before a caller needs it.
+                        // Reconnect now, so that a restarted server's waiting period can pass
+                        // before a caller needs the server.
                         link.state.lock().connectivity.is_wanted_once = true;
                     }
+
                     link.inbox.report(Event::Reconnected);
-                    link.router().into_iter().for_each(Router::closed);
+                    if let Some(router) = link.router() {
+                        router.closed();
+                    }
                 }
                 Err(error) => {
                     backoff.note_failure(Instant::now(), &error);
                     self.refuse_all(error, Phase::Disconnected);
                 }
             }
+
             was_broken = true;
         }
     }
@@ -241,16 +255,19 @@ impl Supervisor {
             let admitted = race(router.admit(link, &mut session, is_reconnect), link.retired());
             admitted.await.unwrap_or_else(|| Err(link.why_closed()))?;
         }
+
         Ok(session)
     }
 
-    /// A silent node of a cluster may have been replaced, which the slot map shows while the
-    /// requests still have time.
+    /// Notifies the router while connecting is slow. A silent node of a cluster may have been
+    /// replaced, and a new slot map can show that before the requests time out.
     async fn report_slowness(&self) -> Infallible {
         let link = &self.0;
         loop {
             sleep(link.slow_after()).await;
-            link.router().into_iter().for_each(Router::is_slow);
+            if let Some(router) = link.router() {
+                router.is_slow();
+            }
         }
     }
 
@@ -283,10 +300,12 @@ impl Supervisor {
         let link = &self.0;
         let mut state = link.state.lock();
         let connectivity = &mut state.connectivity;
-        (connectivity.phase, connectivity.is_wanted_once) = (phase, false);
+        connectivity.phase = phase;
+        connectivity.is_wanted_once = false;
         connectivity.failure = Some(error.clone());
         let queued = state.queue.take_all();
         drop(state);
+
         let urgency = if phase == Phase::Closed { Urgency::AtOnce } else { Urgency::MayWaitForMap };
         link.refuse(queued, &error, urgency);
         link.attempted.notify();
@@ -296,23 +315,33 @@ impl Supervisor {
     async fn wait_for_alarm(&self) -> bool {
         let link = &self.0;
         let wait = link.state.lock().alarm - Instant::now();
-        wait.is_zero() || timeout(wait, link.changed.notified()).await.is_err()
+        if wait.is_zero() {
+            return true;
+        }
+
+        timeout(wait, link.changed.notified()).await.is_err()
     }
 
     /// Uses a connection until it ends. Returns an error if the server is of no use, so that the
     /// next attempt should wait.
     async fn serve(&self, session: Session, was_broken: bool) -> Option<BackendError> {
         static NUMBERS: AtomicU64 = AtomicU64::new(1);
-        let (link, number) = (&self.0, NUMBERS.fetch_add(1, Relaxed));
-        let (address, dialect, renewal) =
-            (session.address.clone(), session.dialect, session.renewal);
+
+        let link = &self.0;
+        let number = NUMBERS.fetch_add(1, Relaxed);
+        let address = session.address.clone();
+        let dialect = session.dialect;
+        let renewal = session.renewal;
+
         *link.pipeline.lock() = Some(Pipeline::new(session, number));
         let reader = {
             let mut state = link.state.lock();
             state.connectivity = Connectivity { phase: Phase::Connected, ..Connectivity::new() };
-            (state.load, state.has_room) = (0, true);
+            state.load = 0;
+            state.has_room = true;
             state.hosting.recall()
         };
+
         link.spawn_reader(reader);
         link.attempted.notify();
         link.connected.notify();
@@ -333,11 +362,11 @@ impl Supervisor {
         if has_moved {
             // The old primary may have been paused, and resume as if it were still the primary.
             let message = "the server is unreachable: the server is no longer the primary";
-            link.complete(
-                pipeline.close(&BackendError::new(BackendErrorKind::Unreachable, message)),
-            );
+            let error = BackendError::new(BackendErrorKind::Unreachable, message);
+            link.complete(pipeline.close(&error));
             return None;
         }
+
         let failure = match pipeline.end.clone() {
             Some(End::Broken(error)) => {
                 let failure = (!pipeline.has_replied()).then(|| error.clone());
@@ -347,6 +376,7 @@ impl Supervisor {
             Some(End::ReadOnly(error)) => Some(error),
             None => None,
         };
+
         let _ = pipeline.session.connection.socket().move_here();
         pipeline.end = None;
         link.driver.spawn_background(drain(Arc::clone(link), pipeline));
@@ -360,8 +390,12 @@ impl Supervisor {
         state.connectivity.disconnect();
         let reader = state.hosting.dismiss();
         let taken = pipeline.take();
-        drop((state, pipeline));
-        reader.into_iter().for_each(Waker::wake);
+        drop(state);
+        drop(pipeline);
+
+        if let Some(reader) = reader {
+            reader.wake();
+        }
         taken
     }
 
@@ -388,49 +422,59 @@ impl Supervisor {
 
     /// Returns true if the connection has gone silent.
     fn check(&self) -> bool {
-        let (link, now) = (&self.0, Instant::now());
+        let link = &self.0;
+        let now = Instant::now();
         let mut slot = link.pipeline.lock();
         let Some(pipeline) = &mut *slot else { return true };
+
         let mut state = link.state.lock();
         if state.hosting.is_lent() && pipeline.next_due(true) <= now {
             // The reply may be waiting in the socket, so nothing is overdue before the driver has
             // looked.
             let reader = state.hosting.recall();
             state.alarm = now + SEARCH_PAUSE;
-            drop((state, slot));
+            drop(state);
+            drop(slot);
+
             link.spawn_reader(reader);
             return false;
         }
 
         if pipeline.has_unread() {
-            // This process is late, and the server may not be.
+            // Replies are waiting to be read, so the delay may be in this process.
             state.alarm = Instant::now() + SEARCH_PAUSE;
             return false;
         }
 
         let mut overdue = pipeline.take_overdue(now);
         let dead_at = pipeline.dead_at(link.server.settings.attempt);
-        state.alarm =
-            pipeline.next_due(state.hosting.is_lent()).min(dead_at).max(now + SEARCH_PAUSE);
+        let next_due = pipeline.next_due(state.hosting.is_lent()).min(dead_at);
+        state.alarm = next_due.max(now + SEARCH_PAUSE);
+
         let is_silent = dead_at <= now;
         if is_silent {
             overdue.extend(pipeline.take_acquisitions());
         }
-        drop((state, slot));
+        drop(state);
+        drop(slot);
+
         link.complete(overdue);
         if is_silent {
             // The take-backs are still sent behind their requests.
             link.write_now();
         }
+
         is_silent
     }
 
     /// Logs the connection in again before its credentials expire.
     async fn renew_credentials(&self, after: Option<Duration>) -> Infallible {
-        let (link, server) = (&self.0, &*self.0.server);
+        let link = &self.0;
+        let server = &*link.server;
         let mut renewal = Renewal::new(after);
         loop {
             let credentials = renewal.next(&server.settings, server.name()).await;
+
             let give_up = Instant::now() + server.settings.attempt;
             match link.call(Call::plain(credentials.command()), Priority::Urgent, give_up).await {
                 Ok(_) => renewal.succeeded(),
@@ -444,22 +488,28 @@ impl Drop for Supervisor {
     /// The driver has stopped, or the link was retired. Requests refer to the engine, which refers
     /// to the link, so none may stay behind.
     fn drop(&mut self) {
-        let (pipeline, error) = (self.disconnect(), self.0.why_closed());
+        let pipeline = self.disconnect();
+        let error = self.0.why_closed();
+
         self.refuse_all(error.clone(), Phase::Closed);
-        self.0.complete(pipeline.map(|pipeline| pipeline.close(&error)).unwrap_or_default());
+        if let Some(pipeline) = pipeline {
+            self.0.complete(pipeline.close(&error));
+        }
     }
 }
 
 /// Reads the late replies of a retired connection, whose server may only be slow.
 async fn drain(link: Arc<Link>, mut pipeline: Pipeline) {
-    let (address, end) =
-        (pipeline.session.address.clone(), Instant::now() + link.server.settings.longest_flight());
+    let address = pipeline.session.address.clone();
+    let end = Instant::now() + link.server.settings.longest_flight();
+
     let draining = async {
         while pipeline.awaits_reply()
             && !matches!(pipeline.end, Some(End::Broken(_)))
             && Instant::now() < end
         {
-            let wait = (pipeline.next_due(false).min(end) - Instant::now()).max(SEARCH_PAUSE);
+            let next_due = pipeline.next_due(false).min(end);
+            let wait = (next_due - Instant::now()).max(SEARCH_PAUSE);
             let replies = poll_fn(|context| {
                 let finished = pipeline.read(&link.server, context);
                 let _ = pipeline.poll_flush(context);
@@ -470,12 +520,18 @@ async fn drain(link: Arc<Link>, mut pipeline: Pipeline) {
                     Poll::Ready(finished)
                 }
             });
-            let finished = timeout(wait, replies).await;
-            link.complete(finished.unwrap_or_else(|_| pipeline.take_overdue(Instant::now())));
+
+            let finished = match timeout(wait, replies).await {
+                Ok(finished) => finished,
+                Err(_) => pipeline.take_overdue(Instant::now()),
+            };
+            link.complete(finished);
         }
     };
+
     // Checked first, so that no reply of an old primary counts.
     race(link.server.moved(&address), draining).await;
+
     let error = match pipeline.end.take() {
         Some(End::Broken(error)) => error,
         _ => Failure::overdue().into_error(),

@@ -58,15 +58,19 @@ impl Link {
     /// Queues one request for all tokens before it returns, so the next request for these keys
     /// follows it.
     pub(crate) fn take_back(self: &Arc<Self>, mut tokens: Vec<Ended>, order: Order, proof: Proof) {
-        let (settings, now) = (&self.server.settings, Instant::now());
+        let settings = &self.server.settings;
+        let now = Instant::now();
         let Some(expire) = tokens.iter().map(|(_, release)| release.expire).max() else { return };
+
         let arrived = now + expire.min(settings.longest_flight()) + settings.attempt;
         for (_, release) in &mut tokens {
             release.expires_by = release.expires_by.max(now) + settings.attempt;
         }
+
         let call = Call::release_any(&tokens, self.server.capabilities.rights());
         // Sends the full script, since a NOSCRIPT reply may be lost as well.
         let first = self.submit_call(call.with_script(), Priority::Urgent, settings.attempt);
+
         let link = Arc::clone(self);
         self.driver.spawn(async move {
             let key = tokens[0].0.clone();
@@ -90,12 +94,14 @@ impl Link {
             self.release_with_retries(&tokens, Retries::default(), |_| ()).await;
             exchange = self.driver.within(arrived, first.exchange()).await.unwrap_or(exchange);
         }
+
         let is_in_order = order == Order::Executed || order == Order::Behind(exchange.connection);
         let reply = exchange.reply.map_err(Failure::into_error);
         let mut outcomes = reply.and_then(|value| self.read_releases(&value, tokens.len(), false));
         if is_in_order && outcomes.is_ok() {
             return;
         }
+
         let expires_by =
             tokens.iter().map(|(_, release)| release.expires_by).fold(arrived, Instant::max);
         let mut pauses = PAUSES;
@@ -108,11 +114,13 @@ impl Link {
             if has_arrived {
                 return;
             }
+
             let until = if outcomes.is_ok() { arrived } else { expires_by };
             self.route(tokens[0].0.as_str()).pause(&mut pauses, until).await;
             if Instant::now() >= until {
                 return;
             }
+
             outcomes = self.release_once(&tokens, Retries::default()).await;
         }
     }
