@@ -32,6 +32,7 @@ impl Address {
                 message,
             ));
         }
+
         Ok(Self {
             #[cfg(feature = "tls-no-provider")]
             tls: match info.addr() {
@@ -51,18 +52,20 @@ impl Address {
             }
             _ => ConnectionAddr::Tcp(host, port),
         };
+
         let mut other = self.clone();
         other.info = other.info.set_addr(address);
         other
     }
 
-    /// The same settings for a node of a cluster, which the server at `from` has announced. A
-    /// certificate seldom has IP addresses, so that of a node without a name has to match the name
-    /// in the URL.
+    /// The same settings for a node of a cluster, which the server at `from` has announced.
+    /// Certificates seldom list IP addresses, so if the node has no host name, its certificate has
+    /// to match the name in the URL.
     pub(crate) fn node(&self, from: &Self, announced: Announced) -> Option<Self> {
         let host = announced.host.or_else(|| from.host().map(str::to_owned))?;
         #[cfg_attr(not(feature = "tls-no-provider"), expect(unused_mut))]
         let mut node = self.at(host, announced.port);
+
         #[cfg(feature = "tls-no-provider")]
         {
             let is_name = |host: &&str| host.parse::<std::net::IpAddr>().is_err();
@@ -72,6 +75,7 @@ impl Address {
                 tls.server_name = tls.server_name.take().or(name);
             }
         }
+
         Some(node)
     }
 
@@ -96,16 +100,19 @@ impl Address {
 
     /// The address as a URL without a password.
     pub(crate) fn name(&self) -> String {
-        let (settings, address) = (self.info.redis_settings(), self.info.addr());
+        let settings = self.info.redis_settings();
+        let address = self.info.addr();
         let scheme = match address {
             ConnectionAddr::Unix(_) => "unix",
             ConnectionAddr::TcpTls { .. } => "rediss",
             _ => "redis",
         };
+
         // A user without a password is not sent, and is probably a password whose colon was
         // forgotten.
         let user = settings.username().filter(|_| settings.password().is_some());
         let user = user.map(|user| format!("{user}@")).unwrap_or_default();
+
         match settings.db() {
             0 => format!("{scheme}://{user}{address}"),
             db => format!("{scheme}://{user}{address}/{db}"),

@@ -81,8 +81,11 @@ impl ReconnectBackoff {
         if self.failed_at + MEMORY <= now {
             self.bounds = Doubling::new(SHORTEST, LONGEST);
         }
+
         let bound = self.bounds.next().min(longest);
-        (self.failed_at, self.not_before) = (now, now + bound.mul_f64(self.random.f64()));
+        let pause = bound.mul_f64(self.random.f64());
+        self.failed_at = now;
+        self.not_before = now + pause;
     }
 }
 
@@ -94,13 +97,15 @@ mod tests {
     fn longest_pause(failures: u32, kind: BackendErrorKind, gap: Duration) -> Duration {
         let error = BackendError::new(kind, "");
         let pause = |_| {
-            let (mut backoff, mut now) = (ReconnectBackoff::new(), Instant::now());
+            let mut backoff = ReconnectBackoff::new();
+            let mut now = Instant::now();
             for _ in 0..failures {
                 now = now + gap;
                 backoff.note_failure(now, &error);
             }
             backoff.pause(now)
         };
+
         (0..200).map(pause).max().unwrap_or_default()
     }
 

@@ -79,7 +79,9 @@ impl Capabilities {
         if let Some(mode) = field(reply, "mode") {
             self.sharding.note_mode(mode == b"cluster");
         }
-        self.is_replica.store(field(reply, "role").is_some_and(|role| role == b"replica"), Relaxed);
+
+        let is_replica = field(reply, "role").is_some_and(|role| role == b"replica");
+        self.is_replica.store(is_replica, Relaxed);
     }
 
     pub(super) fn needs_key(&self) -> bool {
@@ -102,6 +104,7 @@ impl Capabilities {
         // RESP2.
         let says_hello =
             runs_script && self.sharding.speaks_resp2() && !self.sharding.has_refused_hello();
+
         connection.send(cmd("PUBLISH").arg(channel).arg("open"));
         if runs_script {
             connection.send(&probe_script(&[], channel));
@@ -109,6 +112,7 @@ impl Capabilities {
         if says_hello {
             connection.send(&cmd("HELLO"));
         }
+
         let mut reply = async || match connection.reply().await {
             Err(error) if is_over(&error) => {
                 self.closed_at_probe.store(runs_script, Relaxed);
@@ -119,9 +123,13 @@ impl Capabilities {
         };
         let refusal = failure::refusal(reply().await?)?;
         let probed = if runs_script { Some(reply().await?) } else { None };
-        if says_hello && let Ok(hello) = reply().await? {
-            self.note_hello(&hello);
+        if says_hello {
+            let hello = reply().await?;
+            if let Ok(hello) = hello {
+                self.note_hello(&hello);
+            }
         }
+
         let Some(mut probed) = probed else { return Ok(refusal) };
         let needs_key = probed.as_ref().is_err_and(may_want_key);
         self.needs_key.store(needs_key, Relaxed);
@@ -134,12 +142,14 @@ impl Capabilities {
                 reply => reply,
             };
         }
+
         match probed {
             Ok(Value::Array(refusals)) => self.note_rights(&refusals, server),
             Err(error) if failure::is_denied(&error) => self.is_restricted.store(true, Relaxed),
             // Another error, such as BUSY, says nothing about rights.
             _ => {}
         }
+
         Ok(refusal)
     }
 
@@ -148,10 +158,17 @@ impl Capabilities {
         else {
             return;
         };
+
         self.may_not_read.store(is_command_denied(get), Relaxed);
         self.is_restricted.store(is_key_denied(get), Relaxed);
         self.may_count.store(count.is_empty(), Relaxed);
-        if !time.is_empty() && !self.warned_of_time.swap(true, Relaxed) {
+
+        if time.is_empty() {
+            return;
+        }
+
+        let has_warned = self.warned_of_time.swap(true, Relaxed);
+        if !has_warned {
             let why = &*String::from_utf8_lossy(time);
             log::warn!(
                 warning = warning::NO_FENCING,

@@ -10,7 +10,7 @@ use crate::{
     util::clock::Instant,
 };
 
-/// They lie on one shard, and are never written.
+/// The keys of the test script. They share a hash tag, and are never written.
 const KEYS: [&str; 2] = ["{cache-lock}:1", "{cache-lock}:2"];
 
 impl Link {
@@ -23,10 +23,12 @@ impl Link {
                 return Err(error);
             }
         }
+
         let sharding = &self.server.capabilities.sharding;
         if sharding.speaks_resp2() && !sharding.is_cluster() {
             self.check_proxy(give_up).await?;
         }
+
         Ok(())
     }
 
@@ -37,6 +39,7 @@ impl Link {
         if self.script_refusal(give_up).await?.is_none() {
             return Ok(());
         }
+
         match self.call_once(cmd("GET").arg(KEYS[0]).take(), give_up).await {
             Ok(_) => {}
             Err(Failure::Refused(error)) if !error.is_transient() => {}
@@ -46,6 +49,7 @@ impl Link {
                 return Err(BackendError::new(error.kind(), message));
             }
         }
+
         let Some(why) = self.script_refusal(give_up).await? else { return Ok(()) };
         let message = format!(
             "this endpoint does not run scripts with several keys, which locks need ({why}); \

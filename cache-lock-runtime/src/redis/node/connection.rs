@@ -43,6 +43,7 @@ impl Connection {
             Some(tls) => tls.connect(address.info.addr(), transport).await?,
             None => transport,
         };
+
         let (reader, writer) = tokio::io::split(transport);
         let values =
             stream::unfold((reader, Default::default()), async |(mut reader, mut state)| {
@@ -50,6 +51,7 @@ impl Connection {
                 Some((value, (reader, state)))
             });
         let values = values.boxed();
+
         Ok(Self {
             socket,
             values,
@@ -74,6 +76,7 @@ impl Connection {
         if self.outgoing.is_empty() {
             return Poll::Ready(Ok(()));
         }
+
         while self.written < self.outgoing.len() {
             let rest = &self.outgoing[self.written..];
             match ready!(Pin::new(&mut self.writer).poll_write(context, rest))? {
@@ -82,6 +85,7 @@ impl Connection {
             }
         }
         ready!(Pin::new(&mut self.writer).poll_flush(context))?;
+
         self.outgoing.clear();
         self.outgoing.shrink_to(BUFFER);
         self.written = 0;

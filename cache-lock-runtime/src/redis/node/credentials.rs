@@ -99,8 +99,10 @@ impl CredentialsProvider {
     /// # Cancel safety
     /// The provider is cancelled.
     pub(super) async fn fetch(&self) -> Result<Credentials, BackendError> {
-        let (mut task, provide) = (JoinSet::new(), Arc::clone(&self.provide));
+        let mut task = JoinSet::new();
+        let provide = Arc::clone(&self.provide);
         task.spawn(async move { provide().await });
+
         match task.join_next().await {
             Some(Ok(given)) => given.map_err(|error| failed(&error.to_string())),
             _ => Err(failed("it panicked")),
@@ -141,6 +143,7 @@ mod tests {
         let credentials = Credentials::new("app", "hunter2");
         assert_eq!(credentials.renewal(), None);
         assert!(!format!("{credentials:?}").contains("hunter2"));
+
         let credentials = credentials.valid_for(Duration::from_secs(60));
         assert_eq!(credentials.renewal(), Some(Duration::from_secs(45)));
     }

@@ -79,6 +79,7 @@ pub(super) fn tls_refusal(error: &RedisError) -> Option<String> {
     // redis-rs wraps an I/O error in an `Arc`.
     let shared = error.source()?.downcast_ref::<Arc<dyn Error + Send + Sync>>()?;
     let error: &rustls::Error = shared.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref()?;
+
     matches!(error, AlertReceived(_) | InvalidCertificate(_) | InvalidMessage(_))
         .then(|| error.to_string())
 }
@@ -96,10 +97,12 @@ impl From<RedisError> for Failure {
             let error = BackendError::new(BackendErrorKind::Unavailable, message);
             return Self::Closed(error);
         }
+
         // The connection is closed as well if the server refused its handshake.
         if is_over(&error) {
             return Self::Closed(describe(error));
         }
+
         let (code, detail) = code_and_detail(&error);
         if !comes_first(&code, &detail) {
             let message =
@@ -108,6 +111,7 @@ impl From<RedisError> for Failure {
                 BackendError::new(BackendErrorKind::Unavailable, message).with_source(error);
             return Self::Unknown(error);
         }
+
         let aborted = is_aborted(&error);
         let error = describe(error);
         if aborted { Self::Aborted(error) } else { Self::Refused(error) }
@@ -191,20 +195,22 @@ const RAISED_BEFORE_7: &str = "Error running script (call to ";
 fn code_and_detail(error: &RedisError) -> (String, String) {
     let code = error.code().unwrap_or_default();
     let detail = error.detail().unwrap_or_default();
+
     if is_down_in_script(detail) {
-        return (
-            "CLUSTERDOWN".to_owned(),
-            strip_places(detail.split(" script: ").next().unwrap_or_default()).to_owned(),
-        );
+        let message = detail.split(" script: ").next().unwrap_or_default();
+        return ("CLUSTERDOWN".to_owned(), strip_places(message).to_owned());
     }
-    // Some proxies put a code of their own before it.
+
+    // Some proxies put a code of their own before `CROSSSLOT`.
     if let Some(rest) = detail.strip_prefix("CROSSSLOT") {
         return ("CROSSSLOT".to_owned(), rest.trim_start().to_owned());
     }
+
     let is_raised = detail.starts_with(RAISED_BEFORE_7);
     if !is_raised && !code.starts_with(PLACE) {
         return (code.to_owned(), detail.to_owned());
     }
+
     let text = if is_raised { detail.to_owned() } else { format!("{code} {detail}") };
     let inner = strip_places(&text);
     match inner.split_once(' ') {
@@ -235,10 +241,12 @@ fn is_code(word: &str) -> bool {
 pub(crate) fn describe(error: RedisError) -> BackendError {
     let (_, detail) = code_and_detail(&error);
     let described = explain(&error);
+
     let is_quoted = !detail.is_empty() && described.to_string().contains(&detail);
     if is_quoted || detail.contains(ARGUMENTS) {
         return described;
     }
+
     described.with_source(error)
 }
 
@@ -247,15 +255,18 @@ fn explain(error: &RedisError) -> BackendError {
         Configuration, Denied, ForeignRecord, Loading, OutOfMemory, ReadOnly, Server, Unavailable,
         Unreachable,
     };
+
     if let Some(refusal) = tls_refusal(error) {
         let message = format!("the TLS connection to the server failed: {refusal}");
         return BackendError::new(Configuration, message);
     }
+
     let (code, detail) = code_and_detail(error);
     let detail = detail.split(ARGUMENTS).next().unwrap_or_default();
     let explain = |what: &str| {
         if detail.is_empty() { what.to_owned() } else { format!("{what} ({detail})") }
     };
+
     let (kind, message) = match (error.kind(), &*code) {
         (_, "LOADING") => (Loading, "the server is loading its data".to_owned()),
         (_, "READONLY") => {
@@ -292,9 +303,8 @@ fn explain(error: &RedisError) -> BackendError {
             let why = detail.strip_prefix("ERR ").unwrap_or(detail);
             (Denied, format!("the server does not allow it: {} ({})", NO_TIME, strip_places(why)))
         }
-        _ if ["This Redis command is not allowed", "Unknown Redis command called"]
-            .iter()
-            .any(|words| detail.starts_with(words)) =>
+        _ if detail.starts_with("This Redis command is not allowed")
+            || detail.starts_with("Unknown Redis command called") =>
         {
             (Denied, explain("the server does not let scripts run a command that locks need"))
         }
@@ -316,6 +326,7 @@ fn explain(error: &RedisError) -> BackendError {
         }
         _ => (Server, error.to_string()),
     };
+
     BackendError::new(kind, message)
 }
 
@@ -351,6 +362,7 @@ mod tests {
         use BackendErrorKind::{
             Denied, ForeignRecord, Loading, OutOfMemory, ReadOnly, Server, Unavailable,
         };
+
         for (text, kind) in [
             ("NOAUTH Authentication required.", Denied),
             ("WRONGPASS invalid username-password pair or user is disabled.", Denied),
@@ -376,6 +388,7 @@ mod tests {
         ] {
             assert_eq!(refused(text), kind, "{text}");
         }
+
         for text in [
             "ERR Connection timed out",
             "ERR upstream failure",
@@ -410,6 +423,7 @@ mod tests {
             for place in ["@user_script: 50: ", "@user_script:50: ", "@user_script: "] {
                 assert_eq!(refused(&format!("{place}{text}")), kind, "{place}{text}");
             }
+
             let raised = "ERR Error running script (call to f_0123): ";
             for place in ["@user_script:50: @user_script: 50: ", "@user_script:50: "] {
                 let failure = failure(&format!("{raised}{place}{text}"));
@@ -482,6 +496,7 @@ mod tests {
         errors.push(describe(io(std::io::ErrorKind::BrokenPipe, "Broken pipe")));
         errors.push(describe((ErrorKind::AuthenticationFailed, "Password failed").into()));
         errors.push(describe(redis::parse_redis_value(b"?\r\n").expect_err("it is garbage")));
+
         for error in errors {
             says_nothing_twice(&error);
             says_nothing_twice(&LockError::connect("redis://127.0.0.1:6379", error));

@@ -19,7 +19,7 @@ use crate::{
 /// this whole time.
 const GREETING: Duration = Duration::from_millis(50);
 /// The network delay is estimated as this multiple of the time that it took to connect.
-const WAYS: u32 = 3;
+const DELAY_FACTOR: u32 = 3;
 
 const CONNECTING: Duration = Duration::from_millis(200);
 
@@ -45,12 +45,12 @@ pub(super) async fn read_reason(
 
     let start = Instant::now();
     let socket = timeout(CONNECTING, Socket::connect(address, settings)).await.ok()?.ok()?;
-    let way = start.elapsed();
+    let network_delay = start.elapsed() * DELAY_FACTOR;
 
     let mut reader = BufReader::new(socket.take(LONGEST));
     let mut line = Vec::new();
     // What has arrived before a reset still counts.
-    let _ = timeout(GREETING + way * WAYS, reader.read_until(b'\n', &mut line)).await.ok()?;
+    let _ = timeout(GREETING + network_delay, reader.read_until(b'\n', &mut line)).await.ok()?;
 
     let line = String::from_utf8_lossy(&line);
     let said = line.lines().next()?.strip_prefix('-')?;
@@ -69,6 +69,7 @@ fn read(code: &str, said: &str) -> Option<BackendError> {
     } else {
         return None;
     };
+
     // Advice for the server's operator follows the first sentence.
     let said = said.split(". ").next().unwrap_or_default();
     Some(BackendError::new(kind, format!("{what} ({said})")))

@@ -50,6 +50,7 @@ pub(crate) async fn open(
     naming: Names,
 ) -> Result<Connection, HandshakeError> {
     let mut connection = Connection::open(address, settings).await.map_err(RedisError::from)?;
+
     let info = address.info.redis_settings();
     let of_address = Credentials::of(info);
     let credentials = credentials.or(of_address.as_ref());
@@ -63,20 +64,24 @@ pub(crate) async fn open(
     } else {
         names(settings)
     };
-    login.iter().chain(&select).chain(&names).for_each(|command| connection.send(command));
 
-    let mut logged_in = None;
+    for command in login.iter().chain(&select).chain(&names) {
+        connection.send(command);
+    }
+
+    let mut login_refusal = None;
     if login.is_some() {
         let reply = connection.reply().await;
         connection.hello = reply.as_ref().ok().filter(|_| dialect == Dialect::Resp3).cloned();
-        logged_in = failure::refusal(reply)?;
+        login_refusal = failure::refusal(reply)?;
     }
-    let selected = if select.is_some() && logged_in.is_none() {
+    let select_refusal = if select.is_some() && login_refusal.is_none() {
         failure::refusal(connection.reply().await)?
     } else {
         None
     };
-    match (logged_in, selected) {
+
+    match (login_refusal, select_refusal) {
         (Some(error), _) if dialect == Dialect::Resp3 && concerns_hello(&error) => {
             return Err(HandshakeError::Hello(error));
         }
@@ -91,10 +96,12 @@ pub(crate) async fn open(
         (None, Some(error)) => return Err(HandshakeError::Select(error)),
         (None, None) => {}
     }
+
     // The server need not accept the names.
     for _ in names {
         failure::refusal(connection.reply().await)?;
     }
+
     Ok(connection)
 }
 
@@ -110,11 +117,10 @@ fn hello(credentials: Option<&Credentials>) -> Cmd {
 fn names(settings: &RedisSettings) -> Vec<Cmd> {
     let library = [("LIB-NAME", "cache-lock"), ("LIB-VER", env!("CARGO_PKG_VERSION"))];
     let library = library.map(|field| cmd("CLIENT").arg("SETINFO").arg(field).take());
-    let client = settings.client_name.iter();
-    library
-        .into_iter()
-        .chain(client.map(|name| cmd("CLIENT").arg("SETNAME").arg(name).take()))
-        .collect()
+    let client =
+        settings.client_name.as_ref().map(|name| cmd("CLIENT").arg("SETNAME").arg(name).take());
+
+    library.into_iter().chain(client).collect()
 }
 
 /// The codes of refusals that concern the user or, for a while, all commands.
@@ -122,8 +128,8 @@ const OTHER_REASONS: [&str; 8] =
     ["WRONGPASS", "NOAUTH", "DENIED", "BUSY", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "TRYAGAIN"];
 
 fn concerns_hello(error: &RedisError) -> bool {
-    !error.code().is_some_and(|code| OTHER_REASONS.contains(&code))
-        && !says(error, "max number of clients")
+    let has_other_reason = error.code().is_some_and(|code| OTHER_REASONS.contains(&code));
+    !has_other_reason && !says(error, "max number of clients")
 }
 
 /// Whether a refusal of `HELLO` means that the server has no RESP3. Any other refusal may be
@@ -142,8 +148,8 @@ fn says(error: &RedisError, words: &str) -> bool {
 impl HandshakeError {
     /// The server closed the connection without a reply.
     pub(super) fn is_closed(&self) -> bool {
-        matches!(self, Self::Other(error) if error.is_connection_dropped() && !error.is_connection_refusal())
-            && !self.is_of_tls()
+        let Self::Other(error) = self else { return false };
+        error.is_connection_dropped() && !error.is_connection_refusal() && !self.is_of_tls()
     }
 
     fn is_of_tls(&self) -> bool {
@@ -222,6 +228,7 @@ mod tests {
             assert_eq!(error.kind(), BackendErrorKind::Denied, "{error}");
             assert!(error.to_string().contains("`+select`"), "{error}");
         }
+
         let error = of_select(refusal("ERR DB index is out of range"));
         assert_eq!(error.kind(), BackendErrorKind::Configuration, "{error}");
     }

@@ -124,13 +124,17 @@ impl Inbox {
         while !self.is_wanted.load(Ordering::Relaxed) {
             self.wanted.notified().await;
         }
-        let (mut pauses, mut failures) = (PAUSES, 0);
+
+        let mut pauses = PAUSES;
+        let mut failures = 0;
         loop {
             match subscribe(server, dialect).await {
                 Ok((session, listening)) => {
                     let subscribed = tokio::time::Instant::now();
                     self.listen(server, session, listening, accepts).await;
-                    (pauses, failures) = (PAUSES, 0);
+                    pauses = PAUSES;
+                    failures = 0;
+
                     // Reconnect at once, unless the server closes each subscription right away.
                     if subscribed.elapsed() > FIRST_PAUSE {
                         continue;
@@ -145,6 +149,7 @@ impl Inbox {
                 Err(SubscribeError::Temporary(error)) => {
                     self.is_refused.store(true, Ordering::Relaxed);
                     log::debug!(server = server.name(), %error, "SUBSCRIBE or PUBLISH is temporarily refused; trying again");
+
                     failures += 1;
                     if failures == FAILURES_BEFORE_WARNING {
                         self.warn(
@@ -154,6 +159,7 @@ impl Inbox {
                     }
                 }
             }
+
             sleep(pauses.next()).await;
         }
     }
@@ -170,6 +176,7 @@ impl Inbox {
         server.tokens.set_silent(SilenceReason::Lists, false);
         self.is_refused.store(false, Ordering::Relaxed);
         let _live = Live::new(self, server, listening);
+
         let mut renewal = Renewal::new(session.renewal);
         loop {
             let reading = self.read(&mut session.connection, accepts);
@@ -191,6 +198,7 @@ impl Inbox {
                 Ok(Value::ServerError(_)) | Err(_) => return,
                 Ok(_) => None,
             };
+
             if let Some(push) = message.as_ref().and_then(read_push)
                 && push.key().is_none_or(accepts)
             {
@@ -225,6 +233,7 @@ async fn subscribe(
     if server.capabilities.lacks_resp3.load(Ordering::Relaxed) {
         return Err(SubscribeError::Final(NEEDS_RESP3.to_owned()));
     }
+
     let listening = server.tokens.start_listening();
     let mut session =
         server.connect().await.map_err(|error| SubscribeError::Temporary(error.to_string()))?;
@@ -235,9 +244,12 @@ async fn subscribe(
     if let Some(refusal) = session.cannot_publish.take() {
         return Err(refusal.into());
     }
+
     session.connection.send(cmd("SUBSCRIBE").arg(server.tokens.channel()));
     let confirmation = timeout(server.settings.connect_timeout, session.connection.next()).await;
-    confirmation.map_err(|error| SubscribeError::Temporary(error.to_string()))??.extract_error()?;
+    let reply = confirmation.map_err(|error| SubscribeError::Temporary(error.to_string()))??;
+    reply.extract_error()?;
+
     Ok((session, listening))
 }
 

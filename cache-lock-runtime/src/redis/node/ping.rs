@@ -23,11 +23,12 @@ impl Link {
         let capabilities = &self.server.capabilities;
         if !capabilities.needs_key() {
             match self.extend(&[], Deadline::at(give_up)).await {
-                // The request has opened the first connection, whose probe has shown this.
+                // The request opened the first connection, whose probe found that a key is needed.
                 Err(_) if capabilities.needs_key() && Instant::now() < give_up => {}
                 result => return result.map(drop),
             }
         }
+
         match self.call(Call::find(&LockKey::new(PROBE_KEY)), Priority::Urgent, give_up).await {
             Err(error) if is_key_denied(&error) => Ok(()),
             result => result.map(drop),

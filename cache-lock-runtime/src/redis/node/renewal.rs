@@ -1,6 +1,6 @@
 //! Fetches new credentials for an open connection before its present ones expire.
 
-use std::{mem, time::Duration};
+use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
@@ -31,6 +31,7 @@ impl Renewal {
         while let Some((pause, provider)) = self.pause.zip(settings.credentials.as_ref()) {
             sleep(pause.max(SHORTEST_PAUSE)).await;
             self.last_pause = pause;
+
             match timeout(settings.connect_timeout, provider.fetch()).await {
                 Ok(Ok(credentials)) => {
                     self.pause = credentials.renewal();
@@ -40,6 +41,7 @@ impl Renewal {
                 Err(_) => self.failed(&credentials::overdue(), server),
             }
         }
+
         std::future::pending().await
     }
 
@@ -49,7 +51,8 @@ impl Renewal {
 
     pub(super) fn failed(&mut self, error: &BackendError, server: &str) {
         self.pause = Some(self.last_pause.min(LONGEST_PAUSE_AFTER_FAILURE));
-        if !mem::replace(&mut self.has_warned, true) {
+        if !self.has_warned {
+            self.has_warned = true;
             log::warn!(server, %error, "no new credentials for an open connection yet; trying again");
         }
     }

@@ -87,6 +87,7 @@ impl Replicas {
             driver.spawn_background(task.run(receiver, Arc::clone(&self.failure)));
             sender
         });
+
         let result = Arc::new(Slot::default());
         let _ = queue.send(Confirmation {
             leases,
@@ -94,6 +95,7 @@ impl Replicas {
             sent_at,
             result: Arc::downgrade(&result),
         });
+
         let confirmed = driver.within(give_up, result.take()).await;
         confirmed.unwrap_or_else(|| Err(self.failure.lock().clone().unwrap_or_else(silent)))
     }
@@ -106,16 +108,20 @@ struct Leases {
 }
 
 impl Leases {
-    /// The leases of each script. It names at most `keys` keys, which is one in a cluster.
+    /// Splits the leases into scripts of at most `keys` keys each. In a cluster, `keys` is 1.
     fn batches(&self, keys: usize) -> Vec<(&[Extension], bool)> {
-        let of_keys = self.leases.chunk_by(|one, next| one.key == next.key).map(<[_]>::len);
-        let mut end = 0;
-        let batch = |sizes: &[usize]| {
-            let start = end;
-            end += sizes.iter().sum::<usize>();
-            (&self.leases[start..end], self.asking[start])
-        };
-        Vec::from_iter(of_keys).chunks(keys).map(batch).collect()
+        let by_key = self.leases.chunk_by(|one, next| one.key == next.key);
+        let leases_per_key: Vec<_> = by_key.map(<[_]>::len).collect();
+
+        let mut batches = Vec::with_capacity(leases_per_key.len().div_ceil(keys));
+        let mut start = 0;
+        for counts in leases_per_key.chunks(keys) {
+            let end = start + counts.iter().sum::<usize>();
+            batches.push((&self.leases[start..end], self.asking[start]));
+            start = end;
+        }
+
+        batches
     }
 }
 
@@ -145,16 +151,19 @@ impl Confirmer {
             let mut waiting: Vec<_> = queued.filter(|one| one.result.strong_count() > 0).collect();
             // Each script rewrites the record of all permits of a key, so they have to be adjacent.
             waiting.sort_by_cached_key(|one| one.leases.first().map(|lease| lease.key.clone()));
+
             let leases: Vec<_> = waiting.iter().flat_map(Confirmation::remaining).collect();
             let asking = waiting
                 .iter()
                 .flat_map(|one| iter::repeat_n(one.is_asking, one.leases.len()))
                 .collect();
+
             let confirmed = self.confirm(&Leases { leases, asking }).await;
             if let Err(error) = &confirmed {
                 self.backoff.note_failure(Instant::now(), error);
             }
             *failure.lock() = confirmed.as_ref().err().cloned();
+
             let mut confirmed = confirmed.map(Vec::into_iter);
             for Confirmation { leases, result, .. } in waiting {
                 let of_these = match &mut confirmed {
@@ -179,24 +188,29 @@ impl Confirmer {
                 confirmed => return confirmed,
             }
         }
+
         let pause = self.backoff.pause(Instant::now());
         if !pause.is_zero() {
             sleep(pause).await;
         }
+
         let session = self.server.connect().await?;
         let until = session.renewal.map_or(Instant::FAR, |time| Instant::now() + time);
         self.confirm_over((session, until), leases).await
     }
 
     async fn confirm_over(&mut self, mut open: (Session, Instant), leases: &Leases) -> Confirmed {
-        let (server, session) = (&*self.server, &mut open.0);
+        let server = &*self.server;
+        let session = &mut open.0;
         let waiting = extend_and_wait(server, &mut session.connection, leases);
         let confirmed = timeout(server.settings.attempt, waiting).await.map_err(|_| silent())??;
+
         // The old primary's replicas may not know of the failover yet.
         if server.has_moved(&session.address) {
             let message = "the server is no longer the primary";
             return Err(BackendError::new(BackendErrorKind::Unavailable, message));
         }
+
         // After an error the connection is dropped, since it may have unread replies or lead to a
         // server without replicas.
         self.open = Some(open);
@@ -209,8 +223,10 @@ async fn extend_and_wait(
     connection: &mut Connection,
     leases: &Leases,
 ) -> Confirmed {
-    let (sharding, number) = (&server.capabilities.sharding, server.settings.replicas);
+    let sharding = &server.capabilities.sharding;
+    let number = server.settings.replicas;
     let batches = leases.batches(sharding.leases_per_script());
+
     for (batch, is_asking) in &batches {
         if *is_asking {
             connection.send(&cmd("ASKING"));
@@ -219,19 +235,27 @@ async fn extend_and_wait(
     }
     // Half an attempt, so that the reply arrives before the callers give up.
     connection.send(cmd("WAIT").arg(number).arg(milliseconds(server.settings.attempt / 2)));
+
     let mut kept = Vec::new();
     for (batch, is_asking) in batches {
         if is_asking {
             connection.reply().await.map_err(describe)?;
         }
-        let reply = connection.reply().await.inspect_err(|error| sharding.note_error(error));
-        if reply.as_ref().is_err_and(|error| matches!(error.code(), Some("MOVED" | "ASK"))) {
-            kept.extend(iter::repeat_n(Extended::Unconfirmed, batch.len()));
-            continue;
+
+        let reply = connection.reply().await;
+        if let Err(error) = &reply {
+            sharding.note_error(error);
+            if matches!(error.code(), Some("MOVED" | "ASK")) {
+                kept.extend(iter::repeat_n(Extended::Unconfirmed, batch.len()));
+                continue;
+            }
         }
+
         let value = reply.map_err(describe)?;
-        kept.extend(read_extended(&value, batch.len()).ok_or_else(|| unexpected(&value))?);
+        let extended = read_extended(&value, batch.len()).ok_or_else(|| unexpected(&value))?;
+        kept.extend(extended);
     }
+
     match connection.reply().await.map_err(of_wait)? {
         Value::Int(found) if found >= i64::from(number) => Ok(kept),
         Value::Int(found) => {
@@ -252,6 +276,7 @@ fn of_wait(error: RedisError) -> BackendError {
     {
         return described;
     }
+
     let message = format!("waiting for the replicas failed: {described}");
     BackendError::new(BackendErrorKind::Unavailable, message)
 }

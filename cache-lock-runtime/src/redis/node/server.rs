@@ -146,7 +146,9 @@ impl Server {
     /// Another node of the same cluster. Its connections count as this server's.
     pub(crate) fn node(&self, address: Address, failover: Option<Arc<dyn Failover>>) -> Self {
         let endpoint = Endpoint { name: address.name(), address, failover, sharded: Some(false) };
-        let (settings, tokens) = (self.settings.clone(), Arc::clone(&self.tokens));
+        let settings = self.settings.clone();
+        let tokens = Arc::clone(&self.tokens);
+
         let mut node = Self::with_metrics(endpoint, settings, tokens, self.metrics.clone());
         node.connections = Arc::clone(&self.connections);
         node.capabilities.sharding.note_cluster();
@@ -168,15 +170,20 @@ impl Server {
         let end = Instant::now() + self.settings.connect_timeout;
         let mut attempts = FuturesUnordered::new();
         let mut wait = self.settings.attempt;
+
         while Instant::now() < end {
             attempts.push(self.connect_to_primary());
             let next = (Instant::now() + wait).min(end);
             if let Ok(Some(result)) = timeout_at(next, attempts.next()).await {
                 return result;
             }
-            self.endpoint.failover.iter().for_each(|failover| failover.note_unusable());
+
+            if let Some(failover) = &self.endpoint.failover {
+                failover.note_unusable();
+            }
             wait = wait.saturating_mul(2);
         }
+
         Err(self.why_slow())
     }
 
@@ -191,6 +198,7 @@ impl Server {
         if self.is_logging_in.load(Relaxed) {
             return credentials::overdue();
         }
+
         let unknown = self.endpoint.failover.as_ref().and_then(|failover| failover.why_unknown());
         unknown.unwrap_or_else(|| {
             let message = "the server did not accept a connection in time";
@@ -218,14 +226,18 @@ impl Server {
             }
             return Ok(session);
         };
+
         loop {
             let primary = failover.primary().await?;
             let connecting = async {
                 let mut session = self.connect_to(&primary).await?;
                 failover.check(&mut session).await.map(|()| session)
             };
+
             if let Some(result) = race(connecting, failover.moved(&primary)).await {
-                let result = result.inspect_err(|_| failover.note_unusable());
+                if result.is_err() {
+                    failover.note_unusable();
+                }
                 return result.map_err(|error| error.at("the primary", &primary.name()));
             }
         }
@@ -236,12 +248,13 @@ impl Server {
     async fn connect_to(&self, address: &Address) -> Result<Session, BackendError> {
         let Capabilities { closed_at_probe, closes_at_hello, .. } = &self.capabilities;
         let mut lacks_hello = closes_at_hello.load(Relaxed);
+
         loop {
             let mut session = self.log_in(address, Names::Send).await?;
             let channel = self.tokens.channel();
             match self.capabilities.probe(&mut session.connection, &channel, self.name()).await {
-                // Before a login, the server replies to a long command with a protocol error that
-                // does not say this.
+                // Without a login, a long command would only get a protocol error, which does not
+                // mention the missing password.
                 Ok(Some(refusal)) if refusal.code() == Some("NOAUTH") => {
                     return Err(describe(refusal));
                 }
@@ -275,6 +288,7 @@ impl Server {
         let lacks = &self.capabilities.lacks_resp3;
         let mut dialect = if lacks.load(Relaxed) { Dialect::Resp2 } else { Dialect::Resp3 };
         let mut closed = 0;
+
         let mut connection = loop {
             match handshake::open(address, dialect, credentials.as_ref(), &self.settings, names)
                 .await
@@ -288,23 +302,25 @@ impl Server {
                 Err(refusal) if refusal.is_closed() => {
                     closed += 1;
                     let knows_hello = self.capabilities.has_spoken_resp3.load(Relaxed);
-                    let is_last =
-                        dialect != Dialect::Resp3 || closed == CLOSED_AT_HELLO && knows_hello;
-                    if (closed == CLOSED_AT_HELLO || dialect == Dialect::Resp2)
-                        && let Some(reason) = greeting::read_reason(address, &self.settings).await
-                    {
-                        return Err(reason.with_source(refusal.into_inner()));
+                    let has_reached_limit = closed == CLOSED_AT_HELLO;
+                    let is_last = dialect != Dialect::Resp3 || (has_reached_limit && knows_hello);
+
+                    if has_reached_limit || dialect == Dialect::Resp2 {
+                        let reason = greeting::read_reason(address, &self.settings).await;
+                        if let Some(reason) = reason {
+                            return Err(reason.with_source(refusal.into_inner()));
+                        }
                     }
+
                     if is_last {
-                        let (error, has_replied) =
-                            (refusal.describe(address), self.has_replied.load(Relaxed));
-                        return Err(if has_replied {
-                            error
-                        } else {
-                            with_tls_hint(error, address)
-                        });
+                        let error = refusal.describe(address);
+                        if self.has_replied.load(Relaxed) {
+                            return Err(error);
+                        }
+                        return Err(with_tls_hint(error, address));
                     }
-                    if closed == CLOSED_AT_HELLO {
+
+                    if has_reached_limit {
                         dialect = Dialect::Minimal;
                     }
                 }
@@ -322,6 +338,7 @@ impl Server {
                 }
             }
         };
+
         if let Some(hello) = connection.hello.take() {
             self.capabilities.has_spoken_resp3.store(true, Relaxed);
             self.capabilities.note_hello(&hello);
@@ -329,6 +346,7 @@ impl Server {
         self.capabilities.sharding.note_protocol(dialect != Dialect::Resp3);
         self.capabilities.closes_at_hello.store(dialect == Dialect::Minimal, Relaxed);
         let had_replied = self.has_replied.fetch_or(dialect != Dialect::Minimal, Relaxed);
+
         self.connections.fetch_add(1, Relaxed);
         Ok(Session {
             connection,
@@ -346,9 +364,11 @@ impl Server {
 
     async fn credentials(&self) -> Result<Option<Credentials>, BackendError> {
         let Some(provider) = &self.settings.credentials else { return Ok(None) };
+
         self.is_logging_in.store(true, Relaxed);
         let credentials = provider.fetch().await;
         self.is_logging_in.store(false, Relaxed);
+
         credentials.map(Some)
     }
 }

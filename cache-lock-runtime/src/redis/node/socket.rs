@@ -76,6 +76,7 @@ impl Socket {
             ConnectionAddr::Unix(path) => Stream::Unix(UnixStream::connect(path).await?),
             _ => return Err(io::ErrorKind::Unsupported.into()),
         };
+
         Ok(Self(Arc::new(Mutex::new(stream))))
     }
 
@@ -153,14 +154,17 @@ async fn connect_tcp(host: &str, port: u16, settings: &RedisSettings) -> io::Res
     if attempts.is_empty() {
         return Err(io::Error::other("its host name does not resolve to an address"));
     }
+
     let (stream, _) = select_ok(attempts).await?;
     stream.set_nodelay(true)?;
+
     // The kernel takes whole seconds, and refuses 0.
     let interval = (settings.keepalive / 2).max(Duration::from_secs(1));
     let keepalive = TcpKeepalive::new().with_time(settings.keepalive).with_interval(interval);
     SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
     #[cfg(any(target_os = "android", target_os = "fuchsia", target_os = "linux"))]
     SockRef::from(&stream).set_tcp_user_timeout(Some(settings.longest_flight()))?;
+
     Ok(Stream::Tcp(stream))
 }
 

@@ -28,6 +28,7 @@ impl Connector {
         let config = config.cloned().unwrap_or_default();
         let provider = provider()?;
         let verifier = AnyCertificate(provider.signature_verification_algorithms);
+
         let builder = ClientConfig::builder_with_provider(provider);
         let builder =
             builder.with_safe_default_protocol_versions().map_err(invalid("crypto provider"))?;
@@ -36,6 +37,7 @@ impl Connector {
         } else {
             builder.with_root_certificates(roots(config.root.as_deref())?)
         };
+
         let client = match &config.client {
             Some((chain, key)) => {
                 let chain = certificates(chain).map_err(invalid("client certificate"))?;
@@ -45,9 +47,11 @@ impl Connector {
             }
             None => builder.with_no_client_auth(),
         };
+
         if let Some(name) = &config.server_name {
             ServerName::try_from(name.as_str()).map_err(invalid("server name"))?;
         }
+
         Ok(Self { connector: Arc::new(client).into(), server_name: config.server_name })
     }
 
@@ -57,6 +61,7 @@ impl Connector {
         transport: Box<dyn Transport>,
     ) -> io::Result<Box<dyn Transport>> {
         let ConnectionAddr::TcpTls { host, .. } = address else { return Ok(transport) };
+
         let name = self.server_name.as_ref().unwrap_or(host).clone();
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
         Ok(Box::new(self.connector.connect(name, transport).await?))
@@ -73,6 +78,7 @@ fn provider() -> Result<Arc<CryptoProvider>, BackendError> {
         reason = "ring lacks post-quantum key exchange, but it is the documented provider of `tls`"
     )]
     let provider = provider.or_else(|| Some(Arc::new(rustls::crypto::ring::default_provider())));
+
     provider.ok_or_else(|| {
         let message = "TLS needs a crypto provider; call `CryptoProvider::install_default` before you \
                        create the manager, or build cache-lock with the feature `tls`";
@@ -87,9 +93,11 @@ fn roots(pem: Option<&[u8]>) -> Result<RootCertStore, BackendError> {
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         return Ok(roots);
     };
+
     for certificate in certificates(pem).map_err(invalid("root certificate"))? {
         roots.add(certificate).map_err(invalid("root certificate"))?;
     }
+
     Ok(roots)
 }
 

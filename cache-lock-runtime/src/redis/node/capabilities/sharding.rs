@@ -100,7 +100,13 @@ impl Sharding {
         if self.may_be_proxy() {
             return false;
         }
+
+        if !self.has_slots() {
+            return true;
+        }
+
         let mut tags = keys.map(|key| hashed_part(key.as_str()));
-        !self.has_slots() || tags.next().is_none_or(|first| tags.all(|tag| tag == first))
+        let Some(first) = tags.next() else { return true };
+        tags.all(|tag| tag == first)
     }
 }
