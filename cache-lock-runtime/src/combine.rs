@@ -60,6 +60,7 @@ where
     if items.count() == 0 {
         return Ok(B::Output::join(Ok(Vec::new())));
     }
+
     let start = Start::new::<G, B>(manager, key, options)?;
     in_this_process(start, grouping, items, body).await
 }
@@ -96,6 +97,7 @@ async fn in_this_process<I: Items, G: Guard, B: Body<I, G>>(
     body: B,
 ) -> Result<B::Output, LockError> {
     let Start { manager, runtime, key, settings, started, function } = start;
+
     let caller = Arc::new(Caller::default());
     let call = Call {
         items,
@@ -105,16 +107,20 @@ async fn in_this_process<I: Items, G: Guard, B: Body<I, G>>(
         context: CallContext::current(),
         enclosing: scope::enclosing(),
     };
+
     let name = ListName { runtime: Some(runtime.id()), function, key };
     let place = Place::new(&manager, name, call);
+
     loop {
-        let (core, key) = (Arc::clone(&manager), place.name.key.clone());
+        let core = Arc::clone(&manager);
+        let key = place.name.key.clone();
         let acquisition = Box::pin(async move {
             let guard = acquire::wait(&core, key, settings, started).await?;
             // The task may have yielded since the grant, for so long that a shutdown has released
             // the lock.
             if core.refuses(&settings) { Err(LockError::ShutDown) } else { Ok(guard) }
         });
+
         match caller.wait(acquisition).await {
             Next::Outcome(outcome) => return outcome.receive(),
             Next::Lock(Err(error)) if place.withdraw() => return Err(error),
@@ -123,7 +129,8 @@ async fn in_this_process<I: Items, G: Guard, B: Body<I, G>>(
             // If this call does not fit into the group, it waits for the lock again.
             Next::Lock(Ok(guard)) => match G::new(guard) {
                 Ok(guard) => {
-                    group::start(&runtime, guard, place.take_group(grouping.most_items), grouping)
+                    let taken = place.take_group(grouping.most_items);
+                    group::start(&runtime, guard, taken, grouping);
                 }
                 Err(error) if place.withdraw() => return Err(error),
                 Err(_) => {}
@@ -139,6 +146,7 @@ fn settings(
     is_fenced: bool,
 ) -> Result<Settings, LockError> {
     let settings = acquire::settings(manager, key, options, is_fenced)?;
+
     let limit = "it does not work with `combine`, so remove one of the two";
     if !settings.hold_at_least.is_zero() {
         return Err(LockError::invalid_option("hold_at_least", settings.hold_at_least, limit));
@@ -146,6 +154,7 @@ fn settings(
     if options.is_reentrant() {
         return Err(LockError::invalid_option("reentrant", Duration::ZERO, limit));
     }
+
     acquire::check_keys(manager, slice::from_ref(key), settings.timeout, settings.lane)?;
     Ok(settings)
 }
@@ -163,18 +172,29 @@ impl<I: Items, B: Send + 'static, R: Send + 'static> Place<'_, Call<I, B, R>> {
     /// has run out, so that they fail without having been processed.
     fn take_group(&self, most_items: usize) -> Taken<I, B, R> {
         let now = Instant::now();
+
         self.manager.calls.take(&self.name, |calls: &mut BTreeMap<u64, Call<I, B, R>>| {
-            let (mut serials, mut items) = (Vec::new(), 0_usize);
-            for (serial, call) in
-                calls.iter().filter(|(serial, call)| now < call.deadline || **serial == self.serial)
-            {
+            let mut serials = Vec::new();
+            let mut items = 0_usize;
+            for (serial, call) in calls.iter() {
+                if now >= call.deadline && *serial != self.serial {
+                    continue;
+                }
+
                 items = items.saturating_add(call.items.count());
                 if items > most_items && !serials.is_empty() {
                     break;
                 }
                 serials.push(*serial);
             }
-            let taken: Vec<_> = serials.iter().filter_map(|serial| calls.remove(serial)).collect();
+
+            let mut taken = Vec::with_capacity(serials.len());
+            for serial in &serials {
+                if let Some(call) = calls.remove(serial) {
+                    taken.push(call);
+                }
+            }
+
             // Under the list's mutex, since a caller that is dropped releases its enclosing locks
             // right after it has left the list.
             let enclosing = taken
@@ -182,6 +202,7 @@ impl<I: Items, B: Send + 'static, R: Send + 'static> Place<'_, Call<I, B, R>> {
                 .flat_map(|call| &call.enclosing)
                 .filter_map(Reentry::for_task)
                 .collect();
+
             (taken, enclosing)
         })
     }
@@ -189,7 +210,8 @@ impl<I: Items, B: Send + 'static, R: Send + 'static> Place<'_, Call<I, B, R>> {
 
 impl<'a, C: Send> Place<'a, C> {
     fn new(manager: &'a Core, name: ListName, call: C) -> Self {
-        Self { manager, serial: manager.calls.push(&name, call), name, call: PhantomData }
+        let serial = manager.calls.push(&name, call);
+        Self { manager, name, serial, call: PhantomData }
     }
 }
 

@@ -83,12 +83,14 @@ impl<G: Guards + Send + Sync + 'static, R: Receiver> Section<G, R> {
         F: Future<Output = R::Output> + Send + 'static,
     {
         let lock = first(&self.guard);
-        let (manager, Settings { timeout, expire, .. }) =
-            (Arc::clone(lock.manager()), lock.lease().settings);
+        let manager = Arc::clone(lock.manager());
+        let Settings { timeout, expire, .. } = lock.lease().settings;
         let longest = if R::RETURNS_UNSTARTED_CALLS { Duration::ZERO } else { timeout.min(expire) };
         let start_by = Instant::now() + longest.max(manager.attempt_timeout);
+
         let unstarted = Arc::new(Unstarted(Mutex::new(Some(self))));
         let alarm = manager.driver.wake_at(start_by, Arc::clone(&unstarted).into());
+
         // A task that is dropped before its first poll drops the arguments first, as G8 requires.
         let in_drop_order = (body, alarm, unstarted);
         Box::pin(async move {
@@ -110,20 +112,22 @@ impl<G: Guards + Send + Sync + 'static, R: Receiver> Section<G, R> {
         let enclosing = self.enclosing;
         let guard = Arc::new(self.guard);
         let CallContext { scope, span, bodies } = context;
+
         let outcome = {
             let mut held = pin!(scope::with_core(scope, hold_if_valid(&guard, body)));
             poll_fn(|context| {
                 let _entered = span.enter();
                 let poll = || scope::poll_in(bodies.iter().cloned(), held.as_mut(), context);
                 match catch_unwind(AssertUnwindSafe(poll)) {
-                    Ok(polled) => {
-                        polled.map(|held| held.map_or_else(Outcome::Failed, Outcome::Returned))
-                    }
+                    Ok(Poll::Pending) => Poll::Pending,
+                    Ok(Poll::Ready(Ok(value))) => Poll::Ready(Outcome::Returned(value)),
+                    Ok(Poll::Ready(Err(error))) => Poll::Ready(Outcome::Failed(error)),
                     Err(payload) => Poll::Ready(Outcome::Panicked(payload)),
                 }
             })
             .await
         };
+
         if let Some(guard) = Arc::into_inner(guard) {
             release(guard).await;
         }
@@ -136,16 +140,21 @@ async fn hold_if_valid<G: Guards, F: Future>(
     guard: &Arc<G>,
     body: impl FnOnce(Arc<G>) -> F,
 ) -> Result<F::Output, LockError> {
-    let (locks, lock) = (&**guard, first(&**guard));
-    // The task may start so late that a shutdown has released the lock, and `hold` does not check a
-    // body that finishes.
+    let locks = &**guard;
+    let lock = first(locks);
+
+    // The task may start so late that a shutdown has released the lock, and with `OnLost::Finish`,
+    // `hold` does not check the lease.
     let _busy = if lock.reentry().is_none() && lock.lease().settings.on_lost == OnLost::Finish {
         let busy = busy(locks);
-        leases(locks).try_for_each(|lease| lease.check(Instant::now()))?;
+        for lease in leases(locks) {
+            lease.check(Instant::now())?;
+        }
         Some(busy)
     } else {
         None
     };
+
     hold(locks, pin!(body(Arc::clone(guard)))).await
 }
 
@@ -161,14 +170,14 @@ impl<G, R> Unstarted<G, R> {
 impl<G: Guards, R: Receiver> Wake for Unstarted<G, R> {
     fn wake(self: Arc<Self>) {
         let Some(Section { guard, enclosing, mut receiver }) = self.take() else { return };
+
         let message = "the lock was granted, but the task of the body did not start in time; check whether the \
                        runtime is blocked, as by `block_on` in async code";
-        let (lock, source) = (first(&guard), BackendError::new(BackendErrorKind::Stalled, message));
-        let error = LockError::backend(
-            lock.key(),
-            lock.waited() + lock.lease().acquired().elapsed(),
-            source,
-        );
+        let lock = first(&guard);
+        let source = BackendError::new(BackendErrorKind::Stalled, message);
+        let waited = lock.waited() + lock.lease().acquired().elapsed();
+        let error = LockError::backend(lock.key(), waited, source);
+
         release_unused(guard);
         drop(enclosing);
         receiver.deliver(Outcome::Failed(error));
@@ -178,8 +187,12 @@ impl<G: Guards, R: Receiver> Wake for Unstarted<G, R> {
 /// Releases locks under which no body has run, so `hold_at_least` does not apply.
 fn release_unused(guard: impl Guards) {
     if first(&guard).reentry().is_none() {
-        leases(&guard).for_each(|lease| lease.mark_unused());
+        for lease in leases(&guard) {
+            lease.mark_unused();
+        }
     }
+
+    drop(guard);
 }
 
 fn first(guard: &impl Guards) -> &UnfencedGuard {

@@ -29,7 +29,7 @@ pub trait Items: Send + 'static {
     /// The value as a `Vec`.
     fn into_vec(self) -> Vec<Self::One>;
 
-    /// The reverse.
+    /// The reverse of [`into_vec`](Self::into_vec).
     fn from_vec(items: Vec<Self::One>) -> Self;
 }
 
@@ -71,7 +71,7 @@ pub trait Results: Send + 'static {
     /// The body's.
     fn split(self) -> Result<Vec<Self::One>, Self::Error>;
 
-    /// The reverse.
+    /// The reverse of [`split`](Self::split).
     fn join(results: Result<Vec<Self::One>, Self::Error>) -> Self;
 }
 

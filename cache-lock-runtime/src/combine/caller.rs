@@ -49,15 +49,17 @@ impl<R> Caller<R> {
         if let State::Waiting(waiting) = &mut *self.state.lock() {
             *waiting = Some(acquisition);
         }
+
         let mut outcome = pin!(self.outcome.take());
         poll_fn(|context| {
             if let State::Waiting(waiting) = &mut *self.state.lock()
-                && let Some(Poll::Ready(acquired)) =
-                    waiting.as_mut().map(|wait| wait.as_mut().poll(context))
+                && let Some(acquisition) = waiting
+                && let Poll::Ready(acquired) = acquisition.as_mut().poll(context)
             {
                 *waiting = None;
                 return Poll::Ready(Next::Lock(acquired));
             }
+
             outcome.as_mut().poll(context).map(Next::Outcome)
         })
         .await

@@ -1,9 +1,9 @@
 //! `fleet`: groups that span processes. See `docs/internals/protocol.md#fleet-groups`.
 //!
-//! A call leaves its types at the [entry](erased), and waits in a list until that list's
-//! [poster](poster) sends it to the store as part of a *parcel*. The first parcel opens a group, and
-//! its process [leads](leader) it: it waits for the lock, runs the body with all parcels, and writes
-//! a *verdict*. The other processes are [members](member), and read their results from that verdict.
+//! A call has its types [erased], and waits in a list until that list's [poster] sends it to the
+//! store as part of a *parcel*. The first parcel opens a group, and its process [leads](leader) it:
+//! it waits for the lock, runs the body with all parcels, and writes a *verdict*. The other
+//! processes are [members](member), and read their results from that verdict.
 //!
 //! Only the leader decides whether a parcel runs, so a store that loses or restores data cannot
 //! repeat one. A parcel that has not run is *returned*, and its calls *go local*: they form groups
@@ -260,8 +260,8 @@ impl Caller {
     }
 }
 
-/// A result that JSON would change is an error in every process, so that it shows in a test with a
-/// single one.
+/// Fails if JSON would change a result. Local results are checked too, so that a test with a single
+/// process finds the problem.
 fn checked(returned: Returned, function: Function, key: &LockKey) -> Result<Returned, LockError> {
     if let Ok(results) = &returned
         && let Err(reason) = function.encode_results(results)

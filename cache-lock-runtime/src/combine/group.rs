@@ -58,27 +58,37 @@ pub(super) fn start<I: Items, G: Guard, B: Body<I, G>>(
     let waiting =
         calls.iter().map(|call| (Weak::clone(&call.caller), call.items.count())).collect();
     let members: Vec<_> = calls.iter().filter_map(|call| call.caller.upgrade()).collect();
+
     let mut calls = calls.into_iter();
     let Some(Call { mut items, body, context, .. }) = calls.next() else { return };
+
     let lock = guard.unfenced();
     let receiver =
         Callers { manager: Arc::clone(lock.manager()), key: lock.key().clone(), waiting, grouping };
     lock.manager().counts.group(lock.key(), receiver.items());
-    let task = Section { guard, enclosing, receiver }.task(context, move |guard| async move {
+
+    let section = Section { guard, enclosing, receiver };
+    let task = section.task(context, move |guard| async move {
         let take_items = |call: Call<I, B, _>| {
             items.append(call.items);
             call.body
         };
         let _other_arguments: Vec<_> = calls.map(take_items).collect();
+
         body.run(items, guard).await
     });
+
     if grouping.finishes {
-        members.iter().for_each(|caller| caller.join_group(None));
+        for caller in &members {
+            caller.join_group(None);
+        }
         runtime.spawn(task);
     } else {
         let (task, interest) = cancellable(task);
         let interest = Arc::new(interest);
-        members.into_iter().for_each(|caller| caller.join_group(Some(Arc::clone(&interest))));
+        for caller in members {
+            caller.join_group(Some(Arc::clone(&interest)));
+        }
         drop(interest);
         runtime.spawn(task);
     }
@@ -100,11 +110,11 @@ impl<R> Callers<R> {
     /// Gives `of_oldest` to the oldest caller that still waits, and `GroupFailed` to all others.
     fn fail(&mut self, of_oldest: Option<Outcome<R>>, reason: &str) {
         let error = LockError::group_failed(&self.key, reason);
+
         // A typed error cannot reach another process, and callers should not depend on where their
         // group has run.
-        let of_oldest =
-            of_oldest.filter(|_| self.grouping.fleet.is_none() || self.waiting.len() == 1);
-        self.fail_with(of_oldest, &error);
+        let keeps_type = self.grouping.fleet.is_none() || self.waiting.len() == 1;
+        self.fail_with(of_oldest.filter(|_| keeps_type), &error);
     }
 
     fn fail_with(&mut self, mut of_oldest: Option<Outcome<R>>, error: &LockError) {
@@ -127,9 +137,12 @@ impl<R: Results> Receiver for Callers<R> {
             Err(Failed::Lock(error)) => return self.fail_with(None, &error),
             Err(Failed::Body(outcome, reason)) => return self.fail(outcome, &reason),
         };
+
         let mut results = results.into_iter();
         for (caller, items) in self.waiting.drain(..) {
-            let outcome = Outcome::Returned(R::join(Ok(results.by_ref().take(items).collect())));
+            let own_results = results.by_ref().take(items).collect();
+            let outcome = Outcome::Returned(R::join(Ok(own_results)));
+
             match caller.upgrade() {
                 Some(caller) => caller.deliver(Delivery { outcome, failure: None }),
                 // A result that panics in its drop must not keep the other callers waiting.
@@ -141,12 +154,13 @@ impl<R: Results> Receiver for Callers<R> {
 
 impl<R> Drop for Callers<R> {
     fn drop(&mut self) {
+        if self.waiting.is_empty() {
+            return;
+        }
+
         // A group that is cancelled with its last caller has not failed.
-        if self
-            .waiting
-            .iter()
-            .any(|(caller, _)| self.grouping.finishes || caller.strong_count() > 0)
-        {
+        let has_caller = self.waiting.iter().any(|(caller, _)| caller.strong_count() > 0);
+        if self.grouping.finishes || has_caller {
             self.fail(None, ENDED_EARLY);
         }
     }
@@ -171,12 +185,10 @@ pub(super) fn split<R: Results>(
             Ok(results) if results.len() == items => Ok(results),
             Ok(results) => {
                 let results = results.len();
-                Err(Failed::Body(
-                    None,
-                    format!(
-                        "the body must return one result for each item, but returned {results} for {items}"
-                    ),
-                ))
+                let reason = format!(
+                    "the body must return one result for each item, but returned {results} for {items}"
+                );
+                Err(Failed::Body(None, reason))
             }
             Err(error) => {
                 // With its causes, if the type prints them in its alternate form, as

@@ -22,7 +22,7 @@ enum State {
     Cancelled,
 }
 
-/// Drops the future when it is dropped itself, or right after a poll that is in progress.
+/// Dropping this handle drops the future: at once, or right after a poll that is in progress.
 pub(crate) struct CancelOnDrop(Weak<Mutex<State>>);
 
 /// Returns the task to spawn, which owns `future`, and its handle.
@@ -31,21 +31,25 @@ pub(crate) fn cancellable(
 ) -> (impl Future<Output = ()> + Send, CancelOnDrop) {
     let state = Arc::new(Mutex::new(State::Pending(future, None)));
     let handle = CancelOnDrop(Arc::downgrade(&state));
+
     let task = poll_fn(move |context| {
         let before = mem::replace(&mut *state.lock(), State::Polling);
         let State::Pending(mut future, _) = before else { return Poll::Ready(()) };
         if future.as_mut().poll(context).is_ready() {
             return Poll::Ready(());
         }
+
         // Declared before the mutex guard, so that the user's code is dropped outside of the mutex.
         let pending = State::Pending(future, Some(context.waker().clone()));
         let mut state = state.lock();
         if matches!(*state, State::Cancelled) {
             return Poll::Ready(());
         }
+
         *state = pending;
         Poll::Pending
     });
+
     (task, handle)
 }
 

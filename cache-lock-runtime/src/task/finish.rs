@@ -35,13 +35,18 @@ where
         release_unused(guard);
         return Err(LockError::NoRuntime);
     };
+
     guard.detach();
     let enclosing: Vec<_> = scope::enclosing().iter().filter_map(Reentry::for_task).collect();
     let bodies = enclosing.iter().map(Reentry::body).cloned().collect();
-    let (key, slot) = (first(&guard).key().clone(), Arc::new(Slot::default()));
+
+    let key = first(&guard).key().clone();
+    let slot = Arc::new(Slot::default());
     let receiver = Caller { key, error_of, slot: Some(Arc::clone(&slot)) };
+
     let context = CallContext { bodies, ..CallContext::current() };
     runtime.spawn(Section { guard, enclosing, receiver }.task(context, body));
+
     slot.take().await.receive()
 }
 
@@ -61,6 +66,7 @@ impl<R: Send> Receiver for Caller<R> {
             Outcome::Failed(error) => Some(error.to_string()),
             Outcome::Panicked(payload) => Some(describe_panic(&**payload)),
         };
+
         if let Some(slot) = self.slot.take() {
             let failure = reason.map(|reason| Failure::new(&self.key, reason));
             slot.put(Delivery { outcome, failure });

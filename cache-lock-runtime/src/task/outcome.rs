@@ -1,4 +1,4 @@
-//! The way of a section's outcome to a caller, or to the log.
+//! Delivers a section's outcome to its caller, and logs a failure that no caller receives.
 
 use std::{
     any::Any,
@@ -31,6 +31,7 @@ impl<R> Delivery<R> {
         if let Some(failure) = self.failure {
             failure.is_received.store(true, Ordering::Relaxed);
         }
+
         match self.outcome {
             Outcome::Returned(value) => Ok(value),
             Outcome::Failed(error) => Err(error),

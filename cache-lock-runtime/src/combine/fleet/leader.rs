@@ -72,7 +72,7 @@ impl Leader {
         }
     }
 
-    /// Offers the verdict for as long as the members wait for an unreachable server.
+    /// Writes the verdict, and retries for as long as the members wait for an unreachable server.
     async fn finish(&self, verdict: ByParcel) {
         let Shared { manager, groups, fleet, .. } = &self.shared;
         let give_up = self.deadline.max(Instant::now() + VERDICT_LIFETIME);

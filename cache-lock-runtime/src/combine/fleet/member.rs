@@ -111,7 +111,8 @@ impl Membership {
             let GroupState { remaining, verdict } = match self.read().await {
                 Ok(state) => state,
                 Err(error) => {
-                    self.check_outage(*unreachable_since.get_or_insert(sent_at), &error)?;
+                    let since = *unreachable_since.get_or_insert(sent_at);
+                    self.check_outage(since, &error)?;
                     continue;
                 }
             };
@@ -143,9 +144,9 @@ impl Membership {
 
         loop {
             let change = self.watch.changed.notified();
-            // Only the first look after the end reads at once. Otherwise an outage would cause a
-            // busy loop.
-            if manager.is_closed() || self.has_ended() && !has_seen_end {
+            // The end of the group triggers only one immediate read. Otherwise an outage would
+            // cause a busy loop.
+            if manager.is_closed() || (self.has_ended() && !has_seen_end) {
                 return;
             }
 
@@ -216,7 +217,7 @@ impl Membership {
 
         let parcels = mem::take(&mut *self.parcels.lock());
         for call in parcels.into_iter().flat_map(|parcel| parcel.calls) {
-            // No leader counts this failure, and a shutdown is none of the server's.
+            // No leader counts this failure. A shutdown does not count as a server failure.
             if !manager.is_closed() {
                 manager.counts.failed(&fleet.key);
             }

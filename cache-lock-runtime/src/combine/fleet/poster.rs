@@ -78,9 +78,14 @@ impl Poster {
                 continue;
             }
 
-            let is_idle = manager.is_closed()
-                || manager.driver.within(Instant::now() + IDLE_FOR, change).await.is_none();
-            if is_idle && self.retire() {
+            if !manager.is_closed() {
+                let woken = manager.driver.within(Instant::now() + IDLE_FOR, change).await;
+                if woken.is_some() {
+                    continue;
+                }
+            }
+
+            if self.retire() {
                 return;
             }
         }
