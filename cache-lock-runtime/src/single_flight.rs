@@ -171,6 +171,7 @@ where
     if let Err(problem) = key.validate() {
         return Err(LockError::InvalidKey { key, problem }.into());
     }
+
     let id = FlightId { key, value: TypeId::of::<T>(), local: plan.local, version: plan.version };
     let nested = if plan.local {
         within::is_nested(manager.id, &id)
@@ -180,14 +181,18 @@ where
     if nested {
         return Err(LockError::Nested { key: id.key, is_upgrade: false }.into());
     }
+
     // The driver's thread times the wait.
     manager.start().map_err(|error| LockError::backend(&id.key, Duration::ZERO, error))?;
+
     let deadline = started + settings.timeout;
     let call = FlightCall { manager, id: &id, options, plan, started, deadline, settings };
+
     loop {
         if call.is_refused() {
             return Err(LockError::ShutDown.into());
         }
+
         let caller = manager.flights.join(id.clone());
         let leader = match caller.turn(&manager.driver, deadline).await {
             Position::Lead(leader) => leader,
@@ -201,11 +206,10 @@ where
             Position::Late(None) => {
                 let waited = started.elapsed();
                 log::debug!(key = %id.key, ?waited, "single flight contended");
-                let key = id.key.clone();
-                let error = LockError::contended(key, waited);
-                return Err(error.into());
+                return Err(LockError::contended(id.key.clone(), waited).into());
             }
         };
+
         return call.lead(leader, compute).await;
     }
 }

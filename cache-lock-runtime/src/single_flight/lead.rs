@@ -56,7 +56,7 @@ where
     /// Whether a shutdown or a drain refuses this call.
     pub(super) fn is_refused(&self) -> bool {
         let manager = self.manager;
-        manager.is_closed() || manager.queues.is_draining() && !scope::is_enclosed(manager.id)
+        manager.is_closed() || (manager.queues.is_draining() && !scope::is_enclosed(manager.id))
     }
 
     /// Converts the leader's outcome into this caller's result. Returns `None` for an error that is
@@ -87,6 +87,7 @@ where
             let computed = self.compute_locally(pin!(compute(None))).await?;
             return self.settle(leader, computed);
         }
+
         #[cfg(feature = "serde")]
         if let Some(record) = &self.plan.record {
             match leader.watched(self.find(record, &leader)).await {
@@ -129,6 +130,7 @@ where
         let flights = &self.manager.flights;
         let cancel = self.settings.on_lost == OnLost::Cancel;
         let mut closing = pin!(flights.closing());
+
         poll_fn(|context| {
             if cancel {
                 // Registers the waker before checking the state, so that no shutdown is missed.
@@ -138,6 +140,7 @@ where
                     return Poll::Ready(Err(LockError::Lost { key, reason: LostReason::ShutDown }));
                 }
             }
+
             within::poll_in(self.manager.id, self.id, computing.as_mut(), context).map(Ok)
         })
         .await
@@ -145,10 +148,10 @@ where
 
     async fn acquire(&self, leader: &Leader<'_>) -> Result<UnfencedGuard, LockError> {
         let options = self.options.lock_options().timeout(self.deadline - Instant::now());
-        let (key, fenced) = (self.id.key.clone(), self.settings.fenced);
-        match acquire::acquire(self.manager, key, &options, acquire::Access::exclusive(fenced))
-            .await
-        {
+        let key = self.id.key.clone();
+        let access = acquire::Access::exclusive(self.settings.fenced);
+
+        match acquire::acquire(self.manager, key, &options, access).await {
             Ok(guard) => {
                 leader.begin();
                 Ok(guard)
@@ -173,6 +176,7 @@ where
         if let Some(record) = &self.plan.record {
             return self.record_under(record, guard, leader, compute).await;
         }
+
         let computed = hold(guard, pin!(compute(guard.fencing_token()))).await?;
         self.settle(leader, computed)
     }

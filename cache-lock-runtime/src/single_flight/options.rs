@@ -13,7 +13,7 @@ use crate::{
 #[cfg(feature = "serde")]
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// The default of [`SingleFlightOptions::max_size`].
+/// The default of [`SingleFlight::max_size`].
 #[cfg(feature = "serde")]
 const MAX_SIZE: usize = 1024 * 1024;
 
@@ -284,6 +284,7 @@ impl<T> Kind<T> for Local {
 impl<T: serde::Serialize + serde::de::DeserializeOwned> Kind<T> for Recorded {
     fn plan(&self) -> Result<Plan<T>, LockError> {
         let Self { ttl, stale, max_size, version } = *self;
+
         for (option, value, least, limit) in [
             ("record", ttl, Duration::from_millis(1), "it must be from 1ms to 365 days"),
             ("stale", stale, Duration::ZERO, "it must be at most 365 days"),
@@ -292,6 +293,7 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Kind<T> for Recorded {
                 return Err(LockError::invalid_option(option, value, limit));
             }
         }
+
         let record = Some(ValueRecord::json(ttl, stale, max_size));
         Ok(Plan { record, version, ..Plan::new(false, None) })
     }

@@ -75,23 +75,27 @@ impl<T> ValueRecord<T> {
         expire: Duration,
         deadline: Instant,
     ) -> Result<Lookup<T>, LockError> {
-        let (key, started) = (&name.key, Instant::now());
+        let key = &name.key;
+        let started = Instant::now();
+
         let reading = async {
-            manager
-                .backend
-                .values
-                .clone()?
-                .recorded(name, manager.attempt_end(started, expire).max(deadline))
-                .await
+            let values = manager.backend.values.clone()?;
+            let give_up = manager.attempt_end(started, expire).max(deadline);
+            values.recorded(name, give_up).await
         };
-        let recorded = reading.await.map_err(|source| {
-            let waited = started.elapsed();
-            log::warn!(%key, ?waited, error = %source, "recorded value not read");
-            LockError::backend(key, waited, source)
-        })?;
-        let Some(StoredValue { text, remaining }) = recorded else { return Ok(Lookup::Missing) };
+        let StoredValue { text, remaining } = match reading.await {
+            Ok(Some(recorded)) => recorded,
+            Ok(None) => return Ok(Lookup::Missing),
+            Err(source) => {
+                let waited = started.elapsed();
+                log::warn!(%key, ?waited, error = %source, "recorded value not read");
+                return Err(LockError::backend(key, waited, source));
+            }
+        };
+
+        let is_stale = !self.stale.is_zero() && remaining <= self.stale;
         Ok(match (self.decode)(&text) {
-            Ok(value) if !self.stale.is_zero() && remaining <= self.stale => Lookup::Stale(value),
+            Ok(value) if is_stale => Lookup::Stale(value),
             Ok(value) => Lookup::Fresh(value),
             Err(error) => {
                 Lookup::Unreadable(Unreadable { ends: Instant::now() + remaining, error })
@@ -119,6 +123,7 @@ impl<T> ValueRecord<T> {
             );
             return Destination::Process(kept);
         }
+
         let not_kept = |error: &dyn Display| {
             log::warn!(
                 %key, %error, kept = ?self.ttl,
@@ -126,22 +131,29 @@ impl<T> ValueRecord<T> {
             );
             Destination::Process(self.ttl)
         };
+
         let text = match (self.encode)(value) {
             Ok(text) => text,
             Err(error) => return not_kept(&error),
         };
-        let (size, max_size) = (text.len(), self.max_size);
+
+        let size = text.len();
+        let max_size = self.max_size;
         if size > max_size {
             log::warn!(%key, size, max_size, "value not recorded: it is too large");
             return Destination::Nowhere;
         }
-        let is_same = (self.decode)(text.as_bytes())
-            .and_then(|read| Ok((self.fingerprint)(&read)? == (self.fingerprint)(value)?));
-        match is_same {
+
+        match self.decodes_to(&text, value) {
             Ok(true) => Destination::Store(text),
             Ok(false) => not_kept(&why_changed(&text)),
             Err(error) => not_kept(&format_args!("it cannot be read back: {error}")),
         }
+    }
+
+    fn decodes_to(&self, text: &str, value: &T) -> serde_json::Result<bool> {
+        let decoded = (self.decode)(text.as_bytes())?;
+        Ok((self.fingerprint)(&decoded)? == (self.fingerprint)(value)?)
     }
 
     /// Records a value if the lock is still held. A failure is only logged: this caller has its
@@ -153,10 +165,12 @@ impl<T> ValueRecord<T> {
         name: &ValueName,
         text: &str,
     ) {
-        let (key, size) = (guard.key(), text.len());
+        let key = guard.key();
+        let size = text.len();
         let (owner, expire) = guard.owner();
         let give_up = manager.attempt_end(Instant::now(), expire);
         let lifetime = self.ttl + self.stale;
+
         let writing = async {
             manager.backend.values.clone()?.record(name, owner, text, lifetime, give_up).await
         };

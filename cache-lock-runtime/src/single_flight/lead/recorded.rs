@@ -36,10 +36,14 @@ where
         let found = record
             .find(self.manager, &self.record_name(), self.settings.expire, self.deadline)
             .await;
-        found.map_err(|error| {
-            leader.trouble(&error);
-            self.since_the_start(error)
-        })
+
+        match found {
+            Ok(lookup) => Ok(lookup),
+            Err(error) => {
+                leader.trouble(&error);
+                Err(self.since_the_start(error))
+            }
+        }
     }
 
     fn record_name(&self) -> ValueName {
@@ -68,11 +72,13 @@ where
             Err(error) if error.is_retryable() => None,
             Err(error) => return Err(error.into()),
         };
+
         let computed = hold(guard, pin!(compute(guard.fencing_token()))).await?;
         let value = match computed {
             Ok(value) => value,
             Err(error) => return self.settle(leader, Err(error)),
         };
+
         match record.place(guard.key(), &value, unreadable) {
             Destination::Store(text) => {
                 let value = leader.land(value, None);
@@ -102,12 +108,12 @@ where
     ) -> T {
         // If a caller in this process is refreshing the value, this fails without a request.
         let options = self.options.lock_options().timeout(Duration::ZERO);
-        let (key, fenced) = (self.id.key.clone(), self.settings.fenced);
-        let Ok(guard) =
-            acquire::acquire(self.manager, key, &options, acquire::Access::exclusive(fenced)).await
-        else {
+        let key = self.id.key.clone();
+        let access = acquire::Access::exclusive(self.settings.fenced);
+        let Ok(guard) = acquire::acquire(self.manager, key, &options, access).await else {
             return stale;
         };
+
         let fresh = self.refresh_under(record, &guard, compute).await;
         release(guard).await;
         fresh.unwrap_or(stale)
@@ -121,26 +127,26 @@ where
         compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
     ) -> Option<T> {
         let name = self.record_name();
-        let unreadable = match record
-            .find(self.manager, &name, self.settings.expire, self.deadline)
-            .await
-            .ok()?
-        {
+        let finding = record.find(self.manager, &name, self.settings.expire, self.deadline);
+        let unreadable = match finding.await.ok()? {
             Lookup::Fresh(value) => return Some(value),
             Lookup::Unreadable(other) => Some(other),
             Lookup::Stale(_) | Lookup::Missing => None,
         };
+
         // The loss of the lock has already been logged.
         let computed = hold(guard, pin!(compute(guard.fencing_token()))).await.ok()?;
         let Ok(value) = computed else {
             log::warn!(key = %name.key, "recorded value not refreshed: the computation failed");
             return None;
         };
+
         match record.place(&name.key, &value, unreadable) {
             Destination::Store(text) => record.write(self.manager, guard, &name, &text).await,
             Destination::Process(time) => self.keep(&value, time).await,
             Destination::Nowhere => {}
         }
+
         Some(value)
     }
 }
