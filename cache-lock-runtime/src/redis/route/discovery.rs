@@ -87,14 +87,20 @@ pub(super) async fn of_seeds(
     if ours.is_some() {
         fastrand::shuffle(&mut order);
     }
+
     let mut next = order
         .into_iter()
         .map(|(position, seed)| async move { (position, connect_and_load(server, seed).await) });
-    let mut pending: FuturesUnordered<_> =
-        next.by_ref().take(if ours.is_some() { 1 } else { seeds.len() }).collect();
-    let (mut reports, mut failure, mut busy, mut deadline) = (Vec::new(), None, None, None);
+    let at_once = if ours.is_some() { 1 } else { seeds.len() };
+    let mut pending: FuturesUnordered<_> = next.by_ref().take(at_once).collect();
+
+    let mut reports = Vec::new();
+    let mut failure = None;
+    let mut busy = None;
+    let mut deadline = None;
     loop {
-        match timeout_at(deadline.unwrap_or(Instant::now() + STAGGER), pending.next()).await {
+        let wait_until = deadline.unwrap_or(Instant::now() + STAGGER);
+        match timeout_at(wait_until, pending.next()).await {
             Ok(Some((_, Ok((_, report)))))
                 if ours.is_some_and(|ours| ours.is_same_cluster(&report)) =>
             {
@@ -107,22 +113,31 @@ pub(super) async fn of_seeds(
                 reports.push((position, report));
                 // A new manager waits only briefly for the other seeds, but a change of cluster
                 // waits for all.
-                deadline = deadline.or(ours.is_none().then(|| Instant::now() + STAGGER));
+                if ours.is_none() {
+                    deadline.get_or_insert(Instant::now() + STAGGER);
+                }
             }
             Ok(Some((_, Err(error)))) if ours.is_some() && error.is_busy() => busy = Some(error),
             // A permanent failure is the most useful one to report.
             Ok(Some((_, Err(error)))) => {
-                failure = failure.filter(|first: &NoTopology| !first.is_transient()).or(Some(error))
+                if failure.as_ref().is_none_or(NoTopology::is_transient) {
+                    failure = Some(error);
+                }
             }
             Err(_) if deadline.is_none() => {}
             Ok(None) | Err(_) => break,
         }
-        pending.extend(next.next());
+
+        if let Some(request) = next.next() {
+            pending.push(request);
+        }
     }
-    // That seed may still be ours.
+
+    // The busy seed may still belong to our cluster.
     if let Some(busy) = busy {
         return Err(busy);
     }
+
     // The URL's order breaks a tie, so that all managers choose alike.
     reports.sort_by_key(|(position, _)| *position);
     let reports: Vec<_> = reports.into_iter().map(|(_, report)| report).collect();
@@ -131,6 +146,7 @@ pub(super) async fn of_seeds(
     if votes < reports.len() {
         on_disagreement();
     }
+
     Ok(topology)
 }
 
@@ -153,33 +169,34 @@ impl Voters {
         suspect: Option<&Address>,
         expects_change: bool,
     ) -> Option<Topology> {
-        let mut next = self.candidates(seeds, ours, suspect).into_iter().map(
-            |(address, session)| async move {
-                match session {
-                    Some(mut session) => {
-                        load(server, &mut session, None).await.map(|report| (session, report))
-                    }
-                    None => connect_and_load(server, &address).await,
+        let candidates = self.candidates(seeds, ours, suspect);
+        let mut next = candidates.into_iter().map(|(address, session)| async move {
+            match session {
+                Some(mut session) => {
+                    load(server, &mut session, None).await.map(|report| (session, report))
                 }
-            },
-        );
-        let mut pending: FuturesUnordered<_> =
-            next.by_ref().take(if expects_change { MAJORITY } else { 1 }).collect();
-        let (mut reports, mut deadline) = (Vec::new(), None);
+                None => connect_and_load(server, &address).await,
+            }
+        });
+        let at_once = if expects_change { MAJORITY } else { 1 };
+        let mut pending: FuturesUnordered<_> = next.by_ref().take(at_once).collect();
+
+        let mut reports = Vec::new();
+        let mut deadline = None;
         while deadline.is_none_or(|deadline| Instant::now() < deadline) {
             match timeout(STAGGER, pending.next()).await {
                 Ok(Some(Ok((session, report)))) if ours.is_same_cluster(&report) => {
                     self.sessions.push(session);
                     let confirms = !expects_change && report.has_same_owners(ours);
                     reports.push(report);
+
                     let votes = most_common(&reports, Topology::has_same_owners)
                         .map_or(0, |(_, votes)| votes);
-                    if confirms && reports.len() == 1
-                        || votes == MAJORITY
-                        || reports.len() == VOTERS
-                    {
+                    let is_confirmed = confirms && reports.len() == 1;
+                    if is_confirmed || votes == MAJORITY || reports.len() == VOTERS {
                         break;
                     }
+
                     deadline.get_or_insert(Instant::now() + STAGGER * 2);
                     // A third node is needed only if two disagree.
                     if pending.len() + votes >= MAJORITY {
@@ -189,14 +206,19 @@ impl Voters {
                 Ok(None) => break,
                 _ => {}
             }
-            pending.extend(next.next());
+
+            if let Some(request) = next.next() {
+                pending.push(request);
+            }
         }
+
+        // A changed map wins a tie if a change is expected. Otherwise the current map does.
         reports.sort_by_key(|report| report.has_same_owners(ours) == expects_change);
         most_common(&reports, Topology::has_same_owners).map(|(topology, _)| topology)
     }
 
-    /// The open connections, then the known nodes and the seeds, and last the node whose failure is
-    /// the reason.
+    /// The nodes to query, in order: those with open connections, the other known nodes, the seeds,
+    /// and last the suspect.
     fn candidates(
         &mut self,
         seeds: &[Address],
@@ -205,6 +227,7 @@ impl Voters {
     ) -> Vec<(Address, Option<Session>)> {
         let mut known = [&ours.primaries[..], &ours.replicas].concat();
         fastrand::shuffle(&mut known);
+
         let open = mem::take(&mut self.sessions).into_iter();
         let mut candidates: Vec<_> =
             open.map(|session| (session.address.clone(), Some(session))).collect();
@@ -213,6 +236,7 @@ impl Voters {
                 candidates.push((address.clone(), None));
             }
         }
+
         candidates
             .sort_by_key(|(address, _)| suspect.is_some_and(|suspect| suspect.is_same(address)));
         candidates
@@ -234,6 +258,7 @@ async fn connect_and_load(
     let node = server.node(address.clone(), None);
     let mut session =
         node.connect_for_one_command().await.map_err(|error| error.at_node(node.name()))?;
+
     match load(server, &mut session, node.capabilities.sharding.reported_mode()).await {
         Ok(topology) => Ok((session, topology)),
         Err(NoTopology::Failed(error)) => Err(error.at_node(node.name()).into()),
@@ -251,26 +276,30 @@ pub(super) async fn load(
     let reply = timeout(server.settings.attempt, session.connection.request(&command)).await;
     let reply = reply.map_err(|_| silent())?.map_err(|error| refused(error, is_cluster))?;
     let slots = read_slots(&reply).ok_or_else(|| unexpected(&reply))?;
+
     let has_nodes = !slots.node_ids.is_empty();
     let topology = Topology::new(slots, &server.endpoint.address, &session.address);
     if topology.ranges.is_empty() {
         let no_address = || BackendError::new(BackendErrorKind::Unavailable, NO_ADDRESS).into();
         return Err(if has_nodes { no_address() } else { NoTopology::NoSlots });
     }
+
     Ok(topology)
 }
 
 fn refused(error: RedisError, is_cluster: Option<bool>) -> NoTopology {
     let is_disabled =
         error.detail().is_some_and(|detail| detail.contains("cluster support disabled"));
-    if is_disabled || is_cluster == Some(false) && is_denied(&error) {
+    if is_disabled || (is_cluster == Some(false) && is_denied(&error)) {
         return NoTopology::Standalone;
     }
+
     if is_denied(&error) {
         let message =
             "the server does not allow CLUSTER SLOTS; give the user the ACL rule `+cluster|slots`";
         return BackendError::new(BackendErrorKind::Denied, message).into();
     }
+
     describe(error).into()
 }
 

@@ -64,6 +64,7 @@ impl Nodes {
         if !seeds.is_empty() {
             server.capabilities.sharding.note_cluster();
         }
+
         Arc::new_cyclic(|this: &Weak<Self>| {
             let router = server.endpoint.failover.is_none().then(|| this.clone() as _);
             Self {
@@ -89,6 +90,7 @@ impl Nodes {
         if !self.is_cluster() {
             return Cow::Borrowed(&self.first);
         }
+
         let slot = slot_of(key);
         self.map.lock().owner(slot).cloned().map_or(Cow::Borrowed(&self.first), Cow::Owned)
     }
@@ -103,6 +105,7 @@ impl Nodes {
         if !self.seeds.is_empty() {
             return self.topology(give_up).await.map(drop);
         }
+
         let checked = self.first.check(give_up).await;
         match (checked, self.is_cluster()) {
             // The URL's node may have failed since, while others are known.
@@ -123,25 +126,33 @@ impl Nodes {
         if !self.is_cluster() {
             return ([first, Vec::new()], None);
         }
+
         // After a denial the next load is seconds away, so it is not awaited.
         let is_denied = self.refresh.lock().is_denied();
         let topology = self.topology(if is_denied { Instant::now() } else { give_up }).await;
+
         // The handshake shows the role. If it fails, so does the caller's next request.
         let is_direct = self.is_direct();
-        let leads_to_replica = (is_direct || topology.is_err())
-            && self.first.connect(give_up).await.is_ok()
-            && self.first.server.capabilities.is_replica();
+        let leads_to_replica = if is_direct || topology.is_err() {
+            let is_connected = self.first.connect(give_up).await.is_ok();
+            is_connected && self.first.server.capabilities.is_replica()
+        } else {
+            false
+        };
+
         let Topology { primaries, replicas, is_partial, .. } = match topology {
             Ok(topology) => topology,
             Err(error) if leads_to_replica => return ([Vec::new(), first], Some(error)),
             Err(error) => return ([first, Vec::new()], Some(error)),
         };
+
         let links = |nodes: Vec<Address>| {
             nodes.into_iter().map(|address| self.new_link(address, None)).collect()
         };
         let primaries = if is_direct && !leads_to_replica { first } else { links(primaries) };
         let error =
             is_partial.then(|| BackendError::new(BackendErrorKind::Unavailable, NO_ADDRESS));
+
         ([primaries, links(replicas)], error)
     }
 
@@ -156,9 +167,10 @@ impl Nodes {
             if self.url_check.has_served(self.url_check.requests()) {
                 self.check_url();
             }
-            self.wait_for(&self.url_check, give_up, || self.refresh.lock().topology.is_some())
-                .await;
+            let is_loaded = || self.refresh.lock().topology.is_some();
+            self.wait_for(&self.url_check, give_up, is_loaded).await;
         }
+
         let Refresh { topology, failure, .. } = &*self.refresh.lock();
         topology.clone().ok_or_else(|| failure.clone().unwrap_or_else(silent))
     }
@@ -169,10 +181,11 @@ impl Nodes {
         let requests = job.requests();
         loop {
             let refreshed = self.refreshed.notified();
-            if job.has_served(requests)
-                || is_unnecessary()
-                || self.driver.within(give_up, refreshed).await.is_none()
-            {
+            if job.has_served(requests) || is_unnecessary() {
+                return;
+            }
+
+            if self.driver.within(give_up, refreshed).await.is_none() {
                 return;
             }
         }
@@ -183,7 +196,8 @@ impl Nodes {
         address: Address,
         failover: Option<Arc<dyn Failover>>,
     ) -> Arc<Link> {
-        let (server, router) = (self.first.server.node(address, failover), Arc::downgrade(self));
+        let server = self.first.server.node(address, failover);
+        let router = Arc::downgrade(self);
         Arc::new(Link::new(server, Arc::clone(&self.driver), self.events.clone(), Some(router)))
     }
 }

@@ -52,18 +52,22 @@ impl Query {
     /// secret, has no value, or is no identifier.
     pub(super) fn ignored(&self, info: &ConnectionInfo) -> Option<String> {
         let is_unix = matches!(info.addr(), ConnectionAddr::Unix(_));
-        let (mut names, mut follows_secret) = (Vec::new(), false);
+
+        let mut names = Vec::new();
+        let mut follows_secret = false;
         for (name, value) in self.pairs() {
             let is_read = matches!(name, "protocol" | "sharded")
-                || is_unix && matches!(name, "db" | "user" | "pass");
+                || (is_unix && matches!(name, "db" | "user" | "pass"));
             if !is_read {
                 let is_identifier =
                     name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c));
                 let is_safe = is_identifier && !value.is_empty() && !follows_secret;
                 names.push(if is_safe { name } else { ".." });
             }
+
             follows_secret |= SECRET.iter().any(|part| normalized(name).contains(part));
         }
+
         names.dedup();
         (!names.is_empty()).then(|| names.join(", "))
     }
@@ -78,6 +82,7 @@ pub(super) fn check(
     builder_selects_database: bool,
 ) -> Result<(), String> {
     let has_tls = matches!(info.addr(), ConnectionAddr::TcpTls { .. });
+
     // Some clients separate parameters by semicolons.
     for (name, value) in Query::of(&url.replace(';', "&")).pairs() {
         let name = normalized(name);
@@ -86,6 +91,7 @@ pub(super) fn check(
                 "a parameter requests TLS, but only the scheme enables it; write `{tls_scheme}://` and remove the parameter"
             ));
         }
+
         let requested = value.trim().parse::<i64>().ok();
         let is_other = !value.is_empty() && requested != Some(info.redis_settings().db());
         if DATABASE.contains(&&*name) && is_other && !builder_selects_database {
@@ -100,6 +106,7 @@ pub(super) fn check(
             ));
         }
     }
+
     Ok(())
 }
 
@@ -112,7 +119,9 @@ fn asks_for_tls(name: &str, value: &str) -> bool {
     if name == "scheme" {
         return matches!(value, "tls" | "ssl" | "rediss");
     }
+
     // Only at the ends of a name: `ttlseconds` is not about TLS.
     let has = |word: &&str| name.starts_with(word) || name.ends_with(word);
-    (name == "secure" || ["ssl", "tls", "encrypt"].iter().any(has)) && !OFF.contains(&value)
+    let is_about_tls = name == "secure" || ["ssl", "tls", "encrypt"].iter().any(has);
+    is_about_tls && !OFF.contains(&value)
 }

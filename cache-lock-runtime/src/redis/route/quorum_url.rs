@@ -32,6 +32,7 @@ impl QuorumServers {
         let (scheme @ ("redis" | "rediss"), rest) = written.split_once(QUORUM)? else {
             return None;
         };
+
         Some(Self::parse(&written, &format!("{scheme}://{rest}"), settings))
     }
 
@@ -42,19 +43,22 @@ impl QuorumServers {
                 "its servers share one user and password; for separate ones, use `LockManagerBuilder::connect_quorum`",
             ));
         }
-        if url
-            .split('?')
-            .next()
-            .and_then(|first| first.rsplit('@').next())
-            .is_some_and(|host| host.contains(','))
-        {
+
+        let host = url.split('?').next().and_then(|address| address.rsplit('@').next());
+        if host.is_some_and(|host| host.contains(',')) {
             return Err(refused(
                 "name each further server in a parameter, as in `redis-quorum://a?node=b&node=c`",
             ));
         }
-        url::unescaped(written).map_or(Ok(()), |why| Err(refused(why)))?;
+
+        if let Some(why) = url::unescaped(written) {
+            return Err(refused(why));
+        }
+
         let first = url::address(url, url::connection_info(written, url, settings)?, settings)?;
-        let (mut addresses, mut restart_wait) = (vec![first.clone()], settings.restart_wait);
+
+        let mut addresses = vec![first.clone()];
+        let mut restart_wait = settings.restart_wait;
         for (name, value) in Query::of(url).pairs() {
             match name {
                 "node" => {
@@ -66,14 +70,15 @@ impl QuorumServers {
                     let wait = parse_duration(value).map_err(|_| {
                         refused("`restart_wait` is 0, or a duration with a unit, such as `30s` or `1m30s`")
                     })?;
-                    if restart_wait.replace(wait).is_some_and(|other| other != wait) {
+                    let earlier = restart_wait.replace(wait);
+                    if earlier.is_some_and(|earlier| earlier != wait) {
                         return Err(invalid(
                             "`restart_wait` is set twice, with different values; set it only in the URL",
                         ));
                     }
                 }
                 "protocol" => {}
-                // It may be a part of a password, and is not shown.
+                // The name may be part of a password, so the error does not show it.
                 _ => {
                     return Err(refused(
                         "it has an unknown parameter; the parameters are `node`, `restart_wait` and `protocol`",
@@ -81,6 +86,7 @@ impl QuorumServers {
                 }
             }
         }
+
         Self::new(addresses, restart_wait, settings)
     }
 
@@ -90,6 +96,7 @@ impl QuorumServers {
                 "`connect_quorum` takes one URL for each server; pass a quorum's URL to `connect`",
             ));
         }
+
         let address = |url: &String| match url::parse(url, settings)? {
             _ if Query::of(url).get("restart_wait").is_some() => Err(invalid(
                 "`restart_wait` does not belong in the URL of one server; use `LockManagerBuilder::restart_wait`",
@@ -99,11 +106,9 @@ impl QuorumServers {
                 "each URL of a quorum must name one independent server, without Sentinel or a cluster",
             )),
         };
-        Self::new(
-            urls.iter().map(address).collect::<Result<_, _>>()?,
-            settings.restart_wait,
-            settings,
-        )
+        let addresses = urls.iter().map(address).collect::<Result<_, _>>()?;
+
+        Self::new(addresses, settings.restart_wait, settings)
     }
 
     fn new(
@@ -116,19 +121,20 @@ impl QuorumServers {
                 "a quorum needs at least two servers, and three to survive a failure; for one server, use its `redis://` URL",
             ));
         }
-        if let Some((_, twice)) = addresses
-            .iter()
-            .enumerate()
-            .find(|(at, one)| addresses[..*at].iter().any(|other| other.is_same(one)))
-        {
-            return Err(invalid(&format!(
-                "{} is listed twice; a quorum needs independent servers",
-                twice.name()
-            )));
+
+        for (position, address) in addresses.iter().enumerate() {
+            if addresses[..position].iter().any(|earlier| earlier.is_same(address)) {
+                return Err(invalid(&format!(
+                    "{} is listed twice; a quorum needs independent servers",
+                    address.name()
+                )));
+            }
         }
+
         if settings.replicas > 0 {
             return Err(BackendError::not_on_quorum("`replicas`"));
         }
+
         Ok(Self { addresses, restart_wait: restart_wait.unwrap_or(DEFAULT_RESTART_WAIT) })
     }
 }

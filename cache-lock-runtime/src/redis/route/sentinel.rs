@@ -122,55 +122,67 @@ impl Sentinels {
     async fn find_primary(self: &Arc<Self>) -> Result<Address, BackendError> {
         if !self.begun.swap(true, Ordering::Relaxed) {
             // The tasks end with the driver.
-            (0..self.sentinels.len())
-                .for_each(|number| drop(tokio::spawn(Arc::clone(self).follow(number))));
+            for number in 0..self.sentinels.len() {
+                tokio::spawn(Arc::clone(self).follow(number));
+            }
         }
+
         let mut all = self.reports.subscribe();
         // The sender is a part of `self`, so the wait does not fail.
         drop(all.wait_for(|report| outcome(report).is_some()).await);
         let current = || outcome(&self.reports.borrow()).unwrap_or_else(|| Err(silent()));
         current()?;
-        let deadline = *self
-            .majority_deadline
-            .get_or_init(|| Instant::now() + self.settings.connect_timeout / 5);
+
+        let grace = self.settings.connect_timeout / 5;
+        let deadline = *self.majority_deadline.get_or_init(|| Instant::now() + grace);
         let is_settled = |all: &Vec<Report>| {
             has_majority(all)
                 || all.iter().all(|report| report.named.is_some() || report.failure.is_some())
         };
-        let _ = timeout(deadline - Instant::now(), async { drop(all.wait_for(is_settled).await) })
-            .await;
-        if !has_majority(&self.reports.borrow())
-            && !self.warned_of_minority.swap(true, Ordering::Relaxed)
-        {
+        let settled = async { drop(all.wait_for(is_settled).await) };
+        let _ = timeout(deadline - Instant::now(), settled).await;
+
+        if !has_majority(&self.reports.borrow()) {
+            self.warn_of_minority();
+        }
+
+        current()
+    }
+
+    fn warn_of_minority(&self) {
+        let has_warned = self.warned_of_minority.swap(true, Ordering::Relaxed);
+        if !has_warned {
             log::warn!(
                 server = &*self.name(),
                 "no majority of the URL's sentinels responded; using the primary reported by those that did"
             );
         }
-        current()
     }
 
-    /// Returns each sentinel's address, and its reply to a question about the service.
+    /// Returns each sentinel's address, and its reply to `SENTINEL <subcommand> <service>`.
     pub(crate) async fn query_each(
         self: &Arc<Self>,
-        question: &str,
+        subcommand: &str,
         driver: &Driver,
     ) -> Vec<(String, Result<Value, BackendError>)> {
-        let command = cmd("SENTINEL").arg(question).arg(&self.service).take();
+        let command = cmd("SENTINEL").arg(subcommand).arg(&self.service).take();
         let replies = Arc::new(Slot::default());
-        let (this, slot) = (Arc::clone(self), Arc::clone(&replies));
+
+        let this = Arc::clone(self);
+        let slot = Arc::clone(&replies);
         driver.spawn(async move {
             let mut all = Vec::new();
             for sentinel in &this.sentinels {
-                let asking = async { this.connect(sentinel).await?.request(&command).await };
-                let reply = timeout(this.settings.connect_timeout, asking).await;
-                all.push((
-                    sentinel.name(),
-                    reply.map_or_else(|_| Err(silent()), |reply| reply.map_err(describe)),
-                ));
+                let request = async { this.connect(sentinel).await?.request(&command).await };
+                let reply = match timeout(this.settings.connect_timeout, request).await {
+                    Ok(reply) => reply.map_err(describe),
+                    Err(_) => Err(silent()),
+                };
+                all.push((sentinel.name(), reply));
             }
             slot.put(all);
         });
+
         replies.take().await
     }
 
@@ -178,9 +190,11 @@ impl Sentinels {
         let mut random = Rng::with_seed(TokenSource::number());
         loop {
             let Err(error) = self.listen(number).await;
+
             let sentinel = &*self.sentinels[number].name();
             log::debug!(sentinel, %error, "the request to the sentinel failed; trying again");
             self.note(number, Err(error));
+
             sleep(PAUSE.mul_f64(random.f64())).await;
         }
     }
@@ -191,12 +205,16 @@ impl Sentinels {
             timeout(self.settings.connect_timeout, self.connect(&self.sentinels[number]));
         let connected = connecting.await.map_err(|_| silent())?;
         let mut connection = connected.map_err(|error| of_sentinel(error, &self.service))?;
+
         loop {
-            let named = timeout(self.settings.attempt, self.query(&mut connection)).await;
-            self.note(number, Ok(named.map_err(|_| silent())??));
-            if !mem::take(&mut connection.has_skipped_push)
-                && let Ok(Err(error)) = timeout(POLL, connection.next()).await
-            {
+            let reply = timeout(self.settings.attempt, self.query(&mut connection)).await;
+            let named = reply.map_err(|_| silent())??;
+            self.note(number, Ok(named));
+
+            if mem::take(&mut connection.has_skipped_push) {
+                continue;
+            }
+            if let Ok(Err(error)) = timeout(POLL, connection.next()).await {
                 return Err(of_sentinel(error, &self.service));
             }
         }
@@ -216,6 +234,7 @@ impl Sentinels {
                 Err(refusal) => return Err(refusal.into_inner()),
             }
         }
+
         handshake::open(sentinel, Dialect::Resp2, None, &self.settings, Names::Send)
             .await
             .map_err(HandshakeError::into_inner)
@@ -233,36 +252,40 @@ impl Sentinels {
                 _ => of_sentinel(error, &self.service),
             }
         };
+
         connection.send(cmd("SENTINEL").arg("MASTER").arg(&self.service));
         // In the middle of a failover, this is already the new primary.
         connection.send(cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(&self.service));
-        let fields = HashMap::<String, String>::from_redis_value(
-            connection.reply().await.map_err(failed("master"))?,
-        );
-        let address = <(String, u16)>::from_redis_value(
-            connection.reply().await.map_err(failed("get-master-addr-by-name"))?,
-        );
+
+        let fields = connection.reply().await.map_err(failed("master"))?;
+        let fields = HashMap::<String, String>::from_redis_value(fields);
+        let address = connection.reply().await.map_err(failed("get-master-addr-by-name"))?;
+        let address = <(String, u16)>::from_redis_value(address);
+
         let (host, port) = address.map_err(|_| unreadable_reply())?;
         let epoch = fields.ok().and_then(|fields| fields.get("config-epoch")?.parse().ok());
         Ok(NamedPrimary { epoch: epoch.unwrap_or(0), address: self.template.at(host, port) })
     }
 
-    fn note(&self, number: usize, said: Result<NamedPrimary, BackendError>) {
+    fn note(&self, number: usize, reply: Result<NamedPrimary, BackendError>) {
         let primary = || outcome(&self.reports.borrow())?.ok();
         let before = primary();
+
         self.reports.send_modify(|all| {
             // After an outage the other sentinels may be back as well, so they are waited for.
-            let is_first = said.is_ok() && all.iter().all(|report| report.named.is_none());
+            let is_first = reply.is_ok() && all.iter().all(|report| report.named.is_none());
             if is_first && all[number].failure.is_some() {
                 all.fill(Report::default());
             }
-            match said {
+
+            match reply {
                 Ok(named) => {
                     all[number] = Report { named: Some((named, Instant::now())), failure: None }
                 }
                 Err(failure) => all[number].failure = Some(failure),
             }
         });
+
         if let (Some(before), Some(now)) = (before, primary())
             && !before.is_same(&now)
         {
@@ -325,11 +348,13 @@ fn outcome(all: &[Report]) -> Option<Result<Address, BackendError>> {
     if let Some(named) = latest(all.iter().filter_map(Report::primary)).or_else(last) {
         return Some(Ok(named.address.clone()));
     }
+
     let failures: Option<Vec<_>> = all.iter().map(|report| report.failure.as_ref()).collect();
     let failures = failures?;
+
     // A permanent failure is the most useful one to report.
-    let telling = failures.iter().find(|error| !error.is_transient()).or(failures.first());
-    telling.map(|&error| Err(error.clone()))
+    let failure = failures.iter().find(|error| !error.is_transient()).or(failures.first());
+    failure.map(|&error| Err(error.clone()))
 }
 
 /// Forgets the reports of unreachable sentinels, if most sentinels are live and agree on another
@@ -338,14 +363,17 @@ fn outcome(all: &[Report]) -> Option<Result<Address, BackendError>> {
 fn forget_outvoted(all: &mut [Report]) -> bool {
     let live = || all.iter().filter(|report| report.failure.is_none()).filter_map(Report::primary);
     let Some(of_live) = latest(live()).map(|named| named.address.clone()) else { return false };
+
     let votes = live().filter(|named| named.address.is_same(&of_live)).count();
     let is_outvoted = 2 * votes > all.len() && names_another(all, &of_live);
-    if is_outvoted {
-        all.iter_mut()
-            .filter(|report| report.failure.is_some())
-            .for_each(|report| report.named = None);
+    if !is_outvoted {
+        return false;
     }
-    is_outvoted
+
+    for report in all.iter_mut().filter(|report| report.failure.is_some()) {
+        report.named = None;
+    }
+    true
 }
 
 /// Whether most sentinels have named a primary, at any time.
@@ -365,20 +393,23 @@ fn names_another(all: &[Report], from: &Address) -> bool {
 
 /// Describes a sentinel's error so that it cannot be mistaken for a server's.
 fn of_sentinel(error: RedisError, service: &str) -> BackendError {
-    if error.detail().is_some_and(|said| said.starts_with("No such master")) {
+    if error.detail().is_some_and(|detail| detail.starts_with("No such master")) {
         let message = format!(
             "the sentinels do not know the service `{service}`; set `sentinelServiceName` to the name in their `sentinel monitor`"
         );
         return BackendError::new(BackendErrorKind::Configuration, message);
     }
+
     if is_unknown_command(&error) {
         return unreadable_reply();
     }
+
     if matches!(error.code(), Some("NOAUTH" | "WRONGPASS")) {
         let message = "authentication with the sentinels failed; add `&sentinelPassword=..` to the \
                        URL, and `&sentinelUsername=..` if they require a user";
         return BackendError::new(BackendErrorKind::Denied, message).with_source(error);
     }
+
     let error = describe(error);
     let message = format!("no sentinel reported the primary: {error}");
     BackendError::new(error.kind(), message).with_source(error)
@@ -434,6 +465,7 @@ mod tests {
     #[test]
     fn word_of_sentinel_outlives_it_for_a_while() {
         assert_eq!(port(&[names(3, 1), gone(names(4, 2))]), Some(2));
+
         let mut forgotten = gone(names(4, 2));
         if let Some((_, at)) = &mut forgotten.named {
             *at = Instant::from_nanos(0);

@@ -35,7 +35,8 @@ pub(super) struct SlotMap {
 
 impl SlotMap {
     pub(super) fn owner(&self, slot: usize) -> Option<&Arc<Link>> {
-        let (_, link) = self.primaries[usize::from((*self.owners.get(slot)?)?)].as_ref()?;
+        let position = self.owners.get(slot).copied().flatten()?;
+        let (_, link) = self.primaries[usize::from(position)].as_ref()?;
         Some(link)
     }
 
@@ -50,16 +51,17 @@ impl SlotMap {
         slots: impl Iterator<Item = usize>,
         new_link: NewLink<'_>,
     ) -> Arc<Link> {
-        let position =
-            self.position(&address).or_else(|| self.primaries.iter().position(Option::is_none));
-        let position = position.unwrap_or_else(|| {
+        let first_gap = || self.primaries.iter().position(Option::is_none);
+        let position = self.position(&address).or_else(first_gap).unwrap_or(self.primaries.len());
+        if position == self.primaries.len() {
             self.primaries.push(None);
-            self.primaries.len() - 1
-        });
+        }
+
         for slot in slots {
             self.owners.resize(SLOTS, None);
             self.owners[slot] = u16::try_from(position).ok();
         }
+
         let (_, link) = self.primaries[position].get_or_insert_with(|| {
             let role =
                 Arc::new(Role { address: address.clone(), is_primary: watch::Sender::new(true) });
@@ -74,7 +76,10 @@ impl SlotMap {
         let before = self.has_slots();
         let result = change(self);
         let after = self.has_slots();
-        (result, self.retire(|position| before.get(position) == Some(&true) && !after[position]))
+
+        let retired =
+            self.retire(|position| before.get(position) == Some(&true) && !after[position]);
+        (result, retired)
     }
 
     /// Retires all nodes.
@@ -87,8 +92,11 @@ impl SlotMap {
     pub(super) fn remove(&mut self, address: &Address) -> Retired {
         let removed = self.position(address);
         for owner in &mut self.owners {
-            owner.take_if(|position| removed == Some(usize::from(*position)));
+            if owner.map(usize::from) == removed {
+                *owner = None;
+            }
         }
+
         self.retire(|position| removed == Some(position))
     }
 
@@ -104,19 +112,26 @@ impl SlotMap {
     }
 
     fn retire(&mut self, is_retired: impl Fn(usize) -> bool) -> Retired {
-        let all = self.primaries.iter_mut().enumerate();
-        let retired =
-            all.filter_map(|(position, primary)| primary.take_if(|_| is_retired(position)));
-        let end = |(role, link): (Arc<Role>, _)| {
-            role.is_primary.send_replace(false);
-            link
-        };
-        Retired(retired.map(end).collect())
+        let mut links = Vec::new();
+        for (position, primary) in self.primaries.iter_mut().enumerate() {
+            if !is_retired(position) {
+                continue;
+            }
+
+            if let Some((role, link)) = primary.take() {
+                role.is_primary.send_replace(false);
+                links.push(link);
+            }
+        }
+
+        Retired(links)
     }
 
     fn has_slots(&self) -> Vec<bool> {
         let mut has_slots = vec![false; self.primaries.len()];
-        self.owners.iter().flatten().for_each(|position| has_slots[usize::from(*position)] = true);
+        for position in self.owners.iter().flatten() {
+            has_slots[usize::from(*position)] = true;
+        }
         has_slots
     }
 }
@@ -135,7 +150,9 @@ impl Retired {
     }
 
     pub(super) fn wake_retries(self) {
-        self.0.iter().for_each(|link| link.wake_retries());
+        for link in &self.0 {
+            link.wake_retries();
+        }
     }
 }
 
@@ -147,9 +164,12 @@ struct Role {
 
 impl Failover for Role {
     fn primary(&self) -> Response<'_, Address> {
-        let retired =
-            || BackendError::new(BackendErrorKind::Unreachable, "the node is no longer a primary");
-        Box::pin(ready(self.is_primary.borrow().then(|| self.address.clone()).ok_or_else(retired)))
+        let primary = if *self.is_primary.borrow() {
+            Ok(self.address.clone())
+        } else {
+            Err(BackendError::new(BackendErrorKind::Unreachable, "the node is no longer a primary"))
+        };
+        Box::pin(ready(primary))
     }
 
     fn moved<'a>(&'a self, _: &'a Address) -> BoxFuture<'a, ()> {

@@ -28,12 +28,14 @@ pub(crate) enum Servers {
 impl Target<'_> {
     pub(crate) fn parse(self, settings: &RedisSettings) -> Result<Servers, BackendError> {
         let servers = self.servers(settings)?;
+
         let is_sharded =
             matches!(&servers, Servers::Single(parsed) if parsed.endpoint.sharded == Some(true));
         if settings.sharded == Some(true) && !is_sharded {
             let message = "`sharded` is for the address of a proxy; remove it with Sentinel, seeds or a quorum";
             return Err(BackendError::new(BackendErrorKind::Configuration, message));
         }
+
         Ok(servers)
     }
 
@@ -50,6 +52,7 @@ impl Target<'_> {
             }
             Self::Info(info) => info,
         };
+
         let has_tls_settings = matches!(
             info.addr(),
             ConnectionAddr::TcpTls { insecure: true, .. }
@@ -60,12 +63,14 @@ impl Target<'_> {
                            `LockManagerBuilder::tls`, which needs the feature `tls`";
             return Err(BackendError::new(BackendErrorKind::Configuration, message));
         }
+
         // RESP2 is the default of redis-rs, so it is no sign that the server lacks RESP3. The
         // handshake finds that out.
         let mut redis = info.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
         if let Some(database) = settings.database {
             redis = redis.set_db(database.into());
         }
+
         let address = Address::new(info.clone().set_redis_settings(redis), settings)?;
         let endpoint =
             Endpoint { name: address.name(), address, failover: None, sharded: settings.sharded };

@@ -24,9 +24,10 @@ impl Topology {
     pub(super) fn new(slots: Slots, url: &Address, from: &Address) -> Self {
         let Slots { mut ranges, node_ids, is_partial } = slots;
         ranges.sort_by_key(|range| *range.slots.start());
-        let only_primary = ranges.first().map(|first| first.primary_id.clone());
+
+        let first_primary = ranges.first().map(|first| first.primary_id.clone());
         let only_primary =
-            only_primary.filter(|id| ranges.iter().all(|range| range.primary_id == *id));
+            first_primary.filter(|id| ranges.iter().all(|range| range.primary_id == *id));
         let mut topology = Self {
             only_primary,
             is_partial,
@@ -34,15 +35,19 @@ impl Topology {
             node_ids,
             ..Self::default()
         };
+
         for range in ranges {
             let Some(primary) = url.node(from, range.primary) else { continue };
             add(&mut topology.primaries, primary.clone());
             topology.ranges.push((range.slots, primary));
-            for replica in range.replicas.into_iter().filter_map(|replica| url.node(from, replica))
-            {
-                add(&mut topology.replicas, replica);
+
+            for replica in range.replicas {
+                if let Some(replica) = url.node(from, replica) {
+                    add(&mut topology.replicas, replica);
+                }
             }
         }
+
         topology
     }
 
@@ -67,13 +72,14 @@ fn add(addresses: &mut Vec<Address>, address: Address) {
     }
 }
 
-/// The first of the reports with which most others agree, and how many do, itself included.
+/// Returns the most common report and its number of votes. The first report wins a tie.
 pub(super) fn most_common(
     reports: &[Topology],
     agree: fn(&Topology, &Topology) -> bool,
 ) -> Option<(Topology, usize)> {
     let agreeing = |report| reports.iter().filter(move |other| agree(report, other));
     let best = reports.iter().min_by_key(|report| Reverse(agreeing(report).count()))?;
+
     let is_from_url = agreeing(best).any(|report| report.is_from_url);
     Some((Topology { is_from_url, ..best.clone() }, agreeing(best).count()))
 }

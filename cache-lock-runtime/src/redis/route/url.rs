@@ -33,6 +33,7 @@ pub(crate) fn parse(url: &str, settings: &RedisSettings) -> Result<Parsed, Backe
     if let Some(why) = unescaped(url) {
         return Err(unreadable(url, why));
     }
+
     if let Some((scheme, rest)) = url.split_once(SENTINEL) {
         // Form decoding would turn a `+` in the query into a space.
         let server = format!("{scheme}://{}", rest.replace('+', "%2B"));
@@ -45,52 +46,65 @@ pub(crate) fn parse(url: &str, settings: &RedisSettings) -> Result<Parsed, Backe
         };
         return Ok(Parsed { endpoint, sentinels: Some(sentinels), seeds: Vec::new() });
     }
+
     if let Some((scheme @ ("redis" | "rediss"), rest)) = url.split_once(CLUSTER) {
         return cluster(url, &format!("{scheme}://{rest}"), settings);
     }
-    let (info, query) = (connection_info(url, url, settings)?, Query::of(url));
+
+    let info = connection_info(url, url, settings)?;
+    let query = Query::of(url);
     let sharded = query.sharded().map_err(refused_url)?.or(settings.sharded);
     if settings.sharded.is_some() && settings.sharded != sharded {
         return Err(refused_url(
             "`sharded` is set twice, with different values; set it only in the URL".to_owned(),
         ));
     }
+
     let address = address(url, info, settings)?;
     let name = address.name();
-    if let Some(parameters) = query.ignored(&address.info) {
-        log::warn!(
-            warning = warning::SUSPICIOUS_INPUT,
-            server = &*name,
-            parameters = &*parameters,
-            "unknown URL parameters are ignored"
-        );
-    }
-    if query.get("node").is_some() {
-        log::warn!(
-            warning = warning::SUSPICIOUS_INPUT,
-            server = &*name,
-            "only this server is used; for several, write `redis-quorum://` or `redis-cluster://`"
-        );
-    }
-    if query.get("namespace").is_some() {
-        log::warn!(
-            warning = warning::SUSPICIOUS_INPUT,
-            server = &*name,
-            "a URL cannot set the namespace; use `LockManagerBuilder::namespace`, or `--namespace` for the command"
-        );
-    }
+
+    warn_of_ignored_parameters(&query, &address.info, &name);
+
     let endpoint = Endpoint { name, address, failover: None, sharded };
     Ok(Parsed { endpoint, sentinels: None, seeds: Vec::new() })
 }
 
-/// Without the whitespace and quotes that a .env file leaves around it, and with its scheme in
-/// lower case.
+fn warn_of_ignored_parameters(query: &Query, info: &ConnectionInfo, server: &str) {
+    if let Some(parameters) = query.ignored(info) {
+        log::warn!(
+            warning = warning::SUSPICIOUS_INPUT,
+            server,
+            parameters = &*parameters,
+            "unknown URL parameters are ignored"
+        );
+    }
+
+    if query.get("node").is_some() {
+        log::warn!(
+            warning = warning::SUSPICIOUS_INPUT,
+            server,
+            "only this server is used; for several, write `redis-quorum://` or `redis-cluster://`"
+        );
+    }
+
+    if query.get("namespace").is_some() {
+        log::warn!(
+            warning = warning::SUSPICIOUS_INPUT,
+            server,
+            "a URL cannot set the namespace; use `LockManagerBuilder::namespace`, or `--namespace` for the command"
+        );
+    }
+}
+
+/// Removes the whitespace and quotes that a .env file leaves around a URL, and converts its scheme
+/// to lower case.
 pub(super) fn normalized(url: &str) -> String {
     let url = url.trim();
     let url = ['"', '\'']
         .iter()
         .find_map(|quote| url.strip_prefix(*quote)?.strip_suffix(*quote))
         .unwrap_or(url);
+
     match url.split_once("://") {
         Some((scheme, rest)) => format!("{}://{rest}", scheme.to_ascii_lowercase()),
         None => url.to_owned(),
@@ -100,6 +114,7 @@ pub(super) fn normalized(url: &str) -> String {
 /// A URL whose host and `node`s are seeds of a cluster.
 fn cluster(written: &str, url: &str, settings: &RedisSettings) -> Result<Parsed, BackendError> {
     let address = address(url, connection_info(written, url, settings)?, settings)?;
+
     let mut seeds = vec![address.clone()];
     for (name, value) in Query::of(url).pairs() {
         match name {
@@ -110,7 +125,7 @@ fn cluster(written: &str, url: &str, settings: &RedisSettings) -> Result<Parsed,
                 seeds.push(seed.ok_or_else(|| unreadable(written, ONE_NODE))?);
             }
             "protocol" => {}
-            // It may be a part of a password, and is not shown.
+            // The name may be part of a password, so the error does not show it.
             _ => {
                 return Err(unreadable(
                     written,
@@ -119,6 +134,7 @@ fn cluster(written: &str, url: &str, settings: &RedisSettings) -> Result<Parsed,
             }
         }
     }
+
     let name = address.name().replacen("://", CLUSTER, 1);
     let endpoint = Endpoint { name, address, failover: None, sharded: Some(false) };
     Ok(Parsed { endpoint, sentinels: None, seeds })
@@ -134,21 +150,20 @@ pub(super) fn connection_info(
         // The text after the dash is the error's kind, which adds nothing.
         let why = error.to_string();
         let why = why.split("- ").next().unwrap_or_default();
-        unreadable(
-            written,
-            if why.contains("UTF-8") {
-                "a `%` in a user or password is written `%25`"
-            } else {
-                why
-            },
-        )
+        if why.contains("UTF-8") {
+            unreadable(written, "a `%` in a user or password is written `%25`")
+        } else {
+            unreadable(written, why)
+        }
     })?;
+
     let kind = [SENTINEL, CLUSTER, QUORUM]
         .into_iter()
         .find(|kind| written.contains(kind))
         .unwrap_or_default();
     let tls_scheme = format!("rediss{}", kind.trim_end_matches("://"));
     query::check(url, &info, &tls_scheme, settings.database.is_some()).map_err(refused_url)?;
+
     let mut redis = info.redis_settings().clone();
     // RESP3 is the default, unless the URL selects a protocol.
     if Query::of(url).get("protocol").is_none() {
@@ -157,6 +172,7 @@ pub(super) fn connection_info(
     if let Some(database) = settings.database {
         redis = redis.set_db(database.into());
     }
+
     Ok(info.set_redis_settings(redis))
 }
 
@@ -167,6 +183,7 @@ pub(super) fn address(
 ) -> Result<Address, BackendError> {
     let has_escapes =
         url.rsplit_once('@').is_some_and(|(login, _)| login.replace("%25", "").contains('%'));
+
     let mut address = Address::new(info, settings)?;
     address.has_escapes = has_escapes;
     Ok(address)
@@ -196,11 +213,16 @@ fn behind_sentinels(
     let refused = |why: &str| unreadable(written, why);
     let primary = connection_info(written, url, settings)?;
     let parsed = redis::parse_redis_url(url).ok_or_else(|| refused("it is not a URL"))?;
-    let (mut service, mut user, mut password) = (None, None, None);
-    let (mut nodes, mut has_tls) = (Vec::new(), true);
+
+    let mut nodes = Vec::new();
     if let ConnectionAddr::Tcp(host, _) | ConnectionAddr::TcpTls { host, .. } = primary.addr() {
         nodes.push((host.clone(), parsed.port().unwrap_or(SENTINEL_PORT)));
     }
+
+    let mut service = None;
+    let mut user = None;
+    let mut password = None;
+    let mut has_tls = true;
     for (name, value) in parsed.query_pairs() {
         match &*name {
             "sentinelServiceName" => service = Some(value.into_owned()),
@@ -219,13 +241,15 @@ fn behind_sentinels(
                 }
             }
             "protocol" => {}
-            // It may be a part of a password, and is not shown.
+            // The name may be part of a password, so the error does not show it.
             _ => return Err(refused(PARAMETERS)),
         }
     }
+
     let service = service.filter(|service| !service.is_empty()).ok_or_else(|| {
         refused("`sentinelServiceName` is missing; set it to the name in `sentinel monitor`")
     })?;
+
     let mut own = RedisConnectionInfo::default().set_protocol(primary.redis_settings().protocol());
     if let Some(user) = user {
         own = own.set_username(user);
@@ -233,6 +257,7 @@ fn behind_sentinels(
     if let Some(password) = password {
         own = own.set_password(password);
     }
+
     let primary = address(url, primary, settings)?;
     let sentinel = |(host, port): (String, u16)| {
         let mut address = primary.at(host.clone(), port);
@@ -244,6 +269,7 @@ fn behind_sentinels(
         address
     };
     let sentinels = nodes.into_iter().map(sentinel).collect();
+
     Ok(Sentinels::new(service, sentinels, primary, settings))
 }
 
@@ -252,6 +278,7 @@ pub(super) fn node(text: &str, default_port: u16) -> Option<(String, u16)> {
         Some((host, port)) if !text.ends_with(']') => (host, port.parse().ok()?),
         _ => (text, default_port),
     };
+
     if host.contains(',') {
         return None;
     }
@@ -261,16 +288,18 @@ pub(super) fn node(text: &str, default_port: u16) -> Option<(String, u16)> {
         None if host.contains(':') => return None,
         None => host,
     };
-    // Earlier releases accept such a name, and their other servers work. It may be a part of a
-    // password, and is not shown.
-    if let Some(character) = host.chars().find(|c| "/?#@&=;\"'$".contains(*c) || c.is_whitespace())
-    {
+
+    // This is only a warning, since earlier releases accept such a name and use the other servers.
+    // The name may be part of a password, so it is not logged.
+    let is_invalid = |c: &char| "/?#@&=;\"'$".contains(*c) || c.is_whitespace();
+    if let Some(character) = host.chars().find(is_invalid) {
         log::warn!(
             warning = warning::SUSPICIOUS_INPUT,
             ?character,
             "a `node` of the URL is not a host name, so that server is never reached; {ONE_NODE}"
         );
     }
+
     (!host.is_empty()).then(|| (host.to_owned(), port))
 }
 
@@ -290,9 +319,12 @@ pub(super) fn unescaped(url: &str) -> Option<&'static str> {
             "it is a connection string for StackExchange.Redis; write `rediss://:PASSWORD@host:6380` for `ssl=True`, and otherwise `redis://`",
         );
     }
-    if url.starts_with(['"', '\'']) || url.ends_with(['"', '\'']) && !url.contains('?') {
+
+    let quotes = ['"', '\''];
+    if url.starts_with(quotes) || (url.ends_with(quotes) && !url.contains('?')) {
         return Some("it has a quote that does not enclose all of it");
     }
+
     if let Some((before, after)) = url.split_once('#') {
         let is_in_secret = after.contains('@') || before.to_ascii_lowercase().contains("pass");
         return Some(if is_in_secret {
@@ -301,10 +333,12 @@ pub(super) fn unescaped(url: &str) -> Option<&'static str> {
             "a Redis URL has no part after a `#`; remove it, or name a Sentinel service with `sentinelServiceName`"
         });
     }
+
     let (scheme, rest) = url.split_once("://")?;
     if scheme.ends_with("unix") {
-        return None; // Its password is in the query, where these characters may stand.
+        return None; // Its password is in the query, where these characters are allowed.
     }
+
     let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
     if query.contains('@') {
         return Some(if scheme.ends_with("sentinel") {
@@ -313,6 +347,7 @@ pub(super) fn unescaped(url: &str) -> Option<&'static str> {
             "a `?` in a user or password is written `%3F`"
         });
     }
+
     let (_, path) = address.split_once('/')?;
     path.contains('@').then_some("a `/` in a user or password is written `%2F`")
 }
@@ -321,10 +356,12 @@ pub(super) fn unescaped(url: &str) -> Option<&'static str> {
 /// the password could be anywhere.
 pub(super) fn unreadable(url: &str, why: &str) -> BackendError {
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+
     // Without an `@` what follows a colon is a port, or else a password that lacks its `@`.
     let is_port =
         |text: &str| text.split('/').next().is_none_or(|port| port.parse::<u16>().is_ok());
     let is_plain = !url.contains(['@', '?', '#', '=']) && rest.split(':').skip(1).all(is_port);
+
     let hint = match scheme {
         "rediss" | "rediss-sentinel" | "rediss-cluster" | "rediss-quorum"
             if !cfg!(feature = "tls-no-provider") =>
@@ -344,6 +381,7 @@ pub(super) fn unreadable(url: &str, why: &str) -> BackendError {
             "expected `redis://[user[:password]@]host[:port][/database]`, `rediss://..`, `unix:///path`, `redis-sentinel://..`, `redis-cluster://..` or `redis-quorum://..`"
         }
     };
+
     let shown = match scheme {
         _ if is_plain => format!("`{url}`"),
         "redis" | "rediss" | "unix" | "redis+unix" | "redis-sentinel" | "rediss-sentinel"
@@ -352,6 +390,7 @@ pub(super) fn unreadable(url: &str, why: &str) -> BackendError {
         }
         _ => "this URL".to_owned(),
     };
+
     BackendError::new(
         BackendErrorKind::Configuration,
         format!("{shown} cannot be read as a Redis URL ({}); {hint}", why.trim()),
@@ -384,6 +423,7 @@ mod tests {
         ] {
             assert_eq!(parse(url).map(|endpoint| endpoint.name).ok().as_deref(), Some(server));
         }
+
         for url in [
             "http://ann:hunter2@example.org/",
             "redis://ann:hunter2@example.org/not-a-number",

@@ -28,9 +28,9 @@ use crate::{
     util::{clock::Instant, log, warning},
 };
 
-/// The least time between two runs of a task.
+/// The minimum time between two runs of a task.
 const PAUSE: Duration = Duration::from_millis(250);
-/// The least time between two runs after the server has refused the command.
+/// The minimum time between two runs after the server has refused the command.
 const PAUSE_IF_DENIED: Duration = Duration::from_secs(10);
 /// While a node fails, other nodes vote after this many loads, and again whenever the count has
 /// doubled.
@@ -85,8 +85,12 @@ impl Nodes {
 
     fn start_tasks(self: &Arc<Self>) {
         self.is_cluster.store(true, Relaxed);
-        if self.driver.handle().is_some() && !mem::replace(&mut self.refresh.lock().has_tasks, true)
-        {
+        if self.driver.handle().is_none() {
+            return;
+        }
+
+        let had_tasks = mem::replace(&mut self.refresh.lock().has_tasks, true);
+        if !had_tasks {
             self.driver.spawn_background(Arc::clone(self).keep_checking_url());
             self.driver.spawn_background(Arc::clone(self).keep_loading());
         }
@@ -132,16 +136,17 @@ impl Nodes {
                 let unused = self.map.lock().remove_unused();
                 unused.wake_retries();
             }
+
             let requests = self.url_check.requests();
             let ours = {
                 let mut refresh = self.refresh.lock();
                 refresh.url_checked_at = Some(Instant::now());
                 refresh.topology.clone()
             };
-            let result = discovery::of_seeds(server, self.url_addresses(), ours.as_ref(), || {
-                self.warn_of_disagreement()
-            })
-            .await;
+            let seeds = self.url_addresses();
+            let on_disagreement = || self.warn_of_disagreement();
+            let result = discovery::of_seeds(server, seeds, ours.as_ref(), on_disagreement).await;
+
             let is_denied = result.as_ref().is_err_and(NoTopology::is_denied);
             let failure = self.on_url_checked(ours.as_ref(), result).err();
             match &failure {
@@ -151,10 +156,13 @@ impl Nodes {
                 }
                 None => {}
             }
+
             self.refresh.lock().failure = failure;
             self.url_check.served(requests);
             self.refreshed.notify();
-            sleep(if is_denied && ours.is_none() { PAUSE_IF_DENIED } else { PAUSE }).await;
+
+            let pause = if is_denied && ours.is_none() { PAUSE_IF_DENIED } else { PAUSE };
+            sleep(pause).await;
         }
     }
 
@@ -186,37 +194,50 @@ impl Nodes {
                 return Err(failure.into_error());
             }
         }
+
         Ok(())
     }
 
     /// Leaves our cluster for another one, or for a single server.
     fn follow_url(self: &Arc<Self>, cluster: Option<Topology>) {
         let mut refresh = self.refresh.lock();
-        (refresh.topology, refresh.suspect, refresh.behind_url) = (None, None, None);
+        refresh.topology = None;
+        refresh.suspect = None;
+        refresh.behind_url = None;
         let retired = self.map.lock().clear();
         drop(refresh);
+
         self.is_cluster.store(cluster.is_some(), Relaxed);
-        cluster.into_iter().for_each(|cluster| self.apply(cluster));
-        // Its connection may still lead to the old cluster.
+        if let Some(cluster) = cluster {
+            self.apply(cluster);
+        }
+
+        // The connection to the URL's server may still lead to the old cluster.
         self.first.reconnect();
         retired.wake_retries();
+
         log::warn!(
             server = self.first.server.name(),
             "the URL now leads to another cluster or server; following it, so locks that it does not have are lost"
         );
-        // The renewer checks each lease there.
+        // The renewer then checks each lease on the new servers.
         let _ = self.events.send(Event::Reconnected);
     }
 
     async fn keep_loading(self: Arc<Self>) {
-        let (mut voters, mut loads) = (Voters::default(), 0_u32);
+        let mut voters = Voters::default();
+        let mut loads = 0_u32;
+
         loop {
-            if self.refresh.lock().suspect().is_none()
-                && timeout(KEPT_OPEN, self.map_load.wanted()).await.is_err()
-            {
-                voters = Voters::default();
-                self.map_load.wanted().await;
+            let has_suspect = self.refresh.lock().suspect().is_some();
+            if !has_suspect {
+                let is_idle = timeout(KEPT_OPEN, self.map_load.wanted()).await.is_err();
+                if is_idle {
+                    voters = Voters::default();
+                    self.map_load.wanted().await;
+                }
             }
+
             let requests = self.map_load.requests();
             let (ours, suspect, expects_change) = {
                 let mut refresh = self.refresh.lock();
@@ -224,32 +245,35 @@ impl Nodes {
                 let expects_change = mem::take(&mut refresh.expects_change) || suspect.is_some();
                 (refresh.topology.clone(), suspect, expects_change)
             };
+
             loads = if suspect.is_some() { loads.wrapping_add(1) } else { 0 };
             if loads >= FIRST_REPLACEMENT && loads.is_power_of_two() {
                 voters.replace();
             }
-            let (server, seeds) = (&*self.first.server, self.url_addresses());
+
+            let server = &*self.first.server;
+            let seeds = self.url_addresses();
             let voted = match &ours {
                 Some(ours) => {
                     voters.vote(server, seeds, ours, suspect.as_ref(), expects_change).await
                 }
                 None => None,
             };
+
             // The manager may have followed its URL meanwhile.
             let is_ours = |voted: &Topology| {
-                self.refresh
-                    .lock()
-                    .topology
-                    .as_ref()
-                    .is_some_and(|ours| ours.is_same_cluster(voted))
+                let refresh = self.refresh.lock();
+                refresh.topology.as_ref().is_some_and(|ours| ours.is_same_cluster(voted))
             };
             match voted.filter(is_ours) {
                 Some(voted) => self.apply(voted),
                 None if expects_change && self.is_cluster() => self.url_check.request(),
                 None => {}
             }
+
             self.map_load.served(requests);
             self.refreshed.notify();
+
             sleep(PAUSE).await;
         }
     }
@@ -258,18 +282,24 @@ impl Nodes {
         let mut refresh = self.refresh.lock();
         let mut map = self.map.lock();
         let was_empty = map.is_empty();
+
         // A cluster of one shard may be behind a tunnel or proxy, where its announced address is
         // unreachable. So the URL's address is used until a redirect, or until its server misses a
         // failover. It is used again if the announced address fails.
         let only = topology.only_primary.as_ref().filter(|_| self.seeds.len() <= 1);
         let has_failed = refresh.suspect().is_some_and(|node| node.is_same(&topology.primaries[0]));
-        let uses_url = only.is_some_and(|only| {
-            if (has_failed || was_empty) && topology.is_from_url {
+        let uses_url = match only {
+            Some(only) if (has_failed || was_empty) && topology.is_from_url => {
                 refresh.behind_url = Some(only.clone());
-                return true;
+                true
             }
-            refresh.behind_url.get_or_insert_with(|| only.clone()) == only && was_empty
-        });
+            Some(only) => {
+                let behind_url = refresh.behind_url.get_or_insert_with(|| only.clone());
+                behind_url == only && was_empty
+            }
+            None => false,
+        };
+
         let new_link = |address, role| self.new_link(address, Some(role));
         let retired = if uses_url {
             map.clear()
@@ -283,6 +313,7 @@ impl Nodes {
         };
         refresh.topology = Some(topology);
         drop((map, refresh));
+
         retired.report();
         if was_empty && !uses_url {
             self.first.wake_retries();

@@ -29,10 +29,12 @@ impl Nodes {
     /// Makes a reconnecting link wait for a recent check of the URL, just as a single server's link
     /// would resolve its name again.
     async fn recheck_url(self: &Arc<Self>, link: &Link) {
-        let (now, checked_at) = (Instant::now(), self.refresh.lock().url_checked_at);
+        let now = Instant::now();
+        let checked_at = self.refresh.lock().url_checked_at;
         if checked_at.is_none_or(|checked| checked + RECENT < now) {
             self.check_url();
         }
+
         let wait = URL_CHECK_WAIT.min(link.server.settings.attempt / 4);
         self.wait_for(&self.url_check, now + wait, || false).await;
     }
@@ -43,14 +45,17 @@ impl Nodes {
         link: &Link,
         session: &mut Session,
     ) -> Result<(), BackendError> {
-        let (server, mode) =
-            (&*self.first.server, link.server.capabilities.sharding.reported_mode());
+        let server = &*self.first.server;
+        let mode = link.server.capabilities.sharding.reported_mode();
+
         let is_denied = self.refresh.lock().is_denied();
-        let ours = match is_denied {
-            true => None,
-            false => self.topology(Instant::now() + server.settings.connect_timeout).await.ok(),
+        let ours = if is_denied {
+            None
+        } else {
+            self.topology(Instant::now() + server.settings.connect_timeout).await.ok()
         };
-        let stranger = match (ours, discovery::load(server, session, mode).await) {
+
+        let reason = match (ours, discovery::load(server, session, mode).await) {
             (Some(ours), Ok(theirs)) if !ours.is_same_cluster(&theirs) => {
                 "belongs to another cluster"
             }
@@ -66,8 +71,9 @@ impl Nodes {
             }
             (_, loaded) => return loaded.map(drop).map_err(NoTopology::into_error),
         };
+
         self.check_url();
-        let message = format!("the server at this address {stranger}");
+        let message = format!("the server at this address {reason}");
         Err(BackendError::new(BackendErrorKind::Unreachable, message))
     }
 }
@@ -89,15 +95,18 @@ impl Router for Nodes {
     ) -> Option<Arc<Link>> {
         let address = self.first.server.endpoint.address.node(from, to)?;
         let new_link = |address, role| self.new_link(address, Some(role));
+
         let mut map = self.map.lock();
-        let is_news = |slot: &usize| {
+        let changes_owner = |slot: &usize| {
             map.owner(*slot).is_none_or(|owner| !owner.server.endpoint.address.is_same(&address))
         };
-        let Some(slot) = slot.filter(is_news) else {
+        let Some(slot) = slot.filter(changes_owner) else {
             return Some(map.assign(address, iter::empty(), &new_link));
         };
+
         let (link, retired) = map.change(|map| map.assign(address, iter::once(slot), &new_link));
         drop(map);
+
         retired.report();
         self.reload();
         Some(link)
@@ -118,12 +127,14 @@ impl Router for Nodes {
                 }
                 return Ok(());
             }
+
             let is_denied = self.refresh.lock().is_denied();
             let recheck = async {
                 if is_reconnect && !is_denied {
                     self.recheck_url(link).await;
                 }
             };
+
             // If the manager follows its URL meanwhile, the link is retired.
             join(self.check_node(link, session), recheck).await.0
         })
@@ -162,9 +173,11 @@ impl Router for Nodes {
                 let retired = self.map.lock().remove(&link.server.endpoint.address);
                 return retired.wake_retries();
             }
+
             let has_moved = || !std::ptr::eq(&**self.link(key), link);
             self.wait_for(&self.map_load, give_up, has_moved).await;
-            // It follows a load in which no node of our cluster has replied.
+
+            // A URL check follows a load in which no node of our cluster has replied.
             self.wait_for(&self.url_check, give_up, has_moved).await;
         })
     }
