@@ -349,7 +349,7 @@ pub enum LostReason {
     TicketOver,
     /// A [reentrant](crate::LockOptions::reentrant) call has outlived the body whose lock it used.
     Released,
-    /// The tokio runtime has ended that ran a body with `on_drop = "finish"`.
+    /// The tokio runtime that ran a body with `on_drop = "finish"` has shut down.
     RuntimeEnded,
 }
 
@@ -386,8 +386,10 @@ mod tests {
     fn reactions_are_told_apart() {
         let key = LockKey::new("room").part(1);
         let waited = Duration::from_secs(2);
+
         let contended = LockError::contended(key.clone(), waited);
         assert!(contended.is_contended() && contended.is_retryable() && !contended.is_lost());
+
         let backend = |kind| LockError::Backend {
             key: key.clone(),
             waited,
@@ -396,14 +398,18 @@ mod tests {
         assert!(backend(BackendErrorKind::Timeout).is_retryable());
         assert!(!backend(BackendErrorKind::Denied).is_retryable());
         assert!(!backend(BackendErrorKind::Timeout).is_contended());
+
         let lost = LockError::Lost { key: key.clone(), reason: LostReason::Expired };
         assert!(lost.is_lost() && !lost.is_retryable());
+
         let group = LockError::group_failed(&key, "a panic");
         assert!(lost.may_have_taken_effect() && group.may_have_taken_effect());
+
         let ticket = LockError::Lost { key: key.clone(), reason: LostReason::TicketOver };
         for error in [contended, backend(BackendErrorKind::Stalled), LockError::ShutDown, ticket] {
             assert!(!error.may_have_taken_effect(), "{error}");
         }
+
         assert_eq!(lost.key(), Some(&key));
         assert_eq!(
             lost.to_string(),

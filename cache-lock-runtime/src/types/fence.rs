@@ -74,7 +74,11 @@ impl TokenRange {
     }
 
     pub(crate) fn take(&mut self) -> Option<FencingToken> {
-        let number = (self.next <= self.last).then_some(self.next)?;
+        if self.is_empty() {
+            return None;
+        }
+
+        let number = self.next;
         self.next += 1;
         Some(FencingToken::new(number))
     }
@@ -100,7 +104,8 @@ impl TryFrom<i64> for FencingToken {
     type Error = InvalidFencingToken;
 
     fn try_from(number: i64) -> Result<Self, InvalidFencingToken> {
-        (1..1 << 53).contains(&number).then_some(Self(number)).ok_or(InvalidFencingToken)
+        let valid = 1..(1 << 53);
+        if valid.contains(&number) { Ok(Self(number)) } else { Err(InvalidFencingToken) }
     }
 }
 
@@ -109,7 +114,8 @@ impl FromStr for FencingToken {
 
     /// Ignores whitespace around the integer.
     fn from_str(text: &str) -> Result<Self, InvalidFencingToken> {
-        text.trim().parse::<i64>().map_err(|_| InvalidFencingToken)?.try_into()
+        let number: i64 = text.trim().parse().map_err(|_| InvalidFencingToken)?;
+        number.try_into()
     }
 }
 

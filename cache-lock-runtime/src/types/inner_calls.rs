@@ -11,8 +11,8 @@ use super::turns::Turns;
 use crate::util::mutex::Mutex;
 
 pub(crate) struct InnerCalls {
-    /// Set if the body is itself a reentrant one that can be cancelled: the calls of its caller.
-    /// When that caller ends, the body is cancelled, and so are its inner bodies.
+    /// The inner calls of this body's caller, if this body is itself reentrant and cancellable.
+    /// When that caller ends, this body and its inner bodies are cancelled.
     outer: Option<Arc<InnerCalls>>,
     pub(crate) turns: Arc<Turns>,
     state: Mutex<State>,
@@ -51,10 +51,12 @@ impl InnerCalls {
             Some(outer) => Some(Box::new(outer.enter()?)),
             None => None,
         };
+
         let mut state = self.state.lock();
         if state.has_ended {
             return None;
         }
+
         state.running += 1;
         Some(Entered { calls: Arc::clone(self), _outer })
     }
@@ -69,6 +71,7 @@ impl InnerCalls {
             state.deferred = Some(held());
         }
         drop(state);
+
         self.turns.wake_all();
         is_deferred
     }
@@ -83,7 +86,8 @@ impl Drop for Entered {
         let mut state = self.calls.state.lock();
         state.running -= 1;
         let is_last = state.running == 0;
-        let deferred = state.deferred.take_if(|_| is_last);
+        let deferred = if is_last { state.deferred.take() } else { None };
+
         // Releasing a lock calls `end` again.
         drop(state);
         drop(deferred);

@@ -58,7 +58,8 @@ impl LockKey {
     /// Appends `:` and the percent-escaped part.
     #[must_use]
     pub fn part(self, part: impl LockKeyPart) -> Self {
-        let header = Header::new(self.declared_prefix().unwrap_or(self.as_str()).len());
+        let prefix = self.declared_prefix().unwrap_or(self.as_str());
+        let header = Header::new(prefix.len());
         KeyBuilder::with_header(header, self.as_str()).text(":").value(&part, "").finish()
     }
 
@@ -69,8 +70,8 @@ impl LockKey {
         &self.stored[Header::LEN..]
     }
 
-    /// The prefix. Of a key that came as one text it is what stands before the first colon: the
-    /// rest may be different for each key.
+    /// The declared prefix. For a key that was given as one string, it is the text before the first
+    /// colon, since the rest may differ for each key.
     #[cfg(any(feature = "metrics", test))]
     pub(crate) fn prefix(&self) -> &str {
         self.declared_prefix().or(self.as_str().split(':').next()).unwrap_or_default()
@@ -95,23 +96,28 @@ impl LockKey {
         self.as_str().rsplit_once(':').map_or(self.as_str(), |(group, _)| group)
     }
 
-    /// The prefix from which the key was put together; `None` if it came as one text.
+    /// The prefix from which the key was built, or `None` if it was given as one string.
     pub(crate) fn declared_prefix(&self) -> Option<&str> {
-        self.as_str().get(..Header::prefix_len(&self.stored)?)
+        let len = Header::prefix_len(&self.stored)?;
+        self.as_str().get(..len)
     }
 
     pub(crate) fn validate(&self) -> Result<(), KeyProblem> {
-        if self.as_str().is_empty() {
+        let text = self.as_str();
+        if text.is_empty() {
             return Err(KeyProblem::Empty);
         }
-        if self.as_str().len() > MAX_LEN {
-            return Err(KeyProblem::TooLong { len: self.as_str().len() });
+        if text.len() > MAX_LEN {
+            return Err(KeyProblem::TooLong { len: text.len() });
         }
-        if !self.as_str().bytes().any(|byte| matches!(byte, b'{' | b'}')) {
+
+        let has_braces = text.bytes().any(|byte| matches!(byte, b'{' | b'}'));
+        if !has_braces {
             return Ok(());
         }
-        match hash_tag(self.as_str()) {
-            Some(_) if is_beside(self.as_str()) => Err(KeyProblem::Reserved),
+
+        match hash_tag(text) {
+            Some(_) if has_reserved_suffix(text) => Err(KeyProblem::Reserved),
             Some(_) => Ok(()),
             None => Err(KeyProblem::Braces),
         }
@@ -136,16 +142,15 @@ impl LockKey {
     }
 }
 
-/// The name of a record beside a lock's own: it is written where it is sent, without a copy in
-/// between.
+/// The name of one of a lock's auxiliary records. It is formatted directly into the request, without
+/// an intermediate copy.
 ///
-/// The record lies in the same cluster slot as the lock's, and its name begins as the key does up
-/// to its last part, so that an ACL rule for a prefix covers it.
+/// The record is in the same cluster slot as the lock. Its name starts with all but the last part
+/// of the key, so an ACL rule for a prefix covers it.
 ///
-/// No two records have the same name. Before the suffix stands `}` if the key has no tag of its
-/// own, and then the key is between the braces; else it is `:`, and the key is all before that.
-/// Both names have a tag and such an end, with which [`validate`](LockKey::validate) accepts no
-/// key.
+/// No two records have the same name. If the key has no hash tag, it stands in braces directly
+/// before the suffix. Otherwise the name is the key, a `:` and the suffix. Both forms have a hash
+/// tag and a reserved suffix, so [`validate`](LockKey::validate) rejects them as lock keys.
 #[cfg(any(feature = "redis", test))]
 #[derive(Clone, Copy)]
 pub(crate) struct RecordName<'a> {
@@ -161,8 +166,12 @@ impl fmt::Display for RecordName<'_> {
         if lock.as_bytes().contains(&b'{') && hash_tag(lock).is_some() {
             return write!(f, "{lock}:{suffix}");
         }
+
         let start = lock.bytes().rposition(|byte| byte == b':').unwrap_or(lock.len());
-        [&lock[..start], ":{", lock, "}", suffix].into_iter().try_for_each(|part| f.write_str(part))
+        for part in [&lock[..start], ":{", lock, "}", suffix] {
+            f.write_str(part)?;
+        }
+        Ok(())
     }
 }
 
@@ -170,8 +179,8 @@ const FENCE_SUFFIX: &str = ":fence";
 const WAITING_SUFFIX: &str = ":waiting";
 const RESULT_SUFFIX: &str = ":result";
 
-/// Whether a key that has a hash tag could be a record beside that of another lock.
-fn is_beside(key: &str) -> bool {
+/// Whether a key ends like an auxiliary record of another lock.
+fn has_reserved_suffix(key: &str) -> bool {
     [FENCE_SUFFIX, WAITING_SUFFIX, RESULT_SUFFIX].iter().any(|suffix| key.ends_with(suffix))
 }
 
@@ -319,15 +328,16 @@ impl<'a> PartWriter<'a> {
 
     /// Appends text to the part.
     pub fn push_str(&mut self, text: &str) {
-        let (escape, end) = (self.escape, self.end);
+        let Self { escape, end, .. } = *self;
         let is_special = |c: char| {
             matches!(c, '%' | ':' | '{' | '}') || c == escape || c.is_control() || Some(c) == end
         };
-        // Most parts are ASCII and have no special character. To decode them would cost more than
-        // to copy them.
+
+        // Most parts are ASCII without special characters, and copying is cheaper than decoding.
         if text.bytes().all(|byte| byte.is_ascii() && !is_special(char::from(byte))) {
             return self.key.push_str(text);
         }
+
         let mut rest = 0;
         for (at, special) in text.match_indices(is_special) {
             self.key.push_str(&text[rest..at]);
@@ -571,12 +581,15 @@ mod tests {
             let longer = keys.iter().flat_map(|key| pieces.map(|piece| format!("{key}{piece}")));
             keys = longer.collect();
         }
+
         for _ in 0..2 {
             let lock_keys: Vec<_> = keys.iter().map(|text| key(text)).collect();
             keys.extend(lock_keys.iter().flat_map(records_beside));
         }
+
         let accepted = || keys.iter().map(|text| key(text)).filter(|key| key.validate().is_ok());
         assert!(accepted().count() > 10_000);
+
         let mut names = std::collections::HashMap::new();
         for key in accepted() {
             let own = [key.as_str().to_owned()];

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// The most permits of a key. Each request for one costs the server time in proportion to their
-/// number.
+/// The maximum number of permits for a key. The server's time for each request grows in proportion
+/// to that number.
 pub(crate) const MAX_PERMITS: usize = 1000;
 
 /// The most permits that one request acquires or releases, which keeps its script short.

@@ -3,8 +3,6 @@
 //! The label follows the nonce of the manager's name, where earlier releases carry it along without
 //! reading it.
 
-#[cfg(feature = "redis")]
-use std::iter;
 use std::sync::Arc;
 
 use super::error::LockError;
@@ -33,6 +31,7 @@ pub(crate) fn check(label: &str) -> Result<(), LockError> {
     } else {
         return Ok(());
     };
+
     Err(LockError::invalid_name("label", label, limit))
 }
 
@@ -60,15 +59,19 @@ pub(super) fn append(name: &mut String, label: &str) {
 #[cfg(feature = "redis")]
 pub(crate) fn of_token(token: &str) -> Option<String> {
     let (_, escaped) = token.split(':').nth(1)?.split_once(ESCAPE)?;
+
+    let mut label = String::new();
     let mut characters = escaped.chars();
-    let next = || match characters.next()? {
-        ESCAPE => {
-            let code = characters.next();
-            Some(ESCAPED.iter().find(|(_, known)| Some(*known) == code).map(|(plain, _)| *plain))
+    while let Some(character) = characters.next() {
+        if character == ESCAPE {
+            let code = characters.next()?;
+            let (plain, _) = ESCAPED.iter().find(|(_, known)| *known == code)?;
+            label.push(*plain);
+        } else {
+            label.push(character);
         }
-        plain => Some(Some(plain)),
-    };
-    let label: String = iter::from_fn(next).collect::<Option<_>>()?;
+    }
+
     check(&label).is_ok().then_some(label)
 }
 

@@ -94,15 +94,16 @@ impl Deref for Lease {
 impl Lease {
     #[inline]
     pub(crate) fn new(terms: LeaseTerms, acquired: Instant) -> Self {
+        let deadline = terms.valid_until.min(hold_limit(&terms.settings, acquired));
+        let expires_by = terms.valid_until + drift(terms.settings.expire);
+
         Self {
             position: 0,
             state: AtomicState::new(),
             changed: Signal::default(),
             acquired: RisingInstant::new(acquired),
-            deadline: RisingInstant::new(
-                terms.valid_until.min(hold_limit(&terms.settings, acquired)),
-            ),
-            expires_by: RisingInstant::new(terms.valid_until + drift(terms.settings.expire)),
+            deadline: RisingInstant::new(deadline),
+            expires_by: RisingInstant::new(expires_by),
             has_begun: AtomicBool::new(false),
             ticket: OnceLock::new(),
             inner_calls: OnceLock::new(),
@@ -216,14 +217,18 @@ impl Lease {
 impl Lease {
     /// Ends the lease for its holder. Returns false if it had already ended or expired.
     pub(crate) fn release(&self, now: Instant) -> bool {
-        self.state.release() && now < self.deadline()
+        let was_active = self.state.release();
+        was_active && now < self.deadline()
     }
 
     /// Ends the lease with a warning, unless it has already ended.
     pub(crate) fn lose(&self, reason: LostReason) {
         if self.state.lose(reason) {
             self.wake_bodies();
-            let (key, fence, held) = (&self.key, self.fence(), self.acquired().elapsed());
+
+            let key = &self.key;
+            let fence = self.fence();
+            let held = self.acquired().elapsed();
             log::warn!(warning = warning::LOCK_LOST, %key, fence, ?held, "lock lost: {reason}");
         }
     }
@@ -234,9 +239,13 @@ impl Lease {
         let is_notified = self.state.drain();
         if is_notified {
             self.wake_bodies();
-            let (key, fence, held) = (&self.key, self.fence(), self.acquired().elapsed());
+
+            let key = &self.key;
+            let fence = self.fence();
+            let held = self.acquired().elapsed();
             log::debug!(%key, fence, ?held, "lock lost: {}", LostReason::ShutDown);
         }
+
         is_notified
     }
 }
@@ -265,13 +274,18 @@ impl Lease {
         self.changed.notified()
     }
 
-    /// Has each change wake the task, for as long as `change` lives.
+    /// Registers the task to be woken at the next change, for as long as `change` lives.
     pub(crate) fn wake_at_change<'a>(
         &'a self,
         change: &mut Option<Notification<'a>>,
         context: &mut Context<'_>,
     ) {
-        while Pin::new(change.get_or_insert_with(|| self.changed())).poll(context).is_ready() {
+        loop {
+            let notification = change.get_or_insert_with(|| self.changed());
+            if Pin::new(notification).poll(context).is_pending() {
+                return;
+            }
+
             *change = None;
         }
     }
@@ -327,7 +341,7 @@ impl Lease {
         self.has_begun.store(false, Ordering::Relaxed);
     }
 
-    /// Has the release keep the lock until `until`, so that another process can adopt it
+    /// Makes the release keep the lock until `until`, so that another process can adopt it
     /// (`LockGuard::into_ticket`).
     pub(crate) fn write_ticket(&self, until: Instant) {
         let _ = self.ticket.set(until);
@@ -338,8 +352,10 @@ impl Lease {
         if let Some(until) = self.ticket.get() {
             return Some(*until);
         }
+
         let until = self.acquired() + self.settings.hold_at_least;
-        (self.has_begun.load(Ordering::Relaxed) && now < until).then_some(until)
+        let has_begun = self.has_begun.load(Ordering::Relaxed);
+        (has_begun && now < until).then_some(until)
     }
 }
 
@@ -358,7 +374,8 @@ impl RisingInstant {
 
     /// Returns false if `time` is no later than the present value.
     fn raise(&self, time: Instant) -> bool {
-        self.0.fetch_max(time.as_nanos(), Ordering::AcqRel) < time.as_nanos()
+        let previous = self.0.fetch_max(time.as_nanos(), Ordering::AcqRel);
+        previous < time.as_nanos()
     }
 }
 

@@ -41,11 +41,12 @@ impl Namespace {
         } else {
             return Ok(());
         };
+
         Err(LockError::invalid_name("namespace", self.name(), limit))
     }
 
-    /// Such a name is still used as it is, since another name would not exclude the processes that
-    /// already use it.
+    /// Warns of a name that looks like a mistake. The name is not corrected, since this manager
+    /// would then not exclude the processes that already use it.
     pub(crate) fn warn_if_suspicious(&self) {
         let cause = if self.0.contains(['"', '\'', '`']) {
             "it contains quotes, which a shell would have removed"
@@ -56,6 +57,7 @@ impl Namespace {
         } else {
             return;
         };
+
         log::warn!(
             warning = warning::SUSPICIOUS_INPUT,
             namespace = %self.name().split_inclusive("://").next().unwrap_or_default(),

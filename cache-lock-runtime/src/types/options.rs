@@ -243,9 +243,11 @@ impl LockOptions {
                 return Err(LockError::invalid_option(option, value, limit));
             }
         }
+
         if self.fair == Some(true) {
             return Err(LockError::invalid_option("fair", Duration::ZERO, limit));
         }
+
         Ok(self.retain(Duration::ZERO).hold_at_least(Duration::ZERO).fair(false))
     }
 
@@ -253,9 +255,9 @@ impl LockOptions {
         self.reentrant == Some(true)
     }
 
-    /// These options, with the others' where these leave one out. `hold_at_least` turns the others'
-    /// `retain` off. The reverse would drop a guarantee for speed, so [`resolve`](Self::resolve)
-    /// refuses that pair.
+    /// Fills the unset options from `others`. If `hold_at_least` is set, `retain` is not inherited.
+    /// The reverse would drop a guarantee for speed, so [`resolve`](Self::resolve) rejects that
+    /// pair.
     pub(crate) fn or(&self, others: &Self) -> Self {
         let holds = self.hold_at_least.is_some();
         Self {
@@ -273,12 +275,13 @@ impl LockOptions {
         }
     }
 
-    /// Fills in the manager's settings, and checks all.
+    /// Fills in the manager's defaults, and validates the result.
     pub(crate) fn resolve(&self, defaults: &Defaults, fenced: bool) -> Result<Settings, LockError> {
         let timeout = self.timeout.unwrap_or(defaults.timeout);
         let expire = self.expire.unwrap_or(defaults.expire);
         let hold_at_least = self.hold_at_least.unwrap_or_default();
         check_hold_at_least(hold_at_least, self.retain)?;
+
         let retain = match self.retain {
             Some(retain) => check_retain(retain, expire)?,
             None if !hold_at_least.is_zero() => Duration::ZERO,
@@ -286,6 +289,7 @@ impl LockOptions {
             None if timeout.is_zero() => Duration::ZERO,
             None => defaults.retain.min(expire / 2),
         };
+
         let settings = Settings {
             timeout,
             expire,
@@ -305,17 +309,9 @@ impl LockOptions {
             is_counted: true,
             is_term: self.is_term,
         };
+
         check_lease("expire", settings.expire)?;
-        if let Some(max_hold) = settings.max_hold {
-            let limit = if !settings.renew {
-                "it limits renewal, so it needs `renew = true`"
-            } else if max_hold < settings.expire {
-                "it must be at least `expire`"
-            } else {
-                return Ok(settings);
-            };
-            return Err(LockError::invalid_option("max_hold", max_hold, limit));
-        }
+        check_max_hold(&settings)?;
         Ok(settings)
     }
 }
@@ -334,7 +330,22 @@ pub(crate) fn check_lease(option: &'static str, value: Duration) -> Result<(), L
     } else {
         return Ok(());
     };
+
     Err(LockError::invalid_option(option, value, limit))
+}
+
+fn check_max_hold(settings: &Settings) -> Result<(), LockError> {
+    let Some(max_hold) = settings.max_hold else { return Ok(()) };
+
+    let limit = if !settings.renew {
+        "it limits renewal, so it needs `renew = true`"
+    } else if max_hold < settings.expire {
+        "it must be at least `expire`"
+    } else {
+        return Ok(());
+    };
+
+    Err(LockError::invalid_option("max_hold", max_hold, limit))
 }
 
 /// Whether a lease of this length may be retained for this time.
@@ -346,6 +357,7 @@ pub(crate) fn check_retain(value: Duration, expire: Duration) -> Result<Duration
     } else {
         return Ok(value);
     };
+
     Err(LockError::invalid_option("retain", value, limit))
 }
 
@@ -358,6 +370,7 @@ fn check_hold_at_least(value: Duration, retain: Option<Duration>) -> Result<(), 
     } else {
         return Ok(());
     };
+
     Err(LockError::invalid_option("hold_at_least", value, limit))
 }
 
@@ -378,7 +391,7 @@ pub enum OnLost {
 pub(crate) struct PrefixOptions(HashMap<String, LockOptions>);
 
 impl PrefixOptions {
-    /// `room:` is written for `room` as well.
+    /// Ignores trailing colons, so `room:` means `room`.
     pub(crate) fn insert(&mut self, prefix: &str, options: LockOptions) {
         self.0.insert(prefix.trim_end_matches(':').to_owned(), options);
     }
@@ -394,45 +407,57 @@ impl PrefixOptions {
             if let Err(problem) = key.validate() {
                 return Err(LockError::InvalidKey { key, problem });
             }
-            options.resolve(defaults, true).and_then(&check_more).map_err(|mut error| {
+
+            let checked = options.resolve(defaults, true).and_then(&check_more);
+            if let Err(mut error) = checked {
                 if let LockError::InvalidOption { prefix: named, .. } = &mut error {
                     *named = Some(prefix.clone().into());
                 }
-                error
-            })?;
+                return Err(error);
+            }
+
             if let Some(meant) = without_pattern(prefix) {
                 log::warn!(%prefix,
                     "`options_for` takes a literal prefix instead of a pattern or template; unless the keys contain this very text, write `options_for({meant:?}, ..)`"
                 );
             }
         }
+
         Ok(())
     }
 
-    /// The options for a lock. Of several prefixes that its key begins with, the longest counts.
+    /// Fills a lock's unset options from those of the longest prefix that matches its key.
     pub(crate) fn refined(&self, key: &LockKey, options: &LockOptions) -> LockOptions {
         if self.0.is_empty() {
             return *options;
         }
+
         let text = key.as_str();
         let ends = text.rmatch_indices(':').map(|(end, _)| end);
         let mut prefixes = iter::once(text.len()).chain(ends).map(|end| &text[..end]);
-        prefixes.find_map(|prefix| self.0.get(prefix)).map_or(*options, |more| options.or(more))
+
+        match prefixes.find_map(|prefix| self.0.get(prefix)) {
+            Some(inherited) => options.or(inherited),
+            None => *options,
+        }
     }
 }
 
 /// The part of a prefix before its `*` or placeholder, if it has one. Braces at the very start are
 /// a hash tag.
 fn without_pattern(prefix: &str) -> Option<&str> {
-    let end = prefix.find('*').into_iter().chain(prefix.find(":{")).min()?;
-    Some(
-        Some(prefix[..end].trim_end_matches(':'))
-            .filter(|meant| !meant.is_empty())
-            .unwrap_or("room"),
-    )
+    let wildcard = prefix.find('*');
+    let placeholder = prefix.find(":{");
+    let end = wildcard.into_iter().chain(placeholder).min()?;
+
+    match prefix[..end].trim_end_matches(':') {
+        // Nothing is left to suggest, so the warning shows an example.
+        "" => Some("room"),
+        meant => Some(meant),
+    }
 }
 
-/// What a manager says where the options do not.
+/// A manager's values for the options that a lock leaves unset.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Defaults {
     pub(crate) timeout: Duration,
@@ -474,7 +499,7 @@ pub(crate) struct Settings {
 
 #[cfg(test)]
 impl Settings {
-    /// Those of a fenced caller, without a check of the limits.
+    /// The settings of a fenced caller. The limits are not checked.
     pub(crate) fn of(timeout: Duration, expire: Duration) -> Self {
         let defaults = LockOptions::new().resolve(&tests::DEFAULTS, true).expect("they are valid");
         Self { timeout, expire, retain: Duration::ZERO, ..defaults }
@@ -501,6 +526,7 @@ mod tests {
         let of = |ms| LockOptions::new().expire(Duration::from_millis(ms));
         assert_eq!(refusal(of(100)), None);
         assert_eq!(refusal(of(24 * 3_600_000)), None);
+
         let short = refusal(of(99)).expect("too short");
         assert!(short.starts_with("`expire` is 99ms; it must be at least 100ms"), "{short}");
         assert!(refusal(of(0)).is_some());
@@ -516,13 +542,16 @@ mod tests {
             assert_eq!(refusal(of(ms)), None);
         }
         assert!(refusal(of(1001)).expect("too long").contains("at most 1s"));
+
         let short = Duration::from_millis(100);
         assert!(refusal(of(51).expire(short)).expect("too long").contains("half of `expire`"));
+
         // The manager's default is adapted to each lock instead of refused.
         let retain = |options: LockOptions| options.resolve(&DEFAULTS, true).map(|all| all.retain);
         assert!(
             matches!(retain(LockOptions::new().expire(short)), Ok(retain) if retain == short / 2)
         );
+
         let tried = LockOptions::new().timeout(Duration::ZERO);
         assert!(matches!(retain(tried), Ok(Duration::ZERO)));
     }
@@ -532,8 +561,10 @@ mod tests {
         let of = |secs| LockOptions::new().hold_at_least(Duration::from_secs(secs));
         assert_eq!(refusal(of(24 * 3600)), None);
         assert!(refusal(of(24 * 3600 + 1)).expect("too long").contains("at most 24h"));
+
         let retained = refusal(of(1).retain(Duration::from_millis(1))).expect("both");
         assert!(retained.contains("cannot be combined with `retain`"), "{retained}");
+
         let resolved = of(1).resolve(&DEFAULTS, true);
         assert!(matches!(resolved, Ok(Settings { retain: Duration::ZERO, .. })));
     }
@@ -544,6 +575,7 @@ mod tests {
         let mut prefixes = PrefixOptions::default();
         prefixes.insert("shop:", LockOptions::new().expire(seconds(1)).renew(false));
         prefixes.insert("shop:eu", LockOptions::new().expire(seconds(2)));
+
         let of = |key: &str, options: LockOptions| prefixes.refined(&LockKey::from(key), &options);
         let none = LockOptions::new();
         assert_eq!(of("shop", none), none.expire(seconds(1)).renew(false));
@@ -551,6 +583,7 @@ mod tests {
         assert_eq!(of("shop:eu:7", none), none.expire(seconds(2)));
         assert_eq!(of("shop:7", none.renew(true)), none.expire(seconds(1)).renew(true));
         assert_eq!(of("shops:7", none), none);
+
         assert!(prefixes.check(&DEFAULTS, |_| Ok(())).is_ok());
         prefixes.insert("", none);
         assert!(matches!(prefixes.check(&DEFAULTS, |_| Ok(())), Err(LockError::InvalidKey { .. })));
@@ -558,14 +591,18 @@ mod tests {
 
     #[test]
     fn retain_never_cancels_an_inherited_hold_at_least() {
-        let (none, second) = (LockOptions::new(), Duration::from_secs(1));
-        let (held, retained) = (none.hold_at_least(second), none.retain(second));
+        let none = LockOptions::new();
+        let second = Duration::from_secs(1);
+        let held = none.hold_at_least(second);
+        let retained = none.retain(second);
+
         assert_eq!(held.or(&retained), held);
         assert!(
             refusal(retained.or(&held))
                 .expect("they conflict")
                 .contains("cannot be combined with `retain`")
         );
+
         let unretained = none.retain(Duration::ZERO).or(&held).resolve(&DEFAULTS, true);
         assert_eq!(unretained.expect("they agree").hold_at_least, second);
     }
@@ -576,6 +613,7 @@ mod tests {
         fn of_renewed(secs: u64, renew: bool) -> LockOptions {
             LockOptions::new().max_hold(Duration::from_secs(secs)).renew(renew)
         }
+
         assert_eq!(refusal(of(10)), None);
         assert!(refusal(of(9)).expect("too short").contains("at least `expire`"));
         assert!(refusal(of_renewed(60, false)).expect("no renewal").contains("renew"));

@@ -116,6 +116,7 @@ impl Issued {
         if self.listeners > 0 {
             return;
         }
+
         self.has_lost_inbox = false;
         if self.alive.is_empty() {
             self.identity = None;
@@ -139,10 +140,14 @@ impl Identity {
     fn draw(label: Option<&Label>) -> Self {
         let seed = random().unwrap_or_else(seed_of_a_thread);
         let mut identity = Self { manager: String::new(), random: RandomState::default(), seed };
+
         // No token has this serial number.
         let nonce = identity.fresh(&Entropy::new(), u64::MAX);
         identity.manager = format!("{}.{nonce:016x}", process_name());
-        label.iter().for_each(|label| label::append(&mut identity.manager, label));
+        if let Some(label) = label {
+            label::append(&mut identity.manager, label);
+        }
+
         identity
     }
 
@@ -179,10 +184,9 @@ impl TokenSource {
 
     /// The tokens of a store in this process's memory.
     pub(crate) fn local() -> Self {
-        let (serial, silent) = (AtomicU64::new(0), AtomicU8::new(0));
         Self {
-            serial,
-            silent,
+            serial: AtomicU64::new(0),
+            silent: AtomicU8::new(0),
             shared: false,
             issued: Mutex::default(),
             kept_hasher: RandomState::default(),
@@ -214,15 +218,19 @@ impl TokenSource {
     /// Creates a token that has never been used.
     pub(crate) fn next_with(self: &Arc<Self>, purpose: Purpose) -> OwnerToken {
         let is_silent = self.silent.load(Ordering::Relaxed) != 0;
-        self.next_with_prefix(if is_silent { SILENT } else { NOTIFYING }, purpose)
+        let prefix = if is_silent { SILENT } else { NOTIFYING };
+        self.next_with_prefix(prefix, purpose)
     }
 
     fn next_with_prefix(self: &Arc<Self>, prefix: &str, purpose: Purpose) -> OwnerToken {
         /// Shared by all managers, since two of them may use one store.
         static LOCAL: AtomicU64 = AtomicU64::new(0);
+
         if !self.shared {
-            return OwnerToken(TokenForm::Local(LOCAL.fetch_add(1, Ordering::Relaxed), purpose));
+            let number = LOCAL.fetch_add(1, Ordering::Relaxed);
+            return OwnerToken(TokenForm::Local(number, purpose));
         }
+
         let serial = self.serial.fetch_add(1, Ordering::Relaxed);
         OwnerToken(TokenForm::Written(self.write(serial, prefix, purpose)))
     }
@@ -230,14 +238,17 @@ impl TokenSource {
     fn write(self: &Arc<Self>, serial: u64, prefix: &str, purpose: Purpose) -> Arc<Written> {
         // This makes a system call, so it comes before the mutex.
         let entropy = Entropy::new();
+
         let mut issued = self.issued.lock();
         if issued.has_lost_inbox && issued.alive.is_empty() {
             issued.retire_name();
         }
+
         let identity = issued.identity(self);
         // The serial number makes the token unique in this manager, and the random part among all
         // managers.
         let random = identity.fresh(&entropy, serial);
+
         let mut text = String::with_capacity(prefix.len() + identity.manager.len() + 36);
         let _ = write!(text, "{prefix}:{}:{random:016x}{serial:x}", identity.manager);
         let _ = match purpose {
@@ -249,6 +260,7 @@ impl TokenSource {
             Purpose::Read => write!(text, "{SHARE}0"),
             Purpose::Permit(limit) => write!(text, "{SHARE}{limit}"),
         };
+
         let written = Arc::new(Written { source: Arc::clone(self), serial, random, purpose, text });
         issued.alive.insert(serial, Arc::downgrade(&written));
         written
@@ -279,10 +291,11 @@ impl TokenSource {
     #[cfg(feature = "redis")]
     pub(crate) fn set_silent(&self, reason: SilenceReason, silent: bool) {
         // One atomic operation, since different threads learn of different reasons.
-        let _ = match silent {
-            true => self.silent.fetch_or(reason as u8, Ordering::Relaxed),
-            false => self.silent.fetch_and(!(reason as u8), Ordering::Relaxed),
-        };
+        if silent {
+            self.silent.fetch_or(reason as u8, Ordering::Relaxed);
+        } else {
+            self.silent.fetch_and(!(reason as u8), Ordering::Relaxed);
+        }
     }
 
     #[cfg(feature = "redis")]
@@ -300,11 +313,12 @@ impl TokenSource {
     /// share the channel.
     pub(crate) fn read(self: &Arc<Self>, token: &str) -> Option<OwnerToken> {
         let (name, number) = token.rsplit_once(':')?;
-        let (random, serial) = (number.get(..16)?, number.get(16..)?);
+        let (random, serial) = number.split_at_checked(16)?;
         let serial = serial.strip_suffix(RETAINABLE).unwrap_or(serial);
         let serial = serial.split_once(SHARE).map_or(serial, |(serial, _)| serial);
         let random = u64::from_str_radix(random, 16).ok()?;
         let serial = u64::from_str_radix(serial, 16).ok()?;
+
         let mut issued = self.issued.lock();
         let written = match issued.alive.get(&serial).and_then(Weak::upgrade) {
             Some(written) => written,
@@ -315,14 +329,20 @@ impl TokenSource {
                 if !is_ours || !issued.retired.contains(&(serial, random)) {
                     return None;
                 }
-                let (source, text) = (Arc::clone(self), token.to_owned());
-                // The token is no longer in use, so it is only released. Any lane can do that.
-                let purpose = Purpose::Exclusive;
-                let written = Arc::new(Written { source, serial, random, purpose, text });
+
+                let written = Arc::new(Written {
+                    source: Arc::clone(self),
+                    serial,
+                    random,
+                    // The token is no longer in use, so it is only released. Any lane can do that.
+                    purpose: Purpose::Exclusive,
+                    text: token.to_owned(),
+                });
                 issued.alive.insert(serial, Arc::downgrade(&written));
                 written
             }
         };
+
         // Dropping a token locks this mutex.
         drop(issued);
         let same = written.text == token;
@@ -368,11 +388,14 @@ impl Drop for Written {
         if issued.alive.get(&self.serial).is_some_and(|known| known.strong_count() == 0) {
             issued.alive.remove(&self.serial);
         }
+
         if issued.retired.len() == MAX_RETIRED {
             issued.retired.pop_front();
         }
         issued.retired.push_back((self.serial, self.random));
-        let (capacity, alive) = (issued.alive.capacity(), issued.alive.len());
+
+        let capacity = issued.alive.capacity();
+        let alive = issued.alive.len();
         if capacity > SHRINK_ABOVE && capacity / 8 > alive {
             issued.alive.shrink_to(alive * 2);
         }
@@ -511,9 +534,12 @@ impl fmt::Debug for Written {
 /// wrote the record.
 #[cfg(feature = "redis")]
 pub(crate) fn process_in(record: &str) -> Option<&str> {
-    let is_ours = matches!(record.as_bytes(), [b'c', b'l', b'0'..=b'9', b':', ..])
-        && record.split(':').count() == 3;
-    let manager = record.split(':').nth(1).filter(|_| is_ours)?;
+    let has_our_prefix = matches!(record.as_bytes(), [b'c', b'l', b'0'..=b'9', b':', ..]);
+    if !has_our_prefix || record.split(':').count() != 3 {
+        return None;
+    }
+
+    let manager = record.split(':').nth(1)?;
     Some(manager.rsplit_once('.').map_or(manager, |(process, _)| process))
 }
 
@@ -543,9 +569,11 @@ fn seed_of_a_thread() -> u128 {
         let random = RandomState::default();
         u128::from(random.hash_one(0)) << 64 | u128::from(random.hash_one(1))
     };
-    let entropy =
-        std::thread::Builder::new().spawn(draw).ok().and_then(|thread| thread.join().ok());
-    entropy.unwrap_or_else(draw)
+
+    match std::thread::Builder::new().spawn(draw) {
+        Ok(thread) => thread.join().unwrap_or_else(|_| draw()),
+        Err(_) => draw(),
+    }
 }
 
 fn process_name() -> String {

@@ -5,9 +5,9 @@ use crate::util::timer_queue::TimerId;
 
 #[derive(Debug, Default)]
 pub(crate) struct RenewalState {
-    /// The lease's timer, unless that has just gone off.
+    /// The lease's timer, unless it has just fired.
     pub(crate) timer: Option<TimerId>,
-    /// The holder has let go, so no timer may be set again.
+    /// The holder has released the lease, so no timer may be set again.
     pub(crate) has_left: bool,
     /// The renewer lists the lease as lost but not released.
     pub(crate) is_listed_as_lost: bool,

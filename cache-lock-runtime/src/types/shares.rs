@@ -24,18 +24,25 @@ impl<'a> Shares<'a> {
         let mut parts = record.strip_prefix("cl3:")?.split(' ');
         let header = parts.next()?;
         let kind = if header.starts_with('r') { LockKind::Read } else { LockKind::Permit };
+
         let time = |text: &str| text.parse().ok().map(Duration::from_millis);
         let entry = |entry: &'a str| {
-            entry.split_once('=').and_then(|(token, end)| Some((token, time(end)?)))
+            let (token, end) = entry.split_once('=')?;
+            Some((token, time(end)?))
         };
         let entries: Vec<_> = parts.map(entry).collect::<Option<_>>()?;
         let bar = time(header.split(',').nth(1)?)?;
-        let now = entries.last().map_or(bar, |(_, end)| bar.max(*end)).saturating_sub(remaining);
+
+        // The record expires with its last share or its bar, which reveals the server's time.
+        let expiry = entries.last().map_or(bar, |(_, end)| bar.max(*end));
+        let now = expiry.saturating_sub(remaining);
         let live = entries.into_iter().filter(|(_, end)| now < *end);
         let holders: Vec<_> = live.map(|(token, end)| (token, end - now)).collect();
+
         let limits = holders.iter().filter_map(|(token, _)| token.rsplit_once('s')?.1.parse().ok());
         let limit = limits.max().filter(|_| kind == LockKind::Permit);
         let writer = header.splitn(3, ',').nth(2).filter(|_| now < bar);
+
         Some(Self { kind, holders, limit, writer })
     }
 }

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
 use crate::util::{clock::Instant, mutex::Mutex, signal::Signal};
 
-/// A waiting call has to look at the turn at least this often.
+/// A waiting call must check the turn at least this often.
 pub(crate) const HEAD_START: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
@@ -32,6 +32,18 @@ pub(crate) struct Candidate {
 
 pub(crate) struct Turn(Arc<Turns>);
 
+impl Queue {
+    /// Whether the call with this serial number may take the turn now.
+    fn admits(&self, serial: u64) -> bool {
+        if self.is_taken {
+            return false;
+        }
+
+        let is_first = self.waiting.keys().next().is_none_or(|first| *first >= serial);
+        is_first || self.offered.is_some_and(|since| since.elapsed() >= HEAD_START)
+    }
+}
+
 impl Turns {
     pub(crate) fn join(self: &Arc<Self>) -> Candidate {
         let mut queue = self.0.lock();
@@ -41,17 +53,27 @@ impl Turns {
 
     pub(crate) fn wake_all(&self) {
         let waiting = Vec::from_iter(self.0.lock().waiting.values().cloned());
-        waiting.iter().for_each(|call| call.notify());
+        for call in &waiting {
+            call.notify();
+        }
     }
 
     /// Changes the queue, and wakes its first call if the turn is free.
     fn offer_after(&self, change: impl FnOnce(&mut Queue)) {
         let mut queue = self.0.lock();
         change(&mut queue);
-        let first = queue.waiting.values().next().filter(|_| !queue.is_taken).cloned();
-        queue.offered = first.as_ref().map(|_| queue.offered.unwrap_or_else(Instant::now));
+
+        let first = if queue.is_taken { None } else { queue.waiting.values().next().cloned() };
+        if first.is_none() {
+            queue.offered = None;
+        } else if queue.offered.is_none() {
+            queue.offered = Some(Instant::now());
+        }
         drop(queue);
-        first.inspect(|first| first.notify());
+
+        if let Some(first) = first {
+            first.notify();
+        }
     }
 }
 
@@ -59,18 +81,21 @@ impl Candidate {
     /// Takes the turn, or else makes sure that the call is in the queue.
     pub(crate) fn try_take(&self) -> Option<Turn> {
         let mut queue = self.turns.0.lock();
-        let is_first = queue.waiting.keys().next().is_none_or(|first| *first >= self.serial);
-        if queue.is_taken
-            || !is_first && queue.offered.is_none_or(|since| since.elapsed() < HEAD_START)
-        {
+        if !queue.admits(self.serial) {
             queue.waiting.insert(self.serial, Arc::clone(&self.woken));
             return None;
         }
+
         let later = queue.waiting.split_off(&(self.serial + 1));
         let passed = mem::replace(&mut queue.waiting, later);
-        (queue.is_taken, queue.offered) = (true, None);
+        queue.is_taken = true;
+        queue.offered = None;
         drop(queue);
-        passed.range(..self.serial).for_each(|(_, call)| call.notify());
+
+        for (_, call) in passed.range(..self.serial) {
+            call.notify();
+        }
+
         Some(Turn(Arc::clone(&self.turns)))
     }
 }

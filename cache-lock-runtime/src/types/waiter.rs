@@ -57,8 +57,22 @@ pub(crate) struct Waiter {
 
 enum WaiterState {
     Waiting(Option<Waker>),
-    /// `None` once its future has taken the outcome or was dropped.
-    Resolved(Option<Result<Arc<Lease>, Refusal>>),
+    Resolved(Result<Arc<Lease>, Refusal>),
+    /// The outcome has been taken, or the future was dropped.
+    Done,
+}
+
+impl WaiterState {
+    /// Moves the outcome out, if there is one.
+    fn take_outcome(&mut self) -> Option<Result<Arc<Lease>, Refusal>> {
+        match mem::replace(self, Self::Done) {
+            Self::Resolved(outcome) => Some(outcome),
+            other => {
+                *self = other;
+                None
+            }
+        }
+    }
 }
 
 impl Waiter {
@@ -116,18 +130,18 @@ impl Waiter {
 
     /// Hands the waiter a lease, or refuses it. Returns the waker to be woken.
     pub(crate) fn resolve(&self, outcome: Result<Arc<Lease>, Refusal>) -> Option<Waker> {
-        match mem::replace(&mut *self.state.lock(), WaiterState::Resolved(Some(outcome))) {
+        match mem::replace(&mut *self.state.lock(), WaiterState::Resolved(outcome)) {
             WaiterState::Waiting(waker) => waker,
-            WaiterState::Resolved(_) => None,
+            WaiterState::Resolved(_) | WaiterState::Done => None,
         }
     }
 
     /// Records that the future was dropped. Returns a lease that was handed to the waiter and not
     /// taken.
     pub(crate) fn leave(&self) -> Option<Arc<Lease>> {
-        match mem::replace(&mut *self.state.lock(), WaiterState::Resolved(None)) {
-            WaiterState::Resolved(outcome) => outcome?.ok(),
-            WaiterState::Waiting(_) => None,
+        match mem::replace(&mut *self.state.lock(), WaiterState::Done) {
+            WaiterState::Resolved(outcome) => outcome.ok(),
+            WaiterState::Waiting(_) | WaiterState::Done => None,
         }
     }
 
@@ -135,33 +149,37 @@ impl Waiter {
     /// gets `refusal`.
     pub(crate) fn withdraw_offer(&self, refusal: Option<Refusal>) -> Option<Arc<Lease>> {
         let mut state = self.state.lock();
-        let WaiterState::Resolved(Some(Ok(lease))) = &*state else { return None };
+        let WaiterState::Resolved(Ok(lease)) = &*state else { return None };
         let lease = Arc::clone(lease);
-        *state = refusal.map_or(WaiterState::Waiting(None), |refusal| {
-            WaiterState::Resolved(Some(Err(refusal)))
-        });
+
+        *state = match refusal {
+            Some(refusal) => WaiterState::Resolved(Err(refusal)),
+            None => WaiterState::Waiting(None),
+        };
         Some(lease)
     }
 
     /// Takes the lease that it was handed, if its future has not taken it yet.
     pub(crate) fn take_handed(&self) -> Option<Arc<Lease>> {
-        match &mut *self.state.lock() {
-            WaiterState::Resolved(outcome) => outcome.take_if(|outcome| outcome.is_ok())?.ok(),
-            WaiterState::Waiting(_) => None,
+        let mut state = self.state.lock();
+        if !matches!(*state, WaiterState::Resolved(Ok(_))) {
+            return None;
         }
+
+        state.take_outcome()?.ok()
     }
 
     /// Whether the waiter was handed a lease or refused.
     pub(crate) fn is_resolved(&self) -> bool {
-        matches!(&*self.state.lock(), WaiterState::Resolved(_))
+        matches!(&*self.state.lock(), WaiterState::Resolved(_) | WaiterState::Done)
     }
 
     pub(crate) fn has_untaken_lease(&self) -> bool {
-        matches!(&*self.state.lock(), WaiterState::Resolved(Some(Ok(_))))
+        matches!(&*self.state.lock(), WaiterState::Resolved(Ok(_)))
     }
 
     pub(crate) fn is_refused(&self) -> bool {
-        matches!(&*self.state.lock(), WaiterState::Resolved(Some(Err(_))))
+        matches!(&*self.state.lock(), WaiterState::Resolved(Err(_)))
     }
 
     /// Takes the stored waker. The next poll stores another one.
@@ -176,8 +194,10 @@ impl Waiter {
     pub(crate) fn wake_when_resolved(&self, context: &Context<'_>) {
         let mut waker = Some(context.waker().clone());
         if let WaiterState::Waiting(before) = &mut *self.state.lock() {
-            return mem::swap(before, &mut waker);
+            mem::swap(before, &mut waker);
+            return;
         }
+
         context.waker().wake_by_ref();
     }
 
@@ -187,15 +207,15 @@ impl Waiter {
     ) -> Poll<Result<Arc<Lease>, Refusal>> {
         // Cloned and dropped outside of the mutex, since both run the caller's code.
         let mut waker = Some(context.waker().clone());
+
         let mut state = self.state.lock();
-        match &mut *state {
-            WaiterState::Waiting(before) => {
-                mem::swap(before, &mut waker);
-                self.woken.store(0, Ordering::Relaxed);
-                Poll::Pending
-            }
-            WaiterState::Resolved(outcome) => outcome.take().map_or(Poll::Pending, Poll::Ready),
+        if let WaiterState::Waiting(before) = &mut *state {
+            mem::swap(before, &mut waker);
+            self.woken.store(0, Ordering::Relaxed);
+            return Poll::Pending;
         }
+
+        state.take_outcome().map_or(Poll::Pending, Poll::Ready)
     }
 }
 

@@ -64,7 +64,8 @@ impl BackendError {
     /// Names the server that the error came from, unless it names one already.
     #[cfg(feature = "redis")]
     pub(crate) fn at(mut self, role: &str, name: &str) -> Self {
-        if !std::mem::replace(&mut self.names_server, true) {
+        if !self.names_server {
+            self.names_server = true;
             self.message = format!("{} ({role} {name})", self.message);
         }
         self
@@ -104,11 +105,13 @@ impl Error for BackendError {
         while let Some(cause) = next {
             let words = cause.to_string();
             next = cause.source();
+
             let repeats = next.is_some_and(|next| words.contains(&next.to_string()));
             if !repeats && !self.message.contains(&words) {
                 return Some(cause);
             }
         }
+
         None
     }
 }

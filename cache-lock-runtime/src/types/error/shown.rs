@@ -1,4 +1,4 @@
-//! How a [`LockError`] shows itself: in one sentence, to a programmer, and as a chain of causes.
+//! The `Display`, `Debug` and `Error` implementations of [`LockError`].
 
 use std::{error::Error, fmt, time::Duration};
 
@@ -34,7 +34,8 @@ const NO_RUNTIME: &str = "a function with `combine` or `on_drop = \"finish\"` ru
 const INVALID_TICKET: &str = "invalid lock ticket; pass the whole string of the ticket that \
                               `LockGuard::into_ticket` returned";
 
-/// Names `spawn`, as a scope around a server is the likely mistake: it reaches no request.
+/// Mentions spawned tasks, since the likely mistake is a scope around a server, which does not reach
+/// its request handlers.
 const NO_MANAGER: &str = "no lock manager is installed or in scope; call \
                           `LockManager::connect(url).await?.install()?` when the program starts, \
                           or pass one with `with = ..`; in a test, use \
@@ -67,6 +68,7 @@ impl fmt::Display for LockError {
                     Contention::AllPermits(limit) => write!(f, ": all {limit} permits are in use"),
                     Contention::WaitingWriter => f.write_str(": a writer is waiting"),
                 }?;
+
                 let hint = if *no_expiry { NO_EXPIRY } else { "" };
                 write!(f, "; gave up after {}{hint}", Rounded(*waited))
             }
@@ -88,21 +90,19 @@ impl fmt::Display for LockError {
                 write!(f, " failed, but its work may have taken effect: {reason}")
             }
             Self::NoRuntime => f.write_str(NO_RUNTIME),
-            // It is a flag, and has no duration.
+            // These options are flags, so they have no duration to show.
             Self::InvalidOption {
                 option: option @ ("reentrant" | "fair"), limit, prefix, ..
             } => {
-                write!(f, "`{option}`")?;
-                prefix.iter().try_for_each(|prefix| write!(f, " of the prefix `{prefix}`"))?;
+                write_option(f, option, prefix.as_deref())?;
                 write!(f, " is set; {limit}")
             }
             Self::InAsyncCode => f.write_str(IN_ASYNC_CODE),
             Self::InvalidOption { option, value, limit, prefix, restart_wait_ms } => {
-                write!(f, "`{option}`")?;
-                prefix.iter().try_for_each(|prefix| write!(f, " of the prefix `{prefix}`"))?;
+                write_option(f, option, prefix.as_deref())?;
                 write!(f, " is {value:?}")?;
-                if let Some(wait) = restart_wait_ms.map(|ms| Duration::from_millis(ms.get().into()))
-                {
+                if let Some(millis) = restart_wait_ms {
+                    let wait = Duration::from_millis(millis.get().into());
                     write!(
                         f,
                         ", but a lease on this quorum may not exceed its `restart_wait` of {wait:?}"
@@ -130,12 +130,20 @@ impl fmt::Display for LockError {
     }
 }
 
+fn write_option(f: &mut fmt::Formatter<'_>, option: &str, prefix: Option<&String>) -> fmt::Result {
+    match prefix {
+        Some(prefix) => write!(f, "`{option}` of the prefix `{prefix}`"),
+        None => write!(f, "`{option}`"),
+    }
+}
+
 impl fmt::Debug for LockError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // `unwrap` shows only this text, so a usage error must explain its fix here too.
         let says = |f: &mut fmt::Formatter<'_>, name| {
             f.debug_tuple(name).field(&format_args!("{self}")).finish()
         };
+
         match self {
             Self::Contended { key, waited, no_expiry, holder, label, cause } => f
                 .debug_struct("Contended")
@@ -190,7 +198,7 @@ impl Error for LockError {
     }
 }
 
-/// A time as people write it, without nanoseconds.
+/// Displays a duration in whole milliseconds.
 struct Rounded(Duration);
 
 impl fmt::Display for Rounded {
@@ -225,7 +233,7 @@ pub(crate) mod tests {
 
     fn backend() -> BackendError {
         let root = Cause("broken pipe", None);
-        // As libraries do that wrap an error: the same words once more.
+        // Libraries that wrap an error often repeat its message.
         let wrapped = Cause("I/O: broken pipe", Some(root.into()));
         let quoted = Cause("the server is gone", Some(wrapped.into()));
         let message = "no connection: the server is gone";
@@ -268,10 +276,12 @@ pub(crate) mod tests {
         let causes = causes.filter(|cause| !cause.is::<std::sync::Arc<BackendError>>());
         let texts: Vec<_> =
             [error.to_string()].into_iter().chain(causes.map(ToString::to_string)).collect();
+
         for (place, text) in texts.iter().enumerate() {
             let mut later = texts[place + 1..].iter();
             assert!(later.all(|later| !text.contains(later.as_str())), "{texts:?}");
         }
+
         texts
     }
 
@@ -297,6 +307,7 @@ pub(crate) mod tests {
                 assert!(debug.contains(&error.to_string()), "{debug}");
             }
         }
+
         assert!(LockError::NoManager.to_string().contains("spawn"));
     }
 

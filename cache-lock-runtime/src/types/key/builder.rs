@@ -1,4 +1,4 @@
-//! Puts the text of a key together.
+//! Builds the text of a key.
 
 use std::{fmt, sync::Arc};
 
@@ -7,7 +7,7 @@ use super::{Header, LockKey, LockKeyPart, PartWriter};
 /// Longer keys are rare, and take more allocations.
 const INLINE: usize = 256;
 
-/// A key that is being put together, on the stack: what is allocated is the finished key alone.
+/// Builds a key on the stack, so that only the finished key is allocated.
 pub struct KeyBuilder {
     /// The header, followed by the text.
     start: [u8; INLINE],
@@ -17,7 +17,7 @@ pub struct KeyBuilder {
 }
 
 impl KeyBuilder {
-    /// A key that starts with `prefix`, as it is.
+    /// Starts a key with `prefix`, which is not escaped.
     #[must_use]
     #[inline]
     pub fn new(prefix: &str) -> Self {
@@ -32,16 +32,16 @@ impl KeyBuilder {
         key
     }
 
-    /// Adds text of a template, as it is.
+    /// Appends literal text of a template, without escaping it.
     #[inline]
     pub fn text(&mut self, text: &str) -> &mut Self {
         self.push_str(text);
         self
     }
 
-    /// Adds the value of a placeholder, before which and after which other values may stand.
-    /// `following` is the template's text right behind the placeholder; its first character is
-    /// escaped in the value, so that the value's end is unambiguous.
+    /// Appends the escaped value of a placeholder.
+    /// `following` is the template's text directly after the placeholder. Its first character is
+    /// also escaped in the value, so that the value's end is unambiguous.
     pub fn value<T: LockKeyPart + ?Sized>(&mut self, value: &T, following: &str) -> &mut Self {
         value.write_part(&mut PartWriter::new(self, following.chars().next()));
         self
@@ -102,7 +102,7 @@ impl fmt::Debug for KeyBuilder {
 mod tests {
     use super::*;
 
-    /// Wherever the text passes the end of the stack's part, whole or within a character.
+    /// The text may overflow the inline buffer at any point, even within a character.
     #[test]
     fn a_key_of_any_length_is_the_text_that_was_put_in() {
         for pieces in [["a", "bcd"], ["é", "€"], ["", "0123456789"]] {

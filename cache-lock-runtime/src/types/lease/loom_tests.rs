@@ -28,6 +28,7 @@ fn exactly_one_of_release_and_loss_ends_a_lease() {
         let state = Arc::new(AtomicState::new());
         let loss = spawn(&state, |state| state.lose(LostReason::Gone));
         let is_released = state.release();
+
         assert_ne!(is_released, loss.join().expect("no panic"));
         let end = if is_released { State::Released } else { State::Lost(LostReason::Gone) };
         assert_eq!(state.get(), end);
@@ -42,6 +43,7 @@ fn shutdown_does_not_revive_a_lease() {
         let loss = spawn(&state, |state| state.lose(LostReason::Expired));
         let is_released = state.release();
         assert!(!state.get().is_active());
+
         let [has_drained, is_lost] = [shutdown, loss].map(|other| other.join().expect("no panic"));
         assert_ne!(is_released, is_lost);
         assert!(!state.get().is_active());
@@ -57,6 +59,7 @@ fn holder_sees_one_reason_for_a_loss() {
         state.drain();
         let first = state.get().lost_reason();
         loss.join().expect("no panic");
+
         assert!(first.is_some());
         assert_eq!(state.get().lost_reason(), first);
     });
@@ -66,7 +69,9 @@ fn holder_sees_one_reason_for_a_loss() {
 #[test]
 fn shutdown_does_not_release_the_lock_under_a_running_body() {
     loom::model(|| {
-        let (state, resource) = (Arc::new(AtomicState::new()), Arc::new(UnsafeCell::new(())));
+        let state = Arc::new(AtomicState::new());
+        let resource = Arc::new(UnsafeCell::new(()));
+
         let of_body = Arc::clone(&resource);
         let body = spawn(&state, move |state| {
             let _busy = state.busy();
@@ -74,11 +79,13 @@ fn shutdown_does_not_release_the_lock_under_a_running_body() {
                 of_body.with_mut(drop);
             }
         });
+
         // As `Core::release_stopped` does, after which the next holder runs.
         state.drain();
         if !state.is_busy() && state.release() {
             resource.with_mut(drop);
         }
+
         body.join().expect("no panic");
     });
 }
@@ -91,6 +98,7 @@ fn transition_keeps_a_running_body_marked() {
         let busy = state.busy();
         shutdown.join().expect("no panic");
         assert!(state.is_busy());
+
         drop(busy);
         assert_eq!((state.get(), state.is_busy()), (State::Draining, false));
     });

@@ -105,8 +105,11 @@ impl AtomicState {
     }
 
     fn change(&self, next: impl Fn(State) -> Option<State>) -> bool {
-        let next = |bits| next(decode(bits)).map(|state| encode(state) | bits & BUSY);
-        self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, next).is_ok()
+        let next_bits = |bits| {
+            let state = next(decode(bits))?;
+            Some(encode(state) | (bits & BUSY))
+        };
+        self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, next_bits).is_ok()
     }
 }
 

@@ -59,16 +59,20 @@ impl Visitor<'_> for TimeVisitor {
     }
 
     fn visit_u64<E: Error>(self, number: u64) -> Result<Time, E> {
-        let without_unit = || {
-            E::custom(format_args!("{number} has no unit; write \"{number}s\" or \"{number}ms\""))
-        };
-        (number == 0).then_some(Time(Duration::ZERO)).ok_or_else(without_unit)
+        if number == 0 {
+            return Ok(Time(Duration::ZERO));
+        }
+
+        Err(E::custom(format_args!("{number} has no unit; write \"{number}s\" or \"{number}ms\"")))
     }
 
     fn visit_i64<E: Error>(self, number: i64) -> Result<Time, E> {
-        let negative =
-            |_| E::custom(format_args!("{number} is negative; write a duration such as \"10s\""));
-        self.visit_u64(number.try_into().map_err(negative)?)
+        match u64::try_from(number) {
+            Ok(number) => self.visit_u64(number),
+            Err(_) => Err(E::custom(format_args!(
+                "{number} is negative; write a duration such as \"10s\""
+            ))),
+        }
     }
 }
 
@@ -124,14 +128,19 @@ fn choice<T, E: Error>(
     choices: [(&str, T); 2],
 ) -> Result<Option<T>, E> {
     let Some(Word(word)) = word else { return Ok(None) };
+
     let unknown = format!("`{name}` is {word:?}; write {:?} or {:?}", choices[0].0, choices[1].0);
     let found = choices.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(word.trim()));
-    found.map(|(_, choice)| Some(choice)).ok_or_else(|| E::custom(unknown))
+    match found {
+        Some((_, choice)) => Ok(Some(choice)),
+        None => Err(E::custom(unknown)),
+    }
 }
 
 impl<'de> Deserialize<'de> for LockOptions {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let configured = Configured::deserialize(deserializer)?;
+
         let release =
             choice("release", configured.release, [("background", true), ("wait", false)])?;
         if release.is_some() && configured.background_release.is_some() {
@@ -139,17 +148,17 @@ impl<'de> Deserialize<'de> for LockOptions {
                 "`release` and `background_release` are the same option; remove one",
             ));
         }
+
+        let reactions = [("cancel", OnLost::Cancel), ("finish", OnLost::Finish)];
+        let on_lost = choice("on_lost", configured.on_lost, reactions)?;
+
         let time = |time: Option<Time>| time.map(|Time(time)| time);
         Ok(Self {
             timeout: time(configured.timeout),
             expire: time(configured.expire),
             renew: configured.renew,
             max_hold: time(configured.max_hold),
-            on_lost: choice(
-                "on_lost",
-                configured.on_lost,
-                [("cancel", OnLost::Cancel), ("finish", OnLost::Finish)],
-            )?,
+            on_lost,
             background_release: release.or(configured.background_release),
             retain: time(configured.retain),
             hold_at_least: time(configured.hold_at_least),
@@ -174,11 +183,14 @@ mod tests {
         let options = LockOptions::new().timeout(seconds(2)).expire(seconds(90)).renew(false);
         let options = options.max_hold(seconds(3600)).on_lost(OnLost::Finish);
         let options = options.background_release(true).hold_at_least(Duration::from_millis(250));
+
         assert_eq!(read(text), Ok(options));
         assert_eq!(read("{}"), Ok(LockOptions::new()));
         assert_eq!(read(r#"{ "retain": "50ms" }"#), Ok(LockOptions::new().retain(seconds(1) / 20)));
+
         let no_unit = read(r#"{ "expire": "10" }"#).expect_err("10 of what?");
         assert!(no_unit.contains("\"10\" is not a duration such as \"10s\""), "{no_unit}");
+
         let unknown = read(r#"{ "expires": "10s" }"#).expect_err("a typing mistake");
         assert!(unknown.contains("unknown field `expires`"), "{unknown}");
     }
@@ -189,6 +201,7 @@ mod tests {
             serde_json::from_str::<LockOptions>(&format!("{{ {text} }}"))
                 .map_err(|error| error.to_string())
         };
+
         for (written, clean) in [
             (r#""timeout": "30S""#, r#""timeout": "30s""#),
             (r#""timeout": "1.5 Min""#, r#""timeout": "90s""#),
@@ -204,6 +217,7 @@ mod tests {
         ] {
             assert_eq!(read(written).expect(written), read(clean).expect(clean));
         }
+
         for (written, advice) in [
             (r#""timeout": "5M""#, "write `m` for minutes"),
             (r#""timeout": 30"#, r#"write "30s" or "30ms""#),
