@@ -33,7 +33,7 @@ pub use crate::{
     util::warning,
 };
 
-/// The manager of the scope, else the installed one.
+/// Returns the manager of the current scope, or else the installed one.
 ///
 /// # Errors
 /// [`LockError::NoManager`].

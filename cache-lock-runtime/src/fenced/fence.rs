@@ -22,7 +22,7 @@ impl Fence<'_> {
     }
 
     pub(super) fn unless_stale(&self, filter: &Document) -> Document {
-        // Beside the filter and not in it, as that may have the same operators and the fence's
+        // The conditions are not merged into the filter, which may itself use `$or` or the fence
         // field.
         doc! { "$and": [filter.clone(), { "$or": self.not_newer() }] }
     }
@@ -52,11 +52,13 @@ impl Fence<'_> {
                     "a replacement would remove the fence field; update the fields with `$set`";
                 return Err(FenceError::unfenceable(problem));
             };
+
             if fields.contains_key(self.field) {
                 let problem = "the update writes the fence field; leave that field out";
                 return Err(FenceError::unfenceable(problem));
             }
         }
+
         Ok(self.with_fence(update, self.token()))
     }
 
@@ -101,8 +103,8 @@ impl Fence<'_> {
         doc! { "$and": [self.identity(filter), { "$nor": self.not_newer() }] }
     }
 
-    /// The part of a filter that names its document. Another holder may have changed all fields but
-    /// the `_id`.
+    /// The part of a filter that identifies its document. Another holder may have changed every
+    /// field except `_id`.
     pub(super) fn identity(&self, filter: &Document) -> Document {
         let mut which = filter.get("_id").map_or_else(|| filter.clone(), |id| doc! { "_id": id });
         which.remove(self.field);

@@ -78,7 +78,7 @@ macro_rules! in_session {
 
 /// The attempts of an update.
 enum Stage {
-    /// Without an upsert, which would take a newer holder's document for a missing one.
+    /// Without an upsert, which would mistake a newer holder's document for a missing one.
     First,
     Upsert,
     /// An older holder may have inserted the document at the same moment.
@@ -98,7 +98,9 @@ impl<T: Send + Sync> FencedSession<'_, T> {
     where
         T: DeserializeOwned,
     {
-        let (unless_stale, update) = (self.fence.unless_stale(&filter), self.fence.raise(update)?);
+        let unless_stale = self.fence.unless_stale(&filter);
+        let update = self.fence.raise(update)?;
+
         let mut stage = Stage::First;
         loop {
             let upsert = matches!(stage, Stage::Upsert);
@@ -109,10 +111,12 @@ impl<T: Send + Sync> FencedSession<'_, T> {
                     self.collection.find_one_and_update(unless_stale.clone(), update.clone());
                 in_session!(self, action.upsert(upsert).return_document(ReturnDocument::After))
             };
+
             let found = match found {
                 Ok(Some(found)) => return Ok(Some(found)),
                 none => none.map(drop),
             };
+
             let Some(next) = self.after_miss(stage, found, &filter).await? else { return Ok(None) };
             stage = next;
         }
@@ -127,11 +131,14 @@ impl<T: Send + Sync> FencedSession<'_, T> {
         filter: Document,
         update: Document,
     ) -> Result<bool, FenceError> {
-        let (unless_stale, update) = (self.fence.unless_stale(&filter), self.fence.raise(update)?);
+        let unless_stale = self.fence.unless_stale(&filter);
+        let update = self.fence.raise(update)?;
+
         let mut stage = Stage::First;
         loop {
+            let upsert = matches!(stage, Stage::Upsert);
             let action = self.collection.update_one(unless_stale.clone(), update.clone());
-            let updated = match in_session!(self, action.upsert(matches!(stage, Stage::Upsert))) {
+            let updated = match in_session!(self, action.upsert(upsert)) {
                 Ok(updated) if updated.modified_count > 0 || updated.upserted_id.is_some() => {
                     return Ok(true);
                 }
@@ -141,6 +148,7 @@ impl<T: Send + Sync> FencedSession<'_, T> {
                 }
                 none => none.map(drop),
             };
+
             let Some(next) = self.after_miss(stage, updated, &filter).await? else {
                 return Ok(false);
             };
@@ -160,6 +168,7 @@ impl<T: Send + Sync> FencedSession<'_, T> {
             let problem = "the fence field is nested in another field; use a top-level field";
             return Err(FenceError::unfenceable(problem));
         }
+
         let mut document = to_document(document)?;
         let Some(which) = document.get("_id").map(|id| doc! { "_id": id }) else {
             let problem =
@@ -167,18 +176,21 @@ impl<T: Send + Sync> FencedSession<'_, T> {
             return Err(FenceError::unfenceable(problem));
         };
         document.insert(self.fence.field, self.fence.token());
+
         let documents = self.collection.clone_with_type::<Document>();
         // A duplicate would abort the transaction.
         if self.session.is_some() {
             let find = documents.find_one(which.clone()).projection(doc! { "_id": 1 });
-            if in_session!(self, find.selection_criteria(ReadPreference::Primary.into()))?.is_some()
-            {
+            let primary = ReadPreference::Primary;
+            let exists = in_session!(self, find.selection_criteria(primary.into()))?.is_some();
+            if exists {
                 if !self.lock_in_transaction(&which).await? {
                     self.check_stale(&which).await?;
                 }
                 return Ok(false);
             }
         }
+
         match in_session!(self, documents.insert_one(document)) {
             Ok(_) => Ok(true),
             Err(error) => self.check_duplicate(error, &which).await.map(|_| false),
@@ -192,9 +204,11 @@ impl<T: Send + Sync> FencedSession<'_, T> {
     pub async fn delete_one(&mut self, filter: Document) -> Result<bool, FenceError> {
         let deleted =
             in_session!(self, self.collection.delete_one(self.fence.unless_stale(&filter)))?;
+
         if deleted.deleted_count == 0 {
             self.check_miss(&filter).await?;
         }
+
         Ok(deleted.deleted_count > 0)
     }
 
@@ -215,7 +229,8 @@ impl<T: Send + Sync> FencedSession<'_, T> {
         Ok(transaction.lock(filter).await?)
     }
 
-    /// Decides what follows an update that has matched nothing. `None`: there is no such document.
+    /// Returns the next stage of an update that has matched nothing, or `None` if the document does
+    /// not exist.
     async fn after_miss(
         &mut self,
         stage: Stage,
@@ -224,7 +239,8 @@ impl<T: Send + Sync> FencedSession<'_, T> {
     ) -> Result<Option<Stage>, FenceError> {
         match (stage, result) {
             (Stage::Upsert, Err(error)) => {
-                Ok(Some(Stage::AfterDuplicate(self.check_duplicate(error, filter).await?)))
+                let duplicate = self.check_duplicate(error, filter).await?;
+                Ok(Some(Stage::AfterDuplicate(duplicate)))
             }
             (_, Err(error)) => Err(error.into()),
             (Stage::AfterDuplicate(error), Ok(())) => {
@@ -232,7 +248,8 @@ impl<T: Send + Sync> FencedSession<'_, T> {
             }
             (stage, Ok(())) => {
                 self.check_miss(filter).await?;
-                Ok((self.upsert && matches!(stage, Stage::First)).then_some(Stage::Upsert))
+                let needs_upsert = self.upsert && matches!(stage, Stage::First);
+                Ok(needs_upsert.then_some(Stage::Upsert))
             }
         }
     }
@@ -247,6 +264,7 @@ impl<T: Send + Sync> FencedSession<'_, T> {
         if !is_duplicate_key(&error) {
             return Err(error.into());
         }
+
         match self.check_stale(filter).await {
             // The duplicate has aborted the transaction.
             Err(FenceError::MongoDb(_)) if self.session.is_some() => Err(error.into()),
@@ -257,18 +275,24 @@ impl<T: Send + Sync> FencedSession<'_, T> {
     /// After a write that has found no document: fails if a newer holder has written it, even
     /// outside the snapshot of a transaction.
     async fn check_miss(&mut self, filter: &Document) -> Result<(), FenceError> {
-        let (fence, documents) = (self.fence, self.collection.clone_with_type());
+        let fence = self.fence;
+        let documents = self.collection.clone_with_type();
         let Some(mut transaction) = self.transaction().await? else {
             return self.check_stale(filter).await;
         };
+
         let which = fence.identity(filter);
-        if which != *filter && transaction.lock(&which).await? {
-            return Ok(());
+        if which != *filter {
+            let is_locked = transaction.lock(&which).await?;
+            if is_locked {
+                return Ok(());
+            }
         }
 
         let topology = Topology::of_session(transaction.session);
         let now = write_lock::is_stale_now(fence, &documents, filter, topology);
         let (in_snapshot, is_stale_now) = join(self.check_stale(filter), now).await;
+
         in_snapshot?;
         if is_stale_now? { Err(FenceError::stale(fence.lock)) } else { Ok(()) }
     }
@@ -293,8 +317,8 @@ impl<T: Send + Sync> fmt::Debug for FencedSession<'_, T> {
     }
 }
 
-/// The document as the driver's `insert_one` writes it. The driver's own bson is version 2 or 3,
-/// whose functions differ in their names; both read these bytes.
+/// Serializes a document as the driver's `insert_one` does. It goes through bytes because the driver
+/// may use bson 2 or 3, which name their conversions differently.
 fn to_document<T: Serialize>(value: &T) -> Result<Document, FenceError> {
     let bytes = bson::to_vec(value).map_err(FenceError::unfenceable)?;
     Document::from_reader(bytes.as_slice()).map_err(FenceError::unfenceable)

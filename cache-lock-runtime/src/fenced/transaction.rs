@@ -29,7 +29,9 @@ impl LockGuard {
     /// use mongodb::{Database, bson::{Document, doc}};
     ///
     /// async fn sell(lock: &LockGuard, db: &Database) -> Result<bool, FenceError> {
-    ///     let (items, orders) = (db.collection::<Document>("items"), db.collection("orders"));
+    ///     let items = db.collection::<Document>("items");
+    ///     let orders = db.collection("orders");
+    ///
     ///     lock.transaction(db, async |session| {
     ///         let item = doc! { "_id": 7, "stock": { "$gt": 0 } };
     ///         let take = doc! { "$inc": { "stock": -1 } };

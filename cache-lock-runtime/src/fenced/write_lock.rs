@@ -37,8 +37,10 @@ pub(super) struct Transaction<'a, T: Send + Sync> {
 /// It sends no request, since a transaction reaches the server only with its first operation.
 pub(super) async fn is_open(session: &mut ClientSession) -> Result<bool> {
     let Err(error) = session.start_transaction().await else {
-        return session.abort_transaction().await.map(|()| false);
+        session.abort_transaction().await?;
+        return Ok(false);
     };
+
     match error.kind.as_ref() {
         ErrorKind::Transaction { message, .. } if message.contains("in progress") => Ok(true),
         // The server or the options of the session do not support transactions.
@@ -91,11 +93,13 @@ impl<T: Send + Sync> Transaction<'_, T> {
         if raised.is_some() {
             return Ok(raised);
         }
+
         let documents = self.collection.clone_with_type::<Document>();
         let overshot = documents
             .find_one_and_update(self.fence.if_own(filter), self.fence.overshoot(update.clone()))
             .projection(doc! { "_id": 1 });
         let Some(overshot) = overshot.session(&mut *self.session).await? else { return Ok(None) };
+
         self.update(self.fence.if_overshot(&overshot), self.fence.set()).await
     }
 
@@ -108,10 +112,12 @@ impl<T: Send + Sync> Transaction<'_, T> {
             .projection(doc! { self.fence.field: 1 })
             .return_document(ReturnDocument::After);
         let Some(changed) = changed.session(&mut *self.session).await? else { return Ok(false) };
+
         if !self.fence.is_own(&changed) {
             let restore = documents.update_one(self.fence.if_overshot(&changed), self.fence.set());
             restore.session(&mut *self.session).await?;
         }
+
         Ok(true)
     }
 

@@ -33,15 +33,15 @@ pub fn returned<R>(value: &R) -> Displayed<'_, R> {
     Displayed(AnyResult(value))
 }
 
-/// Serves a `Result` whose error has a text.
+/// Matches a `Result` whose error implements `Display`.
 #[derive(Debug)]
 pub struct Displayed<'a, R>(AnyResult<'a, R>);
 
-/// Serves any other `Result`.
+/// Matches any other `Result`.
 #[derive(Debug)]
 pub struct AnyResult<'a, R>(&'a R);
 
-/// Serves all other types.
+/// Matches all other types.
 #[derive(Debug)]
 pub struct AnyValue;
 

@@ -30,6 +30,7 @@ impl RecordNames {
     /// [`LockError::InvalidKey`].
     pub fn of(namespace: &Namespace, key: &LockKey) -> Result<Self, LockError> {
         key.validate().map_err(|problem| LockError::InvalidKey { key: key.clone(), problem })?;
+
         let name = namespace.qualify(key);
         Ok(Self {
             key: key.as_str().to_owned(),
@@ -64,6 +65,7 @@ impl<'a> Owner<'a> {
         let token = record.strip_suffix('+').unwrap_or(record);
         let (host, process) = process_in(token)?.rsplit_once('.')?;
         let process = process.parse().ok()?;
+
         Some(Self {
             host,
             process,

@@ -97,6 +97,7 @@ impl Counts {
     /// Counts an acquisition. Returns the prefix under which to count its release.
     pub(crate) fn acquired(&self, key: &LockKey, waited: Duration) -> Prefix {
         self.acquired.fetch_add(1, Ordering::Relaxed);
+
         let prefix = self.metrics.prefix(key);
         self.metrics.acquired(prefix, waited);
         prefix
@@ -121,6 +122,7 @@ impl Counts {
     /// Counts a release at `now`. `in_time` says that the lease was still valid.
     pub(crate) fn let_go(&self, prefix: Prefix, lease: &Lease, now: Instant, in_time: bool) {
         self.metrics.held(prefix, now - lease.acquired());
+
         if !in_time {
             self.lost.fetch_add(1, Ordering::Relaxed);
             // A lease that was released after its deadline has no recorded loss.
@@ -152,6 +154,7 @@ impl Counts {
 
     pub(crate) fn stats(&self) -> LockStats {
         let event = |event| self.lease_events[event as usize].load(Ordering::Relaxed);
+
         LockStats {
             acquired: self.acquired.load(Ordering::Relaxed),
             contended: self.contended.load(Ordering::Relaxed),

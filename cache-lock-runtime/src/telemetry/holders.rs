@@ -1,5 +1,5 @@
-//! The gauges of held locks. An age changes without an event, so they are sampled, which also costs
-//! an acquisition nothing.
+//! The gauges of held locks. They are sampled, since a lock's age changes without an event. Sampling
+//! also adds no work to an acquisition.
 
 use std::{collections::HashMap, mem, sync::Arc, time::Duration};
 
@@ -32,23 +32,35 @@ struct Held {
 
 impl Gauges {
     fn show(&mut self, leases: &[Arc<Lease>]) {
-        let (now, metrics) = (Instant::now(), &self.counts.metrics);
+        let now = Instant::now();
+        let metrics = &self.counts.metrics;
         let mut before = mem::take(&mut self.shown);
+
         for lease in leases {
             let held = self.shown.entry(metrics.prefix(&lease.key)).or_default();
-            let age = Some(now - lease.acquired());
             held.locks += 1.0;
-            held.oldest =
-                held.oldest.max(age.filter(|age| *age >= PERIOD && !lease.settings.is_term));
+
+            let age = now - lease.acquired();
+            if age >= PERIOD && !lease.settings.is_term {
+                held.oldest = held.oldest.max(Some(age));
+            }
         }
+
         let change = |prefix, before: Held, held: Held| {
+            // An age that was reported before is reset once no lock is old enough.
             let oldest = held.oldest.or(before.oldest.map(|_| Duration::ZERO));
             metrics.holders(prefix, held.locks - before.locks, oldest);
         };
+
         for (prefix, held) in &self.shown {
-            change(*prefix, before.remove(prefix).unwrap_or_default(), *held);
+            let before = before.remove(prefix).unwrap_or_default();
+            change(*prefix, before, *held);
         }
-        before.into_iter().for_each(|(prefix, before)| change(prefix, before, Held::default()));
+
+        // The remaining prefixes have no held lock any more.
+        for (prefix, before) in before {
+            change(prefix, before, Held::default());
+        }
     }
 }
 

@@ -55,6 +55,7 @@ fn driver_error(error: &dyn Any) -> Option<&Error> {
     } else {
         return error.downcast_ref();
     };
+
     iter::successors(Some(outermost), |&error| error.source()).find_map(|error| {
         match error.downcast_ref() {
             Some(FenceError::MongoDb(cause)) => Some(cause),

@@ -36,7 +36,7 @@ const TEMPORARY_CODES: &[i32] = &[
     6, 7, 24, 50, 89, 91, 133, 134, 189, 202, 262, 9001, 10058, 10107, 11600, 11601, 11602, 13435,
     13436,
 ];
-/// An error that is not known to be temporary is taken for permanent after this many attempts.
+/// An error that is not known to be temporary is treated as permanent after this many attempts.
 const MOST_REFUSALS: u32 = 3;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
@@ -123,11 +123,11 @@ impl Cleanup {
     async fn end_transaction(&mut self) -> Result<()> {
         let admin = self.db.client().database("admin");
         let needs_kill = match self.start_newer_transaction().await {
-            Ok(()) => admin
-                .run_command(doc! { "hello": 1 })
-                .await?
-                .get_str("msg")
-                .is_ok_and(|role| role == "isdbgrid"),
+            Ok(()) => {
+                let hello = admin.run_command(doc! { "hello": 1 }).await?;
+                // Only the router of a sharded cluster replies with this message.
+                hello.get_str("msg").is_ok_and(|role| role == "isdbgrid")
+            }
             Err(error) => match &*error.kind {
                 // The deployment has no transactions.
                 ErrorKind::Transaction { .. } => false,
@@ -156,12 +156,15 @@ impl Cleanup {
 
     async fn start_newer_transaction(&mut self) -> Result<()> {
         let Self { session, db, .. } = self;
-        // It fails if the driver takes the old transaction for ended.
+
+        // This fails if the driver considers the old transaction to have ended.
         let _ = session.abort_transaction().await;
+
         let newer = session.start_transaction().write_concern(WriteConcern::nodes(1));
         // The client's read concern may be one that transactions do not support.
         let newer = newer.read_concern(ReadConcern::local());
         newer.selection_criteria(ReadPreference::Primary.into()).await?;
+
         let read = db
             .collection::<Document>(COLLECTION)
             .find_one(doc! { "_id": 0 })

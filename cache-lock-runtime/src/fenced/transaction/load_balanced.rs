@@ -34,6 +34,7 @@ pub(super) fn report_limits(session: &ClientSession) {
     if REPORT.is_completed() || Topology::of_session(session) != Topology::LoadBalanced {
         return;
     }
+
     REPORT.call_once(|| {
         log::error!(
             "with `loadBalanced=true`, the MongoDB driver can give later queries the wrong reply if \

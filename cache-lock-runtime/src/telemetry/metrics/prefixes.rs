@@ -57,20 +57,30 @@ impl<T> Prefixes<T> {
             match self.places[place].get() {
                 Some((known, _)) if **known == *name => return Prefix(place),
                 Some(_) => place = (place + 1) % PLACES,
-                None if !reserve(room) => {
-                    let other = &self.places[PLACES];
-                    if other.get().is_none() {
-                        let _ = other.set((OTHER.into(), value(OTHER)));
+                None => {
+                    if !reserve(room) {
+                        return self.other(value);
                     }
-                    return Prefix(PLACES);
-                }
-                // Another caller has filled the slot meanwhile, so the loop checks it again.
-                None if self.places[place].set((name.into(), value(name))).is_err() => {
+
+                    if self.places[place].set((name.into(), value(name))).is_ok() {
+                        return Prefix(place);
+                    }
+
+                    // Another caller has filled the slot meanwhile, so the loop checks it again.
                     room.fetch_add(1, Ordering::Relaxed);
                 }
-                None => return Prefix(place),
             }
         }
+    }
+
+    /// Returns the slot of [`OTHER`], and fills it on first use.
+    fn other(&self, value: impl Fn(&str) -> T) -> Prefix {
+        let other = &self.places[PLACES];
+        if other.get().is_none() {
+            let _ = other.set((OTHER.into(), value(OTHER)));
+        }
+
+        Prefix(PLACES)
     }
 }
 
@@ -90,6 +100,7 @@ impl<T> fmt::Debug for Prefixes<T> {
 fn hash(name: &str) -> usize {
     let bytes = name.as_bytes();
     let at = |place: usize| bytes.get(place).map_or(0, |byte| usize::from(*byte));
+
     let len = bytes.len();
     let ends = [at(0), at(len / 2), at(len.saturating_sub(1))];
     ends.iter().fold(len, |hash, byte| hash.wrapping_mul(31) + byte) % PLACES
@@ -112,6 +123,7 @@ mod tests {
             let expected = if number < MOST { job.as_str() } else { OTHER };
             assert_eq!(name(&prefixes, &job), expected);
         }
+
         assert_eq!(name(&prefixes, "job-0"), "job-0");
         assert_eq!(prefixes.places.iter().filter(|place| place.get().is_some()).count(), MOST + 1);
     }
@@ -128,6 +140,7 @@ mod tests {
                 });
             }
         });
+
         let mut names: Vec<_> = prefixes.places.iter().filter_map(OnceLock::get).collect();
         let all = names.len();
         names.sort_unstable();

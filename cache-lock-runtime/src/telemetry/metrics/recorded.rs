@@ -95,7 +95,9 @@ impl LockMetrics {
     pub(crate) fn holders(&self, prefix: Prefix, change: f64, oldest: Option<Duration>) {
         self.record(prefix, |metrics| {
             metrics.holders.increment(change);
-            oldest.inspect(|oldest| metrics.oldest_hold.set(*oldest));
+            if let Some(oldest) = oldest {
+                metrics.oldest_hold.set(oldest);
+            }
         });
     }
 
@@ -152,10 +154,12 @@ impl PrefixMetrics {
         let prefix = || prefix.to_owned();
         let acquisitions = |outcome: &'static str| counter!("cache_lock_acquisitions_total", "prefix" => prefix(), "outcome" => outcome);
         let renewals = |outcome: &'static str| counter!("cache_lock_renewals_total", "prefix" => prefix(), "outcome" => outcome);
+
         // In the order of `LostReason`. Its other variants end no lease.
         let lost = ["expired", "gone", "max_hold", "shut_down"].map(
             |reason| counter!("cache_lock_lost_total", "prefix" => prefix(), "reason" => reason),
         );
+
         Self {
             acquired: acquisitions("acquired"),
             contended: acquisitions("contended"),
@@ -203,6 +207,7 @@ impl ConnectionMetrics {
             in_flight: Gauge::noop(),
             in_backlog: Gauge::noop(),
         };
+
         catch_panic(|| {
             metrics = Self {
                 connections: gauge!("cache_lock_connections"),
@@ -210,6 +215,7 @@ impl ConnectionMetrics {
                 in_backlog: gauge!("cache_lock_requests_in_backlog"),
             };
         });
+
         metrics
     }
 
