@@ -13,8 +13,9 @@ use crate::{types::key::LockKey, util::mutex::Mutex};
 /// Which calls may share a group.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct ListName {
-    /// With this, no caller depends on another runtime, which may have stopped. `None` for the
-    /// calls that `fleet` posts, since they are returned if their body does not start.
+    /// Calls are grouped by runtime, so that no caller depends on another runtime, which may have
+    /// stopped. `None` for the calls that `fleet` posts, since they are returned if their body does
+    /// not start.
     pub(crate) runtime: Option<runtime::Id>,
     /// The type of the body, which differs for each function and each instance of a generic one.
     pub(crate) function: TypeId,
@@ -43,9 +44,11 @@ impl CallLists {
     pub(crate) fn push<C: Send + 'static>(&self, name: &ListName, call: C) -> u64 {
         let Lists { by_name, last_serial } = &mut *self.0.lock();
         *last_serial += 1;
+
         let list =
             by_name.entry(name.clone()).or_insert_with(|| Box::new(BTreeMap::<u64, C>::new()));
         calls_of(list).insert(*last_serial, call);
+
         *last_serial
     }
 
@@ -60,10 +63,12 @@ impl CallLists {
         let Entry::Occupied(mut list) = lists.by_name.entry(name.clone()) else {
             return R::default();
         };
+
         let taken = take(calls_of(list.get_mut()));
         if calls_of::<C>(list.get_mut()).is_empty() {
             list.remove();
         }
+
         taken
     }
 

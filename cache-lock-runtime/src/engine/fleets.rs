@@ -18,7 +18,7 @@ pub(crate) struct Fleets {
     pub(crate) posters: Mutex<HashMap<ListName, Arc<Signal>>>,
     /// The server has denied a `join`, so none is sent until this time.
     pub(crate) denied_until: Mutex<Option<Instant>>,
-    /// The names whose calls were reported to go local.
+    /// The names for which a fallback to local groups has been logged.
     pub(crate) reported: Mutex<HashSet<&'static str>>,
     watched: Mutex<HashMap<String, Weak<Watch>>>,
 }
@@ -35,13 +35,18 @@ pub(crate) struct Watch {
 impl Fleets {
     pub(crate) fn watch(self: &Arc<Self>, group: String) -> Arc<Watch> {
         let mut watched = self.watched.lock();
-        watched.get(&group).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let (is_done, changed, fleets) =
-                (AtomicBool::new(false), Signal::default(), Arc::clone(self));
-            let watch = Arc::new(Watch { group: group.clone(), is_done, changed, fleets });
-            watched.insert(group, Arc::downgrade(&watch));
-            watch
-        })
+        if let Some(watch) = watched.get(&group).and_then(Weak::upgrade) {
+            return watch;
+        }
+
+        let watch = Arc::new(Watch {
+            group: group.clone(),
+            is_done: AtomicBool::new(false),
+            changed: Signal::default(),
+            fleets: Arc::clone(self),
+        });
+        watched.insert(group, Arc::downgrade(&watch));
+        watch
     }
 
     pub(crate) fn on_done(&self, group: &str) {
@@ -53,9 +58,14 @@ impl Fleets {
     /// Lets the tasks notice a drain or a shutdown.
     pub(crate) fn wake_all(&self) {
         let posters = Vec::from_iter(self.posters.lock().values().cloned());
-        posters.iter().for_each(|poster| poster.notify());
+        for poster in &posters {
+            poster.notify();
+        }
+
         let watches = Vec::from_iter(self.watched.lock().values().filter_map(Weak::upgrade));
-        watches.iter().for_each(|watch| watch.changed.notify());
+        for watch in &watches {
+            watch.changed.notify();
+        }
     }
 }
 

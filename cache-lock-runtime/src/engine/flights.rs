@@ -135,6 +135,7 @@ impl Flights {
         entry.callers += 1;
         let flight = Arc::clone(&entry.flight);
         drop(table);
+
         let caller = Caller { flights: Arc::clone(self), flight, id };
         // Dropping a value runs user code, which may panic.
         drop(ended);
@@ -151,6 +152,7 @@ impl Flights {
             .values()
             .map(|entry| Arc::clone(&entry.flight.leadership))
             .collect();
+
         self.closing.notify();
         for leadership in flights {
             leadership.changed.notify();
@@ -176,10 +178,13 @@ impl Flights {
 impl Table {
     fn take_ended(&mut self, now: Instant) -> Vec<FlightEntry> {
         let mut ended = Vec::new();
-        while self.kept.first_key_value().is_some_and(|((end, _), _)| *end <= now)
-            && let Some((_, id)) = self.kept.pop_first()
+        while let Some(first) = self.kept.first_entry()
+            && first.key().0 <= now
         {
-            ended.extend(self.by_id.remove(&id));
+            let id = first.remove();
+            if let Some(entry) = self.by_id.remove(&id) {
+                ended.push(entry);
+            }
         }
         ended
     }
@@ -209,12 +214,14 @@ impl Caller {
             let changed = flight.leadership.changed.notified();
             let offered = pin!(Some(flight.leadership.offered.notified()));
             let mut offered = Offered::enable(offered);
+
             if let Some(outcome) = flight.outcome.get() {
                 return Position::Landed(outcome.clone());
             }
             if self.flights.is_closed() {
                 return Position::ShutDown;
             }
+
             // A caller past its deadline still tries once, like a caller that does not wait.
             if !flight.leadership.led.swap(true, Ordering::SeqCst) {
                 let leader = Leader { caller: self, driver };
@@ -224,9 +231,11 @@ impl Caller {
                     None => return Position::Lead(leader),
                 }
             }
+
             if Instant::now() >= deadline {
                 return Position::Late(flight.trouble.lock().clone());
             }
+
             let mut changed = pin!(changed);
             let either = poll_fn(|context| match offered.poll(context) {
                 Poll::Pending => changed.as_mut().poll(context),
@@ -265,8 +274,9 @@ impl Drop for Caller {
         let mut table = self.flights.table.lock();
         let Some(entry) = table.entry(&self.id, &self.flight) else { return };
         entry.callers -= 1;
-        let over = entry.callers == 0 && entry.kept.is_none();
-        let entry = if over { table.by_id.remove(&self.id) } else { None };
+
+        let is_unused = entry.callers == 0 && entry.kept.is_none();
+        let entry = if is_unused { table.by_id.remove(&self.id) } else { None };
         drop(table);
         drop(entry);
     }
@@ -287,8 +297,12 @@ impl Leader<'_> {
 
     /// Records why the lock was not acquired, unless the reason is contention or this caller.
     pub(crate) fn trouble(&self, error: &LockError) {
-        let is_stalled = matches!(error, LockError::Backend { source, .. } if source.kind() == BackendErrorKind::Stalled);
+        let is_stalled = match error {
+            LockError::Backend { source, .. } => source.kind() == BackendErrorKind::Stalled,
+            _ => false,
+        };
         let concerns_all = !is_stalled && !error.is_contended();
+
         *self.caller.flight.trouble.lock() = concerns_all.then(|| error.clone());
     }
 
@@ -318,6 +332,7 @@ impl Leader<'_> {
         let Caller { flights, flight, id } = self.caller;
         let now = Instant::now();
         let mut table = flights.table.lock();
+
         // The entry belongs to this flight until a leader publishes the outcome.
         if table.entry(id, flight).is_none_or(|entry| entry.kept.is_some()) {
             drop(table);
@@ -333,15 +348,18 @@ impl Leader<'_> {
             }
             false
         } else {
-            table.by_id.remove(id).is_some_and(|entry| entry.callers == 1)
+            let removed = table.by_id.remove(id);
+            removed.is_some_and(|entry| entry.callers == 1)
         };
         drop(table);
         if alone {
             return value;
         }
+
         let value = Arc::new(value);
         let _ = flight.outcome.set(Ok(Arc::clone(&value) as SharedValue));
         drop(self);
+
         T::clone(&value)
     }
 
@@ -366,6 +384,7 @@ impl Drop for Leader<'_> {
             flight.leadership.changed.notify();
             return;
         }
+
         flight.leadership.free();
         // A caller that joins from here on finds the lead free.
         if flights.table.lock().entry(id, flight).is_some_and(|entry| entry.callers > 1) {
@@ -386,7 +405,9 @@ impl Leadership {
         if self.guarded.swap(true, Ordering::SeqCst) {
             return;
         }
-        let (leadership, timers) = (Arc::clone(self), Arc::clone(driver));
+
+        let leadership = Arc::clone(self);
+        let timers = Arc::clone(driver);
         driver.spawn(async move { leadership.guard(&timers).await });
     }
 
@@ -400,14 +421,22 @@ impl Leadership {
             if self.freed.load(Ordering::SeqCst) != freed {
                 continue;
             }
+
             let is_led = || self.led.load(Ordering::SeqCst);
             if !is_led() {
                 self.guarded.store(false, Ordering::SeqCst);
-                return self.changed.notify();
+                self.changed.notify();
+                return;
             }
+
             self.guarded.store(false, Ordering::SeqCst);
             // The lead may have become free before `guarded` was cleared.
-            if is_led() || self.guarded.swap(true, Ordering::SeqCst) {
+            if is_led() {
+                return;
+            }
+
+            let has_other_guard = self.guarded.swap(true, Ordering::SeqCst);
+            if has_other_guard {
                 return;
             }
         }

@@ -143,6 +143,7 @@ impl KeyQueues {
     ) -> Wait<'_> {
         let waiter = Arc::new(waiter);
         let needs_demands = !waiter.settings.retain.is_zero() || waiter.delay.is_some();
+
         let (entry, contended, waits) =
             self.apply_to_key(key, waiter.settings.lane, now, |entry, machine| {
                 // Checked under the key's mutex, so that a later shutdown finds the waiter.
@@ -150,17 +151,21 @@ impl KeyQueues {
                     machine.effects.wake.extend(waiter.resolve(Err(Refusal::ShutDown)));
                     return (Arc::clone(entry), false, false);
                 }
+
                 let contended = !machine.queue.is_idle();
                 machine.join(&waiter);
+
                 // The caller is running, so it can take an immediately available lease right here.
                 self.respond_locally(machine);
                 machine.on_poll(&waiter);
                 (Arc::clone(entry), contended, !waiter.is_resolved())
             });
+
         if contended || needs_demands {
             // Pushes report whether other managers are waiting.
             self.store.watch(key);
         }
+
         Wait::new(self, entry, waiter, waits)
     }
 
@@ -173,23 +178,12 @@ impl KeyQueues {
     ) -> Ending {
         let Acquired { lease, entry } = acquired;
         self.apply_event(entry, entry.lock(), now, |machine| {
-            let request = machine.end_adopted(lease, in_time).or_else(|| {
-                machine.end_section(lease, in_time);
-                // A release that a waiter's request follows is sent at once, since the caller may
-                // not be polled.
-                let is_last = machine.queue.is_releasing();
-                let permit =
-                    (!machine.queue.has_waiters()).then(|| machine.effects.freed_permits.pop());
-                permit.flatten().or_else(|| machine.effects.release.take_if(|_| is_last))
-            });
-            let Some(request) = request else { return Ending::Done };
-            match self.local().map(|store| store.release_now(&lease.key, &request)) {
-                Some(outcome) => {
-                    machine.on_released(&request.token);
-                    Ending::Released(outcome)
-                }
-                None => Ending::Release(request),
-            }
+            let Some(request) = end_section(machine, lease, in_time) else { return Ending::Done };
+            let Some(store) = self.local() else { return Ending::Release(request) };
+
+            let outcome = store.release_now(&lease.key, &request);
+            machine.on_released(&request.token);
+            Ending::Released(outcome)
         })
     }
 
@@ -251,8 +245,8 @@ impl KeyQueues {
 
     /// The leases of a lane's sections.
     pub(crate) fn leases(&self, key: &LockKey, lane: Lane) -> Vec<Arc<Lease>> {
-        let leases = |entry: Arc<KeyEntry>| entry.lock().queue.leases().cloned().collect();
-        self.keys.get(key, lane).map(leases).unwrap_or_default()
+        let Some(entry) = self.keys.get(key, lane) else { return Vec::new() };
+        entry.lock().queue.leases().cloned().collect()
     }
 
     /// Marks a lease as lost because its record is gone, along with any other leases that its
@@ -265,10 +259,12 @@ impl KeyQueues {
     /// Ends all leases under a token.
     pub(crate) fn record_is_gone(self: &Arc<Self>, key: &LockKey, token: &OwnerToken) {
         let Some(entry) = self.keys.get(key, token.lane()) else { return };
+
         // Outside the key's mutex, since a loss runs wakers and log subscribers.
         for lease in self.apply(&entry, |machine| machine.on_record_gone(token)) {
             lease.lose(LostReason::Gone);
         }
+
         self.apply(&entry, |machine| machine.replace_lost_tenure());
     }
 
@@ -291,7 +287,7 @@ impl KeyQueues {
     }
 
     pub(crate) fn refuses(&self, settings: &Settings) -> bool {
-        self.closed.load(Ordering::SeqCst) || self.is_draining() && !settings.is_enclosed
+        self.closed.load(Ordering::SeqCst) || (self.is_draining() && !settings.is_enclosed)
     }
 
     /// Refuses all current and future waiters.
@@ -381,6 +377,7 @@ impl KeyQueues {
         // Another event may have been applied since the clock was read. A key's time never goes
         // backwards.
         *time = now.max(*time);
+
         let pushes = self.store.pushes(&entry.key);
         let env = Env {
             key: &entry.key,
@@ -397,10 +394,12 @@ impl KeyQueues {
             sent: request.as_ref().and_then(|(request, _)| request.progress.sent_at()),
             now: *time,
         };
+
         // A timer that is due has fired, or no longer needs to.
         if let Some(timer) = timer.take_if(|timer| timer.0 <= env.now) {
             drop(self.timers.remove(timer));
         }
+
         let mut effects = Effects::default();
         let mut machine = Machine { queue, env: &env, effects: &mut effects };
         let result = event(&mut machine);
@@ -409,20 +408,30 @@ impl KeyQueues {
         }
 
         let is_unwanted = machine.queue.has_request() && !machine.queue.has_waiters();
-        if is_unwanted && request.as_ref().is_some_and(|(request, _)| request.progress.withdraw()) {
-            machine.drop_request();
+        if is_unwanted && let Some((pending, _)) = request {
+            let is_withdrawn = pending.progress.withdraw();
+            if is_withdrawn {
+                machine.drop_request();
+            }
         }
+
         let acquisition = machine.effects.acquire.take().map(|request| {
-            let (queues, entry) = (Arc::clone(self), Arc::clone(entry));
-            Arc::new(KeyAcquisition { queues, entry, request, progress: Progress::default() })
+            Arc::new(KeyAcquisition {
+                queues: Arc::clone(self),
+                entry: Arc::clone(entry),
+                request,
+                progress: Progress::default(),
+            })
         });
         // Dropped last, so that a shutdown also waits for what follows from the response.
         let _finished = match &acquisition {
             Some(next) => request.replace((Arc::clone(next), self.driver.running())),
-            None => request.take_if(|_| !machine.queue.has_request()),
+            None if machine.queue.has_request() => None,
+            None => request.take(),
         };
+
         let due = machine.due();
-        let leaves = machine.queue.is_idle() && entry.remove();
+        let leaves = if machine.queue.is_idle() { entry.remove() } else { false };
         self.set_timer(timer, due, &effects, entry);
         drop(state);
 
@@ -438,6 +447,7 @@ impl KeyQueues {
         if let Some(error) = effects.outage {
             log::warn!(key = %entry.key, %error, "lock not acquired yet; waiting for the server");
         }
+
         if let Some(request) = effects.release {
             self.release_in_background(entry, request);
         }
@@ -445,10 +455,14 @@ impl KeyQueues {
             let release = |request: &ReleaseRequest| self.new_release(entry, request.clone(), None);
             self.store.release(&Vec::from_iter(permits.iter().map(release)));
         }
+
         if let Some(check) = effects.check {
             self.check_share(entry, *check, env.now);
         }
-        effects.verify.into_iter().for_each(|token| self.verify(&entry.key, token));
+        for token in effects.verify {
+            self.verify(&entry.key, token);
+        }
+
         wake_all(effects.wake);
         (result, acquisition.map(|acquisition| acquisition as _))
     }
@@ -467,6 +481,7 @@ impl KeyQueues {
                 store.release_now(machine.env.key, &request);
                 machine.on_released(&request.token);
             }
+
             let Some(request) = machine.effects.acquire.take() else { return };
             machine.on_response(&request.token, Ok(store.acquire_now(&request)));
         }
@@ -491,10 +506,36 @@ impl KeyQueues {
         if stays {
             return;
         }
+
         if let Some(timer) = timer.take() {
             drop(self.timers.remove(timer));
         }
-        *timer = due.map(|due| self.timers.insert(due, Arc::clone(entry)));
+        if let Some(due) = due {
+            *timer = Some(self.timers.insert(due, Arc::clone(entry)));
+        }
+    }
+}
+
+/// Ends a section in the machine. Returns the release that is left to the section's caller, if any.
+fn end_section(
+    machine: &mut Machine<'_>,
+    lease: &Arc<Lease>,
+    in_time: bool,
+) -> Option<ReleaseRequest> {
+    if let Some(request) = machine.end_adopted(lease, in_time) {
+        return Some(request);
+    }
+
+    machine.end_section(lease, in_time);
+
+    // If a waiter's request follows the release, the release stays among the effects and is sent at
+    // once, since the caller may not be polled.
+    let permit =
+        if machine.queue.has_waiters() { None } else { machine.effects.freed_permits.pop() };
+    match permit {
+        Some(permit) => Some(permit),
+        None if machine.queue.is_releasing() => machine.effects.release.take(),
+        None => None,
     }
 }
 

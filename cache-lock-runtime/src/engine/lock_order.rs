@@ -92,12 +92,10 @@ impl LockOrder {
     /// In strict mode, if another caller takes two of the locks in the opposite order.
     pub(crate) fn check(&self, held: &[LockKey], keys: &[LockKey]) {
         let (conflicts, is_full) = self.record(held, keys);
-        if is_full && !self.warned_of_full_table.swap(true, atomic::Ordering::Relaxed) {
-            log::warn!(
-                pairs = MAX_PAIRS,
-                "the lock order table is full, so possible deadlocks between further keys are not reported"
-            );
+        if is_full {
+            self.warn_of_full_table();
         }
+
         for (Nesting { outer, inner, .. }, first, then) in conflicts {
             assert!(
                 !self.strict,
@@ -107,23 +105,37 @@ impl LockOrder {
         }
     }
 
+    fn warn_of_full_table(&self) {
+        if !self.warned_of_full_table.swap(true, atomic::Ordering::Relaxed) {
+            log::warn!(
+                pairs = MAX_PAIRS,
+                "the lock order table is full, so possible deadlocks between further keys are not reported"
+            );
+        }
+    }
+
     /// Returns the conflicts that are to be reported, and whether a table is full.
     fn record<'a>(&self, held: &'a [LockKey], keys: &'a [LockKey]) -> (Vec<Conflict<'a>>, bool) {
-        let (samples, mut conflicts) = (samples(keys), Vec::new());
+        let samples = samples(keys);
+        let mut conflicts = Vec::new();
         let Tables { groups, prefixes } = &mut *self.tables.lock();
         let mut add = |table: &mut Table, pair, is_ascending, nesting| {
-            let earlier = table.add(pair, is_ascending, nesting, self.strict);
-            conflicts.extend(earlier.map(|(outer, inner)| (nesting, outer, inner)));
+            if let Some((outer, inner)) = table.add(pair, is_ascending, nesting, self.strict) {
+                conflicts.push((nesting, outer, inner));
+            }
         };
+
         for (place, &inner) in samples.iter().enumerate() {
             for &outer in &samples[..place] {
                 let nesting = Nesting { outer, inner, around: held };
                 add(prefixes, nesting.pair(prefix), true, nesting);
             }
+
             for (depth, outer) in held.iter().enumerate() {
                 let nesting = Nesting { outer, inner, around: &held[..depth] };
                 let pair = nesting.pair(prefix);
                 let has_set = prefixes.0.get(&pair).is_some_and(|seen| seen.ascending.is_some());
+
                 // A set that comes later conflicts with a descending nesting.
                 if has_set || outer > inner {
                     add(prefixes, pair, outer < inner, nesting);
@@ -134,6 +146,7 @@ impl LockOrder {
                 }
             }
         }
+
         (conflicts, groups.is_full() || prefixes.is_full())
     }
 }
@@ -158,16 +171,25 @@ impl Table {
             true => (&mut seen.ascending, &seen.descending),
             false => (&mut seen.descending, &seen.ascending),
         };
+
         // The fewer locks enclose a nesting, the more others it conflicts with.
         if same.as_ref().is_none_or(|same| nesting.around.len() < same.around.len()) {
-            let (outer, inner) = (nesting.outer.clone(), nesting.inner.clone());
-            *same = Some(Sighting { outer, inner, around: nesting.gates().cloned().collect() });
+            *same = Some(Sighting {
+                outer: nesting.outer.clone(),
+                inner: nesting.inner.clone(),
+                around: nesting.gates().cloned().collect(),
+            });
         }
-        let opposite = opposite.as_ref().filter(|_| repeats || !seen.is_reported)?;
+
+        let opposite = opposite.as_ref()?;
+        if seen.is_reported && !repeats {
+            return None;
+        }
         // A lock that encloses both nestings admits one caller at a time, so they cannot deadlock.
         if nesting.gates().any(|gate| opposite.around.contains(gate)) {
             return None;
         }
+
         seen.is_reported = true;
         Some((opposite.outer.clone(), opposite.inner.clone()))
     }
@@ -175,7 +197,8 @@ impl Table {
 
 impl<'a> Nesting<'a> {
     fn pair(&self, name: fn(&LockKey) -> &str) -> Pair {
-        let (outer, inner) = (name(self.outer), name(self.inner));
+        let outer = name(self.outer);
+        let inner = name(self.inner);
         (outer.min(inner).into(), outer.max(inner).into())
     }
 
@@ -195,19 +218,24 @@ fn samples(keys: &[LockKey]) -> Vec<&LockKey> {
 /// A key built from a single string declares no prefix. Its prefix then ends before the first later
 /// part with a digit, which is probably an ID, or else before the last part.
 fn prefix(key: &LockKey) -> &str {
-    key.declared_prefix().unwrap_or_else(|| {
-        let group = key.group();
-        let digit = group
-            .find(':')
-            .and_then(|start| Some(start + group[start..].find(|c: char| c.is_ascii_digit())?));
-        digit.and_then(|digit| group[..digit].rsplit_once(':')).map_or(group, |(prefix, _)| prefix)
-    })
+    if let Some(declared) = key.declared_prefix() {
+        return declared;
+    }
+
+    let group = key.group();
+    let Some(colon) = group.find(':') else { return group };
+    let Some(offset) = group[colon..].find(|c: char| c.is_ascii_digit()) else { return group };
+
+    let before_digit = &group[..colon + offset];
+    before_digit.rsplit_once(':').map_or(group, |(prefix, _)| prefix)
 }
 
 fn compare_numerically(one: &LockKey, other: &LockKey) -> Ordering {
     let number = |key: &LockKey| {
-        key.as_str()[key.group().len()..].trim_start_matches(':').parse::<u128>().ok()
+        let last_part = key.as_str()[key.group().len()..].trim_start_matches(':');
+        last_part.parse::<u128>().ok()
     };
+
     one.group().cmp(other.group()).then_with(|| match (number(one), number(other)) {
         (Some(one), Some(other)) => one.cmp(&other),
         _ => one.cmp(other),

@@ -59,11 +59,9 @@ impl Core {
     /// Starts the thread, if it does not run yet.
     pub(crate) fn start(&self) -> Result<(), BackendError> {
         self.driver.start(|| {
-            let (store, queues, renewer) = (
-                Arc::clone(&self.backend.store),
-                Arc::clone(&self.queues),
-                Arc::clone(&self.renewer),
-            );
+            let store = Arc::clone(&self.backend.store);
+            let queues = Arc::clone(&self.queues);
+            let renewer = Arc::clone(&self.renewer);
             #[cfg(feature = "serde")]
             let fleets = Arc::clone(&self.fleets);
 
@@ -89,7 +87,8 @@ impl Core {
     /// was still valid.
     pub(crate) fn end(&self, acquired: &Acquired, now: Instant) -> (Ending, bool) {
         let in_time = self.end_lease(&acquired.lease, now);
-        (self.queues.end(acquired, in_time, now), in_time)
+        let ending = self.queues.end(acquired, in_time, now);
+        (ending, in_time)
     }
 
     /// Ends a lease, and releases its lock in the background.
@@ -103,6 +102,7 @@ impl Core {
     /// under which no body is running.
     pub(crate) async fn release_stopped(&self) {
         self.driver.within(Instant::now() + self.attempt_timeout, self.renewer.all_left()).await;
+
         let (busy, stopped): (Vec<_>, Vec<_>) =
             self.renewer.still_held().into_iter().partition(|lease| lease.is_busy());
         for lease in stopped {
@@ -112,6 +112,7 @@ impl Core {
             }
             self.sections.end(&lease);
         }
+
         if !busy.is_empty() {
             let locks = busy.len();
             log::warn!(

@@ -39,27 +39,39 @@ impl Reentry {
     ) -> Result<Self, LockError> {
         let of_caller = Arc::clone(caller.inner_calls());
         let entered = enter(&of_caller, caller)?;
+
         let runs_to_end = on_lost == OnLost::Finish;
+        let outer = if runs_to_end { None } else { Some(Arc::clone(&of_caller)) };
         let body = Body {
             lease: Arc::clone(&caller.lease),
-            reentrant: Some(InnerCalls::new((!runs_to_end).then(|| Arc::clone(&of_caller)))),
+            reentrant: Some(InnerCalls::new(outer)),
             outlasts_shutdown: runs_to_end || caller.outlasts_shutdown,
         };
+
         Ok(Self { body, of_caller, runs_to_end, entered: runs_to_end.then_some(entered), turn })
     }
 
     /// Keeps a caller's lock for a task that may outlive the caller. Returns `None` if the caller
     /// has ended.
     pub(crate) fn for_task(caller: &Body) -> Option<Self> {
-        let (entered, calls) = (Some(caller.inner_calls().enter()?), caller.inner_calls().branch());
+        let entered = caller.inner_calls().enter()?;
+        let calls = caller.inner_calls().branch();
         let body = Body { reentrant: Some(Arc::clone(&calls)), ..caller.clone() };
-        Some(Self { body, of_caller: calls, runs_to_end: false, entered, turn: None })
+
+        Some(Self {
+            body,
+            of_caller: calls,
+            runs_to_end: false,
+            entered: Some(entered),
+            turn: None,
+        })
     }
 
     /// Lets a body that has not started outlive its caller. A lost lease still cancels it.
     pub(crate) fn detach(&mut self) {
         if let Some(entered) = self.of_caller.enter() {
-            (self.entered, self.of_caller) = (Some(entered), InnerCalls::new(None));
+            self.entered = Some(entered);
+            self.of_caller = InnerCalls::new(None);
             self.body.reentrant = Some(InnerCalls::new(None));
         }
     }
@@ -98,10 +110,15 @@ impl Reentry {
 /// Enters before it checks the lease: either the body sees a shutdown, or the shutdown sees the
 /// body.
 fn enter(calls: &Arc<InnerCalls>, body: &Body) -> Result<Entered, LockError> {
-    let (entered, lease, now) = (calls.enter(), &body.lease, Instant::now());
-    if !(body.outlasts_shutdown && lease.is_valid(now)) {
+    let entered = calls.enter();
+
+    let lease = &body.lease;
+    let now = Instant::now();
+    let ignores_shutdown = body.outlasts_shutdown && lease.is_valid(now);
+    if !ignores_shutdown {
         lease.check(now)?;
     }
+
     entered.ok_or_else(|| lease.lost_error(LostReason::Released))
 }
 
@@ -109,6 +126,7 @@ impl Drop for Reentry {
     fn drop(&mut self) {
         let held = (self.turn.take(), self.entered.take());
         self.body.inner_calls().end(|| Box::new(held));
+
         // Wakes any remaining inner calls of this body, so that they are cancelled.
         if Arc::strong_count(self.body.inner_calls()) > 1 {
             self.body.lease.wake_bodies();

@@ -92,11 +92,14 @@ impl Renewer {
     /// Sets a lease's timer, in place of its earlier one.
     fn enter_for(&self, lease: &Arc<Lease>, due: Instant) {
         let mut renewal = lease.renewal.lock();
-        if let Some(timer) = renewal.timer {
+        if let Some(timer) = renewal.timer.take() {
             self.timers.remove(timer);
         }
-        renewal.timer = (!renewal.has_left).then(|| self.timers.insert(due, Arc::clone(lease)));
+        if !renewal.has_left {
+            renewal.timer = Some(self.timers.insert(due, Arc::clone(lease)));
+        }
         drop(renewal);
+
         // Read after the timer is set, because `close` sets the flag before it reads the timers.
         if self.closed.load(Ordering::SeqCst) {
             self.drain(lease);
@@ -112,6 +115,7 @@ impl Renewer {
         }
         let timer = renewal.timer.take();
         drop(renewal);
+
         if let Some(timer) = timer {
             self.timers.remove(timer);
         }
@@ -124,11 +128,13 @@ impl Renewer {
     pub(crate) async fn run(self: Arc<Self>) {
         #[cfg(feature = "metrics")]
         {
-            let (counts, renewer) = (Arc::clone(&self.counts), Arc::clone(&self));
+            let counts = Arc::clone(&self.counts);
+            let renewer = Arc::clone(&self);
             self.driver.spawn_background(crate::telemetry::holders::sample(counts, move || {
                 renewer.timers.to_vec()
             }));
         }
+
         loop {
             let mut leases = self.timers.due().await;
             leases.retain(|lease| self.on_timer(lease));
@@ -160,11 +166,13 @@ impl Renewer {
             }
             return false;
         }
+
         if Instant::now() < next_due(lease) && !lease.renewal.lock().needs_check {
             // The holder has extended the lease.
             self.enter(lease);
             return false;
         }
+
         // The lease keeps a timer for its deadline, through which `close` also finds it.
         self.enter_for(lease, lease.deadline());
         true
@@ -179,29 +187,42 @@ impl Renewer {
     }
 
     fn send(self: &Arc<Self>, leases: &[Arc<Lease>]) {
-        let of = |lane| leases.iter().filter(move |lease| lease.settings.lane == lane).cloned();
-        let exclusive: Vec<_> = of(Lane::Exclusive).collect();
-        let batches = exclusive.chunks(self.store.status().leases_per_request).map(<[_]>::to_vec);
-        let batches = batches.chain(by_share(of(Lane::Read)));
-        let permits = by_key(of(Lane::Permit)).map(|due| self.with_other_permits(due));
-        batches.chain(permits).for_each(|batch| self.spawn_extension(batch));
+        let in_lane =
+            |lane| leases.iter().filter(move |lease| lease.settings.lane == lane).cloned();
+        let exclusive: Vec<_> = in_lane(Lane::Exclusive).collect();
+        let batch_size = self.store.status().leases_per_request;
+        let shares = by_share(in_lane(Lane::Read));
+        let permits = by_key(in_lane(Lane::Permit));
+
+        for batch in exclusive.chunks(batch_size) {
+            self.spawn_extension(batch.to_vec());
+        }
+        for readers in shares {
+            self.spawn_extension(readers);
+        }
+        for due in permits {
+            self.spawn_extension(self.with_other_permits(due));
+        }
     }
 
     /// Adds the permits of the same key that would become due before these are due again. Each
     /// request rewrites the record of all permits, so they are renewed together.
     fn with_other_permits(&self, mut due: Vec<Arc<Lease>>) -> Vec<Arc<Lease>> {
-        let (key, again) = (due[0].key.clone(), Instant::now() + due[0].settings.expire / 3);
+        let key = due[0].key.clone();
+        let next_renewal = Instant::now() + due[0].settings.expire / 3;
+
         for lease in self.queues.leases(&key, Lane::Permit) {
             // A lease without a timer has not reached its caller yet, or has left it. A timer at
             // the deadline means that the lease is being renewed already, or never will be.
             let timer = lease.renewal.lock().timer;
             let awaits_renewal =
-                timer.is_some_and(|(due, _)| due < lease.deadline() && due <= again);
+                timer.is_some_and(|(due, _)| due < lease.deadline() && due <= next_renewal);
             if awaits_renewal && lease.state().is_active() && is_renewed(&lease) {
                 self.enter_for(&lease, lease.deadline());
                 due.push(lease);
             }
         }
+
         due
     }
 
@@ -215,18 +236,23 @@ impl Renewer {
     async fn extend(self: &Arc<Self>, leases: &[Arc<Lease>]) {
         let now = Instant::now();
         let extensions: Vec<_> = leases.iter().map(|lease| extension(lease, now)).collect();
-        let (mut soonest, mut latest) = (self.attempt, now);
+
+        let mut soonest = self.attempt;
+        let mut latest = now;
         for (lease, extension) in leases.iter().zip(&extensions) {
             soonest = attempt(soonest, lease.settings.expire);
             latest = latest.max(lease.deadline());
             lease.before_extension(now + soonest, extension.expire);
         }
+
         let on_overdue = |error: &BackendError| self.retry_later(leases, error);
         let deadline =
             Deadline { overdue: now + soonest, on_overdue: &on_overdue, give_up: latest };
+
         // The readers of a batch have one share, so the longest extension serves all.
         let longest = extensions.iter().max_by_key(|extension| extension.expire);
         let shared = longest.filter(|longest| longest.token.lane() == Lane::Read);
+
         match self.store.extend(shared.map_or(&extensions, slice::from_ref), deadline).await {
             Ok((sent_at, kept)) => {
                 let kept = kept.into_iter().cycle();
@@ -240,8 +266,9 @@ impl Renewer {
                 if !error.is_transient()
                     && leases.iter().any(|lease| lease.key != leases[0].key) =>
             {
-                let halves = leases.chunks(leases.len().div_ceil(2));
-                halves.for_each(|half| self.spawn_extension(half.to_vec()));
+                for half in leases.chunks(leases.len().div_ceil(2)) {
+                    self.spawn_extension(half.to_vec());
+                }
             }
             Err(error) => self.retry_later(leases, &error),
         }
@@ -259,10 +286,12 @@ impl Renewer {
         for (lease, extension) in leases.iter().zip(&extensions) {
             lease.before_extension(give_up, extension.expire);
         }
+
         let (sent_at, kept) = self.store.extend(&extensions, Deadline::at(give_up)).await?;
         for ((lease, extension), kept) in leases.iter().zip(&extensions).zip(kept) {
             self.extended(lease, extension, sent_at, kept);
         }
+
         Ok(())
     }
 
@@ -279,9 +308,12 @@ impl Renewer {
                 if lease.settings.renew {
                     self.counts.renewed(&lease.key, true);
                 }
+
                 let mut renewal = lease.renewal.lock();
-                (renewal.is_failing, renewal.needs_check) = (false, false);
+                renewal.is_failing = false;
+                renewal.needs_check = false;
                 drop(renewal);
+
                 warn_of_long_hold(lease, sent_at);
                 if lease.state().is_active() {
                     self.enter(lease);
@@ -300,6 +332,7 @@ impl Renewer {
             if !lease.state_at(now).is_active() {
                 continue;
             }
+
             let expire = lease.settings.expire;
             let pause = match error.is_transient() {
                 true => (expire / 20).clamp(Duration::from_millis(5), Duration::from_millis(250)),
@@ -308,9 +341,11 @@ impl Renewer {
                 false => (expire / 6).min(Duration::from_secs(2)),
             };
             self.enter_for(lease, (now + pause).min(lease.deadline()));
+
             if !lease.settings.renew {
                 continue;
             }
+
             self.counts.renewed(&lease.key, false);
             let was_failing = mem::replace(&mut lease.renewal.lock().is_failing, true);
             if !was_failing {
@@ -327,8 +362,17 @@ impl Renewer {
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         let leases = self.timers.take_all();
-        let lost = leases.iter().filter(|lease| self.drain(lease)).count();
-        leases.iter().for_each(|lease| self.enter(lease));
+
+        let mut lost = 0_usize;
+        for lease in &leases {
+            if self.drain(lease) {
+                lost += 1;
+            }
+        }
+        for lease in &leases {
+            self.enter(lease);
+        }
+
         if lost > 0 {
             log::warn!(warning = warning::LOCK_LOST, lost, "locks lost: {}", LostReason::ShutDown);
         }
@@ -339,6 +383,7 @@ impl Renewer {
         if mem::replace(&mut lease.renewal.lock().is_awaited, true) {
             return false;
         }
+
         let is_notified = lease.drain();
         self.draining.lock().push(Arc::clone(lease));
         is_notified
@@ -364,7 +409,9 @@ impl Renewer {
 
 fn by_key(leases: impl Iterator<Item = Arc<Lease>>) -> impl Iterator<Item = Vec<Arc<Lease>>> {
     let mut by_key = HashMap::<LockKey, Vec<_>>::default();
-    leases.for_each(|lease| by_key.entry(lease.key.clone()).or_default().push(lease));
+    for lease in leases {
+        by_key.entry(lease.key.clone()).or_default().push(lease);
+    }
     by_key.into_values()
 }
 
@@ -386,11 +433,14 @@ fn is_renewed(lease: &Lease) -> bool {
 /// The time of a lease's next timer. Renewal starts after a third of the lease, which leaves time
 /// for several retries.
 fn next_due(lease: &Lease) -> Instant {
-    let (deadline, expire) = (lease.deadline(), lease.settings.expire);
+    let deadline = lease.deadline();
     if !is_renewed(lease) {
         return deadline;
     }
-    deadline - (expire / 3 * 2).saturating_sub(drift(expire))
+
+    let expire = lease.settings.expire;
+    let time_for_retries = (expire / 3 * 2).saturating_sub(drift(expire));
+    deadline - time_for_retries
 }
 
 fn full_extension(lease: &Lease, now: Instant) -> Extension {
@@ -408,12 +458,15 @@ fn extension(lease: &Lease, now: Instant) -> Extension {
 }
 
 fn warn_of_long_hold(lease: &Lease, now: Instant) {
-    let (held, span) = (now - lease.acquired(), lease.settings.expire.saturating_mul(LONG_HOLD));
+    let held = now - lease.acquired();
+    let span = lease.settings.expire.saturating_mul(LONG_HOLD);
     let spans = u32::try_from(held.as_nanos() / span.as_nanos().max(1)).unwrap_or(u32::MAX);
+
     let mut renewal = lease.renewal.lock();
     let is_due = renewal.long_holds < spans;
     renewal.long_holds = renewal.long_holds.max(spans);
     drop(renewal);
+
     if is_due && lease.settings.max_hold.is_none() && !lease.settings.is_term {
         log::warn!(
             warning = warning::LONG_HOLD, key = %lease.key, fence = lease.fence(), ?held,

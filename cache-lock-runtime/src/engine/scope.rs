@@ -119,10 +119,12 @@ pub(crate) fn enclosing() -> Vec<Body> {
     let mut bodies: Vec<_> =
         task_stack::read(&FRAMES, |frames| frames.filter_map(Frame::body).cloned().collect());
     bodies.reverse();
-    // A body records its end only if its calls exist by then.
+
+    // Creates each body's `InnerCalls` now, since a body records its end only if they exist.
     for body in &bodies {
         body.inner_calls();
     }
+
     bodies
 }
 
@@ -141,6 +143,7 @@ pub(crate) fn enclosing_keys(manager: u64) -> Vec<LockKey> {
         for Body { lease, .. } in bodies.filter(|body| body.lease.manager == manager) {
             keys.push(lease.key.clone());
         }
+
         keys.reverse();
         // A reentrant body repeats a key.
         keys.dedup();

@@ -42,7 +42,7 @@ struct Watchdog {
     leadership: Arc<Leadership>,
     driver: Arc<Driver>,
     task: Mutex<Waker>,
-    /// It runs from a wake-up to the next poll.
+    /// Set from a wake-up until the next poll.
     alarm: Mutex<Option<Alarm>>,
 }
 
@@ -60,10 +60,12 @@ impl Wake for OnWake {
     fn wake(self: Arc<Self>) {
         let Some(watchdog) = self.0.upgrade() else { return };
 
-        watchdog.alarm.lock().get_or_insert_with(|| {
+        let mut alarm = watchdog.alarm.lock();
+        if alarm.is_none() {
             let on_alarm = Arc::new(OnAlarm(Weak::clone(&self.0)));
-            watchdog.driver.wake_at(Instant::now() + LEAD_TIMEOUT, on_alarm.into())
-        });
+            *alarm = Some(watchdog.driver.wake_at(Instant::now() + LEAD_TIMEOUT, on_alarm.into()));
+        }
+        drop(alarm);
 
         let task = watchdog.task.lock().clone();
         task.wake();

@@ -65,7 +65,9 @@ impl KeyEntry {
 
     /// Resets an entry that has left the map, and so is idle, for another key.
     fn reset(&mut self, HashedKey { hash, key, lane }: HashedKey) {
-        (self.key, self.lane, self.hash) = (key, lane, hash);
+        self.key = key;
+        self.lane = lane;
+        self.hash = hash;
         self.state.get_mut().queue.reset();
         *self.gone.get_mut() = false;
     }
@@ -121,6 +123,7 @@ fn new_entry(spare: Option<Arc<KeyEntry>>, key: HashedKey) -> Arc<KeyEntry> {
         free.reset(key);
         return spare;
     }
+
     Arc::new(KeyEntry::new(key))
 }
 
@@ -141,6 +144,7 @@ impl KeyMap {
     pub(super) fn get_or_insert(&self, key: &LockKey, lane: Lane) -> Arc<KeyEntry> {
         let key = self.hashed(key, lane);
         let Shard { entries, spare } = &mut *self.shard(key.hash);
+
         match entries.entry(key) {
             Entry::Occupied(place) if !place.get().is_removed() => Arc::clone(place.get()),
             place => {
@@ -154,14 +158,17 @@ impl KeyMap {
     pub(super) fn remove(&self, gone: &Arc<KeyEntry>) {
         let key = HashedKey { hash: gone.hash, key: gone.key.clone(), lane: gone.lane };
         let mut shard = self.shard(gone.hash);
+
         // A caller that arrived meanwhile may have inserted a new entry.
         if let Entry::Occupied(place) = shard.entries.entry(key)
             && Arc::ptr_eq(place.get(), gone)
         {
             shard.spare = Some(place.remove());
         }
-        let (room, len) = (shard.entries.capacity(), shard.entries.len());
-        if room > ROOM && room / 8 > len {
+
+        let capacity = shard.entries.capacity();
+        let len = shard.entries.len();
+        if capacity > ROOM && capacity / 8 > len {
             shard.entries.shrink_to(len * 2);
         }
     }

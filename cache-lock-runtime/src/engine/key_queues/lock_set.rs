@@ -23,14 +23,17 @@ impl KeyQueues {
         now: Instant,
         waiter: impl Fn() -> Waiter,
     ) -> Vec<Wait<'_>> {
-        let (mut waits, mut together) = (Vec::with_capacity(keys.len()), Vec::new());
+        let mut waits = Vec::with_capacity(keys.len());
+        let mut together = Vec::new();
         let mut token = None;
+
         for key in keys {
             let waiter = Arc::new(waiter());
             if !waiter.settings.retain.is_zero() {
                 // A lease is retained only while demands can arrive.
                 self.store.watch(key);
             }
+
             let ((entry, shares_token), acquisition) =
                 self.with_entry(key, Lane::Exclusive, |entry, state| {
                     self.decide(entry, state, now, |machine| {
@@ -38,24 +41,28 @@ impl KeyQueues {
                             machine.effects.wake.extend(waiter.resolve(Err(Refusal::ShutDown)));
                             return (Arc::clone(entry), false);
                         }
+
                         let shares_token = machine.join_set(&waiter, &mut token);
                         self.respond_locally(machine);
                         machine.on_poll(&waiter);
                         (Arc::clone(entry), shares_token)
                     })
                 });
+
             match acquisition {
                 Some(acquisition) if shares_token => together.push(acquisition),
                 Some(acquisition) => self.store.acquire(&[acquisition]),
                 None => {}
             }
-            let (is_refused, must_yield) =
-                (waiter.is_refused(), waits.is_empty() && !waiter.is_resolved());
+
+            let is_refused = waiter.is_refused();
+            let must_yield = waits.is_empty() && !waiter.is_resolved();
             waits.push(Wait::new(self, entry, waiter, must_yield));
             if is_refused {
                 break;
             }
         }
+
         self.store.acquire(&together);
         waits
     }

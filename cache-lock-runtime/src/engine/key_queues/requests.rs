@@ -62,12 +62,15 @@ impl Release for KeyRelease {
 
     fn failed(&self, error: &BackendError) {
         let caller = self.caller.lock().take();
-        caller.into_iter().for_each(|caller| caller.put(Err(error.clone())));
+        if let Some(caller) = caller {
+            caller.put(Err(error.clone()));
+        }
     }
 
     fn complete(&self, outcome: Option<ReleaseOutcome>) {
         let was_passed_on =
             !self.queues.apply(&self.entry, |machine| machine.on_released(&self.request.token));
+
         let released = match outcome {
             // The pass for a caller that arrived meanwhile released the token first.
             Some(ReleaseOutcome::AlreadyExpired) if was_passed_on && self.request.in_time => {
@@ -76,6 +79,7 @@ impl Release for KeyRelease {
             Some(outcome) => outcome,
             None => return,
         };
+
         let caller = self.caller.lock().take();
         match caller {
             Some(caller) => caller.put(Ok(released)),
@@ -94,11 +98,14 @@ impl KeyQueues {
         check: Extension,
         now: Instant,
     ) {
-        let (queues, entry) = (Arc::clone(self), Arc::clone(entry));
+        let queues = Arc::clone(self);
+        let entry = Arc::clone(entry);
+
         self.driver.spawn(async move {
             let deadline = Deadline::at(now + attempt(queues.attempt, check.expire));
             let result = queues.store.extend(slice::from_ref(&check), deadline).await;
             let result = result.map(|(sent_at, extended)| (sent_at, extended[0]));
+
             if matches!(result, Ok((_, Extended::Gone))) {
                 queues.record_is_gone(&check.key, &check.token);
             }
@@ -111,6 +118,7 @@ impl KeyQueues {
     pub(super) fn verify(self: &Arc<Self>, key: &LockKey, token: OwnerToken) {
         let queues = Arc::clone(self);
         let check = [Extension { key: key.clone(), token, expire: Duration::from_millis(1) }];
+
         self.driver.spawn(async move {
             let deadline = Deadline::at(Instant::now() + queues.attempt);
             let result = queues.store.extend(&check, deadline).await;
@@ -135,8 +143,12 @@ impl KeyQueues {
         request: ReleaseRequest,
         caller: Option<Arc<ReleaseSlot>>,
     ) -> Arc<dyn Release> {
-        let (queues, entry, _running) =
-            (Arc::clone(self), Arc::clone(entry), self.driver.running());
-        Arc::new(KeyRelease { queues, entry, request, caller: Mutex::new(caller), _running })
+        Arc::new(KeyRelease {
+            queues: Arc::clone(self),
+            entry: Arc::clone(entry),
+            request,
+            caller: Mutex::new(caller),
+            _running: self.driver.running(),
+        })
     }
 }

@@ -13,14 +13,16 @@ fn key() -> LockKey {
 }
 
 fn waiter() -> Waiter {
-    let (timeout, expire) = (Duration::from_secs(50), Duration::from_secs(3600));
+    let timeout = Duration::from_secs(50);
+    let expire = Duration::from_secs(3600);
     let settings = Settings { renew: false, ..Settings::of(timeout, expire) };
     let end = Instant::now() + settings.timeout;
     Waiter::new(settings, end, end)
 }
 
 fn queues() -> Arc<KeyQueues> {
-    let (store, tokens) = (MemoryStore::new().into_backend(), Arc::new(TokenSource::local()));
+    let store = MemoryStore::new().into_backend();
+    let tokens = Arc::new(TokenSource::local());
     let counts = Arc::new(Counts::new());
     let attempt = Duration::from_secs(1);
     Arc::new(KeyQueues::new(1, &store, Arc::new(Driver::new()), tokens, counts, attempt))
@@ -31,6 +33,7 @@ fn entry_that_is_gone_is_not_handed_out() {
     let keys = KeyMap::default();
     let gone = keys.get_or_insert(&key(), Lane::Exclusive);
     assert!(Arc::ptr_eq(&gone, &keys.get_or_insert(&key(), Lane::Exclusive)));
+
     assert!(gone.remove());
     assert!(!Arc::ptr_eq(&gone, &keys.get_or_insert(&key(), Lane::Exclusive)));
 }
@@ -40,9 +43,11 @@ fn removal_leaves_the_entry_of_a_later_caller() {
     let keys = KeyMap::default();
     let gone = keys.get_or_insert(&key(), Lane::Exclusive);
     assert!(gone.remove());
+
     let later = keys.get_or_insert(&key(), Lane::Exclusive);
     keys.remove(&gone);
     assert!(keys.get(&key(), Lane::Exclusive).is_some_and(|entry| Arc::ptr_eq(&entry, &later)));
+
     assert!(later.remove());
     keys.remove(&later);
     assert_eq!(keys.len(), 0);
@@ -54,6 +59,7 @@ fn caller_whose_entry_goes_gets_another() {
     let queues = queues();
     let gone = queues.keys.get_or_insert(&key(), Lane::Exclusive);
     let locked = gone.lock();
+
     let caller = thread::spawn({
         let queues = Arc::clone(&queues);
         move || {
@@ -63,12 +69,14 @@ fn caller_whose_entry_goes_gets_another() {
             acquired.entry
         }
     });
+
     // Lets the caller block on the entry's mutex. If it has not got that far, the test proves
     // nothing.
     thread::sleep(Duration::from_millis(100));
     assert!(gone.remove());
     drop(locked);
     queues.keys.remove(&gone);
+
     assert!(!Arc::ptr_eq(&caller.join().expect("no panic"), &gone));
     assert_eq!(queues.len(), 0);
 }
@@ -80,6 +88,7 @@ fn late_event_does_not_turn_time_of_key_back() {
     let _held = queues.acquire(&key(), waiter(), Instant::now()).at_once().expect("it is free");
     let time =
         |now| queues.apply_to_key(&key(), Lane::Exclusive, now, |_, machine| machine.env.now);
+
     let now = Instant::now();
     assert_eq!([time(now), time(now - Duration::from_secs(1))], [now, now]);
 }
@@ -89,6 +98,7 @@ fn late_event_does_not_turn_time_of_key_back() {
 fn caller_that_joins_closed_queues_is_refused() {
     let queues = queues();
     queues.close();
+
     let mut context = Context::from_waker(Waker::noop());
     let mut acquire = queues.acquire(&key(), waiter(), Instant::now());
     assert!(acquire.at_once().is_none());

@@ -20,6 +20,7 @@ impl KeyQueues {
             lease.settings.expire,
             lease.expires_by().max(until),
         );
+
         self.store.release(&[Arc::new(TakeBack {
             queues: Arc::clone(self),
             key: lease.key.clone(),

@@ -41,7 +41,11 @@ impl<'a> Wait<'a> {
     /// Returns the lock if the caller got it without waiting.
     #[inline]
     pub(crate) fn at_once(&mut self) -> Option<Acquired> {
-        let lease = self.waiter.as_ref().filter(|_| !self.must_yield)?.take_handed()?;
+        if self.must_yield {
+            return None;
+        }
+
+        let lease = self.waiter.as_ref()?.take_handed()?;
         self.waiter = None;
         Some(Acquired { lease, entry: Arc::clone(&self.entry) })
     }
@@ -53,6 +57,7 @@ impl Future for Wait<'_> {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<Acquired, Refusal>> {
         let Self { queues, entry, waiter, sleep, must_yield } = self.get_mut();
         let Some(waiting) = waiter.as_ref() else { return Poll::Pending };
+
         let yields = mem::take(must_yield);
         let polled = if yields {
             waiting.wake_when_resolved(context);
@@ -60,6 +65,7 @@ impl Future for Wait<'_> {
         } else {
             waiting.poll_outcome(context)
         };
+
         let outcome = match polled {
             Poll::Ready(outcome) => outcome,
             Poll::Pending => match poll_deadlines(queues, entry, waiting, sleep, context) {
@@ -74,6 +80,7 @@ impl Future for Wait<'_> {
                 Poll::Pending => return Poll::Pending,
             },
         };
+
         *waiter = None;
         let acquired = |lease| Acquired { lease, entry: Arc::clone(entry) };
         Poll::Ready(outcome.map(acquired))
@@ -92,14 +99,17 @@ fn poll_deadlines<'a>(
         let now = Instant::now();
         let times = [waiter.last_try(), waiter.wait_deadline];
         let due = times.into_iter().find(|time| now < *time).unwrap_or(waiter.response_deadline);
+
         if (waiter.last_try()..waiter.response_deadline).contains(&now) {
             queues.apply(entry, |machine| machine.retry_before_timeout(waiter));
         }
-        if now >= waiter.wait_deadline
-            && let Some(refusal) = queues.apply(entry, |machine| machine.give_up(waiter))
-        {
-            return Poll::Ready(refusal);
+        if now >= waiter.wait_deadline {
+            let refusal = queues.apply(entry, |machine| machine.give_up(waiter));
+            if let Some(refusal) = refusal {
+                return Poll::Ready(refusal);
+            }
         }
+
         let (timer, _) = match sleep {
             Some(sleep) if sleep.1 == due => sleep,
             _ => sleep.insert((queues.driver.sleep_until(due), due)),

@@ -6,7 +6,8 @@ fn keys(texts: &[&str]) -> Vec<LockKey> {
 
 /// Returns the earlier nesting that a caller conflicts with.
 fn conflict(order: &LockOrder, held: &[&str], wanted: &[&str]) -> Option<String> {
-    let (held, wanted) = (keys(held), keys(wanted));
+    let held = keys(held);
+    let wanted = keys(wanted);
     let (conflicts, _) = order.record(&held, &wanted);
     conflicts.first().map(|(_, outer, inner)| format!("{inner} in {outer}"))
 }
@@ -45,7 +46,9 @@ fn set_orders_its_prefixes_as_text() {
 
 #[test]
 fn set_orders_keys_of_several_parts_as_text() {
-    let (order, seat) = (LockOrder::new(false), |row: u32| LockKey::new("seat").part((row, 1)));
+    let order = LockOrder::new(false);
+    let seat = |row: u32| LockKey::new("seat").part((row, 1));
+
     assert_eq!(conflict(&order, &[], &["seat:1:1", "seat:2:1"]), None);
     assert!(order.record(&[seat(10)], &[seat(9)]).0.is_empty());
     assert_eq!(order.record(&[seat(9)], &[seat(10)]).0.len(), 1);
@@ -72,8 +75,10 @@ fn lock_around_both_makes_their_order_safe() {
 #[test]
 fn check_is_linear_in_the_number_of_locks() {
     let many = |prefix| (0..100_000).map(|id| LockKey::new(prefix).part(id)).collect::<Vec<_>>();
-    let (order, mut inner) = (LockOrder::new(false), many("user"));
+    let order = LockOrder::new(false);
+    let mut inner = many("user");
     inner.sort();
+
     let (done, is_done) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         order.check(&[], &keys(&["item:1", "item:2"]));
@@ -81,6 +86,7 @@ fn check_is_linear_in_the_number_of_locks() {
         order.check(&many("item"), &inner);
         done.send(())
     });
+
     is_done.recv_timeout(std::time::Duration::from_secs(60)).expect("it does not hang");
 }
 
@@ -90,6 +96,7 @@ fn memory_is_bounded() {
     for user in 0..2 * MAX_PAIRS {
         assert_eq!(opposite(&order, &format!("user:{user}:day"), "job"), None);
     }
+
     let tables = order.tables.lock();
     assert_eq!((tables.groups.0.len(), tables.prefixes.0.len()), (MAX_PAIRS, 1));
 }
