@@ -38,6 +38,7 @@ impl Capabilities {
         let Some(longest) = self.longest_lease.filter(|longest| value > *longest) else {
             return Ok(());
         };
+
         let limit =
             "shorten the lease, which is renewed anyway, or raise `restart_wait` in all processes";
         let restart_wait_ms = u32::try_from(longest.as_millis()).ok().and_then(NonZeroU32::new);

@@ -41,8 +41,8 @@ pub(crate) struct Parcel<'a> {
 pub(crate) enum Joined {
     AsMember,
     AsLeader,
-    /// Nothing was posted, because the request has not named the open group. That is this one, if
-    /// there is any.
+    /// Nothing was posted, because the request did not name the open group. Contains the ID of the
+    /// open group, if there is one.
     TryAgain(Option<String>),
 }
 

@@ -105,7 +105,9 @@ impl MemoryStore {
     }
 
     pub(crate) fn acquire(&self, request: &AcquireRequest) -> AcquireResponse {
-        let (now, mut records) = (Instant::now(), self.records.lock());
+        let now = Instant::now();
+        let mut records = self.records.lock();
+
         let mut response = self.decide(&mut records, request, now);
         records.waiting.update(request, &mut response, now);
         response
@@ -121,6 +123,7 @@ impl MemoryStore {
         if let Some(response) = records.acquire_among_shares(request, &self.label, now) {
             return response;
         }
+
         let entry = records.by_key.entry(key.clone());
         if let Entry::Occupied(entry) = &entry
             && let record = entry.get()
@@ -140,6 +143,7 @@ impl MemoryStore {
                 cause: Contention::Holder,
             };
         }
+
         let yields = matches!(kind, RequestKind::Pass(old) if old.yields);
         if yields || records.waiting.is_behind(request, now) {
             if let Entry::Occupied(entry) = entry {
@@ -147,14 +151,13 @@ impl MemoryStore {
             }
             return if yields { AcquireResponse::Free { listed: false } } else { fair::reserved() };
         }
+
         if token.lane().is_shared() {
             records.by_key.remove(key);
-            return records.shared.entry(key.clone()).or_default().acquire(
-                request,
-                &self.label,
-                now,
-            );
+            let shares = records.shared.entry(key.clone()).or_default();
+            return shares.acquire(request, &self.label, now);
         }
+
         entry.insert_entry(self.lock_record(token, now + *expire));
         AcquireResponse::Acquired {
             fencing_tokens: records.reserve(*block),
@@ -171,28 +174,26 @@ impl MemoryStore {
     pub(crate) fn extend(&self, leases: &[Extension]) -> (Instant, Vec<Extended>) {
         let now = Instant::now();
         let mut records = self.records.lock();
-        let kept = leases.iter().map(|lease| match records.by_key.get_mut(&lease.key) {
-            Some(record) if record.token.as_ref() == Some(&lease.token) && now < record.ends => {
-                record.ends = record.ends.max(now + lease.expire);
-                Extended::Held
-            }
-            _ => records
-                .with_shares(&lease.key, now, |shares| {
-                    shares.extend(&lease.token, now + lease.expire)
-                })
-                .unwrap_or(Extended::Gone),
-        });
-        (now, kept.collect())
+
+        let mut results = Vec::with_capacity(leases.len());
+        for lease in leases {
+            results.push(records.extend(lease, now));
+        }
+
+        (now, results)
     }
 
     pub(crate) fn release(&self, key: &LockKey, request: &ReleaseRequest) -> ReleaseOutcome {
         let ReleaseRequest { token, keeps, unkeeps, .. } = request;
         let now = Instant::now();
         let mut records = self.records.lock();
+
         records.waiting.leave(key, token);
-        if records.with_shares(key, now, |shares| shares.remove(token)) == Some(true) {
+        let had_share = records.with_shares(key, now, |shares| shares.remove(token));
+        if had_share == Some(true) {
             return ReleaseOutcome::Released;
         }
+
         match records.by_key.entry(key.clone()) {
             Entry::Occupied(mut record) if record.get().token.as_ref() == Some(token) => {
                 let in_time = now < record.get().ends;
@@ -200,7 +201,8 @@ impl MemoryStore {
                     Some(ends) if in_time && now < *ends => {
                         let ends = *ends;
                         let record = record.get_mut();
-                        (record.token, record.ends) = (None, ends);
+                        record.token = None;
+                        record.ends = ends;
                         records.kept.insert((ends, key.clone()));
                         records.drop_kept();
                     }
@@ -226,6 +228,7 @@ impl MemoryStore {
         if let Some(found) = records.with_shares(key, now, |shares| shares.found(now)) {
             return found;
         }
+
         let record = records.by_key.get(key).filter(|record| now < record.ends)?;
         Some(FoundRecord {
             token: record.name().into_bytes(),
@@ -242,11 +245,15 @@ impl MemoryStore {
         let holders: Vec<_> = if token == shares::NAME {
             records.shared.remove(key)?.into_tokens().collect()
         } else {
-            records.by_key.get(key).filter(|record| record.name().as_bytes() == token)?;
+            let record = records.by_key.get(key)?;
+            if record.name().as_bytes() != token {
+                return None;
+            }
             records.by_key.remove(key)?.token.into_iter().collect()
         };
         let fence = records.reserve(1).take();
         drop(records);
+
         self.report_loss(key, holders);
         fence
     }
@@ -259,12 +266,15 @@ impl MemoryStore {
         let Adoption { key, ticket, token, expire } = adoption;
         let now = Instant::now();
         let mut records = self.records.lock();
+
         let record = records.by_key.get_mut(key)?;
         if now >= record.ends || record.name() != **ticket {
             return None;
         }
+
         *record = self.lock_record(token, now + *expire);
-        Some((records.reserve(1).take()?, now))
+        let fence = records.reserve(1).take()?;
+        Some((fence, now))
     }
 }
 
@@ -276,6 +286,20 @@ impl LockRecord {
 }
 
 impl Records {
+    fn extend(&mut self, lease: &Extension, now: Instant) -> Extended {
+        let until = now + lease.expire;
+        if let Some(record) = self.by_key.get_mut(&lease.key)
+            && record.token.as_ref() == Some(&lease.token)
+            && now < record.ends
+        {
+            record.ends = record.ends.max(until);
+            return Extended::Held;
+        }
+
+        self.with_shares(&lease.key, now, |shares| shares.extend(&lease.token, until))
+            .unwrap_or(Extended::Gone)
+    }
+
     /// Changes the shares of a key, if it has any.
     fn with_shares<R>(
         &mut self,
@@ -286,6 +310,7 @@ impl Records {
         let shares = self.shared.get_mut(key)?;
         shares.drop_expired(now);
         let result = change(shares);
+
         if shares.is_unused() {
             self.shared.remove(key);
         }
@@ -308,6 +333,7 @@ impl Records {
                 *shares = Shares::default();
                 return None;
             }
+
             Some(shares.refuse_writer(request, now))
         })?
     }
@@ -315,9 +341,9 @@ impl Records {
     /// Removes the expired records of kept locks, since no request may ever touch those keys again.
     fn drop_kept(&mut self) {
         let now = Instant::now();
-        while self.kept.first().is_some_and(|(ends, _)| *ends <= now)
-            && let Some((ends, key)) = self.kept.pop_first()
-        {
+        while self.kept.first().is_some_and(|(ends, _)| *ends <= now) {
+            let Some((ends, key)) = self.kept.pop_first() else { break };
+
             // A record with another expiry belongs to a later holder.
             if self.by_key.get(&key).is_some_and(|record| record.ends == ends) {
                 self.by_key.remove(&key);
@@ -331,11 +357,14 @@ impl Records {
         if block == 0 {
             return TokenRange::NONE;
         }
+
         let time = i64::try_from(clock::since_epoch().as_micros()).unwrap_or(0);
         let next = self.last_fence + 1;
         let high = time.max(next);
-        let first = self.last_fence == 0;
-        let low = if first { high } else { next.max(high - i64::from(block) + 1) };
+        let is_first = self.last_fence == 0;
+        let block_start = high - i64::from(block) + 1;
+        let low = if is_first { high } else { next.max(block_start) };
+
         self.last_fence = high;
         TokenRange::new(low, high)
     }

@@ -30,6 +30,7 @@ pub(crate) fn wrap(backend: Backend, namespace: &Namespace) -> Backend {
     if namespace.prefix().is_empty() {
         return backend;
     }
+
     // Each field is named, so that a new part cannot bypass the namespace.
     Backend {
         store: Namespaced::new(namespace, backend.store),
@@ -59,8 +60,8 @@ impl LocalStore for Namespaced<dyn LocalStore> {
     }
 
     fn acquire_now(&self, request: &AcquireRequest) -> AcquireResponse {
-        self.inner
-            .acquire_now(&AcquireRequest { key: self.qualify(&request.key), ..request.clone() })
+        let request = AcquireRequest { key: self.qualify(&request.key), ..request.clone() };
+        self.inner.acquire_now(&request)
     }
 
     fn release_now(&self, key: &LockKey, request: &ReleaseRequest) -> ReleaseOutcome {

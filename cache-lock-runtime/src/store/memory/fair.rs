@@ -21,7 +21,7 @@ struct Member {
     polled: Instant,
 }
 
-/// The response for a free lock that is an older waiter's.
+/// The response for a free lock that is reserved for an older waiter.
 pub(super) fn reserved() -> AcquireResponse {
     AcquireResponse::Busy {
         remaining: Some(STALE_AFTER),
@@ -38,6 +38,7 @@ pub(super) fn reserved() -> AcquireResponse {
 impl WaitingLists {
     pub(super) fn is_behind(&self, request: &AcquireRequest, now: Instant) -> bool {
         let Some(arrived) = request.arrived else { return false };
+
         self.0.get(&request.key).into_iter().flatten().any(|other| {
             other.token != request.token
                 && other.arrived < arrived
@@ -54,6 +55,7 @@ impl WaitingLists {
     ) {
         self.leave(&request.key, &request.token);
         let Some(arrived) = request.arrived else { return };
+
         match response {
             AcquireResponse::Busy { listed, .. } | AcquireResponse::Free { listed }
                 if request.wait =>
@@ -62,7 +64,7 @@ impl WaitingLists {
                 self.0.entry(request.key.clone()).or_default().push(member);
                 *listed = true;
             }
-            // No demand would end the hand-overs.
+            // This store sends no demands, so it reports other waiters to limit the hand-overs.
             AcquireResponse::Acquired { others, .. } => *others = true,
             _ => {}
         }

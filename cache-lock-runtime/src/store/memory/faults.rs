@@ -67,6 +67,7 @@ impl MemoryStore {
         self.is_down.store(false, Ordering::SeqCst);
         let unsent = std::mem::take(&mut records.faults.unsent);
         drop(records);
+
         for (key, request) in unsent {
             self.release(&key, &request);
         }
@@ -93,13 +94,16 @@ impl MemoryStore {
         let key = key.into();
         let managers = self.managers();
         let names = managers.iter().map(|manager| manager.namespace.qualify(&key));
+
         for name in BTreeSet::from_iter(names.chain([key.clone()])) {
             let mut records = self.records.lock();
             let token = records.by_key.remove(&name).and_then(|record| record.token);
             let shares = records.shared.remove(&name).unwrap_or_default();
             drop(records);
+
             self.report_loss(&name, shares.into_tokens().chain(token));
         }
+
         self.tell_managers();
     }
 
@@ -112,7 +116,9 @@ impl MemoryStore {
         let holders = Vec::from_iter(holders);
         for Manager { namespace, on_loss, .. } in self.managers() {
             let Some(key) = namespace.strip(name.as_str()) else { continue };
-            holders.iter().for_each(|token| on_loss(&key, token));
+            for token in &holders {
+                on_loss(&key, token);
+            }
         }
     }
 
@@ -124,10 +130,12 @@ impl MemoryStore {
         on_loss: OnLoss,
     ) -> Self {
         let lost = Arc::new(Notify::new());
+
         let mut records = self.records.lock();
         records.faults.managers.retain(|manager| manager.lost.strong_count() > 0);
         records.faults.managers.push(Manager { lost: Arc::downgrade(&lost), namespace, on_loss });
         drop(records);
+
         Self { lost, label, ..self }
     }
 
@@ -136,11 +144,12 @@ impl MemoryStore {
     }
 
     fn tell_managers(&self) {
-        // `notify_one` stores a permit for a manager that is busy.
-        self.managers()
-            .iter()
-            .filter_map(|manager| manager.lost.upgrade())
-            .for_each(|lost| lost.notify_one());
+        for manager in &self.managers() {
+            if let Some(lost) = manager.lost.upgrade() {
+                // `notify_one` stores a permit for a manager that is busy.
+                lost.notify_one();
+            }
+        }
     }
 
     pub(crate) async fn reconnected(&self) {
@@ -167,8 +176,12 @@ impl MemoryStore {
         request: &ReleaseRequest,
     ) -> Result<ReleaseOutcome, BackendError> {
         let mut records = self.records.lock();
-        self.check().inspect_err(|_| records.faults.unsent.push((key.clone(), request.clone())))?;
+        if let Err(error) = self.check() {
+            records.faults.unsent.push((key.clone(), request.clone()));
+            return Err(error);
+        }
         drop(records);
+
         Ok(self.release(key, request))
     }
 }

@@ -39,7 +39,11 @@ impl MemoryStore {
     }
 
     fn respond<T: Send + 'static>(&self, response: impl FnOnce() -> T) -> Response<'_, T> {
-        Box::pin(ready(self.check().map(|()| response())))
+        let result = match self.check() {
+            Ok(()) => Ok(response()),
+            Err(error) => Err(error),
+        };
+        Box::pin(ready(result))
     }
 }
 
@@ -59,18 +63,26 @@ impl LocalStore for MemoryStore {
 
 impl Store for MemoryStore {
     fn acquire(&self, acquisitions: &[Arc<dyn Acquisition>]) {
-        for acquisition in acquisitions.iter().filter(|one| one.progress().begin(Instant::now())) {
-            let response = self.check().map(|()| self.acquire(acquisition.request()));
-            acquisition.complete(
-                response.map_err(|error| AcquireError { error, fate: Fate::NotExecuted }),
-            );
+        for acquisition in acquisitions {
+            if !acquisition.progress().begin(Instant::now()) {
+                continue;
+            }
+
+            let result = match self.check() {
+                Ok(()) => Ok(self.acquire(acquisition.request())),
+                Err(error) => Err(AcquireError { error, fate: Fate::NotExecuted }),
+            };
+            acquisition.complete(result);
         }
     }
 
     fn release(&self, releases: &[Arc<dyn Release>]) {
         for release in releases {
             let outcome = self.release_or_defer(release.key(), release.request());
-            release.complete(outcome.inspect_err(|error| release.failed(error)).ok());
+            if let Err(error) = &outcome {
+                release.failed(error);
+            }
+            release.complete(outcome.ok());
         }
     }
 

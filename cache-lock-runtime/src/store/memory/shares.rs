@@ -36,7 +36,9 @@ struct Share {
 impl Shares {
     pub(super) fn drop_expired(&mut self, now: Instant) {
         self.holders.retain(|share| now < share.ends);
-        self.bar.take_if(|(_, ends)| *ends <= now);
+        if self.bar.as_ref().is_some_and(|(_, ends)| *ends <= now) {
+            self.bar = None;
+        }
     }
 
     pub(super) fn is_held(&self) -> bool {
@@ -54,12 +56,16 @@ impl Shares {
         label: &Option<Label>,
         sent_at: Instant,
     ) -> AcquireResponse {
-        let share = |(token, expire): (&OwnerToken, _)| Share {
-            token: token.clone(),
-            ends: sent_at + expire,
-            label: label.clone(),
-        };
-        let count = request.tokens().take_while(|lease| self.add(share(*lease))).count();
+        let mut count = 0;
+        for (token, expire) in request.tokens() {
+            let share =
+                Share { token: token.clone(), ends: sent_at + expire, label: label.clone() };
+            if !self.add(share) {
+                break;
+            }
+            count += 1;
+        }
+
         let cause = if self.bar.is_some() { Contention::WaitingWriter } else { self.cause() };
         let busy = busy(request, false, cause);
         match (count, request.token.lane()) {
@@ -82,7 +88,10 @@ impl Shares {
         let token = &share.token;
         let is_alike = self.holders.first().is_none_or(|other| other.token.lane() == token.lane());
         let is_full = token.lane() == Lane::Permit && self.holders.len() >= token.permits().into();
-        let fits = self.remove(token) || self.bar.is_none() && is_alike && !is_full;
+
+        let had_share = self.remove(token);
+        let admits_new = self.bar.is_none() && is_alike && !is_full;
+        let fits = had_share || admits_new;
         if fits {
             self.holders.push(share);
         }
@@ -113,15 +122,22 @@ impl Shares {
         else {
             return Extended::Gone;
         };
+
         *ends = until.max(*ends);
         if self.bar.is_some() { Extended::Barred } else { Extended::Held }
     }
 
     /// Ends the token's share or bar. Returns whether it had a share.
     pub(super) fn remove(&mut self, token: &OwnerToken) -> bool {
-        self.bar.take_if(|(writer, _)| writer == token);
-        let place = self.holders.iter().position(|share| share.token == *token);
-        place.map(|place| self.holders.swap_remove(place)).is_some()
+        if self.bar.as_ref().is_some_and(|(writer, _)| writer == token) {
+            self.bar = None;
+        }
+
+        let Some(index) = self.holders.iter().position(|share| share.token == *token) else {
+            return false;
+        };
+        self.holders.swap_remove(index);
+        true
     }
 
     pub(super) fn into_tokens(self) -> impl Iterator<Item = OwnerToken> {

@@ -27,6 +27,7 @@ impl MemoryStore {
         let now = Instant::now();
         let mut records = self.records.lock();
         records.values.remove_ended(now);
+
         let (ends, text) = records.values.by_name.get(name)?;
         Some(StoredValue { text: text.as_bytes().to_vec(), remaining: *ends - now })
     }
@@ -40,13 +41,13 @@ impl MemoryStore {
     ) -> bool {
         let now = Instant::now();
         let mut records = self.records.lock();
-        let held = records.by_key.get(&name.key);
-        let held =
-            held.is_some_and(|record| record.token.as_ref() == Some(token) && now < record.ends);
-        if held {
+
+        let Some(record) = records.by_key.get(&name.key) else { return false };
+        let is_held = record.token.as_ref() == Some(token) && now < record.ends;
+        if is_held {
             records.values.insert(name, now + lifetime, text.into());
         }
-        held
+        is_held
     }
 
     /// Returns the number of recorded values that have not been removed yet. For this project's
@@ -67,9 +68,8 @@ impl Values {
     }
 
     fn remove_ended(&mut self, now: Instant) {
-        while self.ends.first().is_some_and(|(ends, _)| *ends <= now)
-            && let Some((_, name)) = self.ends.pop_first()
-        {
+        while self.ends.first().is_some_and(|(ends, _)| *ends <= now) {
+            let Some((_, name)) = self.ends.pop_first() else { break };
             self.by_name.remove(&name);
         }
     }
