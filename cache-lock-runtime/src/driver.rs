@@ -63,6 +63,7 @@ impl Driver {
             hosted: HostedTasks::new(),
             stop: Notify::new(),
         };
+
         Self {
             runtime: OnceLock::new(),
             starting: Mutex::default(),
@@ -82,6 +83,7 @@ impl Driver {
         if let Some(started) = self.runtime.get() {
             return started.check();
         }
+
         let _starting = self.starting.lock();
         if self.runtime.get().is_none() {
             let started = self.start_thread().map_err(|error| {
@@ -92,6 +94,7 @@ impl Driver {
             let _ = self.runtime.set(started);
             self.spawn_background(resident());
         }
+
         Ok(())
     }
 
@@ -127,6 +130,7 @@ impl Driver {
                 Err(error) => drop(sender.send(Err(error))),
             }
         })?;
+
         let handle = receiver.recv().map_err(|_| io::Error::other("it exited immediately"))??;
         Ok(Started { handle, fork })
     }
@@ -212,7 +216,9 @@ pub(crate) async fn race<F: Future>(
     future: F,
     other: impl Future<Output = ()>,
 ) -> Option<F::Output> {
-    let (mut future, mut other) = (pin!(future), pin!(other));
+    let mut future = pin!(future);
+    let mut other = pin!(other);
+
     std::future::poll_fn(|context| match future.as_mut().poll(context) {
         Poll::Ready(output) => Poll::Ready(Some(output)),
         Poll::Pending => other.as_mut().poll(context).map(|()| None),
@@ -228,6 +234,7 @@ impl Started {
         if !self.fork.clone().detected_fork() {
             return Ok(());
         }
+
         let message = "the process was forked after the lock manager had started; create a manager \
                        in the child, or build one with `connect_lazy` and do not use it before the \
                        fork";
@@ -241,6 +248,7 @@ impl DriverState {
         while let Some(wakers) = race(self.timers.due(), stop.as_mut()).await {
             wake_all(wakers);
         }
+
         // Tasks that are left may be waiting for a timer.
         let timers = async {
             loop {
@@ -288,6 +296,7 @@ impl Future for Sleep<'_> {
         if Instant::now() >= self.due {
             return Poll::Ready(());
         }
+
         match self.slot {
             Some(slot) => {
                 // The previous waker is dropped outside the mutex, since its drop runs code of its
@@ -297,6 +306,7 @@ impl Future for Sleep<'_> {
             }
             None => self.slot = Some(self.timers.insert(self.due, context.waker().clone())),
         }
+
         Poll::Pending
     }
 }
@@ -335,6 +345,7 @@ mod tests {
     fn panicking_waker_does_not_stop_other_timers() {
         let driver = Driver::new();
         driver.start(std::future::pending).expect("a thread");
+
         let (sender, woken) = mpsc::channel();
         let wakers = [Waker::from(Arc::new(Panics)), Waker::from(Arc::new(Notifies(sender)))];
         let mut due = Instant::now();
@@ -345,10 +356,12 @@ mod tests {
             assert!(polled.is_pending());
             sleep
         });
+
         woken.recv_timeout(Duration::from_secs(30)).expect("the driver keeps running");
         drop(sleeps);
         driver.stop();
     }
+
     /// A task that only a waker keeps alive.
     struct OwnsSleep(#[expect(dead_code, reason = "dropped")] Sleep<'static>);
 
@@ -364,15 +377,20 @@ mod tests {
             let poll = |sleep: &mut Sleep<'_>, waker: &Waker| {
                 assert!(Pin::new(sleep).poll(&mut Context::from_waker(waker)).is_pending());
             };
+
             let due = Instant::now() + Duration::from_secs(600);
-            let (mut first, mut second) = (driver.sleep_until(due), driver.sleep_until(due));
+            let mut first = driver.sleep_until(due);
+            let mut second = driver.sleep_until(due);
             poll(&mut second, Waker::noop());
+
             let last = Waker::from(Arc::new(OwnsSleep(second)));
             poll(&mut first, &last);
             drop(last);
+
             poll(&mut first, Waker::noop());
             sender.send(driver.timers()).expect("the test waits");
         });
+
         assert_eq!(done.recv_timeout(Duration::from_secs(30)), Ok(1));
     }
 }

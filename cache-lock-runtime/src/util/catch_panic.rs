@@ -7,8 +7,10 @@ use std::{
 
 /// Runs `event`, and discards its panic.
 pub(crate) fn catch_panic(event: impl FnOnce()) {
-    if let Err(panicked) = panic::catch_unwind(AssertUnwindSafe(event)) {
-        // The payload may panic again when it is dropped.
-        let _ = panic::catch_unwind(AssertUnwindSafe(|| drop(panicked))).map_err(mem::forget);
+    let Err(payload) = panic::catch_unwind(AssertUnwindSafe(event)) else { return };
+
+    // The payload may panic again when it is dropped.
+    if let Err(second_payload) = panic::catch_unwind(AssertUnwindSafe(|| drop(payload))) {
+        mem::forget(second_payload);
     }
 }

@@ -114,6 +114,7 @@ mod tests {
             let seconds: f64 = text.split(' ').next().and_then(|s| s.parse().ok()).expect("number");
             Duration::from_secs_f64(seconds)
         };
+
         let before = uptime();
         let now = Duration::from_nanos(Instant::now().as_nanos());
         let after = uptime() + Duration::from_millis(10);
@@ -128,11 +129,13 @@ mod tests {
         let Some(unshare) = test_support::unshare(&["--time", "--boottime", "86400"]) else {
             return;
         };
+
         let this_test = "util::clock::tests::counts_from_boot_like_the_kernel_does";
         let tests = std::env::current_exe().expect("a test has a file");
         let mut suspended = std::process::Command::new(unshare[0]);
         let ran = suspended.args(&unshare[1..]).arg(tests).args(["--exact", this_test]).output();
         let ran = ran.expect("unshare runs");
+
         let said = String::from_utf8_lossy(&ran.stdout);
         assert!(ran.status.success() && said.contains("1 passed"), "{said}");
     }

@@ -40,6 +40,7 @@ impl Span {
 
     pub(crate) fn enter(&self) -> EnteredSpan<'_> {
         let Some(span) = &self.0 else { return EnteredSpan(None) };
+
         let mut entered = None;
         catch_panic(|| entered = Some(span.enter()));
         if entered.is_none() {
@@ -49,6 +50,7 @@ impl Span {
                 span.with_subscriber(|(id, subscriber)| subscriber.exit(id));
             });
         }
+
         EnteredSpan(entered)
     }
 

@@ -74,6 +74,7 @@ impl Signal {
             }
             mem::take(&mut state.waiting)
         };
+
         wake_all(waiting.into_wakers());
     }
 
@@ -107,23 +108,27 @@ impl Future for Notification<'_> {
             if state.generation != self.before {
                 return Poll::Ready(());
             }
+
             // Usually the same task polls again, and its waker need not be cloned.
             let waiting = self.slot.and_then(|slot| state.waiting.get(slot));
             if waiting.is_some_and(|waker| waker.will_wake(context.waker())) {
                 return Poll::Pending;
             }
         }
+
         // Cloned and dropped outside of the mutex, since both run the user's code.
         let waker = context.waker().clone();
         let mut state = self.signal.state.lock();
         if state.generation != self.before {
             return Poll::Ready(());
         }
+
         let slot = self.slot.unwrap_or(state.serial + 1);
         state.serial = state.serial.max(slot);
         let replaced = state.waiting.insert(slot, waker);
         drop(state);
         drop(replaced);
+
         self.slot = Some(slot);
         Poll::Pending
     }
@@ -169,37 +174,46 @@ mod tests {
 
     #[test]
     fn all_are_woken_though_each_waker_panics() {
-        let (signal, counted) = (Signal::default(), Arc::new(Panics(AtomicUsize::new(0))));
+        let signal = Signal::default();
+        let counted = Arc::new(Panics(AtomicUsize::new(0)));
         let waker = Waker::from(Arc::clone(&counted));
         let mut context = Context::from_waker(&waker);
+
         let mut waiting: Vec<_> = (0..100).map(|_| Box::pin(signal.notified())).collect();
         for generation in &mut waiting {
             assert!(generation.as_mut().poll(&mut context).is_pending());
             assert!(generation.as_mut().poll(&mut context).is_pending());
         }
+
         drop(waiting.pop());
         signal.notify();
         assert_eq!(counted.0.load(Ordering::Relaxed), 99);
         assert!(
             waiting.iter_mut().all(|generation| generation.as_mut().poll(&mut context).is_ready())
         );
+
         drop(waiting);
         assert!(signal.state.lock().waiting.is_empty());
     }
 
     #[test]
     fn wakers_are_found_under_their_numbers_wherever_they_are_kept() {
-        let (signal, counted) = (Signal::default(), Arc::new(Panics(AtomicUsize::new(0))));
-        let (waker, noop) = (Waker::from(Arc::clone(&counted)), Waker::noop());
+        let signal = Signal::default();
+        let counted = Arc::new(Panics(AtomicUsize::new(0)));
+        let waker = Waker::from(Arc::clone(&counted));
+        let noop = Waker::noop();
+
         let mut waiting: Vec<_> = (0..3).map(|_| Box::pin(signal.notified())).collect();
         for generation in &mut waiting {
             assert!(generation.as_mut().poll(&mut Context::from_waker(noop)).is_pending());
         }
+
         drop(waiting.remove(0));
-        // The last of those that are left has another waker now, and the first one none.
+        // Of the two remaining notifications, the last gets a new waker and the first is dropped.
         let last = waiting[1].as_mut().poll(&mut Context::from_waker(&waker));
         assert!(last.is_pending());
         drop(waiting.remove(0));
+
         signal.notify();
         assert_eq!(counted.0.load(Ordering::Relaxed), 1);
         assert!(signal.state.lock().waiting.is_empty());
@@ -209,12 +223,15 @@ mod tests {
     fn a_signal_between_the_call_and_the_first_poll_is_not_missed() {
         let signal = Signal::default();
         signal.notify();
-        let (later, earlier) = (signal.notified(), signal.notified());
+
+        let later = signal.notified();
+        let earlier = signal.notified();
         let mut context = Context::from_waker(Waker::noop());
         assert!(
             pin!(later).poll(&mut context).is_pending(),
             "what was given before does not count"
         );
+
         signal.notify();
         assert!(pin!(earlier).poll(&mut context).is_ready());
     }

@@ -10,23 +10,30 @@ use super::{mutex::Mutex, signal::wake_all};
 
 /// Unlike a channel of tokio, it survives a waker that panics.
 #[derive(Debug)]
-pub(crate) struct Slot<T>(Mutex<(Option<T>, Option<Waker>)>);
+pub(crate) struct Slot<T>(Mutex<State<T>>);
+
+#[derive(Debug)]
+struct State<T> {
+    value: Option<T>,
+    waker: Option<Waker>,
+}
 
 impl<T> Default for Slot<T> {
     fn default() -> Self {
-        Self(Mutex::new((None, None)))
+        Self(Mutex::new(State { value: None, waker: None }))
     }
 }
 
 impl<T> Slot<T> {
     /// Replaces a value that was not taken yet.
     pub(crate) fn put(&self, value: T) {
-        let (_, waker) = mem::replace(&mut *self.0.lock(), (Some(value), None));
+        let filled = State { value: Some(value), waker: None };
+        let State { waker, .. } = mem::replace(&mut *self.0.lock(), filled);
         wake_all(waker);
     }
 
     pub(crate) fn try_take(&self) -> Option<T> {
-        self.0.lock().0.take()
+        self.0.lock().value.take()
     }
 
     /// Yields at least once, so that a loop of requests to a fast server leaves its thread to other
@@ -37,12 +44,14 @@ impl<T> Slot<T> {
             // Cloned and dropped outside of the mutex, since both run the caller's code.
             let mut waker = Some(context.waker().clone());
             let mut state = self.0.lock();
-            if let Some(value) = state.0.take_if(|_| has_yielded) {
+            let value = if has_yielded { state.value.take() } else { None };
+            if let Some(value) = value {
                 return Poll::Ready(value);
             }
+
             has_yielded = true;
-            if state.0.is_none() {
-                mem::swap(&mut state.1, &mut waker);
+            if state.value.is_none() {
+                mem::swap(&mut state.waker, &mut waker);
             } else {
                 drop(state);
                 wake_all(waker);

@@ -28,6 +28,7 @@ pub(crate) fn push<T>(
         stack.extend(values.into_iter().map(|value| (task, value)));
         stack.len() - before
     });
+
     Pushed { stack, count: count.unwrap_or(0) }
 }
 
@@ -37,7 +38,8 @@ pub(crate) fn read<T, R: Default>(
     read: impl FnOnce(&mut dyn Iterator<Item = &T>) -> R,
 ) -> R {
     let result = stack.try_with(|TaskStack(stack)| {
-        let (stack, task) = (stack.borrow(), task::try_id());
+        let stack = stack.borrow();
+        let task = task::try_id();
         read(&mut stack.iter().rev().filter(|(owner, _)| *owner == task).map(|(_, value)| value))
     });
     result.unwrap_or_default()

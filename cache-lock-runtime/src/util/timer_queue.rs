@@ -55,6 +55,44 @@ struct TimerEntries<T> {
     asleep_until: Option<Instant>,
 }
 
+impl<T> TimerEntries<T> {
+    fn take_due(&mut self, now: Instant) -> Vec<T> {
+        let mut due = Vec::new();
+        while let Some(first) = self.by_time.first_entry()
+            && first.key().0 <= now
+        {
+            due.push(first.remove());
+        }
+        due
+    }
+
+    /// Chooses and records the consumer's next wake-up. `next` is the time of the first entry.
+    fn plan_wake_up(&mut self, now: Instant, next: Instant, is_precise: bool) -> Instant {
+        let mut wake_up = next;
+
+        // The entry that woke the consumer may be gone already. Sleeping beyond its time would let
+        // each short section wake the consumer again. An empty queue still comes to rest after one
+        // more wake-up.
+        if let Some(woken_for) = self.asleep_until
+            && now + TOKIO_RESOLUTION < woken_for
+        {
+            wake_up = wake_up.min(woken_for).min(now + MAX_SLEEP);
+        }
+
+        let has_new_entries = self.seen != self.serial;
+        if has_new_entries && is_precise {
+            self.busy_until = now + BUSY_SLEEP;
+        }
+        if now + TOKIO_RESOLUTION < self.busy_until {
+            wake_up = wake_up.min(self.busy_until);
+        }
+
+        self.asleep_until = Some(wake_up);
+        self.seen = self.serial;
+        wake_up
+    }
+}
+
 impl<T> TimerQueue<T> {
     pub(crate) fn new() -> Self {
         let entries = TimerEntries {
@@ -64,8 +102,12 @@ impl<T> TimerQueue<T> {
             busy_until: Instant::from_nanos(0),
             asleep_until: None,
         };
-        let (earlier, precise) = (Notify::new(), AtomicBool::new(false));
-        Self { entries: Mutex::new(entries), earlier, precise }
+
+        Self {
+            entries: Mutex::new(entries),
+            earlier: Notify::new(),
+            precise: AtomicBool::new(false),
+        }
     }
 
     /// Creates a queue that is accurate to less than a millisecond.
@@ -80,11 +122,13 @@ impl<T> TimerQueue<T> {
         entries.serial += 1;
         let id = (due, entries.serial);
         entries.by_time.insert(id, entry);
+
         if entries.asleep_until.is_some_and(|until| due < until) {
             entries.asleep_until = Some(due);
             drop(entries);
             self.earlier.notify_one();
         }
+
         id
     }
 
@@ -127,28 +171,13 @@ impl<T> TimerQueue<T> {
                 let next = entries.by_time.keys().next().map_or(Instant::FAR, |id| id.0);
                 if next <= now {
                     entries.asleep_until = None;
-                    let mut due = Vec::new();
-                    while let Some(first) = entries.by_time.first_entry()
-                        && first.key().0 <= now
-                    {
-                        due.push(first.remove());
-                    }
-                    return due;
+                    return entries.take_due(now);
                 }
-                // The entry that woke the consumer may be gone already. Sleeping beyond its time
-                // would let each short section wake the consumer again. An empty queue still comes
-                // to rest after one more wake-up.
-                let woken_for =
-                    entries.asleep_until.filter(|until| now + TOKIO_RESOLUTION < *until);
-                let next = woken_for.map_or(next, |until| until.min(next).min(now + MAX_SLEEP));
-                if entries.seen != entries.serial && self.precise.load(Ordering::Relaxed) {
-                    entries.busy_until = now + BUSY_SLEEP;
-                }
-                let is_busy = now + TOKIO_RESOLUTION < entries.busy_until;
-                let next = if is_busy { next.min(entries.busy_until) } else { next };
-                (entries.asleep_until, entries.seen) = (Some(next), entries.serial);
-                (next != Instant::FAR).then(|| (next - now).min(MAX_SLEEP))
+
+                let wake_up = entries.plan_wake_up(now, next, self.precise.load(Ordering::Relaxed));
+                (wake_up != Instant::FAR).then(|| (wake_up - now).min(MAX_SLEEP))
             };
+
             let earlier = self.earlier.notified();
             match wait {
                 // However a sleep ends, the loop checks the entries again.
@@ -157,6 +186,7 @@ impl<T> TimerQueue<T> {
                         tokio::task::yield_now().await;
                         continue;
                     }
+
                     // `spawn_blocking` panics if no thread can be started, which must not end the
                     // driver.
                     let sleep = || tokio::task::spawn_blocking(move || thread::sleep(wait));
@@ -164,7 +194,9 @@ impl<T> TimerQueue<T> {
                         self.precise.store(false, Ordering::Relaxed);
                         continue;
                     };
-                    let (mut slept, mut earlier) = (pin!(slept), pin!(earlier));
+
+                    let mut slept = pin!(slept);
+                    let mut earlier = pin!(earlier);
                     let either =
                         std::future::poll_fn(|context| match earlier.as_mut().poll(context) {
                             Poll::Pending => slept.as_mut().poll(context).map(drop),
@@ -203,26 +235,32 @@ mod tests {
             assert!(pin!(timers.due()).poll(&mut Context::from_waker(Waker::noop())).is_pending());
             timers.entries.lock().asleep_until.take()
         };
+
         timers.remove(timers.insert(Instant::FAR, ()));
         assert!(poll() <= Some(Instant::now() + BUSY_SLEEP));
+
         let busy_until = timers.entries.lock().busy_until;
-        // An earlier look does not end that time.
+        // An earlier poll does not end the busy period.
         assert!(poll() == Some(busy_until) || busy_until <= Instant::now() + TOKIO_RESOLUTION);
+
         thread::sleep(BUSY_SLEEP);
         assert_eq!(poll(), Some(Instant::FAR));
     }
 
-    /// Each entry is gone before the consumer looks, as that of a section of a microsecond is.
+    /// Each entry is removed before the consumer wakes, as happens with very short sections.
     #[tokio::test]
     async fn short_sections_leave_consumer_asleep() {
-        let (timers, wakes) = (TimerQueue::new(), Arc::new(Wakes(AtomicUsize::new(0))));
+        let timers = TimerQueue::new();
+        let wakes = Arc::new(Wakes(AtomicUsize::new(0)));
         let waker = Waker::from(Arc::clone(&wakes));
         let mut due = pin!(timers.due());
+
         for _ in 0..10 {
             assert!(due.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
             timers.remove(timers.insert(Instant::now() + Duration::from_secs(3600), ()));
         }
-        // A busy machine may take longer than one look.
+
+        // On a busy machine, the loop may outlast one of the consumer's sleeps.
         assert!(wakes.0.load(Ordering::Relaxed) < 5);
         let asleep_until = timers.entries.lock().asleep_until;
         assert!(

@@ -18,7 +18,8 @@ impl WaitGroup {
     }
 
     pub(crate) fn end(&self) {
-        if self.running.fetch_sub(1, SeqCst) == 1 && self.is_awaited.load(SeqCst) {
+        let was_last = self.running.fetch_sub(1, SeqCst) == 1;
+        if was_last && self.is_awaited.load(SeqCst) {
             self.last_ended.notify();
         }
     }
@@ -31,6 +32,7 @@ impl WaitGroup {
         // Written before the count is read, because `end` reads this flag after it has changed the
         // count.
         self.is_awaited.store(true, SeqCst);
+
         loop {
             let ended = self.last_ended.notified();
             if self.running() == 0 {

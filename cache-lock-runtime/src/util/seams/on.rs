@@ -45,7 +45,7 @@ struct Replacements {
 #[derive(Debug)]
 pub(crate) struct Host(Option<Arc<Replacements>>);
 
-/// Gives this thread replacements, until the last value that it got from here is dropped.
+/// Installs replacements on this thread. They last until every returned `Host` is dropped.
 pub(crate) fn install(runtime: Handle, origin: u64, network: Option<Connect>) -> Rc<Host> {
     if let Some(installed) = INSTALLED.with_borrow(Weak::upgrade) {
         return installed;
