@@ -31,7 +31,7 @@ const LISTED: (Duration, Duration) = (Duration::from_millis(5), Duration::from_s
 pub(crate) struct Backoff {
     since: Option<Instant>,
     random: Rng,
-    /// What a yield needs beyond its usual length.
+    /// The extra length of a yield, for polling managers that are far from the store.
     pub(crate) distance: Duration,
 }
 
@@ -128,13 +128,16 @@ mod tests {
         let mut backoff = Backoff::new(0);
         let first = after(START, backoff.polling(START, None));
         assert!(first >= SHORTEST / 2 && first < SHORTEST, "{first:?}");
+
         let later = START + Duration::from_secs(8);
         let pause = after(later, backoff.polling(later, None));
         assert!(pause >= Duration::from_micros(15_625) && pause < Duration::from_micros(31_250));
+
         let far = START + Duration::from_secs(3600);
         assert!(after(far, backoff.polling(far, None)) < LONGEST);
         let left = Some(Duration::from_millis(3));
         assert!(after(far, backoff.polling(far, left)) <= Duration::from_millis(4));
+
         backoff.reset();
         assert!(after(far, backoff.polling(far, None)) < SHORTEST);
     }
@@ -146,6 +149,7 @@ mod tests {
             let left = left.map(Duration::from_millis);
             after(START, backoff.listed(START, left)).as_millis()
         };
+
         for _ in 0..100 {
             assert!((5..6).contains(&of(Some(0))));
             assert!((200..226).contains(&of(Some(200))));

@@ -42,13 +42,15 @@ impl YieldTimes {
 
     /// The first time to yield after `now`.
     fn after(self, now: Instant, within: Duration) -> Instant {
-        let span = now.as_nanos() / within.as_nanos() as u64;
-        let of = |span: u64| {
-            let offset = within.mul_f64(Rng::with_seed(self.seed ^ span).f64());
-            Instant::from_nanos(span * within.as_nanos() as u64) + offset
+        let period_nanos = within.as_nanos() as u64;
+        let time_in = |period: u64| {
+            let offset = within.mul_f64(Rng::with_seed(self.seed ^ period).f64());
+            Instant::from_nanos(period * period_nanos) + offset
         };
-        let this = of(span);
-        if this > now { this } else { of(span + 1) }
+
+        let period = now.as_nanos() / period_nanos;
+        let time = time_in(period);
+        if time > now { time } else { time_in(period + 1) }
     }
 }
 
@@ -101,6 +103,7 @@ impl Cohort {
     ) -> Self {
         let within = YIELD_WITHIN_NO_PUSHES.max(distance * YIELD_SPACING);
         let yields_from = times.after(requested_at, within).min(requested_at + within);
+
         // The turn outlasts the yield in which it began. Otherwise the manager that has yielded
         // would find the lock free, and take a long turn as if it were alone.
         Self {
@@ -127,11 +130,12 @@ impl Cohort {
 
     pub(super) fn succession(&self, now: Instant) -> Succession {
         let age = now - self.requested_at;
+        let has_used_turn = self.hand_overs >= HAND_OVERS || age >= self.turn;
+        let has_ended = (self.others && has_used_turn) || age >= TURN_ALONE.max(self.turn);
+
         if now >= self.yields_from {
             Succession::Yield
-        } else if self.others && (self.hand_overs >= HAND_OVERS || age >= self.turn)
-            || age >= TURN_ALONE.max(self.turn)
-        {
+        } else if has_ended {
             if self.ends_with_yield { Succession::Yield } else { Succession::Pass }
         } else {
             Succession::HandOver
@@ -165,6 +169,7 @@ mod tests {
         let mut cohort = Cohort::new(at(1000), true, Instant::FAR);
         assert_eq!(cohort.succession(at(1009)), Succession::HandOver);
         assert_eq!(cohort.succession(at(1010)), Succession::Pass);
+
         for _ in 0..HAND_OVERS {
             assert_eq!(cohort.succession(at(1001)), Succession::HandOver);
             cohort.handed_over();
@@ -191,6 +196,7 @@ mod tests {
             let end = start + Duration::from_millis(length);
             Cohort::new(start, false, from).succession(end) == Succession::Yield
         };
+
         (0..10_000).filter(free).count() as f64 / 10_000.0
     }
 

@@ -42,19 +42,17 @@ pub(crate) struct KeyQueue {
 
 impl KeyQueue {
     pub(crate) fn new(random: u64) -> Self {
-        let (waiters, backoff) = (WaiterQueue::default(), Backoff::new(random));
-        let expires_by = Instant::from_nanos(0);
         Self {
             phase: Phase::Idle,
-            waiters,
+            waiters: WaiterQueue::default(),
             refusal: None,
-            refused_at: expires_by,
+            refused_at: Instant::from_nanos(0),
             requested_arrival: None,
-            backoff,
+            backoff: Backoff::new(random),
             has_reported_outage: false,
             undecided: None,
             last_seen: None,
-            expires_by,
+            expires_by: Instant::from_nanos(0),
             adopted: None,
             permits: Permits::new(),
         }

@@ -72,6 +72,7 @@ impl Machine<'_> {
         if self.take_over(waiter) {
             return;
         }
+
         let now = self.env.now;
         let is_first = self.queue.waiters.is_empty();
         if is_first && self.queue.phase.pending().is_some() {
@@ -79,6 +80,7 @@ impl Machine<'_> {
             self.queue.refusal = None;
         }
         self.queue.waiters.push(waiter);
+
         match &mut self.queue.phase {
             _ if self.env.lane == Lane::Permit => self.join_permits(waiter, is_first),
             Phase::Idle => self.request_first(None),
@@ -107,6 +109,7 @@ impl Machine<'_> {
             | Phase::Registered(_)
             | Phase::Keeping(..) => {}
         }
+
         if waiter.wait_deadline <= now && self.queue.phase.pending().is_none() {
             self.refuse_timed_out(None);
         }
@@ -124,8 +127,10 @@ impl Machine<'_> {
             self.join(waiter);
             return false;
         }
+
         self.queue.refusal = None;
         self.queue.waiters.push(waiter);
+
         let token = token.get_or_insert_with(|| self.new_token());
         self.request(token.clone(), RequestKind::New);
         true
@@ -134,7 +139,8 @@ impl Machine<'_> {
     /// Delays the request of a caller that arrives during a yield. Otherwise a caller in a loop
     /// would take the lock back before other clients could find it free.
     fn wait_out_yield(&mut self, waiter: &Waiter, due: Instant) {
-        let (token, expire) = (self.new_token(), waiter.settings.expire);
+        let token = self.new_token();
+        let expire = waiter.settings.expire;
         self.queue.phase =
             Phase::Registered(Registered { token, kind: RequestKind::New, expire, due });
     }
@@ -172,8 +178,8 @@ impl Machine<'_> {
             Phase::Retaining(retained) => Some(retained.until),
             Phase::Holding(tenure) => {
                 let has_waiters = !self.queue.waiters.is_empty();
-                let check =
-                    tenure.check.due().filter(|_| has_waiters && self.env.lane == Lane::Read);
+                let readers_wait = has_waiters && self.env.lane == Lane::Read;
+                let check = if readers_wait { tenure.check.due() } else { None };
                 tenure.due(has_waiters, self.others_wait()).into_iter().chain(check).min()
             }
             Phase::Idle
@@ -184,7 +190,7 @@ impl Machine<'_> {
         }
     }
 
-    /// Handles the key's timer: it retries a request, calls further waiters, or ends an offer, a
+    /// Handles the key's timer: it retries a request, wakes further waiters, or ends an offer, a
     /// yield or a retention.
     pub(crate) fn on_timer(&mut self) {
         let now = self.env.now;
@@ -192,14 +198,15 @@ impl Machine<'_> {
         if self.phase_due().is_none_or(|due| now < due) {
             return;
         }
+
         match &mut self.queue.phase {
             Phase::Registered(registered) => {
-                let (mut token, kind) = (registered.token.clone(), registered.kind.clone());
-                if matches!(kind, RequestKind::New)
-                    && (self.env.waiting == Waiting::Polled || token.is_outdated())
-                {
-                    token = self.new_token();
-                }
+                let kind = registered.kind.clone();
+                let needs_new_token = matches!(kind, RequestKind::New)
+                    && (self.env.waiting == Waiting::Polled || registered.token.is_outdated());
+                let token =
+                    if needs_new_token { self.new_token() } else { registered.token.clone() };
+
                 self.request(token, kind);
             }
             Phase::Holding(_) => {
@@ -227,6 +234,7 @@ impl Machine<'_> {
     /// Refuses all waiters, since the manager shuts down. Sections that are running continue.
     pub(crate) fn close(&mut self) {
         self.refuse_all(&Refusal::ShutDown);
+
         match &mut self.queue.phase {
             Phase::Registered(_) => self.stop_waiting(),
             Phase::Yielded(_) => self.queue.phase = Phase::Idle,
@@ -235,7 +243,7 @@ impl Machine<'_> {
         }
     }
 
-    /// The refusal for a waiter that other callers of this manager keep from the lock.
+    /// The refusal for a waiter that is blocked by other callers of this manager.
     fn busy(&self) -> Refusal {
         Refusal::because(match self.env.lane {
             Lane::Exclusive => Contention::Holder,
@@ -246,13 +254,10 @@ impl Machine<'_> {
 
     /// Refuses the first waiters if it is too late to hand them a lease.
     fn refuse_overdue(&mut self) {
-        while self
-            .queue
-            .waiters
-            .front()
-            .is_some_and(|front| self.env.now >= front.response_deadline)
-            && let Some(overdue) = self.queue.waiters.pop_front()
+        while let Some(front) = self.queue.waiters.front()
+            && self.env.now >= front.response_deadline
         {
+            let Some(overdue) = self.queue.waiters.pop_front() else { break };
             self.effects.wake.extend(overdue.resolve(Err(self.busy())));
         }
     }
@@ -266,13 +271,15 @@ impl Machine<'_> {
     /// Refuses the waiters that have timed out, with `new_reason` or else the last known reason.
     fn refuse_timed_out(&mut self, new_reason: Option<Refusal>) {
         if new_reason.is_some() {
+            self.queue.refusal = new_reason;
             self.queue.refused_at = self.env.now;
         }
-        self.queue.refusal = new_reason.or(self.queue.refusal.take());
+
         let Some(refusal) = &self.queue.refusal else { return };
         while let Some(timed_out) = self.queue.waiters.pop_timed_out(self.env.now) {
             self.effects.wake.extend(timed_out.resolve(Err(refusal.clone())));
         }
+
         if self.queue.waiters.is_empty() && matches!(self.queue.phase, Phase::Registered(_)) {
             self.stop_waiting();
         }

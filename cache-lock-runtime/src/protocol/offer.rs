@@ -13,9 +13,9 @@ use crate::{
 
 /// The head start of a caller that is not known to be slow.
 const HEAD_START: Duration = Duration::from_millis(100);
-/// The pause between two rounds of calls. Calling all waiters at once would disturb their order,
+/// The pause between two rounds of wake-ups. Waking all waiters at once would disturb their order,
 /// and slow down a busy runtime.
-const CALL_PAUSE: Duration = Duration::from_millis(20);
+const WAKE_PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
 pub(super) struct Offer {
@@ -31,40 +31,42 @@ pub(super) struct Offer {
     made: Instant,
     /// When it ends if no other caller is known to wait.
     ends_alone: Instant,
-    /// When further waiters are called next, and how many.
-    next_call: (Instant, usize),
-    /// When all remaining waiters are called. A slow caller gets another offer only if none of them
+    /// When the next round of further waiters is woken.
+    next_round_at: Instant,
+    /// How many waiters that round wakes.
+    next_round_size: usize,
+    /// When all remaining waiters are woken. A slow caller gets another offer only if none of them
     /// has been polled by the end of this one.
-    last_call: Instant,
+    last_round_at: Instant,
 }
 
 impl Offer {
     pub(super) fn new(waiter: &Arc<Waiter>, fencing_tokens: TokenRange, env: &Env<'_>) -> Self {
-        let (settings, now) = (&waiter.settings, env.now);
-        // In a burst, a busy runtime needs this long.
-        let usual = (settings.expire / 10).min(env.attempt);
-        let needed = waiter.delay.map_or(Duration::ZERO, |delay| longest(settings).min(delay * 2));
-        let head_start = needed.min(env.attempt).max(usual.min(HEAD_START));
-        // Without pushes, the manager would not learn that another one waits. But a set cannot be
-        // offered its locks again.
-        let alone = if env.demandable || settings.is_in_set { needed } else { head_start };
-        // Readers do not keep each other from a share.
-        let first_call = if env.lane == Lane::Read { Instant::FAR } else { now + head_start };
-        let ends_alone = now + alone.max(usual);
-        let is_slow = waiter.delay.is_some() && env.lane != Lane::Read;
-        let last_call =
-            if is_slow { (ends_alone - CALL_PAUSE).max(now + CALL_PAUSE) } else { Instant::FAR };
+        let now = env.now;
+        let head_start_ends = now + head_start(waiter, env);
+        let ends_alone = now + length_alone(waiter, env);
+
+        // Readers do not block each other, so a reader's offer wakes no further waiters.
+        let wakes_others = env.lane != Lane::Read;
+        let is_slow = waiter.delay.is_some();
+        let next_round_at = if wakes_others { head_start_ends } else { Instant::FAR };
+        let last_round_at = if wakes_others && is_slow {
+            (ends_alone - WAKE_PAUSE).max(now + WAKE_PAUSE)
+        } else {
+            Instant::FAR
+        };
 
         Self {
             waiter: Arc::clone(waiter),
             fencing_tokens,
             is_in_the_way: false,
-            head_start_ends: now + head_start,
+            head_start_ends,
             woken: waiter.woken_since(now),
             made: now,
             ends_alone,
-            next_call: (first_call, 1),
-            last_call,
+            next_round_at,
+            next_round_size: 1,
+            last_round_at,
         }
     }
 
@@ -73,34 +75,35 @@ impl Offer {
         if others_wait || self.is_in_the_way { self.head_start_ends } else { self.ends_alone }
     }
 
-    pub(super) fn calls_at(&self) -> Instant {
-        self.next_call.0.min(self.last_call)
+    pub(super) fn wakes_at(&self) -> Instant {
+        self.next_round_at.min(self.last_round_at)
     }
 
-    /// Returns how many further waiters to call now.
+    /// Returns how many further waiters to wake now.
     pub(super) fn widen(&mut self, now: Instant) -> usize {
-        if now >= self.last_call {
-            self.last_call = Instant::FAR;
+        if now >= self.last_round_at {
+            self.last_round_at = Instant::FAR;
             return usize::MAX;
         }
-
-        let (due, count) = self.next_call;
-        if now < due {
+        if now < self.next_round_at {
             return 0;
         }
-        self.next_call = (now + CALL_PAUSE, count.saturating_mul(2));
+
+        let count = self.next_round_size;
+        self.next_round_at = now + WAKE_PAUSE;
+        self.next_round_size = count.saturating_mul(2);
         count
     }
 
-    /// Whether the caller has missed a turn before, and is therefore slow rather than parked, and
-    /// is still likely to be polled.
+    /// Whether the caller is still likely to be polled. Only a caller that has returned after a
+    /// missed turn is known to be slow rather than parked.
     pub(super) fn is_awaited(&self, now: Instant) -> bool {
         let is_due = self.waiter.delay.is_some_and(|delay| now < self.woken + delay * 2);
         is_due && !self.is_in_the_way && now < self.waiter.wait_deadline
     }
 
-    /// Doubles the time of a set's caller, who would otherwise have to request all locks again, up
-    /// to the caller's timeout. Returns false if the offer stays as it is.
+    /// Doubles the length of an offer to a lock set, up to the caller's timeout. The caller would
+    /// otherwise have to request all locks again. Returns false if the offer is unchanged.
     pub(super) fn prolong_for_set(&mut self, now: Instant) -> bool {
         let Waiter { settings, response_deadline, .. } = &*self.waiter;
         let end = (self.made + longest(settings)).min(*response_deadline);
@@ -108,15 +111,49 @@ impl Offer {
             && settings.renew
             && (self.ends_alone..end).contains(&now)
             && self.waiter.has_untaken_lease();
+
         if is_prolonged {
-            self.ends_alone = end.min(now + (now - self.made));
+            let age = now - self.made;
+            self.ends_alone = end.min(now + age);
         }
         is_prolonged
     }
 }
 
+/// How long the lease is reserved for the waiter. A slow caller gets more time, up to one attempt.
+fn head_start(waiter: &Waiter, env: &Env<'_>) -> Duration {
+    let shortest = usual_length(&waiter.settings, env).min(HEAD_START);
+    let needed = time_needed(waiter).min(env.attempt);
+    needed.max(shortest)
+}
+
+/// How long an offer lasts if no other caller is known to wait.
+fn length_alone(waiter: &Waiter, env: &Env<'_>) -> Duration {
+    // Without pushes, the manager would not learn that another one waits, so a slow caller gets
+    // only its head start. A set is exempt, since it cannot be offered its locks again.
+    let may_outlast_head_start = env.demandable || waiter.settings.is_in_set;
+    let length = if may_outlast_head_start { time_needed(waiter) } else { head_start(waiter, env) };
+
+    length.max(usual_length(&waiter.settings, env))
+}
+
+/// The time that a busy runtime is given to poll a caller during a burst.
+fn usual_length(settings: &Settings, env: &Env<'_>) -> Duration {
+    (settings.expire / 10).min(env.attempt)
+}
+
+/// The time that a slow caller needs: twice its last polling delay. It is zero for other callers.
+fn time_needed(waiter: &Waiter) -> Duration {
+    let Some(delay) = waiter.delay else { return Duration::ZERO };
+    (delay * 2).min(longest(&waiter.settings))
+}
+
 /// An offer is not renewed, and its time counts towards `max_hold`. This limit leaves the body
 /// enough of both.
 fn longest(settings: &Settings) -> Duration {
-    settings.expire / if settings.renew && settings.max_hold.is_none() { 3 } else { 10 }
+    if settings.renew && settings.max_hold.is_none() {
+        settings.expire / 3
+    } else {
+        settings.expire / 10
+    }
 }

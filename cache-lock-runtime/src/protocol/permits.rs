@@ -27,14 +27,13 @@ pub(super) struct Permits {
 
 impl Permits {
     pub(super) fn new() -> Self {
-        let yields_until = Instant::from_nanos(0);
         Self {
             held: Vec::new(),
             limit: 0,
             others: false,
             has_passed: false,
             was_refused: false,
-            yields_until,
+            yields_until: Instant::from_nanos(0),
         }
     }
 
@@ -55,12 +54,19 @@ impl Permits {
     /// Takes out the permit of a section that has ended. `None` if the lease was lost before, and
     /// its permit released.
     pub(super) fn end(&mut self, lease: &Arc<Lease>) -> Option<Tenure> {
-        let ends = |tenure: &mut Tenure| tenure.token == lease.owner && tenure.remove_lease(lease);
-        let position = self.held.iter_mut().position(ends)?;
-        Some(self.held.swap_remove(position))
+        for (position, tenure) in self.held.iter_mut().enumerate() {
+            if tenure.token != lease.owner {
+                continue;
+            }
+            if tenure.remove_lease(lease) {
+                return Some(self.held.swap_remove(position));
+            }
+        }
+
+        None
     }
 
-    /// When an offer ends, or further waiters are called. `has_waiters`: other callers of this
+    /// When an offer ends, or further waiters are woken. `has_waiters`: other callers of this
     /// manager wait.
     pub(super) fn due(&self, has_waiters: bool) -> Option<Instant> {
         self.held.iter().filter_map(|tenure| tenure.due(has_waiters, self.others)).min()

@@ -22,8 +22,8 @@ use crate::{
     util::clock::Instant,
 };
 
-/// It begins with the response that grants the lock, and ends with the request that releases its
-/// token.
+/// A tenure begins with the response that grants the lock, and ends with the request that releases
+/// its token.
 #[derive(Debug)]
 pub(super) struct Tenure {
     pub(super) token: OwnerToken,
@@ -104,13 +104,17 @@ impl Tenure {
             Lane::Read => self.valid_until.min(valid_until(env.now, waiter.settings.expire)),
             Lane::Exclusive | Lane::Permit => self.valid_until,
         };
-        if let Some(earlier) = self.offer.replace(Offer::new(waiter, self.fencing_tokens, env)) {
+
+        let offer = Offer::new(waiter, self.fencing_tokens, env);
+        if let Some(earlier) = self.offer.replace(offer) {
             self.earlier_offers.push_back(earlier);
         }
+
+        let fence = if waiter.settings.fenced { self.fencing_tokens.take() } else { None };
         let terms = LeaseTerms {
             key: env.key.clone(),
             owner: self.token.clone(),
-            fence: if waiter.settings.fenced { self.fencing_tokens.take() } else { None },
+            fence,
             settings: waiter.settings,
             valid_until,
             manager: env.manager,
@@ -119,11 +123,13 @@ impl Tenure {
         lease.position = self.rest.last_key_value().map_or(0, |(last, _)| last + 1);
 
         let lease = Arc::new(lease);
-        match self.first {
-            None => self.first = Some(Arc::clone(&lease)),
-            Some(_) => drop(self.rest.insert(lease.position, Arc::clone(&lease))),
+        if self.first.is_none() {
+            self.first = Some(Arc::clone(&lease));
+        } else {
+            self.rest.insert(lease.position, Arc::clone(&lease));
         }
         self.cohort.handed_over();
+
         lease
     }
 
@@ -137,6 +143,7 @@ impl Tenure {
         } else {
             return false;
         }
+
         if self.first.is_none() {
             self.offer = None;
             self.earlier_offers.clear();
@@ -155,44 +162,61 @@ impl Tenure {
 
     /// Records that a waiter is being polled, so it takes its offer.
     pub(super) fn polled(&mut self, waiter: &Arc<Waiter>) {
-        self.offer.take_if(|offer| Arc::ptr_eq(&offer.waiter, waiter));
+        if self.offer.as_ref().is_some_and(|offer| Arc::ptr_eq(&offer.waiter, waiter)) {
+            self.offer = None;
+        }
     }
 
     fn oldest_offer_ends(&self, others_wait: bool) -> Option<Instant> {
-        Some(self.earlier_offers.front().or(self.offer.as_ref())?.ends(others_wait))
+        let oldest = self.earlier_offers.front().or(self.offer.as_ref())?;
+        Some(oldest.ends(others_wait))
     }
 
-    /// When an offer ends, or further waiters are called. `has_waiters`: other callers of this
+    /// When an offer ends, or further waiters are woken. `has_waiters`: other callers of this
     /// manager wait.
     pub(super) fn due(&self, has_waiters: bool, others_wait: bool) -> Option<Instant> {
-        let calls_at = self.offer.as_ref().filter(|_| has_waiters).map(Offer::calls_at);
-        self.oldest_offer_ends(others_wait).into_iter().chain(calls_at).min()
+        let wakes_at = if has_waiters { self.offer.as_ref().map(Offer::wakes_at) } else { None };
+        self.oldest_offer_ends(others_wait).into_iter().chain(wakes_at).min()
     }
 
     pub(super) fn take_ended_offer(&mut self, now: Instant, others_wait: bool) -> Option<Offer> {
-        self.oldest_offer_ends(others_wait).filter(|end| *end <= now)?;
-        self.earlier_offers.pop_front().or_else(|| self.offer.take())
+        if now < self.oldest_offer_ends(others_wait)? {
+            return None;
+        }
+
+        if self.earlier_offers.is_empty() {
+            self.offer.take()
+        } else {
+            self.earlier_offers.pop_front()
+        }
     }
 
     /// Replaces the lease of an offer with one for a caller that is running.
     pub(super) fn take_over(&mut self, waiter: &Arc<Waiter>, env: &Env<'_>) -> Option<Arc<Lease>> {
-        let (offer, settings, now) = (self.offer.as_ref()?, &waiter.settings, env.now);
-        // A caller that was called need not wait for a head start.
-        if self.is_gone || waiter.delay.is_none() && now < offer.head_start_ends {
+        let offer = self.offer.as_ref()?;
+        let settings = &waiter.settings;
+        let now = env.now;
+
+        // A caller that rejoins after a wake-up need not wait for the head start to end.
+        let is_too_early = waiter.delay.is_none() && now < offer.head_start_ends;
+        if self.is_gone || is_too_early {
             return None;
         }
+
         let fencing_tokens = offer.fencing_tokens;
-        if settings.fenced && fencing_tokens.is_empty()
-            || !self.suits(&Settings { fenced: false, ..*settings }, now)
-            || env.lane == Lane::Permit && self.token.permits() > settings.permits
-        {
+        let lacks_fencing_token = settings.fenced && fencing_tokens.is_empty();
+        let length_suits = self.suits(&Settings { fenced: false, ..*settings }, now);
+        let exceeds_limit = env.lane == Lane::Permit && self.token.permits() > settings.permits;
+        if lacks_fencing_token || !length_suits || exceeds_limit {
             self.offer.as_mut()?.is_in_the_way = true;
             return None;
         }
+
         let untaken = offer.waiter.withdraw_offer(Some(Refusal::Missed(offer.woken)))?;
         untaken.release(now);
         self.remove_lease(&untaken);
         self.fencing_tokens = fencing_tokens;
+
         let lease = self.lend(waiter, now, env);
         self.polled(waiter);
         Some(lease)
@@ -210,7 +234,8 @@ impl Tenure {
     /// enough, since renewal starts at once. Without renewal, it needs nine tenths.
     pub(super) fn lasts_for(&self, settings: &Settings, now: Instant) -> bool {
         let requested = valid_until(now, settings.expire) - now;
-        self.valid_until - now >= if settings.renew { requested / 2 } else { requested / 10 * 9 }
+        let needed = if settings.renew { requested / 2 } else { requested / 10 * 9 };
+        self.valid_until - now >= needed
     }
 
     /// Whether a fencing token is left for a waiter, or it needs none.

@@ -62,21 +62,26 @@ impl KeyQueue {
             Phase::Idle => Seen::Idle,
             Phase::Requesting(pending) | Phase::Passing(pending) => {
                 let Pending { token, kind, granted, .. } = pending;
-                let (token, old) = (token.clone(), kind.old().cloned());
-                Seen::Requesting { token, old, granted: granted.is_some() }
+                Seen::Requesting {
+                    token: token.clone(),
+                    old: kind.old().cloned(),
+                    granted: granted.is_some(),
+                }
             }
             Phase::Registered(Registered { token, kind, due, .. }) => {
-                let (token, old) = (token.clone(), kind.old().cloned());
-                Seen::Registered { token, old, due: *due }
+                Seen::Registered { token: token.clone(), old: kind.old().cloned(), due: *due }
             }
-            Phase::Holding(tenure) => {
-                let (token, left) = (tenure.token.clone(), count(tenure.fencing_tokens));
-                Seen::Holding { token, lease: only_lease(tenure), left }
-            }
-            Phase::Retaining(Retained { tenure, until }) => {
-                let (token, left) = (tenure.token.clone(), count(tenure.fencing_tokens));
-                Seen::Retaining { token, valid_until: tenure.valid_until, until: *until, left }
-            }
+            Phase::Holding(tenure) => Seen::Holding {
+                token: tenure.token.clone(),
+                lease: only_lease(tenure),
+                left: count(tenure.fencing_tokens),
+            },
+            Phase::Retaining(Retained { tenure, until }) => Seen::Retaining {
+                token: tenure.token.clone(),
+                valid_until: tenure.valid_until,
+                until: *until,
+                left: count(tenure.fencing_tokens),
+            },
             Phase::Releasing(releasing) => Seen::Releasing(releasing.token.clone()),
             Phase::Keeping(token, _) => Seen::Keeping(token.clone()),
             Phase::Yielded(until) => Seen::Yielded(*until),
@@ -98,7 +103,11 @@ impl KeyQueue {
             Succession::Pass => Cohort::new(now - Duration::from_millis(100), others, Instant::FAR),
             Succession::Yield => Cohort::new(now, others, now),
         };
-        let front = self.waiters.front().filter(|_| succession == Succession::HandOver)?;
+        if succession != Succession::HandOver {
+            return None;
+        }
+
+        let front = self.waiters.front()?;
         let left = only_lease(tenure).deadline().max(tenure.valid_until) - now;
         let settings = Settings { expire: left, ..front.settings };
         let suited = Arc::new(Waiter::new(settings, front.wait_deadline, front.response_deadline));

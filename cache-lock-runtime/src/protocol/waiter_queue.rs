@@ -55,6 +55,7 @@ impl WaiterQueue {
     /// A new waiter joins at the back. One that has missed a turn returns to its position.
     pub(super) fn push(&mut self, waiter: &Arc<Waiter>) {
         self.fenced += usize::from(waiter.settings.fenced);
+
         let mut serial = waiter.arrived.as_nanos();
         if waiter.delay.is_none() {
             serial = serial.max(self.last + 1);
@@ -66,6 +67,7 @@ impl WaiterQueue {
         }
         self.last = self.last.max(serial);
         waiter.set_serial(serial);
+
         let behind = match &self.front {
             Some(front) if front.serial() < waiter.serial() => Some(Arc::clone(waiter)),
             _ => self.front.replace(Arc::clone(waiter)),
@@ -77,16 +79,19 @@ impl WaiterQueue {
     }
 
     pub(super) fn pop_front(&mut self) -> Option<Arc<Waiter>> {
-        let next = self.others.pop_first().map(|(serial, waiter)| {
-            self.by_wait_deadline.remove(&(waiter.wait_deadline, serial));
-            waiter
-        });
-        let front = std::mem::replace(&mut self.front, next);
+        let front = self.front.take();
+        if let Some((serial, next)) = self.others.pop_first() {
+            self.by_wait_deadline.remove(&(next.wait_deadline, serial));
+            self.front = Some(next);
+        }
+
         self.count_removed(front)
     }
 
     fn count_removed(&mut self, waiter: Option<Arc<Waiter>>) -> Option<Arc<Waiter>> {
-        self.fenced -= waiter.iter().filter(|waiter| waiter.settings.fenced).count();
+        if waiter.as_ref().is_some_and(|waiter| waiter.settings.fenced) {
+            self.fenced -= 1;
+        }
         waiter
     }
 
@@ -109,10 +114,12 @@ impl WaiterQueue {
         if self.front.as_ref().is_some_and(|front| front.wait_deadline <= now) {
             return self.pop_front();
         }
+
         let &(wait_deadline, serial) = self.by_wait_deadline.first()?;
         if wait_deadline > now {
             return None;
         }
+
         self.by_wait_deadline.pop_first();
         let timed_out = self.others.remove(&serial);
         self.count_removed(timed_out)
@@ -120,18 +127,14 @@ impl WaiterQueue {
 
     /// Whether any waiter is still willing to wait for another holder.
     pub(super) fn can_wait(&self, now: Instant) -> bool {
-        let last = self.by_wait_deadline.last().map(|&(wait_deadline, _)| wait_deadline);
-        self.front
-            .iter()
-            .map(|front| front.wait_deadline)
-            .chain(last)
-            .any(|wait_deadline| wait_deadline > now)
+        self.front().is_some_and(|front| front.wait_deadline > now)
+            || self.by_wait_deadline.last().is_some_and(|&(latest, _)| latest > now)
     }
 
     /// Whether every waiter is willing to wait beyond this time.
     pub(super) fn all_can_wait(&self, until: Instant) -> bool {
-        let first = self.by_wait_deadline.first().map(|&(wait_deadline, _)| wait_deadline);
-        self.front.iter().map(|front| front.wait_deadline).chain(first).all(|end| end > until)
+        self.front().is_none_or(|front| front.wait_deadline > until)
+            && self.by_wait_deadline.first().is_none_or(|&(earliest, _)| earliest > until)
     }
 
     #[cfg(all(test, feature = "redis"))]

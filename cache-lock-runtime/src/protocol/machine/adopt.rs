@@ -22,7 +22,9 @@ impl Machine<'_> {
     ) -> Arc<Lease> {
         let cohort = Cohort::new(sent_at, false, Instant::FAR);
         let tenure = Tenure::new(token, adopter.settings.expire, fencing_tokens, cohort);
-        self.queue.adopted.insert(Box::new(tenure)).lend(adopter, sent_at, self.env)
+
+        let tenure = self.queue.adopted.insert(Box::new(tenure));
+        tenure.lend(adopter, sent_at, self.env)
     }
 
     /// Ends an adopted lease and returns its release, or returns `None` if the lease was not
@@ -35,6 +37,7 @@ impl Machine<'_> {
         if !self.queue.adopted.as_mut()?.remove_lease(lease) {
             return None;
         }
+
         // The adopter may have written another ticket.
         let keeps = lease.kept_until(self.env.now).filter(|_| in_time);
         let expires_by = lease.expires_by().max(keeps.unwrap_or(self.env.now));

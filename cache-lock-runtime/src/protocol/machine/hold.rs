@@ -21,14 +21,17 @@ impl Machine<'_> {
         if self.env.lane == Lane::Permit {
             return self.end_permit(lease, in_time);
         }
+
         let Phase::Holding(tenure) = &mut self.queue.phase else { return };
         if !tenure.remove_lease(lease) {
             return;
         }
+
         self.queue.expires_by = self.queue.expires_by.max(lease.expires_by());
         if tenure.has_leases() {
             return self.replace_lost_tenure();
         }
+
         let Phase::Holding(tenure) = mem::replace(&mut self.queue.phase, Phase::Idle) else {
             return;
         };
@@ -39,6 +42,7 @@ impl Machine<'_> {
             if self.should_retain(&tenure, lease) {
                 return self.retain(tenure, lease.settings.retain);
             }
+
             self.pass_on(tenure);
             let is_handed_over = matches!(self.queue.phase, Phase::Holding(_));
             self.effects.lease_event = is_handed_over.then_some(LeaseEvent::HandedOver);
@@ -81,6 +85,7 @@ impl Machine<'_> {
         if let Some(permit) = self.queue.permits.take(token) {
             return permit.leases().cloned().collect();
         }
+
         match &mut self.queue.phase {
             Phase::Holding(tenure) if tenure.token == *token => {
                 tenure.is_gone = true;
@@ -91,6 +96,7 @@ impl Machine<'_> {
             }
             _ => {}
         }
+
         let adopted = self.queue.adopted.iter().filter(|tenure| tenure.token == *token);
         adopted.flat_map(|tenure| tenure.leases()).cloned().collect()
     }
@@ -100,6 +106,7 @@ impl Machine<'_> {
     pub(super) fn pass_on(&mut self, tenure: Tenure) {
         let now = self.env.now;
         self.refuse_overdue();
+
         let Some(front) = self.queue.waiters.front() else {
             let yields = tenure.cohort.yields(now);
             return self.release(tenure, yields);
@@ -128,9 +135,11 @@ impl Machine<'_> {
             Some(_) => return self.request_under_new_token(Some(tenure.token)),
             None => return self.release(tenure, false),
         }
+
         let Some(waiter) = self.queue.waiters.pop_front() else { return };
         let lease = tenure.lend(&waiter, acquired, self.env);
         self.effects.wake.extend(waiter.resolve(Ok(lease)));
+
         self.queue.refusal = Some(Refusal::BUSY);
         self.queue.phase = Phase::Holding(tenure);
     }

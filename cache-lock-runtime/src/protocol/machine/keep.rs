@@ -18,6 +18,7 @@ impl Machine<'_> {
         let expires_by = self.queue.expires_by.max(until);
         let request = ReleaseRequest::new(tenure.token.clone(), tenure.expire, expires_by);
         self.effects.release = Some(ReleaseRequest { keeps: Some(until), ..request });
+
         self.queue.phase = Phase::Keeping(tenure.token, until);
         self.refuse_timed_out(Some(Refusal::BUSY));
     }
@@ -29,7 +30,8 @@ impl Machine<'_> {
         if let Some(front) = self.queue.waiters.front() {
             let expire = front.settings.expire;
             let due = self.queue.backoff.listed(self.env.now, Some(until - self.env.now));
-            let (token, kind) = (self.new_token(), RequestKind::New);
+            let token = self.new_token();
+            let kind = RequestKind::New;
             self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
         }
     }

@@ -1,7 +1,7 @@
 //! Offers that are not taken, because their callers are slow, blocked or parked.
 //!
-//! After an offer's head start, the manager *calls* 1, 2, 4 and so on further waiters: they leave
-//! the queue and are woken. The first that is polled takes the lease over, and the others return to
+//! After an offer's head start, the manager removes 1, 2, 4 and so on further waiters from the
+//! queue and wakes them. The first that is polled takes the lease over, and the others return to
 //! their positions. A waiter that is never polled stays out of the queue, so it delays no other
 //! caller again.
 
@@ -24,58 +24,76 @@ impl Machine<'_> {
         }
     }
 
-    /// Gives a waiter that is joining a lease that another waiter has not taken. Returns false if
-    /// there is none.
+    /// Lets a joining waiter take over a lease that another waiter has not taken. Returns false if
+    /// there is no such lease.
     pub(super) fn take_over(&mut self, waiter: &Arc<Waiter>) -> bool {
         let is_next = waiter.delay.is_some() || self.queue.waiters.is_empty();
         if !is_next || self.env.lane == Lane::Read || self.has_free_permits() {
             return false;
         }
 
-        let lease = tenures(self.queue).find_map(|tenure| tenure.take_over(waiter, self.env));
-        let Some(lease) = lease else { return false };
+        for tenure in tenures(self.queue) {
+            if let Some(lease) = tenure.take_over(waiter, self.env) {
+                self.effects.wake.extend(waiter.resolve(Ok(lease)));
+                return true;
+            }
+        }
 
-        self.effects.wake.extend(waiter.resolve(Ok(lease)));
-        true
+        false
     }
 
-    /// Whether a further caller can probably get a permit of its own, so that no offer is in its way.
+    /// Whether another caller can probably get its own permit, so that no offer blocks it.
     fn has_free_permits(&self) -> bool {
         self.queue.permits.room() > 0 && !self.queue.permits.was_refused
     }
 
-    /// Ends the offers whose time has run out, and calls further waiters for those that remain.
+    /// Ends the offers that have expired, and wakes further waiters for those that remain.
     pub(super) fn on_offer_timer(&mut self) {
         let now = self.env.now;
-        if let Phase::Holding(Tenure { offer: Some(offer), .. }) = &mut self.queue.phase {
-            // From now on a demand has to end the offer.
-            self.effects.subscribe = self.env.may_receive_pushes && offer.prolong_for_set(now);
+        if self.env.may_receive_pushes
+            && let Phase::Holding(Tenure { offer: Some(offer), .. }) = &mut self.queue.phase
+        {
+            // A prolonged offer relies on a demand to end it early.
+            self.effects.subscribe = offer.prolong_for_set(now);
         }
+
         self.end_offers();
         if self.queue.waiters.is_empty() {
             return;
         }
+
         let mut count = 0_usize;
         for tenure in tenures(self.queue) {
-            tenure.offer.take_if(|offer| !offer.waiter.has_untaken_lease());
-            count = count.saturating_add(tenure.offer.as_mut().map_or(0, |offer| offer.widen(now)));
+            let Some(offer) = &mut tenure.offer else { continue };
+            if offer.waiter.has_untaken_lease() {
+                count = count.saturating_add(offer.widen(now));
+            } else {
+                tenure.offer = None;
+            }
         }
-        self.call(count);
+
+        self.wake_waiters(count);
     }
 
-    /// A slow caller that no other is known to wait for stays in the queue, and gets a new offer
+    /// Withdraws the offers that have expired.
+    ///
+    /// If no other caller is known to wait, a slow caller stays in the queue, and gets a new offer
     /// under a new token. In between, the lock is yielded, since a manager without pushes cannot
     /// know that it is alone.
     fn end_offers(&mut self) {
-        let (now, others_wait) = (self.env.now, self.others_wait());
+        let now = self.env.now;
+        let others_wait = self.others_wait();
         let has_local_rival = self.queue.has_waiters() && !self.has_free_permits();
         let is_alone = !others_wait && !has_local_rival && !self.env.is_ending;
-        let (mut leases, mut awaited) = (Vec::new(), Vec::new());
+
+        let mut leases = Vec::new();
+        let mut awaited = Vec::new();
         for tenure in tenures(self.queue) {
             while let Some(offer) = tenure.take_ended_offer(now, others_wait) {
                 let stays = is_alone && offer.is_awaited(now);
                 let refusal = (!stays).then_some(Refusal::Missed(offer.woken));
                 let Some(lease) = offer.waiter.withdraw_offer(refusal) else { continue };
+
                 leases.push(lease);
                 if stays {
                     tenure.cohort.yield_from(now);
@@ -83,13 +101,18 @@ impl Machine<'_> {
                 }
             }
         }
+
         // Otherwise each parked waiter would get an offer of its own.
         if !leases.is_empty() && self.env.lane != Lane::Read {
-            self.call(usize::MAX);
+            self.wake_waiters(usize::MAX);
         }
-        awaited.iter().for_each(|waiter| self.queue.waiters.push(waiter));
+
+        for waiter in &awaited {
+            self.queue.waiters.push(waiter);
+        }
         for lease in leases {
-            self.end_section(&lease, lease.release(now));
+            let in_time = lease.release(now);
+            self.end_section(&lease, in_time);
         }
     }
 
@@ -103,12 +126,14 @@ impl Machine<'_> {
         }
     }
 
-    fn call(&mut self, count: usize) {
+    /// Removes up to `count` waiters from the queue and wakes them. Each rejoins when it is polled.
+    fn wake_waiters(&mut self, count: usize) {
         for _ in 0..count {
             let Some(waiter) = self.queue.waiters.pop_front() else { break };
             let missed = Refusal::Missed(waiter.woken_since(self.env.now));
             self.effects.wake.extend(waiter.resolve(Err(missed)));
         }
+
         if self.queue.waiters.is_empty() {
             self.stop_waiting();
         }

@@ -34,7 +34,9 @@ impl Machine<'_> {
         if is_first {
             self.queue.refusal = None;
         }
+
         self.request_permits();
+
         // A yield says nothing about the other permits, so a caller that cannot wait for its end
         // gets a request.
         let yields_until = self.queue.permits.yields_until;
@@ -45,12 +47,15 @@ impl Machine<'_> {
 
     /// Makes sure that the waiters have a request or a timer, unless the manager holds all permits.
     pub(super) fn request_permits(&mut self) {
-        let (now, queue) = (self.env.now, &*self.queue);
-        let Some(front) = queue.waiters.front() else { return self.stop_waiting() };
-        let (expire, due) = (front.settings.expire, queue.permits.yields_until);
+        let now = self.env.now;
+        let Some(front) = self.queue.waiters.front() else { return self.stop_waiting() };
+        let expire = front.settings.expire;
+        let due = self.queue.permits.yields_until;
+
         // A lower limit leaves the waiting token alone. Otherwise callers that disagree would keep
         // losing its position.
-        if matches!(&queue.phase, Phase::Registered(waiting) if waiting.token.permits() < queue.permits.limit)
+        if let Phase::Registered(waiting) = &self.queue.phase
+            && waiting.token.permits() < self.queue.permits.limit
         {
             self.drop_request();
             self.queue.refusal = None;
@@ -58,10 +63,12 @@ impl Machine<'_> {
         if !matches!(self.queue.phase, Phase::Idle) {
             return;
         }
+
         if self.queue.permits.room() == 0 {
             self.refuse_timed_out(Some(self.busy()));
         } else if now < due && self.queue.waiters.all_can_wait(due) {
-            let (token, kind) = (self.new_token(), RequestKind::New);
+            let token = self.new_token();
+            let kind = RequestKind::New;
             self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
         } else {
             self.request(self.new_token(), RequestKind::New);
@@ -71,8 +78,8 @@ impl Machine<'_> {
     /// The tokens that follow the first one in a request: one for each further waiter, with its
     /// lease length.
     pub(super) fn further_tokens(&self) -> Vec<(OwnerToken, Duration)> {
-        let waiters =
-            self.queue.waiters.iter().take(self.queue.permits.room().min(PERMITS_PER_REQUEST));
+        let count = self.queue.permits.room().min(PERMITS_PER_REQUEST);
+        let waiters = self.queue.waiters.iter().take(count);
         waiters.skip(1).map(|waiter| (self.new_token(), waiter.settings.expire)).collect()
     }
 
@@ -87,27 +94,40 @@ impl Machine<'_> {
         next: Option<Box<AcquireResponse>>,
     ) {
         let has_passed = mem::take(&mut self.queue.permits.has_passed);
-        let cohort = self.new_cohort(sent_at, false, pending.would_find_it_free() && !has_passed);
+        let was_free = pending.would_find_it_free() && !has_passed;
+        let cohort = self.new_cohort(sent_at, false, was_free);
+
         self.queue.permits.others = others || pending.others;
         self.queue.backoff.reset();
         self.queue.refusal = None;
+
         let mut tokens = iter::once((pending.token, pending.expire)).chain(pending.further);
         for (token, expire) in tokens.by_ref().take(count) {
             self.queue.expires_by = self.queue.expires_by.max(self.env.now + expire);
-            self.effects.verify.extend(pending.is_revoked.then(|| token.clone()));
+            if pending.is_revoked {
+                self.effects.verify.push(token.clone());
+            }
+
             let tenure = Tenure::new(token, expire, TokenRange::NONE, cohort);
             let front = self.queue.waiters.front();
-            if self.env.now < tenure.valid_until
-                && front.is_some_and(|front| front.settings.expire == tenure.expire)
-            {
+            let suits_front = front.is_some_and(|front| front.settings.expire == tenure.expire);
+            if self.env.now < tenure.valid_until && suits_front {
                 self.lend_permit(tenure, sent_at);
             } else {
                 self.release_permit(tenure, false);
             }
         }
-        if let Some(((token, expire), busy)) = tokens.next().zip(next) {
-            let (further, kind) = (Vec::new(), RequestKind::New);
-            let waiting = Pending { token: token.clone(), further, kind, expire, ..pending };
+
+        if let Some((token, expire)) = tokens.next()
+            && let Some(busy) = next
+        {
+            let waiting = Pending {
+                token: token.clone(),
+                further: Vec::new(),
+                kind: RequestKind::New,
+                expire,
+                ..pending
+            };
             self.queue.phase = Phase::Requesting(waiting);
             self.on_response(&token, Ok(*busy));
         }
@@ -117,15 +137,19 @@ impl Machine<'_> {
     pub(super) fn end_permit(&mut self, lease: &Arc<Lease>, in_time: bool) {
         let Some(mut tenure) = self.queue.permits.end(lease) else { return };
         self.queue.expires_by = self.queue.expires_by.max(lease.expires_by());
+
         // While a request is pending, a waiter may be overdue although permits are free.
         if !self.queue.has_request() {
             self.refuse_overdue();
         }
-        let (now, permits) = (self.env.now, &self.queue.permits);
+
+        let now = self.env.now;
+        let permits = &self.queue.permits;
         tenure.cohort.others = permits.others;
         let suits = |front: &Arc<Waiter>| {
             tenure.token.permits() <= permits.limit && tenure.suits(&front.settings, now)
         };
+
         match tenure.cohort.succession(now) {
             Succession::HandOver if in_time && self.queue.waiters.front().is_some_and(suits) => {
                 self.lend_permit(tenure, now);
@@ -137,17 +161,21 @@ impl Machine<'_> {
                 self.follow_release(yields);
             }
         }
+
         self.request_permits();
     }
 
     /// Lets the waiters request the permit that was just released, after a pause if it was yielded.
     fn follow_release(&mut self, yields: bool) {
-        let (now, queue) = (self.env.now, &mut *self.queue);
+        let now = self.env.now;
+        let queue = &mut *self.queue;
         queue.permits.has_passed = !queue.waiters.is_empty();
+
         // A stream of yields must not postpone the request for ever.
         if yields && queue.permits.yields_until <= now {
             queue.permits.yields_until = queue.backoff.after_yield(now);
         }
+
         // A token that is not on the waiting list gets no push.
         if let Phase::Registered(waiting) = &mut queue.phase
             && !waiting.kind.may_be_listed()

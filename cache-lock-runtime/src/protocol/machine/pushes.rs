@@ -51,13 +51,16 @@ impl Machine<'_> {
             // request.
             phase if self.env.lane == Lane::Permit => {
                 self.queue.permits.others = true;
-                phase.pending_mut().into_iter().for_each(|pending| pending.others = true);
+                if let Some(pending) = phase.pending_mut() {
+                    pending.others = true;
+                }
             }
             Phase::Holding(tenure) if tenure.token == token && self.env.lane == Lane::Read => {
                 self.on_bar();
             }
             Phase::Holding(tenure) if tenure.token == token => {
-                (tenure.cohort.others, tenure.is_demanded) = (true, true);
+                tenure.cohort.others = true;
+                tenure.is_demanded = true;
             }
             Phase::Retaining(retained) if retained.tenure.token == token => {
                 self.stop_retaining();
@@ -83,12 +86,13 @@ impl Machine<'_> {
     /// A push reports a forced release. It may concern an earlier grant to the same token, so an
     /// extension verifies it.
     pub(crate) fn on_revoke(&mut self, token: OwnerToken) {
-        if let Some(pending) =
-            self.queue.phase.pending_mut().filter(|pending| pending.has_token(&token))
+        if let Some(pending) = self.queue.phase.pending_mut()
+            && pending.has_token(&token)
         {
             pending.is_revoked = true;
             return;
         }
+
         let held = match &self.queue.phase {
             Phase::Holding(tenure) => Some(tenure),
             _ => None,
@@ -102,6 +106,7 @@ impl Machine<'_> {
     /// Assumes the worst after the inbox was disconnected: a grant or a demand may have been lost.
     pub(crate) fn on_missed_pushes(&mut self) {
         self.queue.permits.others = true;
+
         match &mut self.queue.phase {
             Phase::Registered(Registered {
                 kind: RequestKind::Again | RequestKind::Claim,

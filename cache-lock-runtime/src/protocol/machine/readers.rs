@@ -28,16 +28,20 @@ impl Machine<'_> {
     /// The server has granted a share. All waiting readers enter together, even if a writer is
     /// next.
     pub(super) fn on_share_acquired(&mut self, mut tenure: Tenure) {
-        let (expire, requested_at, is_barred) =
-            (tenure.expire, tenure.cohort.requested_at, tenure.cohort.others);
+        let expire = tenure.expire;
+        let requested_at = tenure.cohort.requested_at;
+        let is_barred = tenure.cohort.others;
+
         self.queue.refusal = None;
         tenure.check = Check::Due(self.env.now);
         self.queue.phase = Phase::Holding(tenure);
         self.admit_readers(Some(expire), requested_at);
+
         match mem::replace(&mut self.queue.phase, Phase::Idle) {
             Phase::Holding(tenure) if !tenure.has_leases() => return self.pass_on(tenure),
             holding => self.queue.phase = holding,
         }
+
         if is_barred {
             self.on_bar();
         }
@@ -48,11 +52,14 @@ impl Machine<'_> {
     pub(super) fn join_readers(&mut self, is_first: bool) {
         self.replace_lost_tenure();
         let Phase::Holding(tenure) = &self.queue.phase else { return };
+
         let now = self.env.now;
         if !tenure.cohort.others && now - tenure.cohort.requested_at < TRUSTED_FOR {
             self.admit_readers(None, now);
         }
-        if self.check_share() && is_first {
+
+        let has_sent_check = self.check_share();
+        if has_sent_check && is_first {
             // The last refusal may be old.
             self.queue.refusal = None;
         }
@@ -70,24 +77,24 @@ impl Machine<'_> {
     /// Sends a check if readers wait and it is due. Returns whether it did.
     pub(super) fn check_share(&mut self) -> bool {
         let now = self.env.now;
-        let (Phase::Holding(tenure), Some(front)) =
-            (&mut self.queue.phase, self.queue.waiters.front())
-        else {
-            return false;
-        };
+        let Phase::Holding(tenure) = &mut self.queue.phase else { return false };
+        let Some(front) = self.queue.waiters.front() else { return false };
         if tenure.check.due().is_none_or(|due| now < due) {
             return false;
         }
+
+        let key = self.env.key.clone();
+        let token = tenure.token.clone();
+        let expire = front.settings.expire;
+
         tenure.check = Check::Sent(now);
-        let (key, token, expire) =
-            (self.env.key.clone(), tenure.token.clone(), front.settings.expire);
         self.queue.expires_by = self.queue.expires_by.max(now + self.env.attempt + expire);
         self.effects.check = Some(Box::new(Extension { key, token, expire }));
         true
     }
 
     /// The check that was submitted at `submitted` has a result. If the record is gone,
-    /// [`gone`](Self::on_record_gone) came first.
+    /// [`on_record_gone`](Self::on_record_gone) has already been called.
     pub(crate) fn on_check_result(
         &mut self,
         check: &Extension,
@@ -99,13 +106,16 @@ impl Machine<'_> {
         if tenure.token != check.token || tenure.check != Check::Sent(submitted) {
             return;
         }
+
         let error = match result {
             Ok((sent_at, Extended::Held)) => {
                 tenure.valid_until = tenure.valid_until.max(valid_until(sent_at, check.expire));
-                (tenure.cohort.requested_at, tenure.cohort.others) = (sent_at, false);
+                tenure.cohort.requested_at = sent_at;
+                tenure.cohort.others = false;
                 tenure.check = Check::Due(now);
                 self.queue.backoff.reset();
                 self.queue.refusal = None;
+
                 self.admit_readers(Some(check.expire), now);
                 self.check_share();
                 return;
@@ -116,6 +126,7 @@ impl Machine<'_> {
             }
             Err(error) => error,
         };
+
         tenure.check = Check::Due(self.queue.backoff.slowly(now));
         if !error.is_transient() {
             self.refuse_all(&Refusal::Backend(error.clone()));
@@ -128,12 +139,14 @@ impl Machine<'_> {
     fn admit_readers(&mut self, requested: Option<Duration>, acquired: Instant) {
         let now = self.env.now;
         let Phase::Holding(tenure) = &mut self.queue.phase else { return };
-        while let Some(settings) = self.queue.waiters.front().map(|front| front.settings)
-            && !tenure.is_gone
-            && now < tenure.valid_until
-            && (requested == Some(settings.expire) || tenure.lasts_for(&settings, now))
-            && let Some(waiter) = self.queue.waiters.pop_front()
+        if tenure.is_gone || now >= tenure.valid_until {
+            return;
+        }
+
+        while let Some(front) = self.queue.waiters.front()
+            && (requested == Some(front.settings.expire) || tenure.lasts_for(&front.settings, now))
         {
+            let Some(waiter) = self.queue.waiters.pop_front() else { break };
             let lease = tenure.lend(&waiter, acquired, self.env);
             self.effects.wake.extend(waiter.resolve(Ok(lease)));
         }

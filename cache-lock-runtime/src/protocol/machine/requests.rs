@@ -45,11 +45,8 @@ impl Machine<'_> {
     /// waiting list, so the waiter must be unfenced, and have time for a second request. A fair
     /// waiter must also learn of older ones.
     fn can_use_plain_set(&self) -> bool {
-        let is_plain = self
-            .queue
-            .waiters
-            .front()
-            .is_some_and(|front| !front.settings.fenced && !front.settings.fair);
+        let front = self.queue.waiters.front();
+        let is_plain = front.is_some_and(|front| !front.settings.fenced && !front.settings.fair);
         is_plain && !self.env.lane.is_shared() && self.queue.waiters.can_wait(self.env.now)
     }
 
@@ -64,13 +61,17 @@ impl Machine<'_> {
     }
 
     pub(super) fn request(&mut self, token: OwnerToken, mut kind: RequestKind) {
-        let (block, further) = (self.tokens_to_reserve(), self.further_tokens());
-        let (now, queue) = (self.env.now, &mut *self.queue);
+        let block = self.tokens_to_reserve();
+        let further = self.further_tokens();
+        let now = self.env.now;
+        let queue = &mut *self.queue;
         let expire = queue.waiters.front().map_or(MIN_EXPIRE, |leader| leader.settings.expire);
+
         if let RequestKind::Pass(old) = &mut kind {
             // If the script grants the lock to another manager, the time to claim it depends on
             // this lease length.
-            (old.expire, old.expires_by) = (expire, queue.expires_by);
+            old.expire = expire;
+            old.expires_by = queue.expires_by;
         }
 
         queue.requested_arrival = queue.waiters.fair_arrival();
@@ -87,6 +88,7 @@ impl Machine<'_> {
             arrived: queue.requested_arrival,
         });
         queue.expires_by = queue.expires_by.max(now + expire);
+
         let phase =
             if matches!(kind, RequestKind::Pass(_)) { Phase::Passing } else { Phase::Requesting };
         queue.phase = phase(Pending {
@@ -106,6 +108,7 @@ impl Machine<'_> {
         let Tenure { token, expire, cohort, .. } = tenure;
         let expires_by = self.queue.expires_by;
         self.queue.phase = Phase::Releasing(Releasing { token: token.clone(), yields });
+
         let request = ReleaseRequest::new(token, expire, expires_by);
         let likely_marked = request.likely_marked || cohort.others;
         self.effects.release = Some(ReleaseRequest { yields, likely_marked, ..request });
@@ -126,12 +129,14 @@ impl Machine<'_> {
             | Phase::Passing(Pending { token, kind, expire, .. }) => (token, kind, expire),
             _ => return,
         };
+
         let retired = match kind {
             RequestKind::Plain | RequestKind::New | RequestKind::Demanded => return,
             RequestKind::Again | RequestKind::Claim => token,
             // The abandoned pass would have released the old token.
             RequestKind::Pass(old) => old.token,
         };
+
         let expires_by = self.queue.expires_by.max(self.env.now + expire);
         self.effects.release = Some(ReleaseRequest::new(retired, expire, expires_by));
     }

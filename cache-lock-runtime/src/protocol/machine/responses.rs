@@ -44,6 +44,7 @@ impl Machine<'_> {
                 return;
             }
         };
+
         let now = self.env.now;
         self.queue.has_reported_outage &= response.is_err();
         self.queue.undecided = None;
@@ -56,17 +57,18 @@ impl Machine<'_> {
                 _ => None,
             };
         }
+
         match response {
             Ok(AcquireResponse::Acquired { fencing_tokens, sent_at, others, distance }) => {
                 self.queue.backoff.distance = distance;
+
                 // A retainable lock is hardly ever free between its sections, so its cohort must
                 // still yield.
                 let was_free = pending.would_find_it_free() && !pending.token.is_retainable();
                 let cohort = self.new_cohort(sent_at, others || pending.others, was_free);
-                self.on_acquired(
-                    Tenure::new(pending.token, pending.expire, fencing_tokens, cohort),
-                    sent_at,
-                );
+                let tenure = Tenure::new(pending.token, pending.expire, fencing_tokens, cohort);
+                self.on_acquired(tenure, sent_at);
+
                 if pending.is_revoked {
                     self.on_revoke(token.clone());
                 }
@@ -101,26 +103,27 @@ impl Machine<'_> {
                 taken_on: _,
                 cause,
             }) => {
-                // The holder may have no section, and only retain the lock. This request has then
-                // made it release the lock.
-                if retains && !listed && self.retry_after_demand(&pending) {
-                    return;
+                // If the holder only retains the lock, this request has made it release the lock.
+                if retains && !listed {
+                    let is_retrying = self.retry_after_demand(&pending);
+                    if is_retrying {
+                        return;
+                    }
                 }
-                let hands_over = holder.is_some();
-                self.refuse_timed_out(Some(Refusal::Busy {
-                    no_expiry: remaining.is_none(),
-                    holder,
-                    label,
-                    cause: match (cause, self.env.lane) {
-                        (Contention::PermitHolders, Lane::Permit) => {
-                            Contention::AllPermits(self.queue.permits.limit)
-                        }
-                        _ => cause,
-                    },
-                }));
+
+                let expects_push = listed && holder.is_some();
+                let no_expiry = remaining.is_none();
+                let cause = match (cause, self.env.lane) {
+                    (Contention::PermitHolders, Lane::Permit) => {
+                        Contention::AllPermits(self.queue.permits.limit)
+                    }
+                    _ => cause,
+                };
+                self.refuse_timed_out(Some(Refusal::Busy { no_expiry, holder, label, cause }));
+
                 // Polling is useless if the lock is kept until a fixed time, or if its release will
                 // send a push.
-                let due = if kept || listed && hands_over {
+                let due = if kept || expects_push {
                     self.queue.backoff.listed(now, remaining)
                 } else if self.queue.permits.limit > SLOW_POLLING_ABOVE {
                     self.queue.backoff.slowly(now)
@@ -142,15 +145,17 @@ impl Machine<'_> {
             Ok(AcquireResponse::Undecided(error)) => {
                 self.queue.undecided = Some(error);
                 let is_recent = now < self.queue.refused_at + self.env.attempt(pending.expire);
-                self.queue
-                    .refusal
-                    .take_if(|refusal| !is_recent || !matches!(refusal, Refusal::Busy { .. }));
+                if !is_recent || !matches!(self.queue.refusal, Some(Refusal::Busy { .. })) {
+                    self.queue.refusal = None;
+                }
+
                 let due = self.queue.backoff.polling_sparingly(now, None);
                 self.register(pending, false, due);
             }
             Ok(AcquireResponse::ListReset) => self.on_list_reset(pending),
             Err(failed) => self.on_failure(pending, failed),
         }
+
         if self.env.lane == Lane::Permit {
             self.request_permits();
         }
@@ -163,6 +168,7 @@ impl Machine<'_> {
         self.queue.backoff.reset();
         // This response also settles the old token of a pass, so only the new record is left.
         self.queue.expires_by = now + tenure.expire;
+
         if now >= tenure.valid_until {
             let message = "the lease expired before the server's response arrived";
             let error = BackendError::new(BackendErrorKind::Timeout, message);
@@ -172,9 +178,11 @@ impl Machine<'_> {
             }
             return self.request(tenure.token, RequestKind::Again);
         }
+
         if self.env.lane == Lane::Read {
             return self.on_share_acquired(tenure);
         }
+
         match self.queue.waiters.front() {
             Some(front) if front.settings.expire == tenure.expire => {
                 self.hand_over(tenure, acquired);
@@ -183,6 +191,7 @@ impl Machine<'_> {
             Some(_) => self.pass_on(tenure),
             None => self.release(tenure, false),
         }
+
         self.refuse_timed_out(Some(Refusal::BUSY));
     }
 
@@ -215,6 +224,7 @@ impl Machine<'_> {
             // The first response said that the lock is taken.
             self.refuse_timed_out(Some(Refusal::BUSY));
         }
+
         // The connection may have died long ago although the server is healthy. So retry once on a
         // new connection before any waiter gets the error.
         if fate == Fate::Broken && !pending.repeated && !self.queue.waiters.is_empty() {
@@ -224,22 +234,23 @@ impl Machine<'_> {
             }
             return;
         }
+
         let is_transient = error.is_transient();
         // A caller without a timeout, such as a candidate for leadership, would never report the
         // failure.
         let has_no_timeout =
             self.queue.waiters.front().is_some_and(|front| front.response_deadline == Instant::FAR);
-        if is_transient
-            && has_no_timeout
-            && !mem::replace(&mut self.queue.has_reported_outage, true)
-        {
+        if is_transient && has_no_timeout && !self.queue.has_reported_outage {
+            self.queue.has_reported_outage = true;
             self.effects.outage = Some(Box::new(error.clone()));
         }
+
         let refusal = Refusal::Backend(error);
         if !is_transient {
             self.refuse_all(&refusal);
         }
         self.refuse_timed_out(Some(refusal));
+
         let due = self.queue.backoff.slowly(self.env.now);
         let Pending { token, kind, expire, .. } = pending;
         let (token, kind) = match fate {
@@ -247,6 +258,7 @@ impl Machine<'_> {
             Fate::Unanswered | Fate::Broken => (self.new_token(), RequestKind::New),
         };
         self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
+
         if self.queue.waiters.is_empty() {
             self.stop_waiting();
         }
@@ -264,6 +276,7 @@ impl Machine<'_> {
                 yield_times,
             );
         }
+
         let from = match self.env.lane {
             // After a yield, any caller could overtake the waiting list.
             _ if self.env.demandable && self.queue.waiters.fair_arrival().is_some() => Instant::FAR,
@@ -278,12 +291,14 @@ impl Machine<'_> {
     /// Handles the response to a release. Returns false if the key has moved on to another token
     /// meanwhile.
     pub(crate) fn on_released(&mut self, token: &OwnerToken) -> bool {
-        if self.queue.adopted.take_if(|tenure| tenure.token == *token).is_some() {
+        if self.queue.adopted.as_ref().is_some_and(|tenure| tenure.token == *token) {
+            self.queue.adopted = None;
             // The lock came by a ticket, outside this queue, so the waiters get no push for its
             // release.
             self.end_pause();
             return true;
         }
+
         match &self.queue.phase {
             Phase::Releasing(releasing) if releasing.token == *token => {
                 self.queue.phase = if releasing.yields {
@@ -310,10 +325,12 @@ impl Machine<'_> {
         if granted.as_ref() == Some(&token) && !self.queue.waiters.is_empty() {
             return self.request(token, RequestKind::Claim);
         }
+
         // A request that does not join the waiting list leaves an earlier entry of its token there.
         let kind =
             if listed || kind.may_be_listed() { RequestKind::Again } else { RequestKind::New };
         self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
+
         if self.queue.waiters.is_empty() {
             self.stop_waiting();
         }

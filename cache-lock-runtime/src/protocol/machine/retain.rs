@@ -26,8 +26,8 @@ use crate::{
 const RELEASED_WITHIN: Duration = Duration::from_millis(10);
 
 impl Machine<'_> {
-    /// Whether to retain the lock after this section. Not if another manager waits, or may have
-    /// waited unnoticed for long.
+    /// Whether to retain the lock after this section. It is not retained if another manager waits,
+    /// or may have been waiting unnoticed for a long time.
     pub(super) fn should_retain(&self, tenure: &Tenure, lease: &Lease) -> bool {
         !lease.settings.retain.is_zero()
             && self.env.demandable
@@ -82,24 +82,32 @@ impl Machine<'_> {
     pub(super) fn retry_after_demand(&mut self, pending: &Pending) -> bool {
         let now = self.env.now;
         let Some(sent) = self.env.sent else { return false };
+        let Some(front) = self.queue.waiters.front() else { return false };
+        let deadline = front.response_deadline;
+        let round_trip = now - sent;
+
         // The demand and the release make one round trip of the holder, which may be further from
         // the server. A longer wait would have `skip_if_locked` wait for a job that is running.
-        let trip = now - sent;
-        let Some(end) = self.queue.waiters.front().map(|front| front.response_deadline) else {
-            return false;
-        };
+        let released_by = now + round_trip * 2 + RELEASED_WITHIN;
         // On a slow connection the pause is shorter, so that the second reply still arrives in
         // time.
-        let due = (now + trip * 2 + RELEASED_WITHIN).min(end - trip * 2).max(now + trip);
-        let has_time = due + trip < end;
+        let latest = deadline - round_trip * 2;
+        let earliest = now + round_trip;
+        let due = released_by.min(latest).max(earliest);
+        let has_time = due + round_trip < deadline;
+
         // The second request uses a token that is not on the waiting list.
         let is_first = matches!(pending.kind, RequestKind::New | RequestKind::Pass(_));
         if !has_time || !is_first || self.queue.waiters.can_wait(now) {
             return false;
         }
-        let Pending { token, expire, .. } = pending;
-        let (token, expire, kind) = (token.clone(), *expire, RequestKind::Demanded);
-        self.queue.phase = Phase::Registered(Registered { token, kind, expire, due });
+
+        self.queue.phase = Phase::Registered(Registered {
+            token: pending.token.clone(),
+            kind: RequestKind::Demanded,
+            expire: pending.expire,
+            due,
+        });
         true
     }
 
@@ -116,10 +124,12 @@ impl Machine<'_> {
     /// How many fencing tokens to reserve: one for each fenced waiter, or the maximum if later
     /// callers may reuse the tenure.
     pub(super) fn tokens_to_reserve(&self) -> u32 {
-        let (fenced, largest) = (self.queue.waiters.fenced(), self.env.max_token_range);
+        let fenced = self.queue.waiters.fenced();
+        let largest = self.env.max_token_range;
         if fenced > 0 && self.leader_retains() {
             return largest;
         }
+
         u32::try_from(fenced).map_or(largest, |fenced| fenced.min(largest))
     }
 

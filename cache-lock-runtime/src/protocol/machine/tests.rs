@@ -57,13 +57,12 @@ struct Key {
 
 impl Key {
     fn new() -> Self {
-        let (name, tokens) = (LockKey::from("key"), Arc::new(TokenSource::new()));
         Self {
-            name,
+            name: LockKey::from("key"),
             lane: Lane::Exclusive,
             has_pushes: true,
             waiting: Waiting::Listed,
-            tokens,
+            tokens: Arc::new(TokenSource::new()),
             queue: KeyQueue::new(1),
             effects: Effects::default(),
             sent: None,
@@ -87,6 +86,7 @@ impl Key {
             sent: *sent,
             now,
         };
+
         let earlier = effects.acquire.take();
         let result = event(&mut Machine { queue, env: &env, effects });
         if effects.acquire.is_some() {
@@ -94,6 +94,7 @@ impl Key {
         } else {
             effects.acquire = earlier;
         }
+
         result
     }
 
@@ -142,7 +143,8 @@ fn a_listed_token_leaves_the_list_with_the_last_waiter() {
 #[test]
 fn a_lock_that_was_asked_for_does_not_count_as_handed_over() {
     let mut key = Key::new();
-    let (first, second) = (waiter(EXPIRE), waiter_for(EXPIRE + EXPIRE / 100, EXPIRE));
+    let first = waiter(EXPIRE);
+    let second = waiter_for(EXPIRE + EXPIRE / 100, EXPIRE);
     key.at(START, |machine| machine.join(&first));
     let token = key.request().token;
     key.at(START, |machine| machine.join(&second));
@@ -159,7 +161,8 @@ fn a_lock_that_was_asked_for_does_not_count_as_handed_over() {
 #[test]
 fn a_lock_without_a_number_goes_to_no_waiter_that_needs_one() {
     let mut key = Key::new();
-    let (first, second) = (waiter_with(EXPIRE, EXPIRE, false), waiter(EXPIRE));
+    let first = waiter_with(EXPIRE, EXPIRE, false);
+    let second = waiter(EXPIRE);
     key.at(START, |machine| machine.join(&first));
     let request = key.request();
     assert!(matches!(request.kind, RequestKind::Plain), "{request:?}");
@@ -197,7 +200,9 @@ fn waiter_on_a_polled_store_soon_polls_only_every_few_milliseconds() {
     let mut key = Key::new();
     key.waiting = Waiting::Polled;
     key.at(START, |machine| machine.join(&waiter(EXPIRE)));
-    let (mut now, mut pauses) = (START, Vec::new());
+
+    let mut now = START;
+    let mut pauses = Vec::new();
     while now < START + Duration::from_secs(1) {
         let token = key.request().token;
         key.at(now, |machine| machine.on_response(&token, busy(false)));
@@ -205,15 +210,17 @@ fn waiter_on_a_polled_store_soon_polls_only_every_few_milliseconds() {
         now = key.due();
         key.at(now, |machine| machine.on_timer());
     }
+
     assert!(pauses.len() < 500, "{} polls", pauses.len());
     assert!(pauses[0] < Duration::from_millis(1));
     assert!(pauses.iter().all(|pause| *pause <= Duration::from_millis(4)));
 }
 
-/// A refusal for waiters that have cancelled says nothing about the pending request.
 #[test]
 fn holder_that_had_to_poll_yields_for_as_long_as_its_rivals_need() {
-    let (mut key, caller, distance) = (Key::new(), waiter(EXPIRE), Duration::from_millis(50));
+    let mut key = Key::new();
+    let caller = waiter(EXPIRE);
+    let distance = Duration::from_millis(50);
     key.waiting = Waiting::Polled;
     key.at(START, |machine| machine.join(&caller));
     let token = key.request().token;
@@ -224,11 +231,13 @@ fn holder_that_had_to_poll_yields_for_as_long_as_its_rivals_need() {
         distance,
     };
     key.at(START, |machine| machine.on_response(&token, Ok(granted)));
+
     key.at(START, |machine| machine.end_section(&lease_of(&caller), true));
     key.at(START, |machine| machine.join(&waiter(EXPIRE)));
     assert!(key.effects.acquire.is_none() && key.due() > START + distance);
 }
 
+/// A refusal for waiters that have cancelled says nothing about the pending request.
 #[test]
 fn a_waiter_that_comes_later_is_not_told_an_old_refusal() {
     let mut key = Key::new();
@@ -271,6 +280,7 @@ fn all_give_up(count: u64) {
             key.at(START, |machine| machine.on_response(&request.token, busy(true)));
         }
     }
+
     let end = START + EXPIRE / 10;
     for (number, waiter) in waiters.iter().enumerate() {
         // Some time out, and some are dropped.
@@ -280,6 +290,7 @@ fn all_give_up(count: u64) {
             key.at(end, |machine| machine.leave(waiter));
         }
     }
+
     assert!(key.queue.is_idle());
 }
 
@@ -303,11 +314,13 @@ fn waiters_that_leave_keep_the_order_of_the_others() {
     for waiter in &waiters {
         queue.push(waiter);
     }
+
     let gone = |at: usize| at % 3 == 1;
     for (_, waiter) in waiters.iter().enumerate().rev().filter(|(at, _)| gone(*at)) {
         queue.remove(waiter);
         queue.remove(waiter);
     }
+
     // The waiters of a later queue have the same numbers.
     let mut later = WaiterQueue::default();
     let other = waiter(EXPIRE);
@@ -325,10 +338,12 @@ fn waiters_that_leave_keep_the_order_of_the_others() {
 
 #[test]
 fn section_begins_with_the_reply_to_the_claim() {
-    let (mut key, waiter) = (Key::new(), waiter(EXPIRE));
+    let mut key = Key::new();
+    let waiter = waiter(EXPIRE);
     key.at(START, |machine| machine.join(&waiter));
     let token = key.request().token;
     key.at(START, |machine| machine.on_response(&token, busy(true)));
+
     key.at(START, |machine| machine.on_grant(token.clone()));
     assert!(waiter.take_handed().is_none());
     assert!(matches!(key.request().kind, RequestKind::Claim));
@@ -345,11 +360,11 @@ fn caller_whose_time_ends_on_the_way_leaves_the_list() {
     key.at(START, |machine| machine.join(&waiter(EXPIRE / 1000)));
     let request = key.request();
     assert!(request.wait, "{request:?}");
-    let (remaining, holder) = (Some(EXPIRE), Some("host.1".into()));
+
     let busy = AcquireResponse::Busy {
         label: None,
-        remaining,
-        holder,
+        remaining: Some(EXPIRE),
+        holder: Some("host.1".into()),
         listed: true,
         retains: true,
         kept: false,
@@ -367,11 +382,11 @@ fn caller_that_does_not_wait_is_told_that_the_lock_is_taken() {
     let once = waiter(Duration::ZERO);
     key.at(START, |machine| machine.join(&once));
     let token = key.request().token;
-    let (remaining, holder) = (Some(EXPIRE), Some("host.1".into()));
+
     let busy = AcquireResponse::Busy {
         label: None,
-        remaining,
-        holder,
+        remaining: Some(EXPIRE),
+        holder: Some("host.1".into()),
         listed: false,
         retains: true,
         kept: false,
@@ -379,6 +394,7 @@ fn caller_that_does_not_wait_is_told_that_the_lock_is_taken() {
         cause: Contention::Holder,
     };
     key.at(START, |machine| machine.on_response(&token, Ok(busy)));
+
     let due = key.due();
     key.at(due, |machine| machine.on_timer());
     assert!(key.at(due, |machine| machine.give_up(&once)).is_none());
@@ -408,19 +424,22 @@ fn waiter_that_joins_during_a_release_does_not_cancel_hold_at_least() {
 
 /// A key whose tenure has handed a lease to each of three waiters.
 fn with_three_leases() -> (Key, OwnerToken, [Arc<Waiter>; 3]) {
-    let (mut key, waiters) = (Key::new(), [EXPIRE; 3].map(waiter));
+    let mut key = Key::new();
+    let waiters = [EXPIRE; 3].map(waiter);
     for waiter in &waiters {
         key.at(START, |machine| machine.join(waiter));
     }
     let token = key.request().token;
     let got = acquired_at_start(TokenRange::new(1, 9));
     key.at(START, |machine| machine.on_response(&token, Ok(got)));
+
     while key.queue.has_waiters() {
         let Phase::Holding(tenure) = mem::replace(&mut key.queue.phase, Phase::Idle) else {
             panic!("the lock is not held");
         };
         key.at(START, |machine| machine.hand_over(tenure, START));
     }
+
     (key, token, waiters)
 }
 
@@ -434,6 +453,7 @@ fn tenure_ends_with_its_last_lease() {
         let (mut key, token, waiters) = with_three_leases();
         let leases = waiters.each_ref().map(lease_of);
         assert_eq!(leases.each_ref().map(|lease| lease.fence()), [1, 2, 3].map(Some));
+
         for place in order {
             assert!(key.effects.release.is_none(), "{order:?}");
             // A shutdown and the holder may both end a lease.
@@ -453,6 +473,7 @@ fn waiter_goes_on_when_no_lease_is_valid() {
     third.lose(LostReason::MaxHold);
     key.at(START, |machine| machine.join(&waiter(EXPIRE)));
     assert!(key.effects.acquire.is_none());
+
     key.at(START, |machine| machine.end_section(&second, true));
     assert_eq!(key.request().kind.old(), Some(&token));
 }
@@ -465,6 +486,7 @@ fn unpolled_waiters_cost_other_holder_nothing() {
         key.at(due, |machine| machine.on_timer());
     }
     assert!(lease.is_valid(START) && key.effects.release.is_none());
+
     key.at(START, |machine| machine.end_section(&lease, true));
     assert!(key.effects.release.is_some());
 }
@@ -477,6 +499,7 @@ fn tenure_that_is_gone_is_not_handed_over() {
     key.at(START, |machine| machine.join(&next));
     let lost = key.at(START, |machine| machine.on_record_gone(&token));
     assert_eq!(lost.len(), 3);
+
     for lease in &lost {
         key.at(START, |machine| machine.end_section(lease, true));
     }
@@ -486,11 +509,13 @@ fn tenure_that_is_gone_is_not_handed_over() {
 
 #[test]
 fn forced_release_that_overtakes_the_reply_is_verified_after_it() {
-    let (mut key, caller) = (Key::new(), waiter(EXPIRE));
+    let mut key = Key::new();
+    let caller = waiter(EXPIRE);
     key.at(START, |machine| machine.join(&caller));
     let token = key.request().token;
     key.at(START, |machine| machine.on_revoke(token.clone()));
     assert_eq!(key.effects.verify, []);
+
     let got = acquired_at_start(TokenRange::new(1, 1));
     key.at(START, |machine| machine.on_response(&token, Ok(got)));
     assert_eq!(key.effects.verify, [token]);
@@ -499,13 +524,17 @@ fn forced_release_that_overtakes_the_reply_is_verified_after_it() {
 
 #[test]
 fn shortest_lease_takes_one_request_on_a_slow_server() {
-    let (expire, replied) = (Duration::from_millis(100), START + Duration::from_millis(40));
+    let expire = Duration::from_millis(100);
+    let replied = START + Duration::from_millis(40);
     let settings = Settings { renew: false, ..Settings::of(Duration::ZERO, expire) };
-    let (mut key, caller) = (Key::new(), Arc::new(Waiter::new(settings, START, START + EXPIRE)));
+    let mut key = Key::new();
+    let caller = Arc::new(Waiter::new(settings, START, START + EXPIRE));
     key.at(START, |machine| machine.join(&caller));
     let token = key.request().token;
+
     key.at(replied, |machine| machine.on_timer());
     assert!(key.at(replied, |machine| machine.give_up(&caller)).is_none(), "the reply is overdue");
+
     let granted = acquired_at_start(TokenRange::new(1, 1));
     key.at(replied, |machine| machine.on_response(&token, Ok(granted)));
     assert!(lease_of(&caller).is_valid(replied));

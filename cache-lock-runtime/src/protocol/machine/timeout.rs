@@ -20,6 +20,7 @@ impl Machine<'_> {
         if !is_old || !matches!(self.queue.refusal, Some(Refusal::Busy { .. })) {
             return;
         }
+
         self.end_pause();
         if let Some(pending) = self.queue.phase.pending_mut() {
             pending.is_last_try = true;
@@ -38,30 +39,34 @@ impl Machine<'_> {
     /// wait for the pending response.
     pub(crate) fn give_up(&mut self, waiter: &Arc<Waiter>) -> Option<Refusal> {
         let now = self.env.now;
-        let (overdue, is_queued) = match (self.queue.phase.pending(), self.env.sent) {
-            (Some(pending), Some(sent)) => (sent + self.env.attempt(pending.expire), false),
-            (pending, _) => (Instant::FAR, pending.is_some()),
+        let pending = self.queue.phase.pending();
+        let is_queued = pending.is_some() && self.env.sent.is_none();
+        let is_last_try = pending.is_some_and(|pending| pending.is_last_try);
+
+        let overdue_at = match (pending, self.env.sent) {
+            (Some(pending), Some(sent)) => sent + self.env.attempt(pending.expire),
+            _ => Instant::FAR,
         };
-        let is_last_try = self.queue.phase.pending().is_some_and(|pending| pending.is_last_try);
+        let is_overdue = now >= overdue_at;
+        let has_time = now < waiter.response_deadline;
+
         let refusal = match &self.queue.refusal {
-            _ if is_last_try && now < overdue.min(waiter.response_deadline) => return None,
-            Some(refusal) if now < overdue => refusal.clone(),
+            _ if is_last_try && !is_overdue && has_time => return None,
+            Some(refusal) if !is_overdue => refusal.clone(),
             // The first response said that the lock is taken.
-            _ if self.queue.phase.has_demanded() && now < waiter.response_deadline => return None,
+            _ if self.queue.phase.has_demanded() && has_time => return None,
             _ if self.queue.phase.has_demanded() => Refusal::BUSY,
-            _ if (is_queued || self.queue.undecided.is_some())
-                && now >= waiter.response_deadline =>
-            {
-                Refusal::Backend(
-                    self.queue.undecided.clone().unwrap_or_else(BackendError::overloaded),
-                )
+            _ if (is_queued || self.queue.undecided.is_some()) && !has_time => {
+                let error = self.queue.undecided.clone().unwrap_or_else(BackendError::overloaded);
+                Refusal::Backend(error)
             }
-            _ if now >= overdue || now >= waiter.response_deadline => {
+            _ if is_overdue || !has_time => {
                 let message = "the server did not respond";
                 Refusal::Backend(BackendError::new(BackendErrorKind::Timeout, message))
             }
             _ => return None,
         };
+
         self.remove(waiter);
         Some(refusal)
     }

@@ -13,8 +13,12 @@ fn slow(delay: Duration, renew: bool) -> Arc<Waiter> {
 
 /// A key whose first waiter has an offer with the only fencing token.
 fn offered(mut key: Key, waiters: &[Arc<Waiter>]) -> (Key, OwnerToken) {
-    waiters.iter().for_each(|waiter| key.at(START, |machine| machine.join(waiter)));
-    let (token, granted) = (key.request().token, acquired_at_start(TokenRange::new(7, 7)));
+    for waiter in waiters {
+        key.at(START, |machine| machine.join(waiter));
+    }
+
+    let token = key.request().token;
+    let granted = acquired_at_start(TokenRange::new(7, 7));
     key.at(START, |machine| machine.on_response(&token, Ok(granted)));
     (key, token)
 }
@@ -26,23 +30,26 @@ fn fire(key: &mut Key) -> Duration {
 }
 
 #[test]
-fn calls_double_after_the_head_start() {
+fn wake_ups_double_after_the_head_start() {
     let waiters = [EXPIRE; 20].map(waiter);
     let (mut key, _) = offered(Key::new(), &waiters);
-    for (time, called) in [(100, 1), (120, 3), (140, 7), (160, 15), (180, 19)] {
+
+    for (time, woken) in [(100, 1), (120, 3), (140, 7), (160, 15), (180, 19)] {
         assert_eq!(fire(&mut key), MS * time);
-        assert_eq!(waiters.iter().filter(|waiter| waiter.is_refused()).count(), called);
-        assert!(waiters[0].has_untaken_lease() && waiters[called].is_refused());
+        assert_eq!(waiters.iter().filter(|waiter| waiter.is_refused()).count(), woken);
+        assert!(waiters[0].has_untaken_lease() && waiters[woken].is_refused());
     }
 }
 
 #[test]
-fn called_waiter_takes_the_lease_over_with_its_fencing_token() {
+fn woken_waiter_takes_the_lease_over_with_its_fencing_token() {
     let waiters = [EXPIRE; 2].map(waiter);
     let (mut key, _) = offered(Key::new(), &waiters);
-    let (now, called) = (START + fire(&mut key), slow(MS, true));
-    key.at(now, |machine| machine.join(&called));
-    assert_eq!(lease_of(&called).fence(), Some(7));
+    let now = START + fire(&mut key);
+
+    let woken = slow(MS, true);
+    key.at(now, |machine| machine.join(&woken));
+    assert_eq!(lease_of(&woken).fence(), Some(7));
     assert!(waiters[0].is_refused() && key.effects.acquire.is_none());
 }
 
@@ -59,6 +66,7 @@ fn offer_to_a_slow_caller_is_bounded() {
         if is_demanded {
             key.at(START, |machine| machine.on_demand(token));
         }
+
         assert_eq!(fire(&mut key), lasts, "{delay} ms");
         assert_eq!(key.effects.release.is_some(), is_demanded || key.effects.acquire.is_none());
     }
@@ -69,6 +77,7 @@ fn slow_caller_without_pushes_gets_new_offers_with_yields_between() {
     let caller = slow(MS * 1200, true);
     let (mut key, mut token) =
         offered(Key { has_pushes: false, ..Key::new() }, &[Arc::clone(&caller)]);
+
     for _ in 0..2 {
         let now = START + fire(&mut key);
         let pass = key.request();
@@ -76,6 +85,7 @@ fn slow_caller_without_pushes_gets_new_offers_with_yields_between() {
         key.at(now, |machine| {
             machine.on_response(&pass.token, Ok(AcquireResponse::Free { listed: false }))
         });
+
         let sent_at = START + fire(&mut key);
         token = key.request().token;
         let granted = AcquireResponse::Acquired {
@@ -87,6 +97,7 @@ fn slow_caller_without_pushes_gets_new_offers_with_yields_between() {
         key.at(sent_at, |machine| machine.on_response(&token, Ok(granted)));
         assert!(caller.has_untaken_lease());
     }
+
     fire(&mut key);
     assert!(caller.is_refused() && key.effects.release.is_some(), "twice its delay has passed");
 }
@@ -102,10 +113,12 @@ fn yielded_permit_refuses_no_caller_that_does_not_wait() {
         };
         Arc::new(Waiter::new(settings, START + timeout, START + EXPIRE))
     };
+
     let mut key = Key { lane: Lane::Permit, ..Key::new() };
     key.queue.permits.yields_until = START + MS * 5;
     key.at(START, |machine| machine.join(&permit(EXPIRE)));
     assert!(key.effects.acquire.is_none());
+
     let impatient = permit(Duration::ZERO);
     key.at(START, |machine| machine.join(&impatient));
     assert!(!impatient.is_resolved());
@@ -121,7 +134,8 @@ fn unpolled_waiter_keeps_its_lease_longer_while_no_one_waits() {
     key.at(START, |machine| machine.on_response(&token, Ok(got)));
     assert_eq!(key.due(), START + EXPIRE / 10);
 
-    let (next, soon) = (waiter(EXPIRE), START + Duration::from_millis(100));
+    let next = waiter(EXPIRE);
+    let soon = START + Duration::from_millis(100);
     key.at(START, |machine| machine.join(&next));
     assert_eq!(key.due(), soon);
     key.at(START, |machine| machine.leave(&next));
@@ -133,12 +147,15 @@ fn unpolled_waiter_keeps_its_lease_longer_while_no_one_waits() {
 fn parked_set_keeps_a_lock_until_its_timeout_or_its_first_renewal() {
     for (timeout, kept) in [(EXPIRE / 4, EXPIRE / 4), (EXPIRE, EXPIRE / 3)] {
         let settings = Settings { is_in_set: true, ..Settings::of(timeout, EXPIRE) };
-        let (mut key, caller) =
-            (Key::new(), Arc::new(Waiter::new(settings, START, START + timeout)));
+        let mut key = Key::new();
+        let caller = Arc::new(Waiter::new(settings, START, START + timeout));
         key.at(START, |machine| machine.join(&caller));
-        let (token, granted) = (key.request().token, acquired_at_start(TokenRange::new(1, 1)));
+
+        let token = key.request().token;
+        let granted = acquired_at_start(TokenRange::new(1, 1));
         key.at(START, |machine| machine.on_response(&token, Ok(granted)));
         key.at(START, |machine| machine.on_missed_pushes());
+
         let mut now = START;
         while key.effects.release.is_none() {
             now = key.due();

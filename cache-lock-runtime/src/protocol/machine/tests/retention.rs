@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Has a section of a caller begin and end that wants its lease retained.
+/// A key whose lease is retained after one section.
 fn retaining() -> (Key, OwnerToken) {
     let mut key = Key::new();
     let retained = waiter(EXPIRE);
@@ -11,9 +11,11 @@ fn retaining() -> (Key, OwnerToken) {
     key.at(START, |machine| machine.join(&retained));
     let request = key.request();
     assert!(request.token.is_retainable() && request.block == 1000, "{request:?}");
+
     let fencing_tokens = TokenRange::new(1, 2);
     let got = acquired_at_start(fencing_tokens);
     key.at(START, |machine| machine.on_response(&request.token, Ok(got)));
+
     let lease = retained.take_handed().expect("it has the lock");
     key.at(START, |machine| machine.on_poll(&retained));
     assert!(lease.release(START));
@@ -29,6 +31,7 @@ fn retained_lease_is_released_after_its_time() {
         (key.effects.lease_event, key.due()),
         (Some(LeaseEvent::Retained), START + EXPIRE / 10)
     );
+
     key.at(START + EXPIRE / 10, |machine| machine.on_timer());
     assert_eq!(key.effects.release.map(|release| release.token), Some(token));
 }
@@ -39,6 +42,7 @@ fn retained_lease_is_released_when_another_manager_may_wait() {
     key.at(START, |machine| machine.on_demand(token.clone()));
     assert_eq!(key.effects.lease_event, Some(LeaseEvent::Demanded));
     assert_eq!(key.effects.release.map(|release| release.token), Some(token));
+
     let (mut key, token) = retaining();
     key.at(START, |machine| machine.on_missed_pushes());
     assert_eq!(key.effects.release.map(|release| release.token), Some(token));
@@ -61,6 +65,7 @@ fn lease_that_is_reused_again_and_again_is_yielded() {
     let second = waiter(EXPIRE);
     key.at(START, |machine| machine.join(&second));
     let lease = second.take_handed().expect("it reuses the lease");
+
     let later = START + Duration::from_millis(250);
     assert!(lease.release(later));
     key.at(later, |machine| machine.end_section(&lease, true));
@@ -84,11 +89,10 @@ fn holder_that_may_retain_the_lock_is_asked_twice() {
     key.at(START, |machine| machine.join(&once));
     let token = key.request().token;
     let busy = || {
-        let (remaining, holder) = (Some(EXPIRE), Some("host.1".into()));
         Ok(AcquireResponse::Busy {
             label: None,
-            remaining,
-            holder,
+            remaining: Some(EXPIRE),
+            holder: Some("host.1".into()),
             listed: false,
             retains: true,
             kept: false,
@@ -96,9 +100,11 @@ fn holder_that_may_retain_the_lock_is_asked_twice() {
             cause: Contention::Holder,
         })
     };
+
     let later = START + EXPIRE / 1000;
     key.at(later, |machine| machine.on_response(&token, busy()));
     assert!(key.at(later, |machine| machine.give_up(&once)).is_none(), "it was refused");
+
     let due = key.due();
     key.at(due, |machine| machine.on_timer());
     let again = key.request();
@@ -113,7 +119,9 @@ fn pause_after_demand(trip: Duration) -> Option<Duration> {
     let mut key = Key::new();
     let once = Waiter::new(waiter(Duration::ZERO).settings, START, START + EXPIRE / 10);
     key.at(START, |machine| machine.join(&Arc::new(once)));
-    let (token, mut reply) = (key.request().token, busy(false));
+    let token = key.request().token;
+
+    let mut reply = busy(false);
     if let Ok(AcquireResponse::Busy { retains, .. }) = &mut reply {
         *retains = true;
     }
@@ -138,10 +146,12 @@ fn pause_after_a_demand_leaves_time_for_the_second_reply() {
 #[test]
 fn retained_lease_is_released_though_its_pass_was_withdrawn() {
     let (mut key, token) = retaining();
-    let (second, later) = (waiter(EXPIRE), START + EXPIRE / 2);
+    let second = waiter(EXPIRE);
+    let later = START + EXPIRE / 2;
     key.at(later, |machine| machine.join(&second));
     let request = key.request();
     assert!(request.kind.old() == Some(&token), "{request:?}");
+
     key.at(later, |machine| machine.leave(&second));
     key.at(later, |machine| machine.drop_request());
     assert_eq!(key.effects.release.map(|release| release.token), Some(token));
@@ -152,14 +162,17 @@ fn second_demand_repeats_no_release() {
     let (mut key, token) = retaining();
     key.at(START, |machine| machine.on_demand(token.clone()));
     assert!(key.effects.release.take().is_some());
+
     key.at(START, |machine| machine.on_demand(token.clone()));
     assert!(key.effects.release.is_none() && key.at(START, |machine| machine.due()).is_none());
 }
 
 #[test]
 fn caller_that_comes_back_each_millisecond_sends_about_ten_requests_a_second() {
-    let (mut key, mut requests) = (Key::new(), 0);
+    let mut key = Key::new();
+    let mut requests = 0;
     let settings = Settings { retain: EXPIRE / 10, ..Settings::of(Duration::ZERO, EXPIRE) };
+
     for now in (0..1000).map(|milliseconds| START + Duration::from_millis(milliseconds)) {
         let caller = Arc::new(Waiter::new(settings, now, now + EXPIRE));
         key.at(now, |machine| machine.join(&caller));
@@ -174,8 +187,10 @@ fn caller_that_comes_back_each_millisecond_sends_about_ten_requests_a_second() {
             };
             key.at(now, |machine| machine.on_response(&request.token, Ok(granted)));
         }
+
         let lease = lease_of(&caller);
         key.at(now, |machine| machine.end_section(&lease, lease.release(now)));
     }
+
     assert!((10..=14).contains(&requests), "{requests} requests");
 }
