@@ -52,18 +52,22 @@ impl Replay<'_> {
     fn step(&mut self, before: &View, step: &Step) -> Result<(), String> {
         self.pass_time(step.action);
         self.serve(before, step)?;
+
         if let Some(id) = step.action.manager() {
             let id = usize::from(id);
-            let (then, now) = (&before.managers[id], &step.after.managers[id]);
-            self.happen(id, then, step)?;
+            let then = &before.managers[id];
+            let now = &step.after.managers[id];
+            self.apply_action(id, then, step)?;
             self.check_sent(id, then, now, step)?;
         }
+
         for (manager, view) in self.managers.iter().zip(&step.after.managers) {
             if view.health != Health::Crashed {
                 let with_queue = |error| format!("{error}; the queue is {:?}", manager.queue);
                 check_phase(&mut self.tokens, manager, view).map_err(with_queue)?;
             }
         }
+
         self.server.check_records(&step.after, &self.tokens)
     }
 
@@ -79,6 +83,7 @@ impl Replay<'_> {
             }
             _ => return,
         };
+
         self.server.tick();
         for (id, manager) in self.managers.iter_mut().enumerate() {
             if lagging != Some(id) {
@@ -92,6 +97,7 @@ impl Replay<'_> {
         let Some(served) = &step.served else { return Ok(()) };
         let id = usize::from(step.action.manager().ok_or("a request without a manager")?);
         let manager = &mut self.managers[id];
+
         let flight = if matches!(step.action, Action::ServeLate(_)) {
             let timed_out = manager
                 .timed_out
@@ -104,14 +110,18 @@ impl Replay<'_> {
             };
             manager.flights.iter_mut().find(open).ok_or("another request is on its way")?
         };
+
         let (value, pushes) = self.server.serve(&flight.store_request)?;
         self.server.check_response(&flight.store_request, &value, served)?;
         self.server.check_pushes(&pushes, served, &step.after, &self.tokens)?;
         flight.value = Some(value);
+
         for ((manager, pushes), view) in self.managers.iter_mut().zip(pushes).zip(&before.managers)
         {
             // A manager that has stopped listening is still sent pushes, but does not see them.
-            let pushes = pushes.into_iter().filter(|_| view.inbox == Inbox::Live);
+            if view.inbox != Inbox::Live {
+                continue;
+            }
             for push in pushes {
                 if !manager.pushes.contains(&push) {
                     manager.pushes.push(push);
@@ -122,15 +132,16 @@ impl Replay<'_> {
     }
 
     /// Applies the step's action to the manager's queue.
-    fn happen(&mut self, id: usize, then: &ManagerView, step: &Step) -> Result<(), String> {
+    fn apply_action(&mut self, id: usize, then: &ManagerView, step: &Step) -> Result<(), String> {
         let manager = &mut self.managers[id];
         match step.action {
             Action::Arrive(_) => {
-                let short = self.config.mixed && (self.config.waiters - then.to_come) % 2 == 1;
+                let is_odd = (self.config.waiters - then.to_come) % 2 == 1;
+                let short = self.config.mixed && is_odd;
                 let expire = if short { TIMES.expire - 2 } else { TIMES.expire };
-                let keeps =
-                    self.config.keeps && (self.config.waiters - then.to_come).is_multiple_of(2);
-                let fenced = !self.config.unfenced || (self.config.waiters - then.to_come) % 2 == 1;
+                let keeps = self.config.keeps && !is_odd;
+                let fenced = !self.config.unfenced || is_odd;
+
                 if !fenced && then.phase == PhaseView::Idle {
                     manager.leave_release_to_store();
                 }
@@ -157,6 +168,7 @@ impl Replay<'_> {
                 let is_it = |real: &_| self.server.is_same(push, real, &self.tokens);
                 let push = manager.pushes.iter().position(is_it).ok_or("no such push")?;
                 let push = manager.pushes.remove(push);
+
                 // Where the model forgets a token and sends a new request, the queue may send a
                 // pass. A late demand for that token keeps the queue from retaining the next lease,
                 // which the model may retain.
@@ -177,14 +189,15 @@ impl Replay<'_> {
             }
             _ => {}
         }
+
         if let Some(began) = step.began {
             let fencing_token = self.managers[id].begin()?;
-            if began.fencing_token.and_then(|token| self.server.fencing_token(token))
-                != fencing_token
-            {
+            let expected = began.fencing_token.and_then(|token| self.server.fencing_token(token));
+            if expected != fencing_token {
                 return Err(format!("a section begins with {fencing_token:?}, which is another's"));
             }
         }
+
         Ok(())
     }
 
@@ -208,14 +221,16 @@ impl Replay<'_> {
     ) -> Result<(), String> {
         let effects = std::mem::take(&mut self.managers[id].effects);
         let all: Vec<_> = step.sent.iter().chain(&step.kept).copied().collect();
+
         // These requests come from the store or the renewer, not from the queue.
-        let not_the_places = match step.action {
+        let skipped = match step.action {
             Action::Cut(..) | Action::ForgetAgain(_) | Action::Renew(_) => all.len(),
             Action::Reconnect(_) => then.unsent.len(),
             _ => 0,
         };
-        let queues = &all[not_the_places..];
-        let retired = queues.iter().find_map(|request| request.takes_back());
+        let from_queue = &all[skipped..];
+
+        let retired = from_queue.iter().find_map(|request| request.takes_back());
         match (retired, &effects.release) {
             (Some(retired), Some(ended)) if self.tokens.get(&retired) == Some(&ended.token) => {}
             (retired, ended) => {
@@ -230,7 +245,8 @@ impl Replay<'_> {
                 }
             }
         }
-        let expected = queues.iter().copied().find(is_acquisition);
+
+        let expected = from_queue.iter().copied().find(is_acquisition);
         match (expected, &effects.acquire) {
             (None, None) => {}
             (None, Some(_)) if !now.connected => self.managers[id].unsent = effects.acquire.clone(),
@@ -239,6 +255,7 @@ impl Replay<'_> {
                 return Err(format!("requests {request:?} instead of {expected:?}"));
             }
         }
+
         self.send(id, &step.sent, effects)
     }
 
@@ -254,9 +271,10 @@ impl Replay<'_> {
         if is_passed_on && manager.has_released(&self.tokens, then, real) {
             return true;
         }
+
         let may_come = |flight: &OpenRequest| {
-            flight.value.is_none()
-                && matches!(&flight.store_request, StoreRequest::Acquire { request, .. } if request.token == *real)
+            let StoreRequest::Acquire { request, .. } = &flight.store_request else { return false };
+            flight.value.is_none() && request.token == *real
         };
         !matches!(step.action, Action::Push(..))
             && !self.server.knows(real)
@@ -269,7 +287,8 @@ impl Replay<'_> {
         expected: Request,
         request: &AcquireRequest,
     ) -> Result<(), String> {
-        let (token, real_old) = (&request.token, request.kind.old());
+        let token = &request.token;
+        let real_old = request.kind.old();
         let same_tokens = match expected {
             Request::Set { token: expected, .. } | Request::Acquire { token: expected, .. } => {
                 pair(&mut self.tokens, expected, token)
@@ -280,6 +299,7 @@ impl Replay<'_> {
             }
             _ => false,
         };
+
         if same_tokens && is_like(request, expected) {
             Ok(())
         } else {
@@ -290,7 +310,7 @@ impl Replay<'_> {
     /// Puts requests on the connection: the queue's own request and release, and those of the
     /// store and the renewer.
     fn send(&mut self, id: usize, sent: &[Request], effects: Effects) -> Result<(), String> {
-        let (mut acquire, release) = (effects.acquire, effects.release);
+        let Effects { mut acquire, release, .. } = effects;
         for &request in sent {
             let real = |token| self.tokens.get(&token).cloned().ok_or(format!("no {token:?} yet"));
             let store_request = match request {
@@ -307,21 +327,25 @@ impl Replay<'_> {
                     if own.as_ref().is_some_and(|own| own.keeps.is_some() != keeps) {
                         return Err(format!("releases {own:?} instead of {request:?}"));
                     }
+
                     let yields = matches!(request, Request::Release { yields: true, .. });
                     // A release that is repeated, or that the store sends.
                     let again =
                         ReleaseRequest::new(token, TICK * 4, crate::util::clock::Instant::FAR);
                     let released = own.unwrap_or(ReleaseRequest { yields, ..again });
+
                     // In the model, the time for which the lock is kept starts now.
                     let keeps = keeps
                         .then(|| crate::util::clock::Instant::now() + TICK * u32::from(TIMES.keep));
                     StoreRequest::Release(ReleaseRequest { keeps, ..released })
                 }
                 Request::Extend { token, expire } => {
-                    let (key, expire) = (self.server.key.clone(), TICK * u32::from(expire));
+                    let key = self.server.key.clone();
+                    let expire = TICK * u32::from(expire);
                     StoreRequest::Extension(Extension { key, token: real(token)?, expire })
                 }
             };
+
             let manager = &mut self.managers[id];
             let sent_at = manager.now;
             manager.flights.push(OpenRequest { request, store_request, sent_at, value: None });
@@ -391,6 +415,7 @@ fn check_phase(
         }
         _ => false,
     };
+
     if !agrees {
         return Err(format!("{seen:?} instead of {:?}", view.phase));
     }
@@ -406,6 +431,7 @@ fn pair(tokens: &mut Tokens, expected: Token, real: &OwnerToken) -> bool {
     if let Some(known) = tokens.get(&expected) {
         return known == real;
     }
+
     let is_new = !tokens.values().any(|known| known == real);
     if is_new {
         tokens.insert(expected, real.clone());
@@ -450,15 +476,25 @@ fn walk(name: &str, config: Config, walks: u64) -> BTreeSet<String> {
     // requested.
     let config = Config { times: TIMES, block: waiters, pace: waiters, ..config };
     let more = std::env::var("REPLAY").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
+
     let sources: Vec<_> = (0..config.managers).map(|_| Arc::new(TokenSource::new())).collect();
     let mut server = ReplayServer::start(&sources, config.push);
-    let (mut actions, mut steps, mut requests) = (BTreeSet::new(), 0_u64, 0_u64);
+
+    let mut actions = BTreeSet::new();
+    let mut steps = 0_u64;
+    let mut requests = 0_u64;
     for seed in 0..walks * more {
         let manager = |tokens| ReplayedManager::new(&server.key, tokens, &config);
         let managers = sources.iter().map(manager).collect();
         server.begin(&config);
-        let (config, server, tokens) = (&config, &mut server, Tokens::new());
-        let mut replay = Replay { config, server, managers, tokens, salt: 0 };
+        let mut replay = Replay {
+            config: &config,
+            server: &mut server,
+            managers,
+            tokens: Tokens::new(),
+            salt: 0,
+        };
+
         let walk = trace(config.clone(), seed, STEPS);
         let mut before = walk.view();
         for (number, step) in walk.enumerate() {
@@ -467,6 +503,7 @@ fn walk(name: &str, config: Config, walks: u64) -> BTreeSet<String> {
                 let action = step.action;
                 panic!("{name}, seed {seed}, step {number}, {action:?}: {difference}\n{step:?}");
             }
+
             steps += 1;
             requests += u64::from(step.served.is_some());
             let action = format!("{:?}", step.action);
@@ -474,6 +511,7 @@ fn walk(name: &str, config: Config, walks: u64) -> BTreeSet<String> {
             before = step.after;
         }
     }
+
     #[expect(clippy::print_stderr, reason = "how much was compared must be seen")]
     let () = eprintln!("{name}: {} walks, {steps} steps, {requests} requests", walks * more);
     assert!(steps > 10 * walks, "only {steps} steps in {walks} walks");

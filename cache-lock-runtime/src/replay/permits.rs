@@ -52,6 +52,7 @@ fn machine_and_scripts_treat_permits_as_the_model_does() {
     let sources: Vec<_> = (0..3).map(|_| Arc::new(TokenSource::new())).collect();
     let mut server = ReplayServer::start(&sources, true);
     let walks = 60 * std::env::var("REPLAY").map_or(1, |times| times.parse().expect("a number"));
+
     let mut requests_for_several = 0;
     for seed in 0..walks {
         let last = if seed % 3 == 0 { Kind::Polling } else { Kind::Listening };
@@ -63,20 +64,24 @@ fn machine_and_scripts_treat_permits_as_the_model_does() {
             budget: Budget { ticks: 9, cancels: 5, retries: 20, renewals: 6, yields: 5, faults: 5 },
             broken: None,
         };
+
         server.begin(&Config::default());
         let managers = sources.iter().zip(&model.managers);
         let managers = managers.map(|(source, (kind, _))| Manager::new(&server.key, source, *kind));
         let mut replay = Replay { managers: managers.collect(), tokens: HashMap::new() };
+
         for (number, (action, state)) in model.walk(seed).enumerate() {
             println!("seed {seed}, step {number}: {action:?}");
             replay.apply(&mut server, action);
             replay.compare(&server, &state);
+
             let mut replies = state.managers.iter().flat_map(|manager| &manager.replies);
             let has_several =
                 replies.any(|(.., reply)| matches!(reply, Reply::Share { granted: 2.., .. }));
             requests_for_several += u64::from(matches!(action, Action::Execute(_)) && has_several);
         }
     }
+
     assert!(requests_for_several > walks / 2, "{requests_for_several}");
 }
 
@@ -114,7 +119,9 @@ impl Replay {
         match action {
             Action::Tick => {
                 server.tick();
-                managers.iter_mut().for_each(|manager| manager.now = manager.now + TICK);
+                for manager in managers {
+                    manager.now = manager.now + TICK;
+                }
             }
             Action::Arrive(at, limit) => managers[at].arrive(limit),
             Action::Cancel(at) => {
@@ -126,6 +133,7 @@ impl Replay {
                 let (value, pushes) =
                     server.execute(&managers[at].call(&request)).expect("the script runs");
                 managers[at].replies.push_back((request, sent_at, value));
+
                 for (manager, pushes) in managers.iter_mut().zip(pushes) {
                     let is_modelled = |push: &Push| !matches!(push, Push::Demand { .. });
                     manager.pushes.extend(pushes.into_iter().filter(is_modelled));
@@ -160,9 +168,11 @@ impl Replay {
                 real.requests
             );
             for ((sent, _), (request, _)) in real.requests.iter().zip(&expected.requests) {
-                let pairs = tokens_of(sent, request);
-                pairs.into_iter().for_each(|(token, real)| Self::pair(tokens, token, real));
+                for (token, real) in tokens_of(sent, request) {
+                    Self::pair(tokens, token, real);
+                }
             }
+
             let replies = real.replies.iter().map(|(request, _, value)| reply_of(request, value));
             let expected_replies = expected.replies.iter().map(|(.., reply)| reply.clone());
             assert_eq!(Vec::from_iter(replies), Vec::from_iter(expected_replies));
@@ -188,8 +198,10 @@ impl Replay {
                 let ticks = (lease.deadline() - real.now).as_millis().div_ceil(TICK.as_millis());
                 assert_eq!(ticks, permit.valid_until.saturating_sub(state.now).into());
             }
+
             let push = |push: &model::Push| {
-                let (key, token) = (real.key.clone(), tokens[&push.token()].to_string());
+                let key = real.key.clone();
+                let token = tokens[&push.token()].to_string();
                 match push {
                     model::Push::Grant(_) => Push::Grant { key, token },
                     model::Push::Yielded(_) => Push::Yielded { key, token },
@@ -197,6 +209,7 @@ impl Replay {
             };
             assert_eq!(real.pushes, VecDeque::from_iter(expected.pushes.iter().map(push)));
         }
+
         let (entries, waiting) = server.shares();
         let entry = |(token, end): (&Token, &u8)| {
             (tokens[token].as_str(), TICK * u32::from(end - state.now))
@@ -233,6 +246,7 @@ fn tokens_of<'a>(sent: &'a StoreRequest, request: &Request) -> Vec<(Token, &'a O
         }
         _ => panic!("{sent:?} instead of {request:?}"),
     };
+
     assert_eq!(real.len(), tokens.len(), "{sent:?} instead of {request:?}");
     tokens.iter().copied().zip(real).collect()
 }
@@ -257,6 +271,7 @@ fn reply_of(request: &StoreRequest, value: &Value) -> Reply {
             each.iter().map(read_released).collect::<Option<_>>().map(Reply::Found)
         }
     };
+
     reply.unwrap_or_else(|| panic!("{value:?} is no reply to {request:?}"))
 }
 
@@ -296,6 +311,7 @@ impl Manager {
         };
         let mut effects = Effects::default();
         event(&mut Machine { queue: &mut self.queue, env: &env, effects: &mut effects });
+
         for releases in [Vec::from_iter(effects.release), effects.freed_permits] {
             if !releases.is_empty() {
                 self.send(StoreRequest::Releases(releases));
@@ -305,7 +321,9 @@ impl Manager {
             self.requested = request.tokens().map(|(token, _)| token).cloned().collect();
             self.send(StoreRequest::Acquire(request));
         }
-        while let Some(lease) = self.waiters.front().and_then(|front| front.take_handed()) {
+
+        while let Some(front) = self.waiters.front() {
+            let Some(lease) = front.take_handed() else { break };
             self.waiters.pop_front();
             self.sections.push(lease);
         }
@@ -333,6 +351,7 @@ impl Manager {
         let settings =
             Settings { lane: Lane::Permit, permits: limit.into(), fenced: false, ..settings };
         let waiter = Arc::new(Waiter::new(settings, Instant::FAR, Instant::FAR));
+
         self.waiters.push_back(Arc::clone(&waiter));
         self.at(|machine| machine.join(&waiter));
     }
@@ -347,10 +366,13 @@ impl Manager {
             // even this is safe.
             (StoreRequest::Extensions(all), sent_at, value) => {
                 let extended = read_extended(&value, all.len()).expect("it was compared");
-                for (one, _) in all.iter().zip(extended).filter(|(_, extended)| extended.is_held())
-                {
-                    let leases = self.sections.iter().filter(|lease| lease.owner == one.token);
-                    leases.for_each(|lease| lease.on_extended(self.now, sent_at, EXPIRE));
+                for (one, extended) in all.iter().zip(extended) {
+                    if !extended.is_held() {
+                        continue;
+                    }
+                    for lease in self.sections.iter().filter(|lease| lease.owner == one.token) {
+                        lease.on_extended(self.now, sent_at, EXPIRE);
+                    }
                 }
             }
             _ => {}
@@ -361,6 +383,7 @@ impl Manager {
         let push = self.pushes.pop_front().expect("one has arrived");
         let (Push::Grant { token, .. } | Push::Yielded { token, .. }) = &push else { return };
         let token = self.source.read(token).expect("the token is this manager's");
+
         self.at(|machine| match push {
             Push::Grant { .. } => machine.on_grant(token),
             _ => machine.on_yield(token),
@@ -371,9 +394,10 @@ impl Manager {
     fn take_back(&mut self) {
         let release = |token: &OwnerToken| ReleaseRequest::new(token.clone(), EXPIRE, Instant::FAR);
         self.send(StoreRequest::Releases(self.requested.iter().map(release).collect()));
+
         let error = BackendError::new(BackendErrorKind::Timeout, "replayed");
-        let (token, failed) =
-            (self.requested[0].clone(), AcquireError { error, fate: Fate::Unanswered });
+        let token = self.requested[0].clone();
+        let failed = AcquireError { error, fate: Fate::Unanswered };
         self.at(|machine| machine.on_response(&token, Err(failed)));
     }
 
@@ -393,9 +417,12 @@ impl Manager {
             model::Succession::Pass => Succession::Pass,
             model::Succession::Yield => Succession::Yield,
         };
-        let (lease, now) = (self.sections.remove(position), self.now);
+
+        let lease = self.sections.remove(position);
+        let now = self.now;
         self.queue.decide_permit(&lease.owner, succession, now);
         self.at(|machine| machine.end_section(&lease, lease.release(now)));
+
         if succession == Succession::Yield {
             self.now = now + AFTER_YIELD;
         }

@@ -125,6 +125,7 @@ impl ReplayServer {
             let client = redis::Client::open(url).expect("the URL is one");
             client.get_connection().expect("the server is there")
         };
+
         let mut inboxes = Vec::new();
         for tokens in managers {
             let mut connection = connect(&format!("{}?protocol=resp3", redis.url()));
@@ -134,6 +135,7 @@ impl ReplayServer {
             let is_open = false;
             inboxes.push(Subscriber { connection, received, channel, is_open });
         }
+
         Self {
             connection: connect(&url),
             inboxes,
@@ -155,11 +157,13 @@ impl ReplayServer {
             None => Some(PatternSubscriber::of(&self.redis)),
             Some(_) => None,
         };
+
         if config.foreign {
             let left = i64::from(config.times.cap) * TICK_MILLISECONDS;
             self.do_now(redis::cmd("SET").arg(self.key.as_str()).arg(FOREIGN));
             self.records.lock = Some((FOREIGN.to_owned(), left));
         }
+
         for manager in 0..self.inboxes.len() {
             if config.push { self.open_inbox(manager) } else { self.close_inbox(manager) }
         }
@@ -201,6 +205,7 @@ impl ReplayServer {
                 self.delete_lock();
             }
         }
+
         if !self.records.waiting.is_empty() {
             self.records.waiting_left -= TICK_MILLISECONDS;
             if self.records.waiting_left <= 0 {
@@ -221,8 +226,10 @@ impl ReplayServer {
     }
 
     pub(crate) fn execute(&mut self, call: &Call) -> Result<(Value, Vec<Vec<Push>>), String> {
-        let (lock, waiting) = (self.key.as_str().to_owned(), self.key.waiting_key().to_string());
+        let lock = self.key.as_str().to_owned();
+        let waiting = self.key.waiting_key().to_string();
         let call = call.in_full().unwrap_or_else(|| call.command.clone());
+
         let mut transaction = redis::pipe();
         transaction.atomic();
         if let Some((_, left)) = self.records.lock {
@@ -231,13 +238,17 @@ impl ReplayServer {
         if !self.records.waiting.is_empty() {
             transaction.cmd("PEXPIRE").arg(&waiting).arg(self.records.waiting_left).ignore();
         }
-        if let Some(last) = self.records.fence.filter(|_| self.scale > 1) {
+        if self.scale > 1
+            && let Some(last) = self.records.fence
+        {
             // Simulates a second without a reservation, so that many fencing tokens are available.
             self.last_fencing_token = last - 1_000_000;
             let fence = self.key.fence_key().to_string();
             transaction.cmd("SET").arg(fence).arg(self.last_fencing_token).arg("KEEPTTL").ignore();
         }
+
         transaction.add_command(call);
+
         transaction.cmd("TIME");
         transaction.cmd("GET").arg(&lock);
         transaction.cmd("PTTL").arg(&lock);
@@ -247,10 +258,12 @@ impl ReplayServer {
         transaction.cmd("PTTL").arg(self.key.fence_key().to_string());
         transaction.cmd("PERSIST").arg(&lock).ignore();
         transaction.cmd("PERSIST").arg(&waiting).ignore();
+
         type Found = (Value, (i64, i64), Option<String>, i64, Vec<String>, i64, Option<i64>, i64);
         let found: Found =
             transaction.query(&mut self.connection).map_err(|error| format!("failed: {error}"))?;
         let (response, time, lock, lock_left, waiting, waiting_left, fence, fence_left) = found;
+
         let has_end = |exists: bool, left: i64| exists == (left > 0);
         if !has_end(lock.is_some(), lock_left)
             || !has_end(!waiting.is_empty(), waiting_left)
@@ -261,18 +274,20 @@ impl ReplayServer {
         if fence > Some(time.0 * 1_000_000 + time.1) {
             return Err("reserves fencing tokens that lie ahead of the time".to_owned());
         }
+
         // Rounds away the microseconds that have passed since the transaction began.
         let whole =
             |left: i64| (left + TICK_MILLISECONDS - 1) / TICK_MILLISECONDS * TICK_MILLISECONDS;
-        let lock = lock.map(|record| self.round_shares(record));
-        self.records = Records {
-            lock: lock.map(|token| {
-                (if is_kept(&token) { FOREIGN.to_owned() } else { token }, whole(lock_left))
-            }),
-            fence,
-            waiting,
-            waiting_left: whole(waiting_left.max(0)),
+        let lock = match lock {
+            Some(record) => {
+                let record = self.round_shares(record);
+                let record = if is_kept(&record) { FOREIGN.to_owned() } else { record };
+                Some((record, whole(lock_left)))
+            }
+            None => None,
         };
+        self.records = Records { lock, fence, waiting, waiting_left: whole(waiting_left.max(0)) };
+
         Ok((response, self.pushes()))
     }
 
@@ -282,6 +297,7 @@ impl ReplayServer {
         if !record.starts_with("cl3:") {
             return record;
         }
+
         let round = |part: &str| match part.split_once('=') {
             Some((token, end)) => {
                 let end: i64 = end.parse().expect("an end is a number");
@@ -290,6 +306,7 @@ impl ReplayServer {
             }
             None => part.to_owned(),
         };
+
         let record = Vec::from_iter(record.split(' ').map(round)).join(" ");
         self.do_now(redis::cmd("SET").arg(self.key.as_str()).arg(&record));
         record
@@ -323,15 +340,20 @@ impl ReplayServer {
         for inbox in self.inboxes.iter_mut().filter(|inbox| inbox.is_open) {
             inbox.connection.send_packed_command(&ping).expect("the connection stands");
         }
-        let read = |inbox: &mut Subscriber| {
+
+        let mut pushes = Vec::new();
+        for inbox in &mut self.inboxes {
             let mut is_drained = !inbox.is_open;
             while !is_drained {
                 let read = inbox.connection.recv_response().expect("the connection stands");
                 is_drained = !matches!(read, Value::Push { .. });
             }
-            inbox.received.try_iter().filter_map(|info| read_push(info.data.get(1)?)).collect()
-        };
-        self.inboxes.iter_mut().map(read).collect()
+
+            let received = inbox.received.try_iter();
+            pushes.push(received.filter_map(|info| read_push(info.data.get(1)?)).collect());
+        }
+
+        pushes
     }
 
     fn do_now(&mut self, command: &redis::Cmd) {
@@ -349,29 +371,53 @@ impl ReplayServer {
             format!("{store_request:?} got the response {value:?} instead of {:?}", served.response)
         };
         let parsed = store_request.read(value, Instant::from_nanos(0)).ok_or_else(mismatch)?;
+
         let agrees = match (served.response, &parsed) {
-            (Response::Acquired { block, others }, StoreResponse::Acquired(AcquireResponse::Acquired { fencing_tokens, others: real_others, .. })) => {
+            (
+                Response::Acquired { block, others },
+                StoreResponse::Acquired(AcquireResponse::Acquired {
+                    fencing_tokens,
+                    others: real_others,
+                    ..
+                }),
+            ) => {
                 // A plain command and a set do not look at the list.
-                let looks = !matches!(value, Value::Okay) && !matches!(store_request, StoreRequest::OfSet(_));
-                self.reserved(block, *fencing_tokens)? && (others == *real_others || !looks && !real_others)
+                let reads_list = !matches!(value, Value::Okay)
+                    && !matches!(store_request, StoreRequest::OfSet(_));
+                let others_agree = others == *real_others || (!reads_list && !real_others);
+                let tokens_agree = self.reserved(block, *fencing_tokens)?;
+                tokens_agree && others_agree
             }
-            (Response::Busy { ttl, foreign }, StoreResponse::Acquired(AcquireResponse::Busy { remaining, holder, listed, kept, .. })) => {
+            (
+                Response::Busy { ttl, foreign },
+                StoreResponse::Acquired(AcquireResponse::Busy {
+                    remaining,
+                    holder,
+                    listed,
+                    kept,
+                    ..
+                }),
+            ) => {
                 let waits = matches!(store_request, StoreRequest::Acquire { has_inbox: true, .. });
                 remaining.is_some_and(|left| in_ticks(left) == u128::from(ttl))
                     && foreign == (holder.is_none() || *kept)
                     && *listed == (waits && !foreign)
             }
             // The model treats the pause that follows as a section.
-            (Response::Acquired { others: false, .. }, StoreResponse::Acquired(AcquireResponse::ListReset))
-            | (Response::Taken, StoreResponse::Acquired(AcquireResponse::Taken))
-            | (Response::Free, StoreResponse::Acquired(AcquireResponse::Free { .. }))
+            (
+                Response::Acquired { others: false, .. },
+                StoreResponse::Acquired(AcquireResponse::ListReset),
+            ) => true,
             // The response to an extension does not say whether others wait.
-            | (Response::Kept { .. }, StoreResponse::Extended(Extended::Held))
+            (Response::Kept { .. }, StoreResponse::Extended(Extended::Held)) => true,
+            (Response::Taken, StoreResponse::Acquired(AcquireResponse::Taken))
+            | (Response::Free, StoreResponse::Acquired(AcquireResponse::Free { .. }))
             | (Response::Lost, StoreResponse::Extended(Extended::Gone))
             | (Response::Released, StoreResponse::Released(true))
             | (Response::NotHeld, StoreResponse::Released(false)) => true,
             _ => false,
         };
+
         if agrees { Ok(()) } else { Err(mismatch()) }
     }
 
@@ -389,10 +435,12 @@ impl ReplayServer {
         if real.first().is_none_or(|&first| first <= self.last_fencing_token) {
             return Err(format!("{real:?} were reserved after {}", self.last_fencing_token));
         }
+
         self.last_fencing_token = *real.last().unwrap_or(&self.last_fencing_token);
         if self.records.fence != Some(self.last_fencing_token) {
             return Err(format!("{real:?} were reserved; the fence is {:?}", self.records.fence));
         }
+
         let scale = if block.left() > 1 { self.scale } else { 1 };
         let as_many = real.len() == usize::from(block.left() * scale);
         self.fencing_tokens.extend((block.low..=block.high).zip(real));
@@ -417,6 +465,7 @@ impl ReplayServer {
             if after.managers[usize::from(manager)].inbox != lock_model::Inbox::Live {
                 continue;
             }
+
             let of = |push: &&ModelPush| push.token().manager == manager;
             let expected: Vec<_> = served.published.iter().filter(of).collect();
             let agrees = expected.len() == real.len()
@@ -433,12 +482,13 @@ impl ReplayServer {
         let Some(token) = tokens.get(&push.token()).map(OwnerToken::to_string) else {
             return false;
         };
-        *real
-            == match push {
-                ModelPush::Grant(_) => Push::Grant { key, token },
-                ModelPush::Demand(_) => Push::Demand { key, token },
-                ModelPush::Yielded(_) => Push::Yielded { key, token },
-            }
+
+        let expected = match push {
+            ModelPush::Grant(_) => Push::Grant { key, token },
+            ModelPush::Demand(_) => Push::Demand { key, token },
+            ModelPush::Yielded(_) => Push::Yielded { key, token },
+        };
+        *real == expected
     }
 
     /// Checks that the records match the model.
@@ -452,6 +502,7 @@ impl ReplayServer {
         let marked = |lock: LockView| text(lock.token) + if lock.marked { "+" } else { "" };
         let lock = view.lock.map(|lock| (marked(lock), milliseconds(lock.ttl)));
         let waiting: Vec<_> = view.waiting.iter().map(|&token| text(token)).collect();
+
         let records = &self.records;
         if records.lock != lock
             || records.waiting != waiting
@@ -464,6 +515,7 @@ impl ReplayServer {
                 view.waiting_ttl, view.fence
             ));
         }
+
         Ok(())
     }
 

@@ -111,6 +111,7 @@ impl ReplayedManager {
             sent: Some(now),
             now,
         };
+
         let result = event(&mut Machine { queue, env: &env, effects });
         if queue.is_idle() {
             *queue = KeyQueue::new(now.as_nanos());
@@ -133,6 +134,7 @@ impl ReplayedManager {
             }
             _ => expire,
         };
+
         let hold_at_least = if keeps { MAX_EXPIRE } else { Duration::ZERO };
         let settings = Settings {
             retain: self.retain,
@@ -141,6 +143,7 @@ impl ReplayedManager {
             ..Settings::of(Duration::MAX, expire)
         };
         let waiter = Arc::new(Waiter::new(settings, Instant::FAR, Instant::FAR));
+
         let end = self.section.as_ref().map_or(Instant::FAR, |lease| lease.deadline());
         let now = self.now.min(end - Duration::from_nanos(1));
         self.waiters.push_back(Arc::clone(&waiter));
@@ -164,10 +167,13 @@ impl ReplayedManager {
         let which = salt / 2 % self.waiters.len().max(1);
         let waiter = self.waiters.remove(which).ok_or("no caller waits")?;
         self.at(self.now, |machine| {
-            if salt.is_multiple_of(2) || machine.give_up(&waiter).is_none() {
+            let has_given_up =
+                if salt.is_multiple_of(2) { false } else { machine.give_up(&waiter).is_some() };
+            if !has_given_up {
                 machine.leave(&waiter);
             }
         });
+
         // Without a connection, the model knows that nothing was sent. The machine learns it when
         // the connection attempt fails.
         if !connected && self.waiters.is_empty() && self.unsent.is_some() {
@@ -201,10 +207,12 @@ impl ReplayedManager {
         if !lease.release(self.now) {
             return Err("the section has outlived its lease".to_owned());
         }
+
         if let Some(replaced) = self.queue.decide(turn, self.now) {
             self.waiters[0] = replaced;
         }
         self.at(self.now, |machine| machine.end_section(&lease, true));
+
         if self.effects.lease_event != becomes {
             return Err(format!("{:?} instead of {becomes:?}", self.effects.lease_event));
         }
@@ -218,6 +226,7 @@ impl ReplayedManager {
             lease.on_extended(self.now, sent_at, expire);
         }
         self.at(self.now, |machine| machine.replace_lost_tenure());
+
         // The body is cancelled. The waiters do not wait for the cancellation.
         if lease.release(self.now) {
             return Err("the lease has not ended".to_owned());
@@ -253,6 +262,7 @@ impl ReplayedManager {
         else {
             return Err(format!("{push:?} came"));
         };
+
         let token = self.source.read(token).ok_or("a push for another manager")?;
         self.at(self.now, |machine| match push {
             Push::Grant { .. } => machine.on_grant(token),
@@ -266,6 +276,7 @@ impl ReplayedManager {
     pub(super) fn on_response(&mut self, flight: &OpenRequest) -> Result<(), String> {
         let OpenRequest { store_request, value, .. } = flight;
         let value = value.as_ref().ok_or("not carried out yet")?;
+
         // The model subtracts a whole tick from a lease for drift. An earlier send time has the
         // same effect here.
         let sent_at = match store_request {
@@ -276,6 +287,7 @@ impl ReplayedManager {
             StoreRequest::Extension(extension) => flight.sent_at - (TICK - drift(extension.expire)),
             StoreRequest::Release(_) => flight.sent_at,
         };
+
         match (store_request, store_request.read(value, sent_at).ok_or("not a response")?) {
             (StoreRequest::Acquire { request, .. }, StoreResponse::Acquired(reply)) => {
                 self.replied(&request.token, reply)
@@ -305,6 +317,7 @@ impl ReplayedManager {
         self.at(self.now, |machine| {
             machine.on_response(token, Ok(reply));
         });
+
         // A manager on the waiting list retries when the holder's lease expires, and not much
         // sooner or later.
         if let (Some(remaining), Seen::Registered { due, .. }) = (reported, self.queue.seen()) {
@@ -323,6 +336,7 @@ impl ReplayedManager {
         let Some(lease) = self.section.as_ref().filter(|lease| lease.owner == *token) else {
             return;
         };
+
         if lease.is_valid(self.now) {
             lease.on_extended(self.now, sent_at, expire);
         } else {
@@ -338,9 +352,11 @@ impl ReplayedManager {
         let Some(lease) = self.at(self.now, |machine| machine.on_record_gone(token)).pop() else {
             return;
         };
+
         lease.lose(LostReason::Gone);
         self.section = None;
         self.extended_late = None;
+
         self.at(self.now, |machine| {
             machine.replace_lost_tenure();
             let in_time = lease.release(machine.env.now);
@@ -374,6 +390,7 @@ impl ReplayedManager {
     /// pause.
     pub(super) fn reconnected(&mut self, suits: impl FnOnce(&AcquireRequest) -> bool) {
         self.at(self.now, |machine| machine.on_missed_pushes());
+
         match self.unsent.take() {
             Some(request) if suits(&request) => self.effects.acquire = Some(request),
             waits => {
@@ -403,6 +420,7 @@ impl ReplayedManager {
         else {
             return Err("no section begins".to_owned());
         };
+
         lease.begin();
         let fencing_token = lease.fence.map(FencingToken::as_i64);
         self.section = Some(lease);

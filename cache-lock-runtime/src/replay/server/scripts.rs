@@ -27,9 +27,11 @@ fn the_scripts_do_what_the_model_does() {
         times: TIMES,
         ..Config::default()
     };
+
     let sources: Vec<_> = (0..config.managers).map(|_| Arc::new(TokenSource::new())).collect();
     let mut server = ReplayServer::start(&sources, true);
     server.scale = 1000;
+
     let mut served = 0;
     for seed in 0..40 {
         let config = Config {
@@ -43,6 +45,7 @@ fn the_scripts_do_what_the_model_does() {
         };
         let mut tokens = Tokens::new();
         server.begin(&config);
+
         let mut walk = trace(config.clone(), seed, STEPS);
         let mut before = walk.view();
         for (number, step) in walk.by_ref().enumerate() {
@@ -55,6 +58,7 @@ fn the_scripts_do_what_the_model_does() {
             before = step.after;
         }
     }
+
     assert!(served > 1000, "only {served} requests");
 }
 
@@ -74,6 +78,7 @@ fn replay(
         Action::DropInbox(id) => server.close_inbox(usize::from(id)),
         _ => {}
     }
+
     if let Some(served) = &step.served {
         let scale = server.scale;
         let many = |block: u16| u32::from(if block > 1 { block * scale } else { block });
@@ -82,10 +87,17 @@ fn replay(
             let purpose = if config.retains > 0 { Purpose::Retainable } else { Purpose::Exclusive };
             tokens.entry(token).or_insert_with(|| sources.next_with(purpose)).clone()
         };
+
         // Later steps make older requests, so that each goes ahead of all members.
         let oldest = Instant::from_nanos(*STARTED / STEPS as u64 * (STEPS - number - 1) as u64);
-        let arrived =
-            config.fair.then(|| if before.next_is_oldest { oldest } else { Instant::now() });
+        let arrived = if !config.fair {
+            None
+        } else if before.next_is_oldest {
+            Some(oldest)
+        } else {
+            Some(Instant::now())
+        };
+
         let store_request = match served.request {
             Request::Set { token, expire, block } => {
                 let request = AcquireRequest {
@@ -123,7 +135,9 @@ fn replay(
                 StoreRequest::Acquire { request, has_inbox: wait }
             }
             Request::Pass { token, new, expire, block, wait, yields } => {
-                let (old, new, expire) = (real(token), real(new), TICK * u32::from(expire));
+                let old = real(token);
+                let new = real(new);
+                let expire = TICK * u32::from(expire);
                 let old =
                     ReleaseRequest { yields, ..ReleaseRequest::new(old, expire, Instant::FAR) };
                 let request = AcquireRequest {
@@ -156,9 +170,11 @@ fn replay(
                 StoreRequest::Release(ReleaseRequest { yields, keeps, ..release })
             }
         };
+
         let (value, pushes) = server.serve(&store_request)?;
         server.check_response(&store_request, &value, served)?;
         server.check_pushes(&pushes, served, &step.after, tokens)?;
     }
+
     server.check_records(&step.after, tokens)
 }
