@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Checks that no public item of a release was removed or changed, with all features and with none:
 #   scripts/check-api.sh
-# Writes the listings of a new release, given its checkout:
-#   scripts/check-api.sh --write CHECKOUT DIRECTORY
+# Merges the public items of a new release into the listings, given its checkout:
+#   scripts/check-api.sh --write CHECKOUT
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+releases=$root/tests/compat/releases
 export LC_ALL=C
 
 # The format of rustdoc's JSON changes with the toolchain, and the crate public-api reads only one
@@ -32,8 +33,21 @@ listing() { # FEATURES
 }
 
 if [ "${1:-}" = --write ]; then
+    cd "${2:?usage: scripts/check-api.sh --write CHECKOUT}"
+    items=$(mktemp)
+    trap 'rm -f "$items"' EXIT
+
     for features in all none; do
-        (cd "$2" && listing $features) >"$3/api-$features.txt"
+        listing $features >"$items"
+
+        # An exception covers only earlier releases, so it must not hide an item of this one.
+        if grep -xFf "$releases/api-changes.txt" "$items" >&2; then
+            echo "This release has the items above. Remove them from api-changes.txt first." >&2
+            exit 1
+        fi
+
+        released=$releases/api-$features.txt
+        sort -u -o "$released" "$released" "$items"
     done
     exit
 fi
@@ -43,14 +57,12 @@ status=0
 for features in all none; do
     # Deprecated names are hidden from the docs, but must still be listed.
     today=$(RUSTDOCFLAGS=--document-hidden-items listing $features)
-    for released in tests/compat/releases/*/api-"$features".txt; do
-        accepted=$(dirname "$released")/api-changes.txt
-        [ -f "$accepted" ] || accepted=/dev/null
-        gone=$(comm -23 "$released" <(sort <<<"$today") | grep -vxFf "$accepted" || true)
-        if [ -n "$gone" ]; then
-            printf 'These items of %s have gone or changed. Add and deprecate instead.\n%s\n' "$released" "$gone" >&2
-            status=1
-        fi
-    done
+    required=$(grep -vxFf "$releases/api-changes.txt" "$releases/api-$features.txt")
+
+    gone=$(comm -23 <(sort <<<"$required") <(sort <<<"$today"))
+    if [ -n "$gone" ]; then
+        printf 'These items of %s have gone or changed. Add and deprecate instead.\n%s\n' "api-$features.txt" "$gone" >&2
+        status=1
+    fi
 done
 exit $status

@@ -1,88 +1,66 @@
-//! The attribute's pass cases of all releases. Each is listed under the first release that had it.
+//! Checks that the attribute's pass cases of every release still run, unchanged.
+//!
+//! `pass.sha256` has the hash of each released case. A case runs from `tests/ui/pass` until it is
+//! edited there. From then on, a frozen copy in its release's folder runs here.
 
-macro_rules! cases {
-    ($($case:ident: $path:literal,)*) => {$(
-        #[path = $path]
-        mod $case;
+use std::{fs, path::Path};
 
-        #[test]
-        fn $case() {
-            $case::main();
+use sha2::{Digest, Sha256};
+
+macro_rules! frozen_cases {
+    ($($case:ident: $path:literal,)*) => {
+        const FROZEN: &[&str] = &[$($path),*];
+
+        $(
+            #[path = $path]
+            mod $case;
+
+            #[test]
+            fn $case() {
+                $case::main();
+            }
+        )*
+    };
+}
+
+frozen_cases! {
+    every_argument_af5cf83: "af5cf83/pass/arguments/every_argument.rs",
+    names_af5cf83: "af5cf83/pass/body/names.rs",
+    shadowed_prelude_af5cf83: "af5cf83/pass/body/shadowed_prelude.rs",
+    aliased_result_af5cf83: "af5cf83/pass/signature/aliased_result.rs",
+    every_argument_07581bf: "07581bf/pass/arguments/every_argument.rs",
+    guard_stays_07581bf: "07581bf/pass/body/guard_stays.rs",
+}
+
+#[test]
+fn released_cases_are_unchanged() {
+    let mut problems = Vec::new();
+
+    for line in include_str!("pass.sha256").lines() {
+        let (hash, path) = line.split_once("  ").expect("a line has a hash and a path");
+        let (_release, case) = path.split_once('/').expect("a path starts with its release");
+
+        if FROZEN.contains(&path) {
+            if !has_hash(path, hash) {
+                problems.push(format!("The frozen copy {path} differs from the released case."));
+            }
+        } else if !has_hash(&format!("../../ui/{case}"), hash) {
+            problems.push(format!(
+                "tests/ui/{case} was edited or removed. Copy its released version to \
+                 tests/compat/releases/{path}, and add the copy to `frozen_cases!`."
+            ));
         }
-    )*};
+    }
+
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
-#[path = "af5cf83/pass"]
-mod release_af5cf83 {
-    cases! {
-        aliased_result: "signature/aliased_result.rs",
-        async_trait: "traits/async_trait.rs",
-        constants_of_the_user: "body/constants_of_the_user.rs",
-        crate_path: "arguments/crate_path.rs",
-        diverging: "body/diverging.rs",
-        every_argument: "arguments/every_argument.rs",
-        generics: "signature/generics.rs",
-        hand_boxed: "traits/hand_boxed.rs",
-        impl_trait: "signature/impl_trait.rs",
-        in_macros: "signature/in_macros.rs",
-        instrument: "traits/instrument.rs",
-        kept_attributes: "signature/kept_attributes.rs",
-        lifetimes: "signature/lifetimes.rs",
-        lock_key: "key/lock_key.rs",
-        managers: "arguments/managers.rs",
-        mut_and_unused: "signature/mut_and_unused.rs",
-        names: "body/names.rs",
-        native_async_trait: "traits/native_async_trait.rs",
-        no_implicit_prelude: "body/no_implicit_prelude.rs",
-        or_else_closures: "arguments/or_else_closures.rs",
-        own_part: "key/own_part.rs",
-        patterns: "signature/patterns.rs",
-        question_mark_and_return: "body/question_mark_and_return.rs",
-        receivers: "signature/receivers.rs",
-        renamed_import: "traits/renamed_import.rs",
-        send: "body/send.rs",
-        shadowed_prelude: "body/shadowed_prelude.rs",
-        skip_if_locked: "arguments/skip_if_locked.rs",
-        tail_temporaries: "body/tail_temporaries.rs",
-        templates: "key/templates.rs",
-        tokio_main: "traits/tokio_main.rs",
-    }
-}
+/// Whether the file exists and has this SHA-256 hash. The path is relative to this package.
+fn has_hash(path: &str, expected: &str) -> bool {
+    let Ok(content) = fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)) else {
+        return false;
+    };
 
-#[path = "07581bf/pass"]
-mod release_07581bf {
-    cases! {
-        aliased_result: "signature/aliased_result.rs",
-        constants: "key/constants.rs",
-        every_argument: "arguments/every_argument.rs",
-        guard_stays: "body/guard_stays.rs",
-        keys: "key/keys.rs",
-        methods_of_the_user: "body/methods_of_the_user.rs",
-        names: "body/names.rs",
-        options: "arguments/options.rs",
-        shadowed_prelude: "body/shadowed_prelude.rs",
-        sync_fn: "signature/sync_fn.rs",
-    }
-}
-
-#[path = "c7af817/pass"]
-mod release_c7af817 {
-    cases! {
-        guard_stays: "body/guard_stays.rs",
-    }
-}
-
-#[path = "7eca1ca/pass"]
-mod release_7eca1ca {
-    cases! {
-        combine: "arguments/combine.rs",
-        every_argument: "arguments/every_argument.rs",
-    }
-}
-
-#[path = "8673af64/pass"]
-mod release_8673af64 {
-    cases! {
-        on_drop: "arguments/on_drop.rs",
-    }
+    let hash: String = Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect();
+    hash == expected
 }
