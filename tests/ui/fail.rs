@@ -105,8 +105,8 @@ fn cases_in(folder: &str) -> Vec<PathBuf> {
 fn every_pass_case_is_listed() {
     let list = include_str!("pass.rs");
     for case in cases_in("pass") {
-        let (path, name) = (case.display(), case.file_stem().expect("a file").display());
-        assert!(list.contains(&format!("#[path = \"{path}\"]")), "{path} is not listed");
-        assert!(list.contains(&format!("        {name}\n")), "{name} is not run");
+        let path = case.display();
+        let name = case.file_stem().expect("a file").display();
+        assert!(list.contains(&format!("\n    {name}: \"{path}\",")), "{path} is not listed");
     }
 }
