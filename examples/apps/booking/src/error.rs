@@ -266,7 +266,7 @@ impl ApiError {
             Self::Unauthenticated => {
                 "This needs a valid token: log in, and send `Authorization: Bearer ..`.".to_owned()
             }
-            Self::WrongCredentials => "The email address or the password is wrong.".to_owned(),
+            Self::WrongCredentials => "Incorrect email or password.".to_owned(),
             Self::Forbidden(what) | Self::NotFound(what) => (*what).to_owned(),
             Self::MethodNotAllowed => "This path does not support this method.".to_owned(),
             Self::Slow => "Send the whole request at once.".to_owned(),

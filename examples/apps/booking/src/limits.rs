@@ -49,7 +49,7 @@ pub struct Rate {
 }
 
 impl Rate {
-    /// A rate of `times` in `per`. Zero is treated as one.
+    /// Allows `times` events in each period of length `per`. Zero is treated as one.
     #[must_use]
     pub fn new(times: u32, per: Duration) -> Self {
         Self { times: NonZeroU32::new(times).unwrap_or(NonZeroU32::MIN), per }

@@ -50,7 +50,7 @@ pub(super) async fn register(
     responses(
         (status = 200, description = "A token.", body = TokenView),
         (status = 400, description = "A field is missing, or not a string.", body = Problem, content_type = "application/problem+json"),
-        (status = 401, description = "The address or the password is wrong.", body = Problem, content_type = "application/problem+json"),
+        (status = 401, description = "Incorrect email or password.", body = Problem, content_type = "application/problem+json"),
         (status = 413, description = "The body has more than 16 KiB.", body = Problem, content_type = "application/problem+json"),
         (status = 415, description = "The body is not `application/json`.", body = Problem, content_type = "application/problem+json"),
         (status = 429, description = "Too many logins; see `Retry-After`.", body = Problem, content_type = "application/problem+json"),

@@ -15,7 +15,7 @@ use super::Rate;
 pub(super) struct Budget<K> {
     each: Duration,
     all: Duration,
-    /// When the budget of a key is full again. A key that is missing has a full one.
+    /// The time at which each key's budget is refilled. Keys without an entry have a full budget.
     full_at: Mutex<HashMap<K, Instant>>,
 }
 

@@ -3,17 +3,14 @@
 mod dashboard;
 mod monitor;
 mod outages;
-mod picture;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use test_support::{MongoServer, Process, Prometheus, RedisServer, TempDir, signal, wait_until};
 
 use self::dashboard::Dashboard;
 use self::monitor::Monitor;
-use self::picture::Chart;
 
 /// A file for operators.
 fn operations(file: &str) -> PathBuf {
@@ -67,7 +64,7 @@ fn alerts_pass_their_rule_tests() {
 }
 
 #[test]
-fn dashboard_is_valid_for_grafana() {
+fn dashboard_has_consistent_panels_and_variables() {
     Dashboard::read().check();
 }
 
@@ -84,38 +81,5 @@ async fn prometheus_scrapes_a_storm_and_has_data_for_each_dashboard_query() {
 
     storm.redis.kill();
     monitor.wait_for_alert("CacheLockServerFails").await;
-    storm.end();
-}
-
-/// `cargo test -p booking --test it picture -- --ignored`, for docs/metrics.md: a storm of 45 s, in
-/// which Redis stands still for some seconds.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "it draws docs/metrics.svg"]
-async fn picture_of_a_storm() {
-    const BEFORE: Duration = Duration::from_secs(20);
-    const STILL: Duration = Duration::from_secs(4);
-    const AFTER: Duration = Duration::from_secs(16);
-    let storm = Storm::start().await;
-    // The first seconds are those of the race.
-    tokio::time::sleep(Duration::from_secs(15)).await;
-    tokio::time::sleep(BEFORE).await;
-    storm.redis.stop();
-    tokio::time::sleep(STILL).await;
-    storm.redis.cont();
-    tokio::time::sleep(AFTER).await;
-
-    let dashboard = Dashboard::read();
-    let mut charts = Vec::new();
-    for title in ["Acquisitions", "Wait", "Callers that wait"] {
-        let panel = dashboard.panel(title);
-        let mut lines = Vec::new();
-        for target in &panel.targets {
-            lines.extend(storm.monitor.history(target, BEFORE + STILL + AFTER).await);
-        }
-        charts.push(Chart { title: format!("{title}{}", panel.unit()), lines });
-    }
-    let still = BEFORE.as_secs_f64()..(BEFORE + STILL).as_secs_f64();
-    let picture = picture::svg(&charts, (BEFORE + STILL + AFTER).as_secs_f64(), &still);
-    std::fs::write(operations("../metrics.svg"), picture).expect("the folder is there");
     storm.end();
 }

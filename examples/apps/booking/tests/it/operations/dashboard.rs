@@ -53,7 +53,7 @@ struct DataSource {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Panel {
+struct Panel {
     id: u32,
     #[serde(rename = "type")]
     kind: String,
@@ -62,7 +62,7 @@ pub(super) struct Panel {
     datasource: DataSource,
     grid_pos: Place,
     field_config: FieldConfig,
-    pub(super) targets: Vec<Target>,
+    targets: Vec<Target>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -85,22 +85,17 @@ struct Place {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Target {
+struct Target {
     ref_id: String,
     datasource: DataSource,
     expr: String,
-    pub(super) legend_format: String,
+    legend_format: String,
 }
 
 impl Dashboard {
     pub(super) fn read() -> Self {
         let text = fs::read_to_string(operations("dashboard.json")).expect("it is there");
         serde_json::from_str(&text).expect("it has what Grafana needs")
-    }
-
-    pub(super) fn panel(&self, title: &str) -> &Panel {
-        let panel = self.panels.iter().find(|panel| panel.title == title);
-        panel.unwrap_or_else(|| panic!("no panel is called {title:?}"))
     }
 
     pub(super) fn queries(&self) -> impl Iterator<Item = String> {
@@ -139,11 +134,14 @@ impl Dashboard {
             for other in &self.panels[..number] {
                 assert!(!place.overlaps(other.grid_pos), "{title} covers {}", other.title);
             }
+            assert!(!panel.field_config.defaults.unit.is_empty(), "{title} has no unit");
+
             let mut targets = HashSet::new();
             assert!(!panel.targets.is_empty(), "{title}");
             for target in &panel.targets {
                 assert!(targets.insert(&target.ref_id), "{title}: two are {}", target.ref_id);
                 assert_eq!(target.datasource, chosen);
+                assert!(!target.legend_format.is_empty(), "{title} has a query without a legend");
                 for (_, rest) in
                     target.expr.match_indices('$').map(|(at, _)| target.expr.split_at(at + 1))
                 {
@@ -152,17 +150,6 @@ impl Dashboard {
                     assert!(variables.contains(name), "{title}: there is no variable {name}");
                 }
             }
-        }
-    }
-}
-
-impl Panel {
-    /// The unit for people.
-    pub(super) fn unit(&self) -> &'static str {
-        match &*self.field_config.defaults.unit {
-            "ops" => ", per second",
-            "s" => ", seconds",
-            _ => "",
         }
     }
 }
@@ -177,7 +164,7 @@ impl Place {
 
 impl Target {
     /// The query as Grafana sends it, for all prefixes.
-    pub(super) fn query(&self) -> String {
+    fn query(&self) -> String {
         self.expr.replace("$__rate_interval", "5s").replace("$prefix", ".*")
     }
 }

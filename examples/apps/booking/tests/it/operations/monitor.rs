@@ -1,6 +1,5 @@
 //! Queries to a Prometheus server.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -8,10 +7,6 @@ use booking::client::Client;
 use hyper::Method;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use time::OffsetDateTime;
-
-use super::dashboard::Target;
-use super::picture::Line;
 
 pub(super) struct Monitor(SocketAddr);
 
@@ -31,12 +26,6 @@ type Sample = (f64, String);
 #[derive(Deserialize)]
 struct Current {
     value: Sample,
-}
-
-#[derive(Deserialize)]
-struct Series {
-    metric: BTreeMap<String, String>,
-    values: Vec<Sample>,
 }
 
 #[derive(Deserialize)]
@@ -97,24 +86,6 @@ impl Monitor {
         assert!(!rules.is_empty(), "it has read our rules");
         let broken = rules.into_iter().filter(|rule| rule.health == "err");
         broken.map(|rule| format!("{}: {}", rule.name, rule.last_error)).collect()
-    }
-
-    /// What a target of the dashboard has shown lately, second by second.
-    pub(super) async fn history(&self, target: &Target, time: Duration) -> Vec<Line> {
-        let end = OffsetDateTime::now_utc().unix_timestamp() as f64;
-        let start = end - time.as_secs_f64();
-        let query = encoded(&target.query());
-        let path = format!("/api/v1/query_range?query={query}&start={start}&end={end}&step=1");
-        let found: Found<Series> = self.fetch(&path).await.expect("the request succeeds");
-        let line = |series: Series| {
-            let mut name = target.legend_format.clone();
-            for (label, value) in &series.metric {
-                name = name.replace(&format!("{{{{{label}}}}}"), value);
-            }
-            let points = series.values.iter().map(|sample| (sample.0 - start, number(sample)));
-            Line { name, points: points.filter(|(_, value)| value.is_finite()).collect() }
-        };
-        found.result.into_iter().map(line).collect()
     }
 
     async fn rules(&self) -> Vec<Rule> {

@@ -270,7 +270,7 @@ async fn a_rate_limited_visitor_sees_how_long_to_wait() {
     let fields = [("email", "ann@example.org"), ("password", "wrong")];
     let mut last = visitor.post("/page/login", &fields).await;
     assert_eq!(last.status, 401);
-    assert!(html(&last).contains("The email address or the password is wrong."), "{last:?}");
+    assert!(html(&last).contains("Incorrect email or password."), "{last:?}");
     for _ in 0..100 {
         last = visitor.post("/page/login", &fields).await;
         if last.status != 401 {
