@@ -57,7 +57,7 @@ pub(crate) fn check(args: &Args, function: &Function, key: &[Part], errors: &mut
             }
         } else if !is_shared && let Some(other) = names.iter().find(|name| !is_in_key(name)) {
             let choices = match input {
-                FnArg::Receiver(_) => "mark it `#[lock_shared]` if any caller's will do, and put what tells receivers apart into the key".to_owned(),
+                FnArg::Receiver(_) => "mark `self` with `#[lock_shared]`, and add any field that differs between callers to the key".to_owned(),
                 FnArg::Typed(_) => format!(
                     "put `{other}` into the key, move it into the elements of `{name}`, or mark it `#[lock_shared]` if any caller's value will do"
                 ),

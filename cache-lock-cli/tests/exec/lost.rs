@@ -99,7 +99,7 @@ fn command_outlasts_an_outage_in_which_a_renewal_is_lost() {
 }
 
 #[test]
-fn command_whose_renewals_work_gets_no_term() {
+fn no_sigterm_while_renewals_succeed() {
     for grace in ["0s", "24h"] {
         let redis = RedisServer::start();
         let command = hold(&redis.url(), &["--expire", "1s", "--grace", grace]);

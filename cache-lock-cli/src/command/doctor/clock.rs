@@ -58,7 +58,7 @@ pub(super) async fn check(server: &ServerHandle, report: &mut Report) -> Option<
     Some((ahead - uncertainty, ahead + uncertainty))
 }
 
-/// The least difference between the clocks that [`check`] has read, in seconds.
+/// A lower bound on the skew between the servers' clocks, in seconds, from [`check`]'s readings.
 pub(super) fn spread(clocks: &[(f64, f64)]) -> f64 {
     let latest = clocks.iter().map(|(least, _)| *least).fold(f64::MIN, f64::max);
     let earliest = clocks.iter().map(|(_, most)| *most).fold(f64::MAX, f64::min);

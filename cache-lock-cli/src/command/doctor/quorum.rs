@@ -97,7 +97,7 @@ async fn is_ready(
     Some(is_ready)
 }
 
-/// `spread` is the least difference between the clocks, in seconds.
+/// `spread` is a lower bound on the skew between the servers' clocks, in seconds.
 fn compare_clocks(spread: f64, restart_wait: Duration, report: &mut Report) {
     // Without a wait, a restart takes about this long.
     let allowed = restart_wait.max(Duration::from_millis(100));

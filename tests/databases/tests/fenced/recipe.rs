@@ -15,7 +15,7 @@ use crate::{
     replica_set::ReplicaSet,
 };
 
-/// Sells one piece. Returns `false` if none is left.
+/// Sells one unit. Returns `false` if none is left.
 async fn sell(lock: &LockGuard, db: &Database, id: i32) -> Result<bool, FenceError> {
     let (items, orders) = (db.collection::<Document>("items"), db.collection("orders"));
     let items = lock.fenced(&items);
