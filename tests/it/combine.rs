@@ -15,8 +15,8 @@ use cache_lock::{LockError, LockGuard, LockManager, LockOptions, cache_lock};
 use tokio::sync::Semaphore;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT},
     poll::poll_once,
+    store::{PATIENT, TestStore},
 };
 
 /// Items that make the body misbehave.
@@ -60,12 +60,12 @@ impl Shop {
         Arc::new(Self { locks, groups: Mutex::default(), gate: Semaphore::new(permits) })
     }
 
-    async fn open(fleet: &Fleet) -> Arc<Self> {
-        Self::new(fleet.manager().await, Semaphore::MAX_PERMITS)
+    async fn open(store: &TestStore) -> Arc<Self> {
+        Self::new(store.manager().await, Semaphore::MAX_PERMITS)
     }
 
-    async fn gated(fleet: &Fleet) -> Arc<Self> {
-        Self::new(fleet.manager().await, 0)
+    async fn gated(store: &TestStore) -> Arc<Self> {
+        Self::new(store.manager().await, 0)
     }
 
     /// Returns twice each item.

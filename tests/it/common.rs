@@ -3,10 +3,10 @@
 
 pub(crate) mod chain;
 pub(crate) mod child;
-pub(crate) mod fleet;
 pub(crate) mod log;
 pub(crate) mod monitor;
 pub(crate) mod poll;
 pub(crate) mod simulated;
+pub(crate) mod store;
 pub(crate) mod timing;
 pub(crate) mod waiters;

@@ -139,7 +139,7 @@ fn every_listing_is_built() {
     let tested = read("tests/ui/edition-2024/src/lib.rs");
     let is_tested = |page: &Path| {
         let path = page.strip_prefix(ROOT).expect("it is ours").display();
-        tested.contains(&format!("include_str!(\"../../../{path}\")"))
+        tested.contains(&format!("include_str!(\"../../../../{path}\")"))
     };
     let sources =
         files("rs").filter(|(path, _)| !path.starts_with(Path::new(ROOT).join("tests/ui")));

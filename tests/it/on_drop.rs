@@ -17,8 +17,8 @@ use cache_lock::{LockError, LockManager, LockOptions, LostReason, OnLost, cache_
 use tokio::sync::{Notify, Semaphore};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, loss, on_each_store},
     poll::poll_once,
+    store::{PATIENT, TestStore, loss, on_each_store},
     waiters::wait_until_idle,
 };
 
@@ -45,9 +45,9 @@ enum Kind {
     Permit,
 }
 
-fn kinds(fleet: &Fleet) -> impl Iterator<Item = Kind> + use<> {
+fn kinds(store: &TestStore) -> impl Iterator<Item = Kind> + use<> {
     let all = [Kind::Exclusive, Kind::Set, Kind::Group, Kind::Read, Kind::Permit];
-    all.into_iter().take(if fleet.is_quorum() { 3 } else { 5 })
+    all.into_iter().take(if store.is_quorum() { 3 } else { 5 })
 }
 
 impl Job {
@@ -120,21 +120,21 @@ impl Job {
     }
 }
 
-async fn started_body_outlives_its_caller_under_its_lock(fleet: Fleet) {
-    for kind in kinds(&fleet) {
-        let job = Job::new(fleet.manager().await, PATIENT);
+async fn started_body_outlives_its_caller_under_its_lock(store: TestStore) {
+    for kind in kinds(&store) {
+        let job = Job::new(store.manager().await, PATIENT);
         drop(job.start(job.call(kind)).await);
         assert!(job.is_locked("job:1").await, "{kind:?}");
         assert_eq!(job.finish("job:1").await, 1, "{kind:?}");
         assert_eq!(Arc::strong_count(&job), 1, "the arguments are dropped before the release");
         wait_until_idle(&job.locks).await;
-        assert_eq!(fleet.records(), 0);
+        assert_eq!(store.records(), 0);
     }
 }
 
-async fn waiting_call_is_withdrawn(fleet: Fleet) {
-    for kind in kinds(&fleet) {
-        let job = Job::new(fleet.manager().await, PATIENT);
+async fn waiting_call_is_withdrawn(store: TestStore) {
+    for kind in kinds(&store) {
+        let job = Job::new(store.manager().await, PATIENT);
         let holder = job.locks.acquire("job:1", &PATIENT).await.expect("the lock is free");
         assert!(poll_once(job.call(kind).as_mut()).await.is_none());
         assert_eq!(Arc::strong_count(&job), 1, "{kind:?}");

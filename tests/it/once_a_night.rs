@@ -15,7 +15,7 @@ use test_support::{LONG_LEASE, RedisServer};
 use tokio::sync::oneshot;
 
 use self::recipe::once;
-use crate::common::fleet::guarded;
+use crate::common::store::guarded;
 
 /// Two processes of a fleet.
 async fn fleet(server: &RedisServer) -> [LockManager; 2] {

@@ -13,8 +13,8 @@ use tokio::{
 };
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, release},
     simulated::{ms, simulate, simulated},
+    store::{PATIENT, TestStore, release},
 };
 
 simulated! {
@@ -34,8 +34,8 @@ async fn server_follows_simulated_clock() {
     assert_eq!(server.cli(&["GET", "key"]), "(nil)");
 }
 
-async fn free_lock_takes_one_round_trip(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn free_lock_takes_one_round_trip(store: TestStore) {
+    let locks = store.manager().await;
     release(locks.lock("room").await.expect("free")).await;
 
     let start = Instant::now();

@@ -20,7 +20,6 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
-    task::{Context, Poll, Waker},
     time::Duration,
 };
 
@@ -30,7 +29,7 @@ use cache_lock::{
 };
 use tokio::{sync::Semaphore, task::JoinSet};
 
-use crate::common::fleet::PATIENT;
+use crate::common::{poll::assert_pending, store::PATIENT};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -105,13 +104,8 @@ where
     P: Failures<Failed> + Send + Sync + 'static,
 {
     let mut calling: Calling = Box::pin(call(locks.clone(), options, work.clone()));
-    poll_once(&mut calling);
+    assert_pending(&mut calling);
     calling
-}
-
-fn poll_once(calling: &mut Calling) {
-    let polled = calling.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-    assert!(matches!(polled, Poll::Pending), "{polled:?}");
 }
 
 /// Runs calls to completion, each in its own task. A call that panics yields `None`.

@@ -12,7 +12,7 @@ use std::{
 use cache_lock::{LockError, LockManager, cache_lock};
 use test_support::{Direction, Fault, LONG_LEASE, Proxy, RedisServer, wait_until};
 
-use crate::common::fleet::{Fleet, ONCE, PATIENT, on_each_store_outside_of_tokio, records};
+use crate::common::store::{ONCE, PATIENT, TestStore, on_each_store_outside_of_tokio, records};
 
 on_each_store_outside_of_tokio!(
     plain_function_runs_under_lock,
@@ -22,26 +22,26 @@ on_each_store_outside_of_tokio!(
 );
 
 /// Whether another process would find the lock taken.
-fn is_held(fleet: &Fleet, key: &'static str) -> bool {
-    let there = fleet.cold_manager(LockManager::builder().expire(LONG_LEASE)).blocking();
+fn is_held(store: &TestStore, key: &'static str) -> bool {
+    let there = store.cold_manager(LockManager::builder().expire(LONG_LEASE)).blocking();
     there.try_acquire(key, &ONCE).expect("a reply").is_none()
 }
 
 #[cache_lock(prefix = "job", key = "{id}", bind = lock, on_lost = "finish")]
-fn guarded(id: u64, fleet: &Fleet) -> Result<i64, LockError> {
-    assert!(is_held(fleet, "job:7"));
+fn guarded(id: u64, store: &TestStore) -> Result<i64, LockError> {
+    assert!(is_held(store, "job:7"));
     lock.extend(Duration::from_secs(3600))?;
     Ok(lock.token().as_i64())
 }
 
-fn plain_function_runs_under_lock(fleet: Fleet) {
-    let manager = fleet.cold_manager(LockManager::builder().expire(LONG_LEASE));
+fn plain_function_runs_under_lock(store: TestStore) {
+    let manager = store.cold_manager(LockManager::builder().expire(LONG_LEASE));
     let locks = manager.blocking();
-    let first = locks.scope(|| guarded(7, &fleet)).expect("it is free");
-    assert_eq!(fleet.records(), 0);
-    assert!(locks.scope(|| guarded(7, &fleet)).expect("it is free") > first);
+    let first = locks.scope(|| guarded(7, &store)).expect("it is free");
+    assert_eq!(store.records(), 0);
+    assert!(locks.scope(|| guarded(7, &store)).expect("it is free") > first);
 
-    let there = fleet.cold_manager(LockManager::builder().expire(LONG_LEASE)).blocking();
+    let there = store.cold_manager(LockManager::builder().expire(LONG_LEASE)).blocking();
     let guard = there.acquire("job:7", &PATIENT).expect("it is free");
     let called = Cell::new(false);
     assert_eq!(locks.scope(|| hasty(7, &called)), "busy");
@@ -69,7 +69,7 @@ fn skipped(id: u64, called: &Cell<bool>) -> Result<Option<u64>, LockError> {
 }
 
 /// When dropped, records how many locks are held.
-struct Witness(Arc<Fleet>, Arc<AtomicUsize>);
+struct Witness(Arc<TestStore>, Arc<AtomicUsize>);
 
 impl Drop for Witness {
     fn drop(&mut self) {
@@ -91,18 +91,18 @@ fn owner(
     Ok(())
 }
 
-fn arguments_are_dropped_under_lock(fleet: Fleet) {
-    let fleet = Arc::new(fleet);
-    let locks = fleet.cold_manager(LockManager::builder().expire(LONG_LEASE));
+fn arguments_are_dropped_under_lock(store: TestStore) {
+    let store = Arc::new(store);
+    let locks = store.cold_manager(LockManager::builder().expire(LONG_LEASE));
     for panics in [false, true] {
         let held = Arc::new(AtomicUsize::new(0));
-        let witness = || Witness(Arc::clone(&fleet), Arc::clone(&held));
+        let witness = || Witness(Arc::clone(&store), Arc::clone(&held));
         let call =
             || owner(witness(), witness(), witness(), (witness(), witness()), panics, &locks);
         let ended = std::thread::scope(|scope| scope.spawn(call).join());
         assert_eq!(ended.is_err(), panics);
         assert_eq!(held.load(Ordering::SeqCst), 5, "each has seen the lock");
-        wait_until("it is released", || fleet.records() == 0);
+        wait_until("it is released", || store.records() == 0);
     }
 }
 
@@ -121,23 +121,23 @@ fn wanted(wanted: &bool, locks: &LockManager) -> Result<bool, LockError> {
     Ok(lock.is_some_and(|lock| !lock.is_lost()))
 }
 
-fn lock_is_released_as_attribute_specifies(fleet: Fleet) {
-    let locks = fleet.cold_manager(LockManager::builder().expire(LONG_LEASE));
+fn lock_is_released_as_attribute_specifies(store: TestStore) {
+    let locks = store.cold_manager(LockManager::builder().expire(LONG_LEASE));
     in_the_background(&locks).expect("it is free");
-    wait_until("it is released", || fleet.records() == 0);
+    wait_until("it is released", || store.records() == 0);
     for condition in [false, true] {
         assert_eq!(wanted(&condition, &locks).expect("it is free"), condition);
-        assert_eq!(fleet.records(), 0);
+        assert_eq!(store.records(), 0);
     }
     // These stores retain no lease.
-    if !fleet.is_in_memory() && !fleet.is_quorum() {
+    if !store.is_in_memory() && !store.is_quorum() {
         wait_until("a retained lease is reused", || {
             retained(&locks).expect("it is free or ours");
             locks.stats().reused > 0
         });
     }
     locks.blocking().shutdown().expect("the thread may block");
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 #[cache_lock(prefix = "job", expire = "1h", with = locks, on_lost = "finish")]
@@ -176,21 +176,21 @@ fn release_is_waited_for_unless_attribute_says_otherwise() {
 }
 
 #[cache_lock(prefix = "job", expire = "100ms", renew = false, with = locks, on_lost = "finish")]
-fn late(locks: &LockManager, fleet: &Fleet) -> Result<&'static str, LockError> {
-    wait_until("the lease ends", || !is_held(fleet, "job"));
+fn late(locks: &LockManager, store: &TestStore) -> Result<&'static str, LockError> {
+    wait_until("the lease ends", || !is_held(store, "job"));
     Ok("done")
 }
 
-fn body_runs_to_its_end_without_lease(fleet: Fleet) {
-    let locks = fleet.cold_manager(LockManager::builder().expire(LONG_LEASE));
-    assert_eq!(late(&locks, &fleet).expect("the value of the body"), "done");
+fn body_runs_to_its_end_without_lease(store: TestStore) {
+    let locks = store.cold_manager(LockManager::builder().expire(LONG_LEASE));
+    assert_eq!(late(&locks, &store).expect("the value of the body"), "done");
     assert_eq!(locks.stats().lost, 1);
 }
 
 #[tokio::test]
 async fn plain_function_is_refused_in_task() {
-    let fleet = Fleet::memory();
-    let locks = fleet.manager().await;
-    let error = locks.scope(async { guarded(7, &fleet) }).await.expect_err("it would block");
+    let store = TestStore::memory();
+    let locks = store.manager().await;
+    let error = locks.scope(async { guarded(7, &store) }).await.expect_err("it would block");
     assert!(matches!(error, LockError::InAsyncCode), "{error}");
 }

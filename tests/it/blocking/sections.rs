@@ -9,7 +9,7 @@ use std::{
 use cache_lock::{LockError, LockManager, LockOptions, OnLost, ReleaseOutcome};
 use test_support::{LONG_LEASE, wait_until};
 
-use crate::common::fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store_outside_of_tokio};
+use crate::common::store::{PATIENT, SHORT_LEASE, TestStore, on_each_store_outside_of_tokio};
 
 on_each_store_outside_of_tokio!(
     threads_and_tasks_take_turns,
@@ -26,8 +26,8 @@ on_each_store_outside_of_tokio!(
 );
 
 /// Two managers that have not been used.
-fn two_managers(fleet: &Fleet) -> (LockManager, LockManager) {
-    (fleet.cold_manager(LockManager::builder()), fleet.cold_manager(LockManager::builder()))
+fn two_managers(store: &TestStore) -> (LockManager, LockManager) {
+    (store.cold_manager(LockManager::builder()), store.cold_manager(LockManager::builder()))
 }
 
 /// A section that detects an overlap with another one.
@@ -47,8 +47,8 @@ impl Section {
     }
 }
 
-fn lock_goes_from_thread_to_thread_with_its_ticket(fleet: Fleet) {
-    let (here, there) = two_managers(&fleet);
+fn lock_goes_from_thread_to_thread_with_its_ticket(store: TestStore) {
+    let (here, there) = two_managers(&store);
     let (here, there) = (here.blocking(), there.blocking());
     let guard = here.acquire("job", &PATIENT).expect("free");
     let (first, ticket) = (guard.token(), guard.into_ticket().expect("it is held"));
@@ -56,12 +56,12 @@ fn lock_goes_from_thread_to_thread_with_its_ticket(fleet: Fleet) {
     let guard = there.adopt(&ticket, &PATIENT).expect("it is valid");
     assert!(guard.token() > first);
     assert_eq!(guard.release().expect("no failure"), ReleaseOutcome::Released);
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
-fn threads_and_tasks_take_turns(fleet: Fleet) {
+fn threads_and_tasks_take_turns(store: TestStore) {
     const TURNS: u32 = 50;
-    let (here, there) = two_managers(&fleet);
+    let (here, there) = two_managers(&store);
     let section = Section::default();
     thread::scope(|scope| {
         for locks in [&here, &there] {
@@ -84,8 +84,8 @@ fn threads_and_tasks_take_turns(fleet: Fleet) {
     assert_eq!(section.count.into_inner(), 4 * TURNS);
 }
 
-fn waiting_thread_gets_lock_or_gives_up(fleet: Fleet) {
-    let (here, there) = two_managers(&fleet);
+fn waiting_thread_gets_lock_or_gives_up(store: TestStore) {
+    let (here, there) = two_managers(&store);
     let guard = here.blocking().acquire("job", &PATIENT).expect("it is free");
     for locks in [here.blocking(), there.blocking()] {
         let hasty = PATIENT.timeout(Duration::from_millis(50));
@@ -103,25 +103,25 @@ fn waiting_thread_gets_lock_or_gives_up(fleet: Fleet) {
     });
 }
 
-fn lock_of_panicking_body_is_free(fleet: Fleet) {
-    let locks = fleet.cold_manager(LockManager::builder()).blocking();
+fn lock_of_panicking_body_is_free(store: TestStore) {
+    let locks = store.cold_manager(LockManager::builder()).blocking();
     let run = || locks.run("job", &PATIENT, |_| panic!("on purpose"));
     let panic = thread::scope(|scope| scope.spawn(run).join()).expect_err("it goes on");
     assert_eq!(panic.downcast_ref(), Some(&"on purpose"));
     locks.acquire("job", &PATIENT).expect("it is free").release().expect("a reply");
 }
 
-fn dropped_guard_frees_lock(fleet: Fleet) {
-    let locks = fleet.cold_manager(LockManager::builder()).blocking();
+fn dropped_guard_frees_lock(store: TestStore) {
+    let locks = store.cold_manager(LockManager::builder()).blocking();
     drop(locks.acquire("job", &PATIENT).expect("it is free"));
     drop(locks.acquire_unfenced("job", &PATIENT).expect("it is free"));
-    wait_until("it is released", || fleet.records() == 0);
+    wait_until("it is released", || store.records() == 0);
 }
 
 const LONGER: Duration = Duration::from_secs(3600);
 
-fn release_returns_outcome(fleet: Fleet) {
-    let (here, there) = two_managers(&fleet);
+fn release_returns_outcome(store: TestStore) {
+    let (here, there) = two_managers(&store);
     let guard = here.blocking().acquire("job", &SHORT_LEASE).expect("it is free");
     let next = there.blocking().acquire("job", &PATIENT).expect("the lease ends");
     assert!(guard.extend(LONGER).expect_err("it has ended").is_lost());
@@ -132,15 +132,15 @@ fn release_returns_outcome(fleet: Fleet) {
     guard.extend(LONGER).expect("it is held");
     assert!(guard.remaining() > LONG_LEASE, "longer than it was acquired for");
     assert_eq!(guard.release().ok(), Some(ReleaseOutcome::Released));
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 /// A renewal has two thirds of this lease to complete, which is longer than any load stalls a
 /// thread.
 const RENEWED: LockOptions = PATIENT.expire(Duration::from_secs(3));
 
-fn lease_is_renewed_while_body_blocks(fleet: Fleet) {
-    let (here, there) = two_managers(&fleet);
+fn lease_is_renewed_while_body_blocks(store: TestStore) {
+    let (here, there) = two_managers(&store);
     let other = here.blocking().run("job", &RENEWED, |lock| {
         let mut left = lock.remaining();
         wait_until("it is renewed", || {
@@ -152,8 +152,8 @@ fn lease_is_renewed_while_body_blocks(fleet: Fleet) {
     assert!(!other.expect("it is free"), "it is held to the end of the body");
 }
 
-fn body_runs_on_when_its_lease_is_lost(fleet: Fleet) {
-    let (here, there) = two_managers(&fleet);
+fn body_runs_on_when_its_lease_is_lost(store: TestStore) {
+    let (here, there) = two_managers(&store);
     for on_lost in [OnLost::Cancel, OnLost::Finish] {
         let options = SHORT_LEASE.on_lost(on_lost);
         let next = here.blocking().run("job", &options, |lock| {
@@ -167,8 +167,8 @@ fn body_runs_on_when_its_lease_is_lost(fleet: Fleet) {
     }
 }
 
-fn section_inside_of_its_own_is_refused(fleet: Fleet) {
-    let manager = fleet.cold_manager(LockManager::builder());
+fn section_inside_of_its_own_is_refused(store: TestStore) {
+    let manager = store.cold_manager(LockManager::builder());
     let locks = manager.blocking();
     let run = locks.run("job", &PATIENT, |_| {
         let once = PATIENT.timeout(Duration::ZERO);
@@ -184,12 +184,12 @@ fn section_inside_of_its_own_is_refused(fleet: Fleet) {
     run.expect("it is free");
 }
 
-fn manager_that_was_shut_down_refuses(fleet: Fleet) {
-    let locks = fleet.cold_manager(LockManager::builder()).blocking();
+fn manager_that_was_shut_down_refuses(store: TestStore) {
+    let locks = store.cold_manager(LockManager::builder()).blocking();
     let guard = locks.acquire("job", &PATIENT).expect("it is free");
     locks.shutdown().expect("the thread may block");
     assert!(guard.is_lost());
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
     let error = locks.acquire("job", &PATIENT).expect_err("it was shut down");
     assert!(matches!(error, LockError::ShutDown), "{error}");
 }

@@ -12,7 +12,7 @@ use tokio::{
     },
 };
 
-use crate::common::fleet::{PATIENT, records};
+use crate::common::store::{PATIENT, records};
 
 fn current_thread() -> Runtime {
     Builder::new_current_thread().enable_all().build().expect("a runtime")

@@ -8,8 +8,8 @@ use tokio::time::{Instant, sleep};
 
 use super::*;
 use crate::common::{
-    fleet::{loss, on_each_store},
     simulated::{ms, simulated},
+    store::{loss, on_each_store},
     timing::validity,
 };
 
@@ -42,8 +42,8 @@ fn assert_group_failed(sold: Sold, text: &str) {
     );
 }
 
-async fn call_that_leaves_before_its_group_is_not_processed(fleet: Fleet) {
-    let shop = Shop::open(&fleet).await;
+async fn call_that_leaves_before_its_group_is_not_processed(store: TestStore) {
+    let shop = Shop::open(&store).await;
     let holder = shop.hold().await;
 
     let start = Instant::now();
@@ -64,8 +64,8 @@ async fn call_that_leaves_before_its_group_is_not_processed(fleet: Fleet) {
     assert_eq!(shop.groups().len(), 1 + usize::from(is_sold));
 }
 
-async fn started_group_outlasts_timeouts_and_dropped_callers(fleet: Fleet) {
-    let shop = Shop::gated(&fleet).await;
+async fn started_group_outlasts_timeouts_and_dropped_callers(store: TestStore) {
+    let shop = Shop::gated(&store).await;
     let calls = shop.group_of(PATIENT.timeout(Duration::from_secs(2)), &[1, 2]).await;
     let [first, second] = calls.try_into().expect("there are two");
     shop.wait_for_groups(1).await;
@@ -77,18 +77,18 @@ async fn started_group_outlasts_timeouts_and_dropped_callers(fleet: Fleet) {
     assert_eq!(shop.groups(), [[1, 2]]);
 }
 
-async fn body_is_cancelled_with_its_last_caller(fleet: Fleet) {
-    let shop = Shop::gated(&fleet).await;
+async fn body_is_cancelled_with_its_last_caller(store: TestStore) {
+    let shop = Shop::gated(&store).await;
     let calls = shop.group_of(PATIENT, &[1, 2]).await;
     shop.wait_for_groups(1).await;
     calls.iter().for_each(tokio::task::JoinHandle::abort);
-    wait_until("the lock is released", || fleet.records() == 0);
+    wait_until("the lock is released", || store.records() == 0);
     wait_until("the arguments are dropped", || Arc::strong_count(&shop) == 1);
 }
 
 /// A runtime that bridges from synchronous code runs no task between its calls of `block_on`.
-async fn last_caller_cancels_the_body_without_its_runtime(fleet: Fleet) {
-    let shop = Shop::gated(&fleet).await;
+async fn last_caller_cancels_the_body_without_its_runtime(store: TestStore) {
+    let shop = Shop::gated(&store).await;
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let idle = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -101,13 +101,13 @@ async fn last_caller_cancels_the_body_without_its_runtime(fleet: Fleet) {
                 }
             });
             assert_eq!(Arc::strong_count(&shop), 1, "the body is dropped with its caller");
-            wait_until("the lock is released", || fleet.records() == 0);
+            wait_until("the lock is released", || store.records() == 0);
         });
     });
 }
 
-async fn oldest_waiting_caller_gets_the_error(fleet: Fleet) {
-    let shop = Shop::gated(&fleet).await;
+async fn oldest_waiting_caller_gets_the_error(store: TestStore) {
+    let shop = Shop::gated(&store).await;
     let [gone, oldest, other] =
         shop.group_of(PATIENT, &[1, 2, FAILS]).await.try_into().expect("three");
     shop.wait_for_groups(1).await;
@@ -118,24 +118,24 @@ async fn oldest_waiting_caller_gets_the_error(fleet: Fleet) {
     assert_group_failed(other.await.expect("no panic"), "the database is gone");
 }
 
-async fn oldest_caller_gets_the_panic(fleet: Fleet) {
-    let shop = Shop::open(&fleet).await;
+async fn oldest_caller_gets_the_panic(store: TestStore) {
+    let shop = Shop::open(&store).await;
     let [oldest, other] = shop.group_of(PATIENT, &[1, PANICS]).await.try_into().expect("two");
     let payload = oldest.await.expect_err("it panics").into_panic();
     assert_eq!(payload.downcast_ref::<&str>(), Some(&"out of ink"));
     assert_group_failed(other.await.expect("no panic"), "panicked: out of ink");
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
-async fn wrong_number_of_results_fails_all(fleet: Fleet) {
-    for call in Shop::open(&fleet).await.group_of(PATIENT, &[1, IS_SKIPPED]).await {
+async fn wrong_number_of_results_fails_all(store: TestStore) {
+    for call in Shop::open(&store).await.group_of(PATIENT, &[1, IS_SKIPPED]).await {
         assert_group_failed(call.await.expect("no panic"), "returned 1 for 2");
     }
 }
 
-async fn loss_reaches_the_whole_group(fleet: Fleet) {
+async fn loss_reaches_the_whole_group(store: TestStore) {
     for on_lost in [OnLost::Cancel, OnLost::Finish] {
-        let shop = Shop::gated(&fleet).await;
+        let shop = Shop::gated(&store).await;
         let options = PATIENT.expire(Duration::from_secs(1)).renew(false).on_lost(on_lost);
         let calls = shop.group_of(options, &[1, 2]).await;
         shop.wait_for_groups(1).await;
@@ -155,23 +155,23 @@ async fn loss_reaches_the_whole_group(fleet: Fleet) {
     }
 }
 
-async fn shutdown_refuses_waiting_calls(fleet: Fleet) {
+async fn shutdown_refuses_waiting_calls(store: TestStore) {
     for on_lost in [OnLost::Cancel, OnLost::Finish] {
-        let shop = Shop::gated(&fleet).await;
+        let shop = Shop::gated(&store).await;
         let running = shop.group_of(PATIENT.on_lost(on_lost), &[1]).await.remove(0);
         shop.wait_for_groups(1).await;
         let waiting = tokio::spawn(shop.call(&[2]).await);
         shop.locks.shutdown().await;
         assert!(matches!(lock_error(waiting.await.expect("no panic")), LockError::ShutDown));
-        assert_eq!(fleet.records(), usize::from(on_lost == OnLost::Finish));
+        assert_eq!(store.records(), usize::from(on_lost == OnLost::Finish));
         shop.gate.add_permits(1);
         assert_eq!(running.await.expect("no panic").is_ok(), on_lost == OnLost::Finish);
-        assert_eq!((shop.groups(), fleet.records()), (vec![vec![1]], 0));
+        assert_eq!((shop.groups(), store.records()), (vec![vec![1]], 0));
     }
 }
 
-async fn settings_that_contradict_a_group_are_refused(fleet: Fleet) {
-    let shop = Shop::open(&fleet).await;
+async fn settings_that_contradict_a_group_are_refused(store: TestStore) {
+    let shop = Shop::open(&store).await;
     for (options, text) in [
         (PATIENT.reentrant(true), "`reentrant` is set; it does not work with `combine`"),
         (

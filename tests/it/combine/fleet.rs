@@ -16,8 +16,8 @@ use test_support::{LONG_LEASE, Proxy, RedisServer, Reply, eventually};
 use tokio::{sync::Semaphore, task::JoinHandle, time::sleep};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT},
     simulated::simulated,
+    store::{PATIENT, TestStore},
     waiters::wait_until_idle,
 };
 
@@ -129,10 +129,10 @@ async fn wait_for_room(server: &RedisServer, room: i64) {
     eventually("the call is posted", || server.command(&key) == Ok(Reply::Integer(room))).await;
 }
 
-fn server_of(fleet: &Fleet) -> &RedisServer {
-    match fleet {
-        Fleet::Cluster(cluster) => cluster.primary(cluster.slot(KEY)),
-        _ => fleet.server().expect("it has a server"),
+fn server_of(store: &TestStore) -> &RedisServer {
+    match store {
+        TestStore::Cluster(cluster) => cluster.primary(cluster.slot(KEY)),
+        _ => store.server().expect("it has a server"),
     }
 }
 
@@ -155,19 +155,19 @@ async fn connect_through(server: &RedisServer, proxy: &Proxy) -> LockManager {
 }
 
 /// Three managers, and a lock of a fourth behind which their calls gather.
-async fn gathering(fleet: &Fleet) -> ([LockManager; 3], LockGuard) {
-    let holder = fleet.manager().await.lock(KEY).await.expect("it is free");
-    ([fleet.manager().await, fleet.manager().await, fleet.manager().await], holder)
+async fn gathering(store: &TestStore) -> ([LockManager; 3], LockGuard) {
+    let holder = store.manager().await.lock(KEY).await.expect("it is free");
+    ([store.manager().await, store.manager().await, store.manager().await], holder)
 }
 
 async fn sold(call: JoinHandle<Sold>) -> Vec<u32> {
     call.await.expect("no panic").expect("the sale succeeds")
 }
 
-async fn calls_of_all_managers_share_a_group(fleet: Fleet) {
-    let (managers, holder) = gathering(&fleet).await;
+async fn calls_of_all_managers_share_a_group(store: TestStore) {
+    let (managers, holder) = gathering(&store).await;
     let shop = Shop::open();
-    let server = server_of(&fleet);
+    let server = server_of(&store);
 
     let first = shop.post(server, &managers[0], &[1], 4).await;
     let second = shop.post(server, &managers[1], &[2, 3], 2).await;
@@ -189,13 +189,13 @@ async fn calls_of_all_managers_share_a_group(fleet: Fleet) {
     assert_eq!(Arc::strong_count(&shop), 1);
 
     sleep(VERDICT_LIFETIME).await;
-    assert_eq!(fleet.records(), 0, "the group's record has expired");
+    assert_eq!(store.records(), 0, "the group's record has expired");
 }
 
-async fn full_group_is_followed_by_another(fleet: Fleet) {
-    let (managers, holder) = gathering(&fleet).await;
+async fn full_group_is_followed_by_another(store: TestStore) {
+    let (managers, holder) = gathering(&store).await;
     let shop = Shop::open();
-    let server = server_of(&fleet);
+    let server = server_of(&store);
 
     let first = shop.post(server, &managers[0], &[1, 2, 3, 4], 1).await;
     let second = shop.post(server, &managers[1], &[5, 6], 4).await;
@@ -212,10 +212,10 @@ async fn full_group_is_followed_by_another(fleet: Fleet) {
     assert_eq!(groups, [vec![1, 2, 3, 4], vec![5, 6, 7]]);
 }
 
-async fn drain_waits_for_posted_calls(fleet: Fleet) {
-    let ([leader, member, _], holder) = gathering(&fleet).await;
+async fn drain_waits_for_posted_calls(store: TestStore) {
+    let ([leader, member, _], holder) = gathering(&store).await;
     let shop = Shop::open();
-    let server = server_of(&fleet);
+    let server = server_of(&store);
     let calls =
         [shop.post(server, &leader, &[1], 4).await, shop.post(server, &member, &[2], 3).await];
 
@@ -236,10 +236,10 @@ async fn drain_waits_for_posted_calls(fleet: Fleet) {
 }
 
 async fn namespaces_have_their_own_groups() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let shop = Shop::open();
-    let server = server_of(&fleet);
-    let of = async |name| fleet.build(builder().namespace(name)).await;
+    let server = server_of(&store);
+    let of = async |name| store.build(builder().namespace(name)).await;
     let leader = of("a").await;
     let member = of("a").await;
     let other = of("b").await;
@@ -262,10 +262,10 @@ async fn as_user(locks: LockManager, shop: Arc<Shop>) -> Sold {
 }
 
 async fn dropped_member_keeps_its_enclosing_lock_until_the_verdict() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let shop = Shop::open();
-    let ([leader, member, other], holder) = gathering(&fleet).await;
-    let server = server_of(&fleet);
+    let ([leader, member, other], holder) = gathering(&store).await;
+    let server = server_of(&store);
 
     let first = shop.post(server, &leader, &[1], 4).await;
     let dropped = tokio::spawn(as_user(member.clone(), Arc::clone(&shop)));

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::common::{
-    fleet::{on_each_store, release},
     simulated::simulated,
+    store::{on_each_store, release},
     timing::{HEAD_START, first_script_call},
     waiters::wait_until_idle,
 };
@@ -31,8 +31,8 @@ simulated! {
         calls_are_not_split_and_groups_are_limited;
 }
 
-async fn waiting_calls_share_a_section_in_order(fleet: Fleet) {
-    let shop = Shop::open(&fleet).await;
+async fn waiting_calls_share_a_section_in_order(store: TestStore) {
+    let shop = Shop::open(&store).await;
     let holder = shop.hold().await;
     let first = shop.call(&[1]).await;
     let second = shop.call(&[2, 3]).await;
@@ -44,7 +44,7 @@ async fn waiting_calls_share_a_section_in_order(fleet: Fleet) {
     drop(holder);
     let sold = tokio::try_join!(third, first, second).expect("all are sold");
     assert_eq!((sold, shop.groups()), ((vec![8], vec![2], vec![4, 6]), vec![vec![1, 2, 3, 4]]));
-    assert_eq!(fleet.records(), 0, "the results come after the release");
+    assert_eq!(store.records(), 0, "the results come after the release");
 
     let stats = shop.locks.stats();
     assert_eq!((stats.groups, stats.group_items, stats.acquired, stats.contended), (1, 4, 2, 0));
@@ -53,8 +53,8 @@ async fn waiting_calls_share_a_section_in_order(fleet: Fleet) {
     assert_eq!(shop.locks.in_hand().flights, 0);
 }
 
-async fn calls_are_not_split_and_groups_are_limited(fleet: Fleet) {
-    let shop = Shop::open(&fleet).await;
+async fn calls_are_not_split_and_groups_are_limited(store: TestStore) {
+    let shop = Shop::open(&store).await;
     let holder = shop.hold().await;
     let mut calls = Vec::new();
 
@@ -69,18 +69,18 @@ async fn calls_are_not_split_and_groups_are_limited(fleet: Fleet) {
     assert_eq!(shop.groups(), [&[1, 1, 1, 2, 2][..], &[3, 3, 3], &[4; 7], &[5, 6]]);
 }
 
-async fn parked_callers_get_no_turn_at_the_lock(fleet: Fleet) {
-    let shop = Shop::open(&fleet).await;
+async fn parked_callers_get_no_turn_at_the_lock(store: TestStore) {
+    let shop = Shop::open(&store).await;
     let holder = shop.hold().await;
     let (active, parked) = (shop.call(&[1]).await, shop.call(&[2]).await);
     drop(holder);
     active.await.expect("it is sold");
-    assert_eq!(fleet.records(), 0, "the lock was not handed to the parked caller");
+    assert_eq!(store.records(), 0, "the lock was not handed to the parked caller");
     assert_eq!(parked.await.expect("its result has waited"), [4]);
 }
 
-async fn call_that_does_not_fit_waits_again(fleet: Fleet) {
-    let shop = Shop::open(&fleet).await;
+async fn call_that_does_not_fit_waits_again(store: TestStore) {
+    let shop = Shop::open(&store).await;
     let holder = shop.hold().await;
     // The first call loses its turn, so the second one runs it.
     let parked = shop.call(&[1; 5]).await;
@@ -91,15 +91,15 @@ async fn call_that_does_not_fit_waits_again(fleet: Fleet) {
     assert_eq!(active.await.expect("it is sold"), [4]);
 
     // A quorum adds the random pause of a yield.
-    if !fleet.is_quorum() {
-        assert_eq!(start.elapsed(), HEAD_START + 2 * first_script_call(&fleet));
+    if !store.is_quorum() {
+        assert_eq!(start.elapsed(), HEAD_START + 2 * first_script_call(&store));
     }
     assert_eq!(shop.groups(), [&[1; 5][..], &[2]]);
     assert_eq!(parked.await.expect("it was sold").len(), 5);
 }
 
-async fn other_callers_get_their_turns_between_groups(fleet: Fleet) {
-    let (shop, is_done) = (Shop::open(&fleet).await, Arc::new(AtomicBool::new(false)));
+async fn other_callers_get_their_turns_between_groups(store: TestStore) {
+    let (shop, is_done) = (Shop::open(&store).await, Arc::new(AtomicBool::new(false)));
     let buy = |(shop, is_done): (Arc<Shop>, Arc<AtomicBool>)| async move {
         while !is_done.load(SeqCst) {
             Arc::clone(&shop).sell(PATIENT, vec![1]).await.expect("it is sold");
@@ -108,7 +108,7 @@ async fn other_callers_get_their_turns_between_groups(fleet: Fleet) {
     let buyers: tokio::task::JoinSet<_> =
         (0..20).map(|_| buy((Arc::clone(&shop), Arc::clone(&is_done)))).collect();
     shop.wait_for_groups(10).await;
-    for locks in [shop.locks.clone(), fleet.manager().await] {
+    for locks in [shop.locks.clone(), store.manager().await] {
         let guard = locks.acquire("stock", &PATIENT).await.expect("it gets a turn");
         let before = shop.groups().len();
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -119,8 +119,8 @@ async fn other_callers_get_their_turns_between_groups(fleet: Fleet) {
     buyers.join_all().await;
 }
 
-async fn arguments_are_dropped_before_the_release(fleet: Fleet) {
-    struct Probe(Arc<Fleet>, Arc<Mutex<Vec<usize>>>);
+async fn arguments_are_dropped_before_the_release(store: TestStore) {
+    struct Probe(Arc<TestStore>, Arc<Mutex<Vec<usize>>>);
 
     impl Drop for Probe {
         fn drop(&mut self) {
@@ -137,9 +137,9 @@ async fn arguments_are_dropped_before_the_release(fleet: Fleet) {
         Ok(items)
     }
 
-    let (locks, fleet, seen) = (fleet.manager().await, Arc::new(fleet), Arc::default());
+    let (locks, store, seen) = (store.manager().await, Arc::new(store), Arc::default());
     let holder = locks.acquire("stock", &PATIENT).await.expect("it is free");
-    let call = || sell(locks.clone(), Probe(Arc::clone(&fleet), Arc::clone(&seen)), vec![()]);
+    let call = || sell(locks.clone(), Probe(Arc::clone(&store), Arc::clone(&seen)), vec![()]);
     let release_later = async {
         tokio::task::yield_now().await;
         drop(holder);
@@ -149,7 +149,7 @@ async fn arguments_are_dropped_before_the_release(fleet: Fleet) {
     assert_eq!((locks.stats().groups, &seen.lock().expect("no panic")[..]), (1, &[1, 1, 1][..]));
 }
 
-async fn body_sees_its_token_its_scope_and_only_its_own_lock(fleet: Fleet) {
+async fn body_sees_its_token_its_scope_and_only_its_own_lock(store: TestStore) {
     #[cache_lock(prefix = "stock", reentrant, bind = lock)]
     async fn inner_token() -> Result<FencingToken, LockError> {
         Ok(lock.token())
@@ -174,12 +174,12 @@ async fn body_sees_its_token_its_scope_and_only_its_own_lock(fleet: Fleet) {
         other(vec![()]).await
     }
 
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
     let sold = locks.scope(locks.run("cart", &PATIENT, async |_| sell(vec![()]).await)).await;
     sold.expect("the cart is free").expect("the stock is free");
 }
 
-async fn functions_and_keys_have_separate_groups(fleet: Fleet) {
+async fn functions_and_keys_have_separate_groups(store: TestStore) {
     #[cache_lock(prefix = "stock", key = "{item}", combine = items, options = PATIENT)]
     async fn size<const KIND: usize>(
         item: u8,
@@ -188,7 +188,7 @@ async fn functions_and_keys_have_separate_groups(fleet: Fleet) {
         Ok(vec![(KIND, item, items.len()); items.len()])
     }
 
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
     let holders = locks.acquire_all(["stock:1", "stock:2"], &PATIENT).await.expect("they are free");
     let release_later = async {
         tokio::task::yield_now().await;

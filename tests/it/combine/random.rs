@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::*;
-use crate::common::{fleet::on_each_store, waiters::wait_until_idle};
+use crate::common::{store::on_each_store, waiters::wait_until_idle};
 
 on_each_store!(items_are_processed_at_most_once_and_for_their_callers);
 
@@ -88,10 +88,10 @@ async fn call(locks: LockManager, ledger: Arc<Ledger>, items: Vec<u32>, mut rand
     }
 }
 
-async fn items_are_processed_at_most_once_and_for_their_callers(fleet: Fleet) {
+async fn items_are_processed_at_most_once_and_for_their_callers(store: TestStore) {
     let seed = std::env::var("COMBINE_SEED").map_or(1, |seed| seed.parse().expect("a number"));
     let (managers, ledger) =
-        ([fleet.manager().await, fleet.manager().await], Arc::<Ledger>::default());
+        ([store.manager().await, store.manager().await], Arc::<Ledger>::default());
     let buyer = |buyer: u32| {
         let (locks, ledger) = (managers[buyer as usize % 2].clone(), Arc::clone(&ledger));
         async move {
@@ -126,5 +126,5 @@ async fn items_are_processed_at_most_once_and_for_their_callers(fleet: Fleet) {
     );
     let stats = managers[0].stats();
     assert!(stats.group_items > 3 * stats.groups, "{stats:?}");
-    assert_eq!((fleet.records(), managers[0].in_hand().flights), (0, 0));
+    assert_eq!((store.records(), managers[0].in_hand().flights), (0, 0));
 }

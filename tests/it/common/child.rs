@@ -6,7 +6,7 @@ use child_process::Child;
 use serde::{Serialize, de::DeserializeOwned};
 use test_support::RedisServer;
 
-use super::fleet::guarded;
+use super::store::guarded;
 
 /// Runs the ignored test `child`.
 pub(crate) fn start(child: &str, server: &RedisServer, task: &impl Serialize) -> Child<String> {

@@ -1,9 +1,10 @@
 //! Manual polling of futures.
 
 use std::{
+    fmt::Debug,
     future::poll_fn,
     pin::{Pin, pin},
-    task::Poll,
+    task::{Context, Poll, Waker},
     time::Duration,
 };
 
@@ -16,6 +17,14 @@ pub(crate) async fn poll_once<F: Future + ?Sized>(mut future: Pin<&mut F>) -> Op
         })
     })
     .await
+}
+
+/// Polls a future once and asserts that it is pending. Its wake-ups are ignored, as in a `select!`
+/// whose other branch goes on.
+#[track_caller]
+pub(crate) fn assert_pending<F: Future<Output: Debug> + Unpin>(future: &mut F) {
+    let polled = Pin::new(future).poll(&mut Context::from_waker(Waker::noop()));
+    assert!(polled.is_pending(), "{polled:?}");
 }
 
 /// Polls `future` only `delay` after each wake-up.

@@ -33,7 +33,7 @@ pub(crate) fn simulate(test: impl Future<Output = ()>) {
 /// Makes a module `simulated` with the tests of a file that run on simulated time.
 ///
 /// The functions after `alone:` take no argument, and start their own servers. The others take a
-/// `Fleet`, and follow `each_store:`, `with_requests:` (not in memory), `without_quorum:`, or a
+/// `TestStore`, and follow `each_store:`, `with_requests:` (not in memory), `without_quorum:`, or a
 /// list such as `[memory, redis]:`. A semicolon ends each group.
 macro_rules! simulated {
     (@ alone $test:ident) => {
@@ -55,11 +55,11 @@ macro_rules! simulated {
         // `scripts/test.sh` selects the stores by their modules.
         mod $test {
             $(mod $store {
-                use crate::common::{fleet::Fleet, simulated::simulate};
+                use crate::common::{simulated::simulate, store::TestStore};
 
                 #[test]
                 fn test() {
-                    simulate(async { super::super::super::$test(Fleet::$store()).await });
+                    simulate(async { super::super::super::$test(TestStore::$store()).await });
                 }
             })+
         }

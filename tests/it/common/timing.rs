@@ -7,8 +7,8 @@ use test_support::{LONG_LEASE, RedisServer, simulation::ROUND_TRIP};
 use tokio::time::sleep;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, release},
     simulated::ms,
+    store::{PATIENT, TestStore, release},
 };
 
 /// The default `attempt_timeout`.
@@ -25,13 +25,13 @@ pub(crate) fn validity(expire: Duration) -> Duration {
     expire - expire / 100 - ms(2)
 }
 
-pub(crate) fn round_trip(fleet: &Fleet) -> Duration {
-    if fleet.is_in_memory() { Duration::ZERO } else { ROUND_TRIP }
+pub(crate) fn round_trip(store: &TestStore) -> Duration {
+    if store.is_in_memory() { Duration::ZERO } else { ROUND_TRIP }
 }
 
 /// How long a fenced acquisition of a free lock takes. A quorum votes, and then raises the fence.
-pub(crate) fn acquisition(fleet: &Fleet) -> Duration {
-    if fleet.is_quorum() { 2 * ROUND_TRIP } else { round_trip(fleet) }
+pub(crate) fn acquisition(store: &TestStore) -> Duration {
+    if store.is_quorum() { 2 * ROUND_TRIP } else { round_trip(store) }
 }
 
 /// Opens the connections and loads the scripts, which would add round trips to a measured time.
@@ -51,8 +51,8 @@ pub(crate) async fn warm_up(locks: &LockManager) {
     sleep(ms(20)).await;
 }
 
-pub(crate) async fn warm_manager(fleet: &Fleet) -> LockManager {
-    let locks = fleet.manager().await;
+pub(crate) async fn warm_manager(store: &TestStore) -> LockManager {
+    let locks = store.manager().await;
     warm_up(&locks).await;
     locks
 }
@@ -69,6 +69,6 @@ pub(crate) fn assert_within(time: Duration, range: RangeInclusive<Duration>) {
 
 /// The time that the first call of a script takes. The server replies `NOSCRIPT`, and the manager
 /// then sends the source.
-pub(crate) fn first_script_call(fleet: &Fleet) -> Duration {
-    2 * round_trip(fleet)
+pub(crate) fn first_script_call(store: &TestStore) -> Duration {
+    2 * round_trip(store)
 }

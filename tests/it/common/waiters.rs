@@ -26,12 +26,12 @@ pub(crate) async fn wait_until_idle(locks: &LockManager) {
 
 /// Waits until nothing is left on a server but fences.
 pub(crate) async fn wait_until_clean(server: &RedisServer) {
-    eventually("nothing is left but fences", || crate::common::fleet::records(server) == 0).await;
+    eventually("nothing is left but fences", || crate::common::store::records(server) == 0).await;
 }
 
 /// Asserts that nothing is left but fences once the manager is idle. It suits short leases, which
 /// would expire during [`wait_until_clean`].
 pub(crate) async fn assert_released(locks: &LockManager, server: &RedisServer) {
     wait_until_idle(locks).await;
-    assert_eq!(crate::common::fleet::records(server), 0);
+    assert_eq!(crate::common::store::records(server), 0);
 }

@@ -13,9 +13,9 @@ use test_support::{Direction, Fault, Proxy, RedisServer, Verdict, eventually};
 use tokio::time::Instant;
 
 use crate::common::{
-    fleet::{PATIENT, records},
     poll::poll_once,
     simulated::simulated,
+    store::{PATIENT, records},
     timing::{assert_within, pttl_of},
     waiters::{wait_until_clean, wait_until_idle},
 };

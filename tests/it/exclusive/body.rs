@@ -16,8 +16,8 @@ use cache_lock::{
 use test_support::{Direction, Fault, Proxy, RedisServer, eventually, wait_until};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT_LEASE, loss, on_each_store, records},
     simulated::simulated,
+    store::{PATIENT, SHORT_LEASE, TestStore, loss, on_each_store, records},
 };
 
 simulated! {
@@ -161,9 +161,9 @@ async fn lock_or_its_manager_decides_whether_release_is_waited_for() {
     }
 }
 
-async fn value_of_body_that_was_late_is_returned(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn value_of_body_that_was_late_is_returned(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let body = async |_: &LockGuard| {
         // The first holder's release will find this new holder's record.
         let next = there.acquire("job", &PATIENT).await.expect("the lease ends");
@@ -177,43 +177,43 @@ async fn value_of_body_that_was_late_is_returned(fleet: Fleet) {
 
 /// When dropped, checks whether the lock is still held.
 struct Witness {
-    fleet: Arc<Fleet>,
+    store: Arc<TestStore>,
     held_at_drop: Arc<AtomicUsize>,
 }
 
 impl Drop for Witness {
     fn drop(&mut self) {
-        self.held_at_drop.fetch_add(self.fleet.records(), Ordering::SeqCst);
+        self.held_at_drop.fetch_add(self.store.records(), Ordering::SeqCst);
     }
 }
 
 /// Returns a witness for a body to own, and the number of locks that were held when it was dropped.
-fn witnessed(fleet: &Arc<Fleet>) -> (Witness, Arc<AtomicUsize>) {
+fn witnessed(store: &Arc<TestStore>) -> (Witness, Arc<AtomicUsize>) {
     let held_at_drop = Arc::new(AtomicUsize::new(0));
-    let witness = Witness { fleet: Arc::clone(fleet), held_at_drop: Arc::clone(&held_at_drop) };
+    let witness = Witness { store: Arc::clone(store), held_at_drop: Arc::clone(&held_at_drop) };
     (witness, held_at_drop)
 }
 
-async fn body_ends_before_its_lock(fleet: Fleet) {
-    let fleet = Arc::new(fleet);
+async fn body_ends_before_its_lock(store: TestStore) {
+    let store = Arc::new(store);
     for background in [false, true] {
         let builder = LockManager::builder().background_release(background);
-        let locks = fleet.build(builder).await;
-        let (witness, held) = witnessed(&fleet);
+        let locks = store.build(builder).await;
+        let (witness, held) = witnessed(&store);
         let body = async move |_: &LockGuard| {
             let _argument = &witness;
             tokio::task::yield_now().await;
         };
         locks.run("job", &PATIENT, body).await.expect("free");
         assert_eq!(held.load(Ordering::SeqCst), 1);
-        wait_until("it is released", || fleet.records() == 0);
+        wait_until("it is released", || store.records() == 0);
     }
 }
 
-async fn body_that_panics_ends_before_its_lock(fleet: Fleet) {
-    let fleet = Arc::new(fleet);
-    let locks = fleet.manager().await;
-    let (witness, held) = witnessed(&fleet);
+async fn body_that_panics_ends_before_its_lock(store: TestStore) {
+    let store = Arc::new(store);
+    let locks = store.manager().await;
+    let (witness, held) = witnessed(&store);
     let task = tokio::spawn(async move {
         let body = async move |_: &LockGuard| {
             let _argument = &witness;
@@ -224,13 +224,13 @@ async fn body_that_panics_ends_before_its_lock(fleet: Fleet) {
     });
     assert!(task.await.expect_err("it panics").is_panic());
     assert_eq!(held.load(Ordering::SeqCst), 1);
-    wait_until("it is released", || fleet.records() == 0);
+    wait_until("it is released", || store.records() == 0);
 }
 
-async fn body_that_is_dropped_ends_before_its_lock(fleet: Fleet) {
-    let fleet = Arc::new(fleet);
-    let locks = fleet.manager().await;
-    let (witness, held) = witnessed(&fleet);
+async fn body_that_is_dropped_ends_before_its_lock(store: TestStore) {
+    let store = Arc::new(store);
+    let locks = store.manager().await;
+    let (witness, held) = witnessed(&store);
     let started = AtomicBool::new(false);
     {
         let body = async |_: &LockGuard| {
@@ -244,13 +244,13 @@ async fn body_that_is_dropped_ends_before_its_lock(fleet: Fleet) {
         }
     }
     assert_eq!(held.load(Ordering::SeqCst), 1);
-    wait_until("it is released", || fleet.records() == 0);
+    wait_until("it is released", || store.records() == 0);
 }
 
-async fn body_that_is_cancelled_ends_before_its_lock(fleet: Fleet) {
-    let fleet = Arc::new(fleet);
-    let locks = fleet.manager().await;
-    let (witness, held) = witnessed(&fleet);
+async fn body_that_is_cancelled_ends_before_its_lock(store: TestStore) {
+    let store = Arc::new(store);
+    let locks = store.manager().await;
+    let (witness, held) = witnessed(&store);
     let (started, when_started) = tokio::sync::oneshot::channel();
     let body = async |_: &LockGuard| {
         let _argument = witness;
@@ -264,7 +264,7 @@ async fn body_that_is_cancelled_ends_before_its_lock(fleet: Fleet) {
     });
     assert!(loss(&outcome.expect_err("lost")).is_some());
     assert_eq!(held.load(Ordering::SeqCst), 1);
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 /// Runs a body that must not start, and returns the error.
@@ -276,9 +276,9 @@ async fn refused(locks: &LockManager, key: &str, options: &LockOptions) -> LockE
     }
 }
 
-async fn no_body_without_lock(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn no_body_without_lock(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let once = PATIENT.timeout(Duration::ZERO);
     let body = async |_: &LockGuard| {
         let contended = refused(&there, "job", &once).await;
@@ -293,7 +293,7 @@ async fn no_body_without_lock(fleet: Fleet) {
     let key = refused(&here, "", &once).await;
     assert!(matches!(key, LockError::InvalidKey { .. }), "{key}");
 
-    if let Fleet::Redis(server) = &fleet {
+    if let TestStore::Redis(server) = &store {
         server.stop();
         let silent = refused(&here, "job", &once).await;
         assert!(matches!(silent, LockError::Backend { .. }), "{silent}");

@@ -12,8 +12,8 @@ use cache_lock::{LockGuard, LockManager, LockOptions, ReleaseOutcome};
 use test_support::eventually;
 
 use crate::common::{
-    fleet::{Fleet, on_each_store},
     simulated::{ms, simulated},
+    store::{TestStore, on_each_store},
     timing::warm_manager,
     waiters::wait_until_idle,
 };
@@ -38,8 +38,8 @@ on_each_store! {
 }
 
 /// Longer than any test, so a record that disappears was released and did not expire.
-const LONG: Duration = Duration::from_secs(3600);
-const OPTIONS: LockOptions = LockOptions::new().expire(LONG).timeout(LONG);
+const HOUR: Duration = Duration::from_secs(3600);
+const OPTIONS: LockOptions = LockOptions::new().expire(HOUR).timeout(HOUR);
 
 /// More polls than any uncontended call here needs.
 const ENOUGH: usize = 1000;
@@ -85,8 +85,8 @@ async fn at_every_poll(mut round: impl AsyncFnMut(Cut) -> bool) {
 }
 
 /// Asserts that nothing is left behind, and that the lock can be acquired.
-async fn assert_clean(fleet: &Fleet, locks: &LockManager, what: impl std::fmt::Debug) {
-    eventually(&format!("no record is left: {what:?}"), || fleet.records() == 0).await;
+async fn assert_clean(store: &TestStore, locks: &LockManager, what: impl std::fmt::Debug) {
+    eventually(&format!("no record is left: {what:?}"), || store.records() == 0).await;
     wait_until_idle(locks).await;
 
     let guard = locks.try_acquire("room", &OPTIONS).await;
@@ -96,12 +96,12 @@ async fn assert_clean(fleet: &Fleet, locks: &LockManager, what: impl std::fmt::D
 }
 
 /// Nothing here tests a slow server, so a busy machine must not look like one.
-fn cold(fleet: &Fleet) -> LockManager {
-    fleet.cold_manager(LockManager::builder().attempt_timeout(Duration::from_secs(30)))
+fn cold(store: &TestStore) -> LockManager {
+    store.cold_manager(LockManager::builder().attempt_timeout(Duration::from_secs(30)))
 }
 
-async fn warm(fleet: &Fleet) -> LockManager {
-    let locks = cold(fleet);
+async fn warm(store: &TestStore) -> LockManager {
+    let locks = cold(store);
     let guard = locks.acquire("warm", &OPTIONS).await.expect("it is free");
     guard.release().await.expect("the store responds");
     locks
@@ -111,24 +111,24 @@ async fn held(locks: &LockManager) -> LockGuard {
     locks.acquire("room", &OPTIONS).await.expect("it is free")
 }
 
-async fn cancelled_acquire_of_free_lock_leaves_nothing(fleet: Fleet) {
-    let warmed = warm(&fleet).await;
+async fn cancelled_acquire_of_free_lock_leaves_nothing(store: TestStore) {
+    let warmed = warm(&store).await;
     for is_cold in [true, false] {
         at_every_poll(async |cut| {
-            let locks = if is_cold { cold(&fleet) } else { warmed.clone() };
+            let locks = if is_cold { cold(&store) } else { warmed.clone() };
             let guard = polled(cut, locks.acquire("room", &OPTIONS)).await;
             let done = guard.is_some();
             drop(guard);
-            assert_clean(&fleet, &locks, (is_cold, cut)).await;
+            assert_clean(&store, &locks, (is_cold, cut)).await;
             done
         })
         .await;
     }
 }
 
-async fn cancelled_acquire_of_held_lock_leaves_nothing(fleet: Fleet) {
-    let locks = warm_manager(&fleet).await;
-    let holder = warm_manager(&fleet).await;
+async fn cancelled_acquire_of_held_lock_leaves_nothing(store: TestStore) {
+    let locks = warm_manager(&store).await;
+    let holder = warm_manager(&store).await;
     let guard = held(&holder).await;
 
     for polls in 1..6 {
@@ -141,12 +141,12 @@ async fn cancelled_acquire_of_held_lock_leaves_nothing(fleet: Fleet) {
         }
     }
     assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::Released), "the lock is ours");
-    assert_clean(&fleet, &locks, "after the holder").await;
+    assert_clean(&store, &locks, "after the holder").await;
 }
 
 /// The holder releases while the other waits, so that some of the cuts fall on the hand-over.
-async fn cancelled_acquire_of_released_lock_leaves_nothing(fleet: Fleet) {
-    let (locks, holder) = (warm(&fleet).await, warm(&fleet).await);
+async fn cancelled_acquire_of_released_lock_leaves_nothing(store: TestStore) {
+    let (locks, holder) = (warm(&store).await, warm(&store).await);
     at_every_poll(async |cut| {
         let guard = held(&holder).await;
         let release = tokio::spawn(guard.release());
@@ -155,24 +155,24 @@ async fn cancelled_acquire_of_released_lock_leaves_nothing(fleet: Fleet) {
         assert_eq!(released, ReleaseOutcome::Released);
         let done = acquired.is_some();
         drop(acquired);
-        assert_clean(&fleet, &locks, cut).await;
+        assert_clean(&store, &locks, cut).await;
         done
     })
     .await;
 }
 
-async fn cancelled_release_leaves_nothing(fleet: Fleet) {
-    let locks = warm(&fleet).await;
+async fn cancelled_release_leaves_nothing(store: TestStore) {
+    let locks = warm(&store).await;
     at_every_poll(async |cut| {
         let released = polled(cut, held(&locks).await.release()).await;
-        assert_clean(&fleet, &locks, cut).await;
+        assert_clean(&store, &locks, cut).await;
         released.is_some()
     })
     .await;
 }
 
-async fn cancelled_adoption_leaves_nothing(fleet: Fleet) {
-    let (giver, locks) = (warm(&fleet).await, warm(&fleet).await);
+async fn cancelled_adoption_leaves_nothing(store: TestStore) {
+    let (giver, locks) = (warm(&store).await, warm(&store).await);
     at_every_poll(async |cut| {
         let ticket = held(&giver).await.into_ticket().await.expect("it is held");
         let adopted = polled(cut, locks.adopt(&ticket, &OPTIONS)).await;
@@ -181,7 +181,7 @@ async fn cancelled_adoption_leaves_nothing(fleet: Fleet) {
         wait_until_idle(&locks).await;
         // If the request was never sent, the ticket is still valid.
         drop(locks.adopt(&ticket, &OPTIONS).await);
-        assert_clean(&fleet, &locks, cut).await;
+        assert_clean(&store, &locks, cut).await;
         done
     })
     .await;
@@ -192,76 +192,76 @@ fn several() -> [&'static str; 3] {
     ["room", "room:1", "room:2"]
 }
 
-async fn cancelled_acquire_of_several_locks_leaves_nothing(fleet: Fleet) {
-    let warmed = warm(&fleet).await;
+async fn cancelled_acquire_of_several_locks_leaves_nothing(store: TestStore) {
+    let warmed = warm(&store).await;
     for is_cold in [true, false] {
         at_every_poll(async |cut| {
-            let locks = if is_cold { cold(&fleet) } else { warmed.clone() };
+            let locks = if is_cold { cold(&store) } else { warmed.clone() };
             let set = polled(cut, locks.acquire_all(several(), &OPTIONS)).await;
             let done = set.is_some();
             drop(set);
-            assert_clean(&fleet, &locks, (is_cold, cut)).await;
+            assert_clean(&store, &locks, (is_cold, cut)).await;
             done
         })
         .await;
     }
 }
 
-async fn cancelled_release_of_several_locks_leaves_nothing(fleet: Fleet) {
-    let locks = warm(&fleet).await;
+async fn cancelled_release_of_several_locks_leaves_nothing(store: TestStore) {
+    let locks = warm(&store).await;
     at_every_poll(async |cut| {
         let set = locks.acquire_all(several(), &OPTIONS).await.expect("they are free");
         let released = polled(cut, set.release()).await;
-        assert_clean(&fleet, &locks, cut).await;
+        assert_clean(&store, &locks, cut).await;
         released.is_some()
     })
     .await;
 }
 
-async fn cancelled_extend_leaves_nothing(fleet: Fleet) {
-    let locks = warm(&fleet).await;
+async fn cancelled_extend_leaves_nothing(store: TestStore) {
+    let locks = warm(&store).await;
     at_every_poll(async |cut| {
         let guard = held(&locks).await;
-        let extended = polled(cut, guard.extend(LONG * 2)).await;
+        let extended = polled(cut, guard.extend(HOUR * 2)).await;
         assert!(!guard.is_lost());
-        guard.extend(LONG * 2).await.expect("it is still ours");
-        assert!(guard.remaining() > LONG);
+        guard.extend(HOUR * 2).await.expect("it is still ours");
+        assert!(guard.remaining() > HOUR);
         assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::Released), "{cut:?}");
-        assert_clean(&fleet, &locks, cut).await;
+        assert_clean(&store, &locks, cut).await;
         extended.is_some()
     })
     .await;
 }
 
-async fn cancelled_lost_leaves_nothing(fleet: Fleet) {
-    let locks = warm(&fleet).await;
+async fn cancelled_lost_leaves_nothing(store: TestStore) {
+    let locks = warm(&store).await;
     let guard = held(&locks).await;
     for cut in [Cut::After(1), Cut::After(1)] {
         assert!(polled(cut, guard.lost()).await.is_none());
     }
     drop(guard);
-    assert_clean(&fleet, &locks, "lost").await;
+    assert_clean(&store, &locks, "lost").await;
 }
 
 /// Whether the lock was still held when the body was dropped.
 struct DropsInside<'a> {
-    fleet: &'a Fleet,
+    store: &'a TestStore,
     inside: &'a AtomicBool,
 }
 
 impl Drop for DropsInside<'_> {
     fn drop(&mut self) {
-        self.inside.store(self.fleet.records() > 0, Ordering::SeqCst);
+        self.inside.store(self.store.records() > 0, Ordering::SeqCst);
     }
 }
 
-async fn cancelled_run_with_body_that_ends_leaves_nothing(fleet: Fleet) {
-    let locks = warm(&fleet).await;
+async fn cancelled_run_with_body_that_ends_leaves_nothing(store: TestStore) {
+    let locks = warm(&store).await;
     at_every_poll(async |cut| {
         let (started, inside) = (AtomicBool::new(false), AtomicBool::new(false));
         let body = async |_: &LockGuard| {
             started.store(true, Ordering::SeqCst);
-            let _drops = DropsInside { fleet: &fleet, inside: &inside };
+            let _drops = DropsInside { store: &store, inside: &inside };
             for _ in 0..3 {
                 tokio::task::yield_now().await;
             }
@@ -270,18 +270,18 @@ async fn cancelled_run_with_body_that_ends_leaves_nothing(fleet: Fleet) {
         if started.into_inner() {
             assert!(inside.into_inner(), "{cut:?}: the body was dropped after the release");
         }
-        assert_clean(&fleet, &locks, cut).await;
+        assert_clean(&store, &locks, cut).await;
         ended.is_some()
     })
     .await;
 }
 
-async fn cancelled_run_with_body_that_never_ends_leaves_nothing(fleet: Fleet) {
-    let locks = warm(&fleet).await;
+async fn cancelled_run_with_body_that_never_ends_leaves_nothing(store: TestStore) {
+    let locks = warm(&store).await;
     let inside = AtomicBool::new(false);
     let started = tokio::sync::Notify::new();
     let body = async |_: &LockGuard| {
-        let _drops = DropsInside { fleet: &fleet, inside: &inside };
+        let _drops = DropsInside { store: &store, inside: &inside };
         started.notify_one();
         pending::<()>().await
     };
@@ -290,5 +290,5 @@ async fn cancelled_run_with_body_that_never_ends_leaves_nothing(fleet: Fleet) {
         () = started.notified() => {}
     }
     assert!(inside.into_inner(), "the body was dropped after the release");
-    assert_clean(&fleet, &locks, "run").await;
+    assert_clean(&store, &locks, "run").await;
 }

@@ -13,8 +13,8 @@ use test_support::{eventually, wait_until};
 use tokio::time::Instant;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store},
     simulated::{ms, simulated},
+    store::{PATIENT, SHORT_LEASE, TestStore, on_each_store},
     timing::{assert_within, round_trip, warm_manager},
 };
 
@@ -53,14 +53,14 @@ impl Fragile {
     }
 }
 
-async fn critical_sections_neither_overlap_nor_lose_updates(fleet: Fleet) {
+async fn critical_sections_neither_overlap_nor_lose_updates(store: TestStore) {
     const MANAGERS: u64 = 3;
     const TASKS: u64 = 8;
     const ROUNDS: u64 = 8;
     let fragile = Arc::new(Fragile::default());
     let mut tasks = Vec::new();
     for _ in 0..MANAGERS {
-        let locks = fleet.manager().await;
+        let locks = store.manager().await;
         for _ in 0..TASKS {
             let (locks, fragile) = (locks.clone(), Arc::clone(&fragile));
             tasks.push(tokio::spawn(async move {
@@ -76,25 +76,25 @@ async fn critical_sections_neither_overlap_nor_lose_updates(fleet: Fleet) {
     }
     assert_eq!(fragile.overlaps.load(Ordering::SeqCst), 0);
     assert_eq!(fragile.count.load(Ordering::SeqCst), MANAGERS * TASKS * ROUNDS);
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
-async fn keys_do_not_block_each_other(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn keys_do_not_block_each_other(store: TestStore) {
+    let locks = store.manager().await;
     let room = |number: u32| LockKey::new("room").part(number);
     let once = PATIENT.timeout(Duration::ZERO);
     let one = locks.acquire(room(1), &once).await.expect("free");
     let two = locks.acquire(room(2), &once).await.expect("another key");
-    assert_eq!(fleet.records(), 2);
+    assert_eq!(store.records(), 2);
     drop((one, two));
 }
 
-async fn try_acquire_does_not_wait(fleet: Fleet) {
-    let here = warm_manager(&fleet).await;
-    let there = warm_manager(&fleet).await;
+async fn try_acquire_does_not_wait(store: TestStore) {
+    let here = warm_manager(&store).await;
+    let there = warm_manager(&store).await;
     let guard = here.try_acquire("job", &PATIENT).await.expect("no failure").expect("it is free");
 
-    for (locks, time) in [(&here, Duration::ZERO), (&there, round_trip(&fleet))] {
+    for (locks, time) in [(&here, Duration::ZERO), (&there, round_trip(&store))] {
         let start = Instant::now();
         assert!(locks.try_acquire("job", &PATIENT).await.expect("no failure").is_none());
         assert_eq!(start.elapsed(), time);
@@ -103,15 +103,15 @@ async fn try_acquire_does_not_wait(fleet: Fleet) {
     assert!(there.try_acquire("job", &PATIENT).await.expect("no failure").is_some());
 }
 
-async fn contention_is_distinct_from_other_failures(fleet: Fleet) {
-    let here = warm_manager(&fleet).await;
-    let there = warm_manager(&fleet).await;
+async fn contention_is_distinct_from_other_failures(store: TestStore) {
+    let here = warm_manager(&store).await;
+    let there = warm_manager(&store).await;
     let _guard = here.acquire("job", &PATIENT).await.expect("free");
     let options = LockOptions::new().timeout(ms(50));
 
     let start = Instant::now();
     let error = there.acquire("job", &options).await.expect_err("held");
-    assert_within(start.elapsed(), ms(50)..=ms(50) + round_trip(&fleet));
+    assert_within(start.elapsed(), ms(50)..=ms(50) + round_trip(&store));
     assert!(error.is_contended() && error.is_retryable() && !error.is_lost(), "{error}");
     assert_eq!(error.key().map(LockKey::as_str), Some("job"));
     eventually("it is off the waiting list", || {
@@ -122,8 +122,8 @@ async fn contention_is_distinct_from_other_failures(fleet: Fleet) {
     .await;
 }
 
-async fn lock_that_was_let_go_is_free(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn lock_that_was_let_go_is_free(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let once = PATIENT.timeout(Duration::ZERO);
     for _ in 0..10 {
         let guard = here.acquire("job", &once).await.expect("the other has released it");
@@ -134,27 +134,27 @@ async fn lock_that_was_let_go_is_free(fleet: Fleet) {
     // A drop does not wait for the release, so the next acquisition may have to wait.
     drop(here.acquire("job", &once).await.expect("free"));
     drop(there.acquire("job", &PATIENT).await.expect("the drop releases it"));
-    wait_until("the locks are released", || fleet.records() == 0);
+    wait_until("the locks are released", || store.records() == 0);
 }
 
-async fn ended_lease_is_free_though_its_holder_is_there(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn ended_lease_is_free_though_its_holder_is_there(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let forgotten = here.acquire("job", &SHORT_LEASE).await.expect("free");
     let guard = there.acquire("job", &PATIENT).await.expect("it ends by itself");
     assert!(forgotten.is_lost(), "its holder lost it before the next one acquired it");
     assert!(guard.token() > forgotten.token());
 }
 
-async fn no_state_remains_when_nothing_is_held(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn no_state_remains_when_nothing_is_held(store: TestStore) {
+    let locks = store.manager().await;
     let mut guards = Vec::new();
     for number in 0..50 {
         guards
             .push(locks.acquire(LockKey::new("room").part(number), &PATIENT).await.expect("free"));
     }
     assert_eq!(locks.in_hand().leases, 50);
-    assert_eq!(fleet.records(), 50);
+    assert_eq!(store.records(), 50);
     for (number, guard) in guards.into_iter().enumerate() {
         if number % 2 == 0 {
             assert_eq!(guard.release().await.expect("no failure"), ReleaseOutcome::Released);
@@ -162,17 +162,17 @@ async fn no_state_remains_when_nothing_is_held(fleet: Fleet) {
     }
     assert_eq!(locks.in_hand().leases, 0, "at once, and not when they would have been renewed");
     wait_until("nothing is in hand", || idle(&locks));
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
-async fn background_release_is_release(fleet: Fleet) {
-    let locks = fleet.build(LockManager::builder().background_release(true)).await;
+async fn background_release_is_release(store: TestStore) {
+    let locks = store.build(LockManager::builder().background_release(true)).await;
     for round in 0..20 {
         let body = async |_: &LockGuard| round;
         assert_eq!(locks.run("job", &PATIENT, body).await.expect("its turn comes"), round);
     }
     wait_until("nothing is in hand", || idle(&locks));
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 fn idle(locks: &LockManager) -> bool {

@@ -8,7 +8,7 @@ use std::{
 use cache_lock::{LockGuard, LockKey, LockManager, MemoryStore};
 use test_support::{Data, RedisServer};
 
-use crate::common::fleet::{Fleet, PATIENT, guarded, on_each_store};
+use crate::common::store::{PATIENT, TestStore, guarded, on_each_store};
 
 /// The greatest integer that every JSON client can represent.
 const SAFE: i64 = 1 << 53;
@@ -21,10 +21,10 @@ on_each_store!(
     token_is_positive_integer,
 );
 
-async fn tokens_rise_across_managers(fleet: Fleet) {
+async fn tokens_rise_across_managers(store: TestStore) {
     let mut managers = Vec::new();
     for _ in 0..3 {
-        managers.push(fleet.manager().await);
+        managers.push(store.manager().await);
     }
     let mut last = 0;
     for locks in managers.iter().cycle().take(60) {
@@ -34,11 +34,11 @@ async fn tokens_rise_across_managers(fleet: Fleet) {
     }
 }
 
-async fn tokens_rise_in_order_of_holds(fleet: Fleet) {
+async fn tokens_rise_in_order_of_holds(store: TestStore) {
     let seen = Arc::new(Mutex::new(Vec::new()));
     let mut tasks = Vec::new();
     for _ in 0..3 {
-        let locks = fleet.manager().await;
+        let locks = store.manager().await;
         for _ in 0..20 {
             let (locks, seen) = (locks.clone(), Arc::clone(&seen));
             tasks.push(tokio::spawn(async move {
@@ -57,8 +57,8 @@ async fn tokens_rise_in_order_of_holds(fleet: Fleet) {
     assert!(seen.is_sorted_by(|earlier, later| earlier < later), "{seen:?}");
 }
 
-async fn token_is_positive_integer(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn token_is_positive_integer(store: TestStore) {
+    let locks = store.manager().await;
     let guard = locks.acquire("item", &PATIENT).await.expect("free");
     let number = guard.token().as_i64();
     assert_eq!(i64::from(guard.token()), number);

@@ -9,9 +9,9 @@ use test_support::{Direction, Fault, Proxy, RedisServer, eventually, wait_until}
 use tokio::time::{Instant, sleep};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store, release},
     monitor::Monitor,
     simulated::{ms, simulated},
+    store::{PATIENT, SHORT_LEASE, TestStore, on_each_store, release},
     timing::{LONGEST_RETRY, TICK, acquisition, assert_within, round_trip, warm_manager},
 };
 
@@ -37,8 +37,8 @@ on_each_store!(
     lock_is_taken_after_shutdown_inside_its_section,
 );
 
-async fn lock_is_taken_after_its_section(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn lock_is_taken_after_its_section(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let guard = here.acquire("job", &PATIENT.hold_at_least(HOUR)).await.expect("free");
     assert_eq!(guard.release().await.expect("no failure"), ReleaseOutcome::Released);
     for locks in [&here, &there] {
@@ -46,21 +46,21 @@ async fn lock_is_taken_after_its_section(fleet: Fleet) {
     }
     here.shutdown().await;
     assert!(there.try_acquire("job", &PATIENT).await.expect("no failure").is_none());
-    assert_eq!(fleet.records(), 1);
+    assert_eq!(store.records(), 1);
 }
 
-async fn lock_is_taken_after_guard_was_dropped(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn lock_is_taken_after_guard_was_dropped(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     drop(here.acquire("job", &PATIENT.hold_at_least(HOUR)).await.expect("free"));
     wait_until("the drop has done its work", || here.in_hand().tasks == 0);
     assert!(there.try_acquire("job", &PATIENT).await.expect("no failure").is_none());
 }
 
 /// The job has begun in each case, so no other process may run it again.
-async fn lock_is_taken_after_shutdown_inside_its_section(fleet: Fleet) {
-    let (once, there) = (PATIENT.hold_at_least(HOUR), fleet.manager().await);
+async fn lock_is_taken_after_shutdown_inside_its_section(store: TestStore) {
+    let (once, there) = (PATIENT.hold_at_least(HOUR), store.manager().await);
     for (key, on_lost) in [("finished", OnLost::Finish), ("cancelled", OnLost::Cancel)] {
-        let (here, started) = (fleet.manager().await, tokio::sync::Notify::new());
+        let (here, started) = (store.manager().await, tokio::sync::Notify::new());
         let body = async |lock: &LockGuard| {
             started.notify_one();
             lock.lost().await
@@ -73,7 +73,7 @@ async fn lock_is_taken_after_shutdown_inside_its_section(fleet: Fleet) {
         assert_eq!(outcome.is_ok(), on_lost == OnLost::Finish, "{outcome:?}");
         assert_kept(&there, key).await;
     }
-    let here = fleet.manager().await;
+    let here = store.manager().await;
     let _guard = here.acquire("guard", &once).await.expect("free");
     here.shutdown().await;
     assert_kept(&there, "guard").await;
@@ -88,10 +88,10 @@ async fn assert_kept(locks: &LockManager, key: &str) {
 
 /// Two callers wait while the section runs: one in the same process, and one in another, which
 /// demands the lock.
-async fn waiters_get_lock_when_its_minimum_hold_ends(fleet: Fleet) {
+async fn waiters_get_lock_when_its_minimum_hold_ends(store: TestStore) {
     const TIME: Duration = ms(700);
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+    let here = store.manager().await;
+    let there = store.manager().await;
     let started = Instant::now();
     let guard = here.acquire("job", &PATIENT.hold_at_least(TIME)).await.expect("free");
     let waiters = [&here, &there].map(|locks| {
@@ -117,8 +117,8 @@ async fn waiters_get_lock_when_its_minimum_hold_ends(fleet: Fleet) {
     }
 }
 
-async fn local_waiters_follow_each_other_at_the_known_end(fleet: Fleet) {
-    let locks = warm_manager(&fleet).await;
+async fn local_waiters_follow_each_other_at_the_known_end(store: TestStore) {
+    let locks = warm_manager(&store).await;
     let briefly = PATIENT.hold_at_least(ms(20)).timeout(Duration::from_secs(10));
     let start = Instant::now();
     let mut callers = tokio::task::JoinSet::new();
@@ -132,14 +132,14 @@ async fn local_waiters_follow_each_other_at_the_known_end(fleet: Fleet) {
     assert_eq!(failed, 0);
 
     // A timer adds up to 2 ms of jitter to each hold.
-    let longest_turn = ms(22) + acquisition(&fleet) + 2 * round_trip(&fleet);
+    let longest_turn = ms(22) + acquisition(&store) + 2 * round_trip(&store);
     assert_within(start.elapsed(), 39 * ms(20)..=40 * longest_turn);
 }
 
 /// The waiter finds a ticket's record, and its timeout ends before its next regular retry.
-async fn waiter_tries_once_more_before_it_reports_contention(fleet: Fleet) {
-    let here = warm_manager(&fleet).await;
-    let there = warm_manager(&fleet).await;
+async fn waiter_tries_once_more_before_it_reports_contention(store: TestStore) {
+    let here = warm_manager(&store).await;
+    let there = warm_manager(&store).await;
     let ticket = here.acquire("job", &PATIENT).await.expect("free").into_ticket().await;
     let soon = PATIENT.timeout(ms(900));
 
@@ -151,7 +151,7 @@ async fn waiter_tries_once_more_before_it_reports_contention(fleet: Fleet) {
     release(here.adopt(&ticket.expect("held"), &PATIENT).await.expect("it is valid")).await;
 
     let _guard = waiter.await.expect("the lock is free");
-    assert_eq!(start.elapsed(), ms(900) + round_trip(&fleet));
+    assert_eq!(start.elapsed(), ms(900) + round_trip(&store));
 }
 
 #[cache_lock(prefix = "job", keys = keys, options = options, release = "background", with = locks)]
@@ -183,22 +183,22 @@ async fn call_waits_until_its_lock_is_kept_despite_background_release() {
     assert!(is_kept("job:2") && is_kept("job:3"));
 }
 
-async fn lock_whose_minimum_hold_has_passed_is_free_after_its_section(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn lock_whose_minimum_hold_has_passed_is_free_after_its_section(store: TestStore) {
+    let locks = store.manager().await;
     let time = ms(1);
     let guard = locks.acquire("job", &PATIENT.hold_at_least(time)).await.expect("free");
 
     sleep(time * 2).await;
     release(guard).await;
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 /// Nothing frees a kept lock early, so there is no need to poll for it.
 async fn waiters_rarely_poll_kept_lock() {
-    let fleet = Fleet::redis();
-    let here = warm_manager(&fleet).await;
-    let there = warm_manager(&fleet).await;
-    let server = fleet.server().expect("it is one");
+    let store = TestStore::redis();
+    let here = warm_manager(&store).await;
+    let there = warm_manager(&store).await;
+    let server = store.server().expect("it is one");
 
     release(here.acquire("job", &PATIENT.hold_at_least(HOUR)).await.expect("free")).await;
     let monitor = Monitor::of(server);
@@ -208,20 +208,20 @@ async fn waiters_rarely_poll_kept_lock() {
     assert_eq!(calls, 3, "the first request, one after a second, and the last try");
 }
 
-async fn expired_minimum_hold_leaves_nothing(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn expired_minimum_hold_leaves_nothing(store: TestStore) {
+    let locks = store.manager().await;
     let briefly = PATIENT.hold_at_least(ms(100));
 
     for job in 0..10 {
         release(locks.acquire(format!("job:{job}"), &briefly).await.expect("free")).await;
     }
     sleep(ms(100) + TICK).await;
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
-async fn lost_lease_keeps_nothing(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn lost_lease_keeps_nothing(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let late = here.acquire("job", &SHORT_LEASE.hold_at_least(HOUR)).await.expect("free");
 
     late.lost().await;

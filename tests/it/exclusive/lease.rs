@@ -11,7 +11,7 @@ use std::time::Duration;
 use cache_lock::{LockManager, LockOptions};
 use test_support::{Proxy, RedisServer};
 
-use crate::common::fleet::PATIENT;
+use crate::common::store::PATIENT;
 
 const EXPIRE: Duration = Duration::from_secs(2);
 const RENEWED: LockOptions = PATIENT.expire(EXPIRE);

@@ -7,9 +7,9 @@ use test_support::RedisServer;
 use tokio::time::{Instant, sleep};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, release},
     log::Log,
     simulated::{ms, simulated},
+    store::{PATIENT, TestStore, release},
 };
 
 simulated! {
@@ -58,9 +58,9 @@ async fn exact_key_and_set_nx_exclude_each_other() {
     assert!(old_code_gets_in(&server));
 }
 
-async fn unfenced_try_does_not_wait_and_leaves_no_record(fleet: Fleet) {
-    let locks = fleet.manager().await;
-    let other = fleet.manager().await;
+async fn unfenced_try_does_not_wait_and_leaves_no_record(store: TestStore) {
+    let locks = store.manager().await;
+    let other = store.manager().await;
     let name = "JOB_7".to_owned();
 
     let guard = locks.try_acquire_unfenced(&name, &PATIENT).await.expect("the store runs");
@@ -72,13 +72,13 @@ async fn unfenced_try_does_not_wait_and_leaves_no_record(fleet: Fleet) {
     assert!(start.elapsed() < ms(20), "{:?}", start.elapsed());
 
     guard.release().await.expect("the store runs");
-    if let Some(server) = fleet.server() {
+    if let Some(server) = store.server() {
         assert_eq!(server.cli(&["KEYS", "*JOB_7*"]), "");
     }
 }
 
-async fn endless_max_hold_ends_the_advice_to_set_one(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn endless_max_hold_ends_the_advice_to_set_one(store: TestStore) {
+    let locks = store.manager().await;
     let usual = LockOptions::new().expire(ms(1000));
 
     for (options, expected) in [(usual, 2), (usual.max_hold(Duration::MAX), 0)] {

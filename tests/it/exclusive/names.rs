@@ -1,19 +1,13 @@
 //! G1 on cloned machines: an idle manager picks a new name when it reconnects, so each clone has
 //! its own channel. The tests of `owner` cover the owner tokens of clones.
 
-use std::time::Duration;
-
-use cache_lock::{LockManager, LockOptions};
+use cache_lock::LockManager;
 use test_support::{Proxy, RedisServer, wait_until};
 
 use crate::common::{
-    fleet::guarded,
+    store::{LONG, guarded},
     waiters::{wait_until_idle, wait_until_listed},
 };
-
-/// Longer than a test takes: no lease runs out.
-const LONG: LockOptions =
-    LockOptions::new().expire(Duration::from_secs(3600)).timeout(Duration::from_secs(50));
 
 async fn connect(server: &RedisServer) -> LockManager {
     LockManager::connect(&server.url()).await.expect("the server is there")

@@ -6,9 +6,9 @@ use cache_lock::{LockError, LockGuard, LockManager};
 use tokio::{task::JoinSet, time::sleep};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, on_each_store},
     log::Log,
     simulated::{ms, simulated},
+    store::{PATIENT, TestStore, on_each_store},
 };
 
 simulated! {
@@ -38,8 +38,8 @@ async fn nested(locks: &LockManager, key: &str) -> bool {
     }
 }
 
-async fn same_lock_inside_of_its_body_is_error(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn same_lock_inside_of_its_body_is_error(store: TestStore) {
+    let locks = store.manager().await;
     let inner = async |_: &LockGuard| {
         assert!(nested(&locks, "inner").await, "the innermost");
         assert!(nested(&locks, "outer").await, "and those around it");
@@ -56,8 +56,8 @@ async fn same_lock_inside_of_its_body_is_error(fleet: Fleet) {
     assert!(!nested(&locks, "outer").await);
 }
 
-async fn opposite_orders_panic_in_strict_manager(fleet: Fleet) {
-    let locks = fleet.build(LockManager::builder().strict()).await;
+async fn opposite_orders_panic_in_strict_manager(store: TestStore) {
+    let locks = store.build(LockManager::builder().strict()).await;
     let both = async |outer: &str, inner: &str| {
         let body = async |_: &LockGuard| locks.run(inner.to_owned(), &PATIENT, async |_| ()).await;
         locks.run(outer.to_owned(), &PATIENT, body).await.expect("free").expect("free");
@@ -74,7 +74,7 @@ async fn opposite_orders_panic_in_strict_manager(fleet: Fleet) {
 }
 
 /// A set of 9 and 10 locks `account:10` first, so it deadlocks with a body that holds `account:9`.
-async fn nesting_against_the_order_of_sets_panics_in_strict_manager(fleet: Fleet) {
+async fn nesting_against_the_order_of_sets_panics_in_strict_manager(store: TestStore) {
     let nest = async |locks: &LockManager, outer: &str, inner: &str| {
         let body = async |_: &LockGuard| locks.run(inner, &PATIENT, async |_| ()).await;
         locks.run(outer, &PATIENT, body).await.expect("free").expect("free");
@@ -84,7 +84,7 @@ async fn nesting_against_the_order_of_sets_panics_in_strict_manager(fleet: Fleet
         set.expect("free").release().await.expect("no failure");
     };
 
-    let locks = fleet.build(LockManager::builder().strict()).await;
+    let locks = store.build(LockManager::builder().strict()).await;
     set(&locks).await;
     nest(&locks, "account:1", "account:2").await;
     nest(&locks, "account:10", "account:9").await;
@@ -93,13 +93,13 @@ async fn nesting_against_the_order_of_sets_panics_in_strict_manager(fleet: Fleet
     let message = panic.downcast_ref::<String>().expect("it has a message");
     assert!(message.contains("string order"), "{message}");
 
-    let locks = fleet.build(LockManager::builder().strict()).await;
+    let locks = store.build(LockManager::builder().strict()).await;
     nest(&locks, "account:9", "account:10").await;
     catch_unwind(AssertUnwindSafe(set(&locks))).await.expect_err("the set may come second");
 }
 
-async fn lock_of_another_kind_inside_of_body_is_none(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn lock_of_another_kind_inside_of_body_is_none(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let elsewhere = LockManager::in_memory();
     let body = async |_: &LockGuard| {
         assert!(!nested(&here, "other").await);
@@ -112,8 +112,8 @@ async fn lock_of_another_kind_inside_of_body_is_none(fleet: Fleet) {
 }
 
 /// Two branches of one task take the lock in turn, although their polls are interleaved.
-async fn siblings_are_not_nested(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn siblings_are_not_nested(store: TestStore) {
+    let locks = store.manager().await;
     let section = async || {
         let body = async |_: &LockGuard| sleep(ms(5)).await;
 
@@ -123,8 +123,8 @@ async fn siblings_are_not_nested(fleet: Fleet) {
     assert!(first.is_ok() && second.is_ok() && third.is_ok(), "{first:?} {second:?} {third:?}");
 }
 
-async fn spawned_task_is_not_nested(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn spawned_task_is_not_nested(store: TestStore) {
+    let locks = store.manager().await;
     let body = async |_: &LockGuard| {
         let mut tasks = JoinSet::new();
         let own = locks.clone();
@@ -137,14 +137,14 @@ async fn spawned_task_is_not_nested(fleet: Fleet) {
     assert!(matches!(busy, Some(Ok(Ok(true)))), "{busy:?}");
 }
 
-async fn guard_alone_encloses_nothing(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn guard_alone_encloses_nothing(store: TestStore) {
+    let locks = store.manager().await;
     let _guard = locks.acquire("job", &PATIENT).await.expect("free");
     assert!(!nested(&locks, "job").await, "it is busy: another task may drop the guard");
 }
 
-async fn body_that_panicked_encloses_nothing(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn body_that_panicked_encloses_nothing(store: TestStore) {
+    let locks = store.manager().await;
     let body = async |_: &LockGuard| {
         let inner = async |_: &LockGuard| panic!("on purpose");
         let inner = AssertUnwindSafe(locks.run("inner", &PATIENT, inner));
@@ -157,8 +157,8 @@ async fn body_that_panicked_encloses_nothing(fleet: Fleet) {
     assert!(!nested(&locks, "outer").await);
 }
 
-async fn body_that_was_dropped_encloses_nothing(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn body_that_was_dropped_encloses_nothing(store: TestStore) {
+    let locks = store.manager().await;
     let body = async |_: &LockGuard| std::future::pending::<()>().await;
     let run = locks.run("job", &PATIENT, body);
     assert!(tokio::time::timeout(ms(50), run).await.is_err());

@@ -7,8 +7,8 @@ use test_support::{LONG_LEASE, RedisServer, eventually, simulation::ROUND_TRIP, 
 use tokio::time::{Instant, sleep};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT_LEASE, guarded, loss, on_each_store},
     simulated::{ms, simulated},
+    store::{PATIENT, SHORT_LEASE, TestStore, guarded, loss, on_each_store},
     timing::{pttl_of, validity, warm_manager},
 };
 
@@ -25,9 +25,9 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 on_each_store!(extension_makes_lease_longer, extension_has_limits,);
 
-async fn late_release_leaves_next_holder_alone(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn late_release_leaves_next_holder_alone(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let late = here.acquire("job", &SHORT_LEASE).await.expect("free");
     let next = there.acquire("job", &PATIENT).await.expect("the lease before ends");
     assert_eq!(late.release().await.expect("no failure"), ReleaseOutcome::AlreadyExpired);
@@ -35,9 +35,9 @@ async fn late_release_leaves_next_holder_alone(fleet: Fleet) {
     assert_eq!(next.release().await.expect("no failure"), ReleaseOutcome::Released);
 }
 
-async fn late_drop_leaves_next_holder_alone(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn late_drop_leaves_next_holder_alone(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let late = here.acquire("job", &SHORT_LEASE).await.expect("free");
     let next = there.acquire("job", &PATIENT).await.expect("the lease before ends");
 
@@ -47,9 +47,9 @@ async fn late_drop_leaves_next_holder_alone(fleet: Fleet) {
     assert_eq!(next.release().await.expect("no failure"), ReleaseOutcome::Released);
 }
 
-async fn late_extension_leaves_next_holder_alone(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn late_extension_leaves_next_holder_alone(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let late = here.acquire("job", &SHORT_LEASE).await.expect("free");
     let next = there.acquire("job", &PATIENT).await.expect("the lease before ends");
     let error = late.extend(HOUR).await.expect_err("it has ended");
@@ -57,48 +57,48 @@ async fn late_extension_leaves_next_holder_alone(fleet: Fleet) {
     assert_eq!(late.remaining(), Duration::ZERO);
     assert!(!next.is_lost());
 
-    if let Some(server) = fleet.server() {
+    if let Some(server) = store.server() {
         let left = ms(pttl(server, "job").unsigned_abs());
         assert!(left <= LONG_LEASE, "the next holder's lease is as it was");
     }
 }
 
-async fn release_after_end_is_quiet(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn release_after_end_is_quiet(store: TestStore) {
+    let locks = store.manager().await;
     let guard = locks.acquire("job", &SHORT_LEASE).await.expect("free");
 
     guard.lost().await;
-    if !fleet.is_in_memory() {
-        eventually("the record is gone", || fleet.records() == 0).await;
+    if !store.is_in_memory() {
+        eventually("the record is gone", || store.records() == 0).await;
     } else {
         // The memory store keeps an expired record until a request accesses it.
         drop(locks.acquire("job", &PATIENT).await.expect("the lease before ends"));
     }
     assert_eq!(guard.release().await.expect("no failure"), ReleaseOutcome::AlreadyExpired);
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
-async fn extension_makes_lease_longer(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn extension_makes_lease_longer(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let guard = here.acquire("job", &SHORT_LEASE.expire(HOUR / 60)).await.expect("free");
     guard.extend(HOUR).await.expect("held");
     assert!(guard.remaining() > HOUR / 2, "{:?}", guard.remaining());
-    if let Some(server) = fleet.server() {
+    if let Some(server) = store.server() {
         assert!(pttl(server, "job") > 1_800_000);
     }
     assert!(there.try_acquire("job", &PATIENT).await.expect("no failure").is_none());
 }
 
-async fn extension_never_makes_lease_shorter(fleet: Fleet) {
-    let here = warm_manager(&fleet).await;
-    let there = warm_manager(&fleet).await;
+async fn extension_never_makes_lease_shorter(store: TestStore) {
+    let here = warm_manager(&store).await;
+    let there = warm_manager(&store).await;
     let start = Instant::now();
     let guard = here.acquire("job", &SHORT_LEASE.expire(HOUR)).await.expect("free");
 
     guard.extend(ms(100)).await.expect("held");
     assert_eq!(start.elapsed() + guard.remaining(), validity(HOUR));
 
-    if let Some(server) = fleet.server() {
+    if let Some(server) = store.server() {
         assert_eq!(start.elapsed() + pttl_of(server, "job"), HOUR + ROUND_TRIP / 2);
     }
     sleep(ms(150)).await;
@@ -106,8 +106,8 @@ async fn extension_never_makes_lease_shorter(fleet: Fleet) {
     assert!(!guard.is_lost());
 }
 
-async fn extension_has_limits(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn extension_has_limits(store: TestStore) {
+    let locks = store.manager().await;
     let guard = locks.acquire("job", &PATIENT.max_hold(2 * HOUR)).await.expect("free");
     for duration in [Duration::ZERO, Duration::from_millis(99), 25 * HOUR, 3 * HOUR] {
         let error = guard.extend(duration).await.expect_err("out of range");

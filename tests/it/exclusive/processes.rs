@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use test_support::{RedisServer, TempDir, signal};
 
 use crate::common::child::{next_message, report, start, task};
-use crate::common::fleet::PATIENT;
+use crate::common::store::PATIENT;
 
 /// Long enough for a busy machine to renew it, and short enough to wait for its end.
 const BRIEF: LockOptions = PATIENT.expire(Duration::from_secs(3));

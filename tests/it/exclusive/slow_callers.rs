@@ -6,9 +6,9 @@ use cache_lock::{LockError, LockManager, LockOptions};
 use tokio::{task::JoinSet, time::sleep};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT},
     poll::slowly,
     simulated::{ms, simulated},
+    store::{PATIENT, TestStore},
 };
 
 simulated! {
@@ -35,13 +35,13 @@ where
     assert!(failures.is_empty(), "{} failed: {}", failures.len(), failures[0]);
 }
 
-async fn slow_writers_make_progress(fleet: Fleet) {
+async fn slow_writers_make_progress(store: TestStore) {
     let call = async |locks: LockManager| locks.acquire("room", &OPTIONS).await.map(drop);
-    all_succeed(&fleet.manager().await, call).await;
+    all_succeed(&store.manager().await, call).await;
 }
 
-async fn slow_writers_of_sets_make_progress(fleet: Fleet) {
+async fn slow_writers_of_sets_make_progress(store: TestStore) {
     let call =
         async |locks: LockManager| locks.acquire_all(["room", "seat"], &OPTIONS).await.map(drop);
-    all_succeed(&fleet.manager().await, call).await;
+    all_succeed(&store.manager().await, call).await;
 }

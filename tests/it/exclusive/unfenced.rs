@@ -11,8 +11,8 @@ use test_support::{Direction, Fault, Proxy, RedisServer};
 use tokio::time::Instant;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, guarded, on_each_store},
     simulated::{ms, simulated},
+    store::{PATIENT, TestStore, guarded, on_each_store},
     timing::ATTEMPT,
     waiters::{wait_until_clean, wait_until_idle, wait_until_listed},
 };
@@ -33,8 +33,8 @@ on_each_store!(
 /// A lease that never expires during a test.
 const HOUR: LockOptions = PATIENT.expire(Duration::from_secs(3600));
 
-async fn sections_of_both_kinds_exclude_each_other(fleet: Fleet) {
-    let managers = [fleet.manager().await, fleet.manager().await];
+async fn sections_of_both_kinds_exclude_each_other(store: TestStore) {
+    let managers = [store.manager().await, store.manager().await];
     let (inside, last) = (AtomicBool::new(false), AtomicI64::new(0));
     let enter = || assert!(!inside.swap(true, Ordering::SeqCst), "two sections at once");
     let leave = || inside.store(false, Ordering::SeqCst);
@@ -63,12 +63,12 @@ async fn sections_of_both_kinds_exclude_each_other(fleet: Fleet) {
     };
     tokio::join!(many(0), many(1), many(2), many(3), many(4), many(5));
     assert!(last.load(Ordering::SeqCst) > 0);
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 /// A fenced caller gets the lock from an unfenced holder in the same process.
-async fn caller_that_needs_fencing_token_gets_one(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn caller_that_needs_fencing_token_gets_one(store: TestStore) {
+    let locks = store.manager().await;
     let mut last = 0;
     for _ in 0..10 {
         let holder = locks.acquire_unfenced("room", &HOUR).await.expect("it is free");
@@ -86,11 +86,11 @@ async fn caller_that_needs_fencing_token_gets_one(fleet: Fleet) {
         });
         unfenced.expect("it is passed on").release().await.expect("the server responds");
     }
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
-async fn unfenced_lock_is_held_extended_and_lost_like_others(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn unfenced_lock_is_held_extended_and_lost_like_others(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let guard = here.acquire_unfenced("room", &PATIENT).await.expect("it is free");
     guard.extend(Duration::from_secs(3600)).await.expect("the server responds");
     assert!(guard.remaining() > Duration::from_secs(3000) && !guard.is_lost());

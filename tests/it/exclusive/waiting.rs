@@ -27,25 +27,18 @@ use cache_lock::{LockError, LockGuard, LockManager, LockOptions};
 use test_support::RedisServer;
 use tokio::time::Instant;
 
-use crate::common::waiters::{listed, wait_until_clean, wait_until_idle, wait_until_listed};
+use crate::common::{
+    store::LONG,
+    waiters::{listed, wait_until_clean, wait_until_idle, wait_until_listed},
+};
 
 const SECOND: Duration = Duration::from_secs(1);
-
-/// Longer than a test takes: no lease expires.
-const LONG: LockOptions =
-    LockOptions::new().expire(SECOND.saturating_mul(3600)).timeout(SECOND.saturating_mul(50));
 
 type Acquiring = Pin<Box<dyn Future<Output = Result<LockGuard, LockError>> + Send>>;
 
 fn acquiring(locks: &LockManager, options: LockOptions) -> Acquiring {
     let locks = locks.clone();
     Box::pin(async move { locks.acquire("room", &options).await })
-}
-
-/// Polls a wait once, as in a `select!` whose other branch goes on.
-fn poll_once(acquiring: &mut Acquiring) {
-    let polled = acquiring.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-    assert!(polled.is_pending(), "{polled:?}");
 }
 
 /// When a waiter was first woken, which is when the lock was offered to it.

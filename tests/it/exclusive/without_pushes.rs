@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use cache_lock::{LockError, LockManager, LockOptions};
+use cache_lock::{LockError, LockManager};
 use test_support::{LONG_LEASE, Proxy, RedisServer, eventually};
 use tokio::{task::JoinHandle, time::sleep};
 
 use crate::common::{
-    fleet::release,
     log::Log,
     monitor::Monitor,
     simulated::{ms, simulated},
+    store::{LONG, release},
     timing::TICK,
     waiters::{listed, wait_until_clean, wait_until_idle, wait_until_listed},
 };
@@ -31,10 +31,6 @@ simulated! {
         closed_connections_do_not_downgrade_a_server,
         waiter_gets_lock_though_its_pass_was_never_sent;
 }
-
-/// Longer than a test takes: no lease expires.
-const LONG: LockOptions =
-    LockOptions::new().expire(Duration::from_secs(3600)).timeout(Duration::from_secs(50));
 
 /// The rights of a user without channels, on a server of version 7.
 const RULES: &str = "~room* +evalsha +eval +set +get +pttl +pexpire +del +time \
@@ -431,7 +427,7 @@ async fn closed_connections_do_not_downgrade_a_server() {
         }
         to_close.store(closes, SeqCst);
         server.cli(&["CLIENT", "KILL", "TYPE", "normal"]);
-        let options = crate::common::fleet::PATIENT;
+        let options = crate::common::store::PATIENT;
         drop(locks.acquire("room", &options).await.expect("the server is back"));
         assert!(locks.receives_pushes().await.expect("it runs"), "{closes}, {was_connected}");
     }

@@ -8,8 +8,8 @@ use tokio::time::{Instant, sleep};
 
 use super::ATTEMPT;
 use crate::common::{
-    fleet::{Fleet, ONCE, PATIENT, release},
     simulated::{ms, simulated},
+    store::{ONCE, PATIENT, TestStore, release},
     waiters::wait_until_idle,
 };
 
@@ -42,39 +42,39 @@ fn cases() -> impl Iterator<Item = (Duration, Connection)> {
         .flat_map(|timeout| [(timeout, Connection::Open), (timeout, Connection::Missing)])
 }
 
-fn servers(fleet: &Fleet) -> &[RedisServer] {
-    match fleet {
-        Fleet::Memory(_) => &[],
-        Fleet::Redis(server) => std::slice::from_ref(server),
-        Fleet::Cluster(cluster) => cluster.nodes(),
-        Fleet::Quorum(servers) => &**servers,
+fn servers(store: &TestStore) -> &[RedisServer] {
+    match store {
+        TestStore::Memory(_) => &[],
+        TestStore::Redis(server) => std::slice::from_ref(server),
+        TestStore::Cluster(cluster) => cluster.nodes(),
+        TestStore::Quorum(servers) => &**servers,
     }
 }
 
 /// Returns a new manager, and stops all its servers.
 async fn silenced(
-    fleet: &Fleet,
+    store: &TestStore,
     builder: LockManagerBuilder,
     connection: Connection,
 ) -> LockManager {
     let locks = if connection == Connection::Open {
-        servers(fleet).iter().for_each(RedisServer::cont);
-        let locks = fleet.build(builder).await;
+        servers(store).iter().for_each(RedisServer::cont);
+        let locks = store.build(builder).await;
         release(locks.acquire("{hotel}:lobby", &PATIENT).await.expect("it is free")).await;
         wait_until_idle(&locks).await;
         locks
     } else {
-        fleet.cold_manager(builder)
+        store.cold_manager(builder)
     };
 
-    servers(fleet).iter().for_each(RedisServer::stop);
+    servers(store).iter().for_each(RedisServer::stop);
     locks
 }
 
 /// When a request fails. The wait for a connection and a quorum's vote each end a tenth early, so
 /// that the error can name the cause.
-fn request_time(fleet: &Fleet, attempt: Duration, connection: Connection) -> Duration {
-    let time = if fleet.is_quorum() { attempt * 9 / 10 } else { attempt };
+fn request_time(store: &TestStore, attempt: Duration, connection: Connection) -> Duration {
+    let time = if store.is_quorum() { attempt * 9 / 10 } else { attempt };
     if connection == Connection::Missing { time * 9 / 10 } else { time }
 }
 
@@ -88,49 +88,49 @@ async fn time_to_fail<T>(call: impl Future<Output = Result<T, LockError>>) -> Du
 }
 
 async fn assert_bounded<T>(
-    fleet: &Fleet,
+    store: &TestStore,
     acquire: impl AsyncFn(&LockManager, &LockOptions) -> Result<T, LockError>,
 ) {
     for (timeout, connection) in cases() {
-        let locks = silenced(fleet, LockManager::builder(), connection).await;
+        let locks = silenced(store, LockManager::builder(), connection).await;
 
         let time = time_to_fail(acquire(&locks, &PATIENT.timeout(timeout))).await;
-        assert_eq!(time, timeout.max(request_time(fleet, ATTEMPT, connection)), "{connection:?}");
+        assert_eq!(time, timeout.max(request_time(store, ATTEMPT, connection)), "{connection:?}");
     }
 }
 
-async fn silent_store_ends_lock_after_timeout_or_attempt(fleet: Fleet) {
-    assert_bounded(&fleet, async |locks, options| locks.acquire(ROOM, options).await).await;
-    assert_bounded(&fleet, async |locks, options| locks.acquire_unfenced(HALL, options).await)
+async fn silent_store_ends_lock_after_timeout_or_attempt(store: TestStore) {
+    assert_bounded(&store, async |locks, options| locks.acquire(ROOM, options).await).await;
+    assert_bounded(&store, async |locks, options| locks.acquire_unfenced(HALL, options).await)
         .await;
 }
 
-async fn silent_store_ends_shares_after_timeout_or_attempt(fleet: Fleet) {
-    assert_bounded(&fleet, async |locks, options| locks.acquire_read(ROOM, options).await).await;
-    assert_bounded(&fleet, async |locks, options| locks.acquire_permit(HALL, 2, options).await)
+async fn silent_store_ends_shares_after_timeout_or_attempt(store: TestStore) {
+    assert_bounded(&store, async |locks, options| locks.acquire_read(ROOM, options).await).await;
+    assert_bounded(&store, async |locks, options| locks.acquire_permit(HALL, 2, options).await)
         .await;
 }
 
-async fn silent_store_ends_set_within_timeout_and_two_attempts(fleet: Fleet) {
+async fn silent_store_ends_set_within_timeout_and_two_attempts(store: TestStore) {
     for (timeout, connection) in cases() {
-        let locks = silenced(&fleet, LockManager::builder(), connection).await;
+        let locks = silenced(&store, LockManager::builder(), connection).await;
         // If the request for all locks fails before the wait has ended, the first lock is requested
         // alone. A quorum begins with that request.
-        let requests = if connection == Connection::Missing && !fleet.is_quorum() { 2 } else { 1 };
-        let expected = timeout.max(requests * request_time(&fleet, ATTEMPT, connection));
+        let requests = if connection == Connection::Missing && !store.is_quorum() { 2 } else { 1 };
+        let expected = timeout.max(requests * request_time(&store, ATTEMPT, connection));
 
         let time = time_to_fail(locks.acquire_all([HALL, ROOM], &PATIENT.timeout(timeout))).await;
         assert_eq!(time, expected, "{timeout:?}, {connection:?}");
     }
 }
 
-async fn attempt_is_attempt_timeout_or_half_of_lease(fleet: Fleet) {
+async fn attempt_is_attempt_timeout_or_half_of_lease(store: TestStore) {
     for (lease, attempt) in [(ms(100), ms(50)), (ms(4000), ms(2000)), (LONG_LEASE, ms(3000))] {
         let builder = LockManager::builder().attempt_timeout(ms(3000));
-        let locks = silenced(&fleet, builder, Connection::Open).await;
+        let locks = silenced(&store, builder, Connection::Open).await;
 
         let time = time_to_fail(locks.acquire(ROOM, &ONCE.expire(lease))).await;
-        assert_eq!(time, request_time(&fleet, attempt, Connection::Open));
+        assert_eq!(time, request_time(&store, attempt, Connection::Open));
     }
 }
 

@@ -22,10 +22,10 @@ use tokio::{
 
 use super::ATTEMPT;
 use crate::common::{
-    fleet::{PATIENT, guarded, release},
     monitor::Monitor,
     poll::poll_once,
     simulated::{ms, simulated},
+    store::{PATIENT, guarded, release},
     waiters::{wait_until_clean, wait_until_idle},
 };
 

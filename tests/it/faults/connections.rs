@@ -10,9 +10,7 @@ use std::{
     time::Duration,
 };
 
-use cache_lock::{
-    BackendErrorKind, LockError, LockManager, LockOptions, LostReason, ReleaseOutcome,
-};
+use cache_lock::{BackendErrorKind, LockError, LockManager, LostReason, ReleaseOutcome};
 use test_support::{
     Data, Direction, Fault, LONG_LEASE, Proxy, RedisServer, Verdict, eventually,
     simulation::ROUND_TRIP, wait_until,
@@ -21,26 +19,22 @@ use tokio::time::{Instant, sleep};
 
 use super::ATTEMPT;
 use crate::common::{
-    fleet::guarded,
     log::Log,
     simulated::{ms, simulated},
+    store::{LONG, guarded},
     waiters::wait_until_listed,
 };
 
 simulated! {
     alone:
-        mute_connection_costs_caller_one_attempt,
-        mute_connection_costs_holder_no_lease,
+        mute_connection_delays_caller_by_one_attempt,
+        lease_survives_mute_connection,
         restart_without_data_ends_leases_at_once,
-        replica_costs_tens_of_connections,
+        retries_on_a_replica_share_connection_attempts,
         holder_behind_replica_finds_primary,
         manager_is_idle_while_full_server_refuses_to_subscribe,
         pushes_have_a_connection_of_their_own;
 }
-
-/// Longer than a test takes: no lease runs out.
-const LONG: LockOptions =
-    LockOptions::new().expire(Duration::from_secs(3600)).timeout(Duration::from_secs(50));
 
 async fn connect(port: u16) -> LockManager {
     let url = format!("redis://127.0.0.1:{port}/");
@@ -52,7 +46,7 @@ fn lazy(port: u16) -> LockManager {
 }
 
 /// A connection that was opened while replies were lost stays mute, but the next connection works.
-async fn mute_connection_costs_caller_one_attempt() {
+async fn mute_connection_delays_caller_by_one_attempt() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
 
@@ -74,7 +68,7 @@ async fn mute_connection_costs_caller_one_attempt() {
     assert_eq!(released, ReleaseOutcome::Released);
 }
 
-async fn mute_connection_costs_holder_no_lease() {
+async fn lease_survives_mute_connection() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
     let locks = connect(proxy.port()).await;
@@ -165,7 +159,7 @@ async fn restart_with_data_ends_no_lease() {
 
 /// Callers that all retry for four seconds share their connection attempts, and find the server
 /// once it is back.
-async fn replica_costs_tens_of_connections() {
+async fn retries_on_a_replica_share_connection_attempts() {
     let server = RedisServer::start();
     let proxy = Proxy::start(server.port());
     let locks = connect(proxy.port()).await;

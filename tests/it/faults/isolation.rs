@@ -11,10 +11,10 @@ use tokio::{
 
 use super::ATTEMPT;
 use crate::common::{
-    fleet::{PATIENT, release},
     monitor::Monitor,
     poll::poll_once,
     simulated::{ms, simulated},
+    store::{PATIENT, release},
     waiters::wait_until_listed,
 };
 

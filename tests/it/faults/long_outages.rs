@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep};
 
 use super::ATTEMPT;
 use crate::common::{
-    fleet::release,
     simulated::{ms, simulated},
+    store::release,
     waiters::wait_until_idle,
 };
 
@@ -24,7 +24,7 @@ simulated! {
 /// Many more attempts than a request may be in flight.
 const OUTAGE: Duration = ATTEMPT.saturating_mul(60);
 /// A long lease, so a record that disappears was released and did not expire.
-const LONG: LockOptions =
+const OUTLASTS_OUTAGE: LockOptions =
     LockOptions::new().expire(Duration::from_secs(3600)).timeout(Duration::ZERO);
 const SHORT: LockOptions =
     LockOptions::new().expire(Duration::from_millis(200)).timeout(Duration::from_millis(500));
@@ -42,7 +42,7 @@ impl Network {
         let url = server.url_through(proxy.port());
         let locks = LockManager::connect(&url).await.expect("the server runs");
 
-        release(locks.acquire("warm", &LONG).await.expect("it is free")).await;
+        release(locks.acquire("warm", &OUTLASTS_OUTAGE).await.expect("it is free")).await;
         wait_until_idle(&locks).await;
 
         Self { server, proxy, locks }
@@ -96,7 +96,7 @@ async fn lock_of_lost_reply_is_released_after_outage() {
         network.proxy.set(Direction::Replies, Fault::Swallow);
         let acquire = tokio::spawn({
             let locks = network.locks.clone();
-            async move { locks.acquire("room", &LONG).await }
+            async move { locks.acquire("room", &OUTLASTS_OUTAGE).await }
         });
 
         // The outage begins between the request and its take-back.
@@ -114,7 +114,7 @@ async fn lock_of_lost_reply_is_released_after_outage() {
 async fn old_token_of_lost_pass_is_released_after_outage() {
     for outage in Outage::ALL {
         let network = Network::new().await;
-        let guard = network.locks.acquire("room", &LONG).await.expect("it is free");
+        let guard = network.locks.acquire("room", &OUTLASTS_OUTAGE).await.expect("it is free");
         eventually("the acquisition has ended", || network.locks.in_hand().tasks == 0).await;
 
         let start = Instant::now();
@@ -136,7 +136,7 @@ async fn old_token_of_lost_pass_is_released_after_outage() {
 
 async fn lock_whose_extension_got_no_reply_is_released_after_outage() {
     let network = Network::new().await;
-    let brief = LONG.expire(Duration::from_secs(1));
+    let brief = OUTLASTS_OUTAGE.expire(Duration::from_secs(1));
     let guard = network.locks.acquire("room", &brief).await.expect("it is free");
 
     // Load the script.

@@ -20,8 +20,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{ATTEMPT, CONNECTING};
 use crate::common::{
-    fleet::{ONCE, PATIENT, guarded},
     simulated::{ms, simulated},
+    store::{ONCE, PATIENT, guarded},
 };
 
 simulated! {
@@ -315,7 +315,7 @@ impl Drop for Stop<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn constantly_flushed_scripts_cost_no_turn() {
+async fn calls_succeed_while_scripts_are_flushed() {
     let server = RedisServer::start();
     let locks = connect(&server).await;
     let done = AtomicBool::new(false);
@@ -342,7 +342,7 @@ async fn constantly_flushed_scripts_cost_no_turn() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn constantly_killed_connections_cost_no_turn() {
+async fn calls_succeed_while_connections_are_killed() {
     let server = RedisServer::start();
     let locks = connect(&server).await;
     Hammer::start(&locks, 20, 10, PATIENT)

@@ -10,9 +10,9 @@ use std::{
 use cache_lock::{LockKey, LockManager};
 use test_support::{Direction, Fault, Proxy, RedisServer};
 
-use crate::common::fleet::PATIENT;
+use crate::common::store::PATIENT;
 use crate::common::{
-    fleet::guarded,
+    store::guarded,
     waiters::{wait_until_clean, wait_until_idle},
 };
 

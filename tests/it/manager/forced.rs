@@ -5,8 +5,8 @@ use test_support::RedisServer;
 use tokio::time::{Instant, sleep};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, release},
     simulated::{ms, simulated},
+    store::{PATIENT, TestStore, release},
     timing::first_script_call,
 };
 
@@ -19,11 +19,11 @@ simulated! {
 }
 
 /// A manager whose inbox is open on the server of `room`.
-async fn listening(fleet: &Fleet) -> LockManager {
-    let locks = fleet.manager().await;
+async fn listening(store: &TestStore) -> LockManager {
+    let locks = store.manager().await;
     let retained = PATIENT.retain(ms(1));
     // A lock is retained only while pushes arrive.
-    while !fleet.is_in_memory() && locks.stats().retained == 0 {
+    while !store.is_in_memory() && locks.stats().retained == 0 {
         release(locks.acquire("room", &retained).await.expect("it is free")).await;
         sleep(ms(5)).await;
     }
@@ -31,57 +31,57 @@ async fn listening(fleet: &Fleet) -> LockManager {
     locks
 }
 
-async fn force(fleet: &Fleet) {
-    let forced = fleet.manager().await.force_release("room").await;
+async fn force(store: &TestStore) {
+    let forced = store.manager().await.force_release("room").await;
     forced.expect("the store is there").expect("it is held");
 }
 
-async fn readers_are_notified(fleet: Fleet) {
-    let here = listening(&fleet).await;
-    let there = listening(&fleet).await;
+async fn readers_are_notified(store: TestStore) {
+    let here = listening(&store).await;
+    let there = listening(&store).await;
     let mut readers = Vec::new();
     for locks in [&here, &here, &there] {
         readers.push(locks.acquire_read("room", &PATIENT).await.expect("it is shared"));
     }
 
-    force(&fleet).await;
-    let _writer = fleet.manager().await.acquire("room", &PATIENT).await.expect("it is free");
+    force(&store).await;
+    let _writer = store.manager().await.acquire("room", &PATIENT).await.expect("it is free");
     for reader in &readers {
         assert_eq!(reader.lost().await, LostReason::Gone);
     }
     assert!(here.try_acquire_read("room", &PATIENT).await.expect("no failure").is_none());
 }
 
-async fn permits_are_notified(fleet: Fleet) {
-    let locks = listening(&fleet).await;
+async fn permits_are_notified(store: TestStore) {
+    let locks = listening(&store).await;
     let permit = || locks.acquire_permit("room", 2, &PATIENT);
     let (first, second) = tokio::try_join!(permit(), permit()).expect("there are two");
 
-    force(&fleet).await;
+    force(&store).await;
     let start = Instant::now();
     assert_eq!(tokio::join!(first.lost(), second.lost()), (LostReason::Gone, LostReason::Gone));
-    assert_eq!(start.elapsed(), first_script_call(&fleet));
+    assert_eq!(start.elapsed(), first_script_call(&store));
 }
 
-async fn exclusive_holder_is_notified(fleet: Fleet) {
-    let guard = listening(&fleet).await.acquire("room", &PATIENT).await.expect("it is free");
+async fn exclusive_holder_is_notified(store: TestStore) {
+    let guard = listening(&store).await.acquire("room", &PATIENT).await.expect("it is free");
 
-    force(&fleet).await;
+    force(&store).await;
     let start = Instant::now();
     assert_eq!(guard.lost().await, LostReason::Gone);
-    assert_eq!(start.elapsed(), first_script_call(&fleet));
+    assert_eq!(start.elapsed(), first_script_call(&store));
 }
 
-async fn adopter_is_notified(fleet: Fleet) {
-    let locks = listening(&fleet).await;
-    let guard = fleet.manager().await.acquire("room", &PATIENT).await.expect("it is free");
+async fn adopter_is_notified(store: TestStore) {
+    let locks = listening(&store).await;
+    let guard = store.manager().await.acquire("room", &PATIENT).await.expect("it is free");
     let ticket = guard.into_ticket().await.expect("it is held");
     let guard = locks.adopt(&ticket, &PATIENT).await.expect("the ticket is valid");
 
-    force(&fleet).await;
+    force(&store).await;
     let start = Instant::now();
     assert_eq!(guard.lost().await, LostReason::Gone);
-    assert_eq!(start.elapsed(), first_script_call(&fleet));
+    assert_eq!(start.elapsed(), first_script_call(&store));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

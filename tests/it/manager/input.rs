@@ -15,9 +15,9 @@ use cache_lock::{
 use test_support::{Data, Proxy, RedisServer, Verdict, eventually};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, on_each_store_but_quorum, release},
     log::Log,
     simulated::{ms, simulated},
+    store::{PATIENT, TestStore, on_each_store_but_quorum, release},
 };
 
 simulated! {
@@ -126,8 +126,8 @@ async fn tokens_rise_where_time_is_a_pair_of_coarse_integers() {
     );
 }
 
-async fn ticket_is_adopted_with_whitespace_around_it(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn ticket_is_adopted_with_whitespace_around_it(store: TestStore) {
+    let locks = store.manager().await;
     for (key, before, after) in
         [("job", "", "\n"), ("job", "\u{feff} ", " \r\n"), ("ends in a space ", "", "")]
     {

@@ -4,7 +4,7 @@ use cache_lock::{LockError, LockManager, LockManagerBuilder, LockTicket, MemoryS
 use test_support::{LONG_LEASE, RedisServer};
 
 use crate::common::{
-    fleet::{Fleet, ONCE, PATIENT, guarded, on_each_store, release},
+    store::{ONCE, PATIENT, TestStore, guarded, on_each_store, release},
     waiters::wait_until_listed,
 };
 
@@ -21,8 +21,8 @@ fn labelled(label: &str) -> LockManagerBuilder {
     LockManager::builder().expire(LONG_LEASE).label(label)
 }
 
-async fn holder_and_error_report_the_label(fleet: Fleet) {
-    let (here, there) = (fleet.build(labelled(LABEL)).await, fleet.build(labelled("")).await);
+async fn holder_and_error_report_the_label(store: TestStore) {
+    let (here, there) = (store.build(labelled(LABEL)).await, store.build(labelled("")).await);
     let guard = here.acquire("job", &PATIENT).await.expect("free");
     let holder = there.holder("job").await.expect("no failure").expect("held");
     assert_eq!(holder.label.as_deref(), Some(LABEL));
@@ -32,7 +32,7 @@ async fn holder_and_error_report_the_label(fleet: Fleet) {
     };
     assert!(**label == LABEL && error.to_string().contains(LABEL), "{error}");
     assert_eq!(process.as_deref(), holder.process.as_deref());
-    if fleet.is_quorum() {
+    if store.is_quorum() {
         return;
     }
 
@@ -43,8 +43,8 @@ async fn holder_and_error_report_the_label(fleet: Fleet) {
     assert_eq!((adopter.label, adopter.process), (None, holder.process), "the same process");
 }
 
-async fn shared_holder_reports_its_label(fleet: Fleet) {
-    let (here, there) = (fleet.build(labelled(LABEL)).await, fleet.manager().await);
+async fn shared_holder_reports_its_label(store: TestStore) {
+    let (here, there) = (store.build(labelled(LABEL)).await, store.manager().await);
     let mut permits = Vec::new();
     for _ in 0..2 {
         permits.push(here.acquire_permit("gateway", 2, &ONCE).await.expect("one is free"));

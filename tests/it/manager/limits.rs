@@ -5,8 +5,8 @@ use std::time::Duration;
 use cache_lock::{KeyProblem, LockError, LockGuard, LockManager, LockOptions, MemoryStore};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, on_each_store, release},
     simulated::simulated,
+    store::{PATIENT, TestStore, on_each_store, release},
     timing::validity,
 };
 
@@ -19,8 +19,8 @@ simulated! {
     each_store: options_at_their_limits_are_taken;
 }
 
-async fn options_out_of_range_are_refused(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn options_out_of_range_are_refused(store: TestStore) {
+    let locks = store.manager().await;
     let of = LockOptions::new;
     for (options, option, value, limit) in [
         (of().expire(Duration::ZERO), "expire", Duration::ZERO, "100ms"),
@@ -37,11 +37,11 @@ async fn options_out_of_range_are_refused(fleet: Fleet) {
         assert_eq!((o, v), (option, value));
         assert!(text.contains(&format!("{value:?}")) && text.contains(limit), "{text}");
     }
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
-async fn options_at_their_limits_are_taken(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn options_at_their_limits_are_taken(store: TestStore) {
+    let locks = store.manager().await;
 
     for (expire, timeout) in [
         (DAY, Duration::ZERO),
@@ -57,8 +57,8 @@ async fn options_at_their_limits_are_taken(fleet: Fleet) {
     }
 }
 
-async fn keys_that_cannot_be_used_are_refused(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn keys_that_cannot_be_used_are_refused(store: TestStore) {
+    let locks = store.manager().await;
     let long = "x".repeat(1025);
     for (key, problem) in [
         ("", KeyProblem::Empty),
@@ -75,7 +75,7 @@ async fn keys_that_cannot_be_used_are_refused(fleet: Fleet) {
     }
     let error = locks.acquire(&*long, &PATIENT).await.expect_err("refused");
     assert!(error.to_string().contains("1025") && error.to_string().contains("1024"), "{error}");
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
     drop(locks.acquire(&long[..1024], &PATIENT).await.expect("as long as it may be"));
     drop(locks.acquire("{a}:b", &PATIENT).await.expect("a hash tag"));
 }

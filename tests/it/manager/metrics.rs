@@ -3,8 +3,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    pin::Pin,
-    task::{Context, Poll, Waker},
     time::Duration,
 };
 
@@ -18,8 +16,9 @@ use test_support::{RedisServer, eventually};
 use tokio::time::{Instant, sleep};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, on_each_store, release},
+    poll::assert_pending,
     simulated::{ms, simulated},
+    store::{PATIENT, SHORT, SHORT_LEASE, TestStore, on_each_store, release},
     timing::{ATTEMPT, validity},
 };
 
@@ -73,14 +72,10 @@ fn number(recorder: &PrometheusRecorder, name: &str) -> f64 {
 
 const WAITERS: &str = "cache_lock_waiters{prefix=job}";
 
-fn poll_once<F: Future>(future: Pin<&mut F>) -> Poll<F::Output> {
-    future.poll(&mut Context::from_waker(Waker::noop()))
-}
-
-async fn calls_count_by_their_outcomes(fleet: Fleet) {
+async fn calls_count_by_their_outcomes(store: TestStore) {
     let recorder = recorder();
     let _local = set_default_local_recorder(&recorder);
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
 
     let guard = locks.acquire("job:1", &PATIENT).await.expect("it is free");
     let soon = LockOptions::new().timeout(ms(10));
@@ -108,10 +103,10 @@ async fn calls_count_by_their_outcomes(fleet: Fleet) {
     assert_eq!(of_locks, expected);
 }
 
-async fn waiters_and_hand_overs_count(fleet: Fleet) {
+async fn waiters_and_hand_overs_count(store: TestStore) {
     let recorder = recorder();
     let _local = set_default_local_recorder(&recorder);
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
 
     let guard = locks.acquire_unfenced("job:1", &PATIENT).await.expect("it is free");
     let second = locks.acquire_unfenced("job:1", &PATIENT);
@@ -130,10 +125,10 @@ async fn waiters_and_hand_overs_count(fleet: Fleet) {
     assert_eq!(locks.stats().handed_over, 1);
 }
 
-async fn shares_count_by_their_kind(fleet: Fleet) {
+async fn shares_count_by_their_kind(store: TestStore) {
     let recorder = recorder();
     let _local = set_default_local_recorder(&recorder);
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
     let shares = |kind| number(&recorder, &format!("cache_lock_shares{{prefix=job,kind={kind}}}"));
     let held = [
         locks.acquire_read("job:1", &PATIENT).await,
@@ -145,7 +140,7 @@ async fn shares_count_by_their_kind(fleet: Fleet) {
     assert_eq!((shares("read"), shares("permit")), (0.0, 0.0));
 }
 
-async fn groups_count_with_their_items(fleet: Fleet) {
+async fn groups_count_with_their_items(store: TestStore) {
     #[cache_lock::cache_lock(prefix = "job", combine = items)]
     async fn run(items: Vec<u8>) -> Result<Vec<u8>, cache_lock::LockError> {
         if items == [0] { Ok(Vec::new()) } else { Ok(items) }
@@ -153,7 +148,7 @@ async fn groups_count_with_their_items(fleet: Fleet) {
 
     let recorder = recorder();
     let _local = set_default_local_recorder(&recorder);
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
     for items in [vec![1, 2], vec![3]] {
         locks.scope(run(items)).await.expect("it is free");
     }
@@ -164,7 +159,7 @@ async fn groups_count_with_their_items(fleet: Fleet) {
     assert_eq!(number(&recorder, "cache_lock_failed_groups_total{prefix=job}"), 1.0);
 }
 
-async fn exact_keys_leave_the_labels_to_other_prefixes(fleet: Fleet) {
+async fn exact_keys_leave_the_labels_to_other_prefixes(store: TestStore) {
     #[cache_lock::cache_lock(exact_key = format!("JOB_{id}"))]
     async fn run(id: u32) -> Result<(), cache_lock::LockError> {
         Ok(())
@@ -172,7 +167,7 @@ async fn exact_keys_leave_the_labels_to_other_prefixes(fleet: Fleet) {
 
     let recorder = recorder();
     let _local = set_default_local_recorder(&recorder);
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
     for id in 0..120 {
         locks.scope(run(id)).await.expect("it is free");
     }
@@ -184,22 +179,22 @@ async fn exact_keys_leave_the_labels_to_other_prefixes(fleet: Fleet) {
     assert_eq!(number(&recorder, &acquired("other")), 100.0);
 }
 
-async fn cancelled_waiter_leaves_the_gauge(fleet: Fleet) {
+async fn cancelled_waiter_leaves_the_gauge(store: TestStore) {
     let recorder = recorder();
     let _local = set_default_local_recorder(&recorder);
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
     let _guard = locks.acquire("job:1", &PATIENT).await.expect("it is free");
     let mut waiting = Box::pin(locks.acquire("job:1", &PATIENT));
-    assert!(poll_once(waiting.as_mut()).is_pending());
+    assert_pending(&mut waiting);
     assert_eq!(number(&recorder, WAITERS), 1.0);
     drop(waiting);
     assert_eq!(number(&recorder, WAITERS), 0.0);
 }
 
-async fn shutdown_leaves_no_waiter_and_counts_lost_locks(fleet: Fleet) {
+async fn shutdown_leaves_no_waiter_and_counts_lost_locks(store: TestStore) {
     let recorder = recorder();
     let _local = set_default_local_recorder(&recorder);
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
     let guard = locks.acquire("job:1", &PATIENT).await.expect("it is free");
     let waiting = locks.acquire("job:1", &PATIENT);
     let held = async {
@@ -213,10 +208,10 @@ async fn shutdown_leaves_no_waiter_and_counts_lost_locks(fleet: Fleet) {
     assert_eq!(numbers.get("cache_lock_lost_total{prefix=job,reason=shut_down}"), Some(&1.0));
 }
 
-async fn renewals_count_by_their_outcomes(fleet: Fleet) {
+async fn renewals_count_by_their_outcomes(store: TestStore) {
     let recorder = recorder();
     let _local = set_default_local_recorder(&recorder);
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
     let lease = PATIENT.expire(ms(600));
     let guard = locks.acquire("job:1", &lease).await.expect("it is free");
     let count = |outcome| {
@@ -227,11 +222,11 @@ async fn renewals_count_by_their_outcomes(fleet: Fleet) {
     sleep(ms(300)).await;
     assert_eq!((count("renewed"), count("failed")), (1.0, 0.0));
 
-    match &fleet {
-        Fleet::Memory(store) => store.fail(),
-        Fleet::Redis(server) => server.kill(),
-        Fleet::Quorum(servers) => servers.iter().for_each(RedisServer::kill),
-        Fleet::Cluster(cluster) => cluster.nodes().iter().for_each(RedisServer::kill),
+    match &store {
+        TestStore::Memory(memory) => memory.fail(),
+        TestStore::Redis(server) => server.kill(),
+        TestStore::Quorum(servers) => servers.iter().for_each(RedisServer::kill),
+        TestStore::Cluster(cluster) => cluster.nodes().iter().for_each(RedisServer::kill),
     }
 
     guard.lost().await;
@@ -239,10 +234,10 @@ async fn renewals_count_by_their_outcomes(fleet: Fleet) {
     assert!(count("failed") > 0.0);
 }
 
-async fn label_values_are_bounded(fleet: Fleet) {
+async fn label_values_are_bounded(store: TestStore) {
     let recorder = recorder();
     let _local = set_default_local_recorder(&recorder);
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
     for number in 0..200 {
         let key = format!("job-{number}");
         release(locks.acquire(key, &PATIENT).await.expect("it is free")).await;
@@ -269,7 +264,7 @@ async fn requests_and_connections_leave_their_gauges() {
     let call = |id: usize| Box::pin(locks.acquire(format!("job:{id}"), &PATIENT));
     let mut calls: Vec<_> = (0..CALLS).map(call).collect();
     for call in &mut calls {
-        assert!(poll_once(call.as_mut()).is_pending());
+        assert_pending(call);
     }
 
     let in_flight = of("requests_in_flight");
@@ -400,7 +395,7 @@ impl Recorder for Panicking {
 }
 
 #[tokio::test]
-async fn recorder_that_panics_costs_no_lock() {
+async fn locking_works_if_recorder_panics() {
     let _local = set_default_local_recorder(&Panicking);
     let locks = LockManager::in_memory();
     release(locks.acquire("job", &PATIENT).await.expect("it is free")).await;

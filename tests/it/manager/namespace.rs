@@ -7,8 +7,8 @@ use cache_lock::{
 use test_support::{LONG_LEASE, RedisServer, wait_until};
 
 use crate::common::{
-    fleet::{Fleet, ONCE, PATIENT, guarded, loss, on_each_store, release},
     simulated::{ms, simulated},
+    store::{ONCE, PATIENT, TestStore, guarded, loss, on_each_store, release},
 };
 
 on_each_store!(
@@ -27,10 +27,10 @@ fn within(namespace: &str) -> LockManagerBuilder {
     LockManager::builder().expire(LONG_LEASE).namespace(namespace)
 }
 
-async fn namespaces_exclude_only_themselves(fleet: Fleet) {
+async fn namespaces_exclude_only_themselves(store: TestStore) {
     let (here, same) =
-        (fleet.build(within("shop:locks")).await, fleet.build(within("shop:locks:")).await);
-    let (staging, plain) = (fleet.build(within("staging")).await, fleet.build(within("")).await);
+        (store.build(within("shop:locks")).await, store.build(within("shop:locks:")).await);
+    let (staging, plain) = (store.build(within("staging")).await, store.build(within("")).await);
     for key in ["job", "user:7", "{eu}:user:7"] {
         let guard = here.acquire(key, &ONCE).await.expect("free");
         assert_eq!(guard.key().as_str(), key);
@@ -39,7 +39,7 @@ async fn namespaces_exclude_only_themselves(fleet: Fleet) {
             error.is_contended() && error.to_string().starts_with(&format!("lock `{key}`")),
             "{error}"
         );
-        if !fleet.is_quorum() {
+        if !store.is_quorum() {
             assert!(same.acquire_read(key, &ONCE).await.expect_err("taken").is_contended());
         }
         assert!(same.holder(key).await.expect("no failure").is_some());
@@ -54,20 +54,20 @@ async fn namespaces_exclude_only_themselves(fleet: Fleet) {
     }
 }
 
-async fn ticket_is_adopted_only_in_its_namespace(fleet: Fleet) {
-    let (web, worker) = (fleet.build(within("shop")).await, fleet.build(within("shop")).await);
+async fn ticket_is_adopted_only_in_its_namespace(store: TestStore) {
+    let (web, worker) = (store.build(within("shop")).await, store.build(within("shop")).await);
     let guard = web.acquire("order:7", &PATIENT).await.expect("free");
     let text = guard.into_ticket().await.expect("no failure").to_string();
     assert!(text.ends_with(" order:7"), "{text}");
     let ticket: LockTicket = text.parse().expect("a ticket");
-    let elsewhere = fleet.manager().await.adopt(&ticket, &PATIENT).await.expect_err("no such lock");
+    let elsewhere = store.manager().await.adopt(&ticket, &PATIENT).await.expect_err("no such lock");
     assert_eq!(loss(&elsewhere), Some(LostReason::TicketOver));
     release(worker.adopt(&ticket, &PATIENT).await.expect("it is kept")).await;
     release(web.acquire("order:7", &PATIENT).await.expect("released")).await;
 }
 
-async fn lease_is_renewed_and_can_be_taken_away(fleet: Fleet) {
-    let (here, operator) = (fleet.build(within("shop")).await, fleet.build(within("shop")).await);
+async fn lease_is_renewed_and_can_be_taken_away(store: TestStore) {
+    let (here, operator) = (store.build(within("shop")).await, store.build(within("shop")).await);
     let guard = here.acquire("job", &PATIENT).await.expect("free");
     guard.extend(LONG_LEASE * 2).await.expect("it is held");
     let holder = operator.holder("job").await.expect("no failure").expect("held");
@@ -77,8 +77,8 @@ async fn lease_is_renewed_and_can_be_taken_away(fleet: Fleet) {
     assert_eq!((loss(&error), error.key()), (Some(LostReason::Gone), Some(&"job".into())));
 }
 
-async fn set_waits_for_its_last_lock(fleet: Fleet) {
-    let (here, there) = (fleet.build(within("shop")).await, fleet.build(within("shop")).await);
+async fn set_waits_for_its_last_lock(store: TestStore) {
+    let (here, there) = (store.build(within("shop")).await, store.build(within("shop")).await);
     let keys = ["{eu}:1", "{eu}:2", "{eu}:3"];
     let taken = there.acquire(keys[2], &PATIENT).await.expect("free");
     assert!(here.acquire_all(keys, &ONCE).await.expect_err("one is taken").is_contended());

@@ -5,8 +5,8 @@ use test_support::RedisServer;
 use tokio::time::{Instant, sleep};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, on_each_store},
     simulated::{ms, simulated},
+    store::{PATIENT, SHORT, SHORT_LEASE, TestStore, on_each_store},
     timing::validity,
 };
 
@@ -16,8 +16,8 @@ simulated! {
     each_store: how_calls_end_is_counted, guard_knows_how_long_it_was_waited_for;
 }
 
-async fn how_calls_end_is_counted(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn how_calls_end_is_counted(store: TestStore) {
+    let locks = store.manager().await;
     let guard = locks.acquire("job", &PATIENT).await.expect("it is free");
     let soon = LockOptions::new().timeout(ms(10));
     let error = locks.acquire("job", &soon).await.expect_err("it is held");
@@ -34,8 +34,8 @@ async fn how_calls_end_is_counted(fleet: Fleet) {
     assert_eq!((acquired, contended, failed, lost), (2, 1, 0, 1));
 }
 
-async fn guard_knows_how_long_it_was_waited_for(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn guard_knows_how_long_it_was_waited_for(store: TestStore) {
+    let locks = store.manager().await;
     let guard = locks.acquire("job", &PATIENT).await.expect("it is free");
 
     let start = Instant::now();
@@ -49,10 +49,10 @@ async fn guard_knows_how_long_it_was_waited_for(fleet: Fleet) {
     assert!(waited >= ms(30), "{waited:?}");
 }
 
-async fn store_is_there(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn store_is_there(store: TestStore) {
+    let locks = store.manager().await;
     locks.ping().await.expect("it responds");
-    assert_eq!(fleet.records(), 0, "nothing is left of it");
+    assert_eq!(store.records(), 0, "nothing is left of it");
     locks.shutdown().await;
     assert!(matches!(locks.ping().await, Err(LockError::ShutDown)));
 }

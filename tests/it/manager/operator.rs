@@ -6,8 +6,8 @@ use cache_lock::{LockOptions, LostReason};
 use test_support::eventually;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, on_each_store, release},
     simulated::simulated,
+    store::{PATIENT, TestStore, on_each_store, release},
 };
 
 /// Renewed often, so that the holder soon notices a forced release.
@@ -20,22 +20,22 @@ simulated! {
     each_store: leader_that_lost_its_lock_stands_again;
 }
 
-async fn holder_is_found(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn holder_is_found(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     assert_eq!(here.holder("job").await.expect("no failure"), None);
     let guard = here.acquire("job", &PATIENT).await.expect("free");
     for (locks, is_here) in [(&here, true), (&there, false)] {
         let holder = locks.holder("job").await.expect("no failure").expect("it is held");
         assert_eq!(holder.is_here, is_here);
         assert!(holder.remaining.expect("it expires") > Duration::from_secs(10), "{holder:?}");
-        if !fleet.is_in_memory() {
+        if !store.is_in_memory() {
             let process = holder.process.expect("it is a manager's");
             assert!(process.ends_with(&format!(".{}", std::process::id())), "{process}");
         }
     }
     release(guard).await;
     assert_eq!(here.holder("job").await.expect("no failure"), None);
-    if let Some(server) = fleet.server() {
+    if let Some(server) = store.server() {
         for foreign in ["another library", "client:7:active", "cl2:\u{1b}[31m.1.x:y"] {
             server.cli(&["SET", "job", foreign]);
             let holder = here.holder("job").await.expect("no failure").expect("it is held");
@@ -44,9 +44,9 @@ async fn holder_is_found(fleet: Fleet) {
     }
 }
 
-async fn lock_is_taken_away_from_its_holder(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn lock_is_taken_away_from_its_holder(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     assert_eq!(there.force_release("job").await.expect("no failure"), None);
 
     let guard = here.acquire("job", &WATCHED).await.expect("free");
@@ -66,8 +66,8 @@ async fn lock_is_taken_away_from_its_holder(fleet: Fleet) {
     release(next).await;
 }
 
-async fn callee_sees_that_its_lock_is_held(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn callee_sees_that_its_lock_is_held(store: TestStore) {
+    let locks = store.manager().await;
     let is_held = async |key: &str| {
         let (locks, key) = (locks.clone(), key.to_owned());
         std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| locks.assert_held(key))).is_ok()
@@ -80,8 +80,8 @@ async fn callee_sees_that_its_lock_is_held(fleet: Fleet) {
 }
 
 /// Each candidate leads for some terms, one at a time.
-async fn leader_is_followed(fleet: Fleet) {
-    let managers = [fleet.manager().await, fleet.manager().await, fleet.manager().await];
+async fn leader_is_followed(store: TestStore) {
+    let managers = [store.manager().await, store.manager().await, store.manager().await];
     let candidates = managers.map(|locks| {
         tokio::spawn(async move {
             let (mut terms, mut last) = (0, 0);
@@ -103,9 +103,9 @@ async fn leader_is_followed(fleet: Fleet) {
     assert_eq!(last.len(), 3, "each term has its number");
 }
 
-async fn leader_that_lost_its_lock_stands_again(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn leader_that_lost_its_lock_stands_again(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
 
     let mut terms = 0;
     let led = here.lead("scheduler", &WATCHED, async |_| {

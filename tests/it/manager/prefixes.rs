@@ -8,9 +8,9 @@ use cache_lock::{
 use tokio::time::Instant;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, on_each_store},
     log::Log,
     simulated::{ms, simulated},
+    store::{PATIENT, TestStore, on_each_store},
     timing::round_trip,
 };
 
@@ -26,12 +26,12 @@ const fn hours(hours: u64) -> Duration {
     Duration::from_secs(hours * 3600)
 }
 
-async fn longest_prefix_sets_the_lease(fleet: Fleet) {
+async fn longest_prefix_sets_the_lease(store: TestStore) {
     let builder = LockManager::builder()
         .expire(hours(1))
         .options_for("room", NONE.expire(hours(2)))
         .options_for("room:eu", NONE.expire(hours(3)));
-    let locks = fleet.build(builder).await;
+    let locks = store.build(builder).await;
     for (key, options, expected) in [
         ("rooms:1", NONE, 1),
         ("room", NONE, 2),
@@ -47,17 +47,17 @@ async fn longest_prefix_sets_the_lease(fleet: Fleet) {
 }
 
 /// With the manager's own timeout each call would hang.
-async fn timeout_of_prefix_bounds_each_kind_of_wait(fleet: Fleet) {
+async fn timeout_of_prefix_bounds_each_kind_of_wait(store: TestStore) {
     let soon = NONE.timeout(ms(50));
     let builder = LockManager::builder().timeout(hours(1)).options_for("room", soon);
-    let here = fleet.build(builder).await;
-    let there = fleet.manager().await;
+    let here = store.build(builder).await;
+    let there = store.manager().await;
     let _taken = there.acquire("room:1", &PATIENT).await.expect("free");
 
     let assert_timed_out = |start: Instant| {
         // One last request may follow the timeout.
         let waited = start.elapsed();
-        assert!((ms(50)..=ms(50) + round_trip(&fleet)).contains(&waited), "{waited:?}");
+        assert!((ms(50)..=ms(50) + round_trip(&store)).contains(&waited), "{waited:?}");
     };
 
     let start = Instant::now();
@@ -76,9 +76,9 @@ async fn timeout_of_prefix_bounds_each_kind_of_wait(fleet: Fleet) {
 }
 
 /// With the manager's timeout `try_lock` would hang, and without it `lock` would fail.
-async fn lock_waits_and_try_lock_does_not(fleet: Fleet) {
+async fn lock_waits_and_try_lock_does_not(store: TestStore) {
     let builder = LockManager::builder().timeout(hours(1));
-    let locks = fleet.build(builder.options_for("room", NONE.expire(hours(2)))).await;
+    let locks = store.build(builder.options_for("room", NONE.expire(hours(2)))).await;
     let first = locks.try_lock("room:1").await.expect("no failure").expect("free");
     assert!(locks.try_lock("room:1").await.expect("no failure").is_none());
 

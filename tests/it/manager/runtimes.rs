@@ -10,7 +10,7 @@ mod without_io;
 
 use tokio::runtime::{Builder, Runtime};
 
-use crate::common::fleet::on_each_store_outside_of_tokio;
+use crate::common::store::on_each_store_outside_of_tokio;
 
 fn current_thread() -> Runtime {
     Builder::new_current_thread().enable_all().build().expect("a runtime")

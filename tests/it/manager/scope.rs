@@ -2,7 +2,7 @@
 
 use cache_lock::{LockError, LockManager, LockManagerBuilder, MemoryStore, private};
 
-use crate::common::fleet::PATIENT;
+use crate::common::store::PATIENT;
 
 /// A manager and its store, which shows whether the manager was used.
 fn manager() -> (LockManager, MemoryStore) {

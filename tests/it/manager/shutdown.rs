@@ -19,9 +19,9 @@ use test_support::{
 use tokio::time::{Instant, sleep};
 
 use crate::common::{
-    fleet::{Fleet, ONCE, PATIENT, loss, on_each_store, records, release},
     poll::poll_once,
     simulated::{ms, simulated},
+    store::{ONCE, PATIENT, TestStore, loss, on_each_store, records, release},
     timing::{ATTEMPT, first_script_call},
     waiters::wait_until_idle,
 };
@@ -49,8 +49,8 @@ simulated! {
         shutdown_ends_though_server_is_silent;
 }
 
-async fn body_that_runs_is_cancelled(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn body_that_runs_is_cancelled(store: TestStore) {
+    let locks = store.manager().await;
     let started = Arc::new(AtomicBool::new(false));
     let dropped = Arc::new(AtomicBool::new(false));
     let task = tokio::spawn({
@@ -70,16 +70,16 @@ async fn body_that_runs_is_cancelled(fleet: Fleet) {
 
     let start = Instant::now();
     locks.shutdown().await;
-    assert_eq!(start.elapsed(), first_script_call(&fleet));
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(start.elapsed(), first_script_call(&store));
+    assert_eq!(store.records(), 0);
     assert!(dropped.load(Ordering::SeqCst));
 
     let error = task.await.expect("no panic").expect_err("cancelled");
     assert_eq!(loss(&error), Some(LostReason::ShutDown));
 }
 
-async fn body_that_is_to_finish_does(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn body_that_is_to_finish_does(store: TestStore) {
+    let locks = store.manager().await;
     let body = async |lock: &LockGuard| {
         let (reason, ()) = tokio::join!(lock.lost(), async {
             // The shutdown waits up to one attempt for the body to end, which is longer than this
@@ -92,7 +92,7 @@ async fn body_that_is_to_finish_does(fleet: Fleet) {
 
     let reason = locks.run("job", &PATIENT.on_lost(OnLost::Finish), body).await;
     assert_eq!(reason.expect("it finishes"), LostReason::ShutDown);
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 /// Short, so that a section outlasts it only if it is renewed.
@@ -127,8 +127,8 @@ impl Section {
 
     /// Shuts down the manager under which the section holds `job:1`, and ends the section
     /// afterwards.
-    async fn assert_outlasts_shutdown(&self, here: &LockManager, fleet: &Fleet) {
-        let there = fleet.manager().await;
+    async fn assert_outlasts_shutdown(&self, here: &LockManager, store: &TestStore) {
+        let there = store.manager().await;
         eventually("the section runs", || self.started.load(Ordering::SeqCst)).await;
         here.shutdown().await;
         eventually("the section is signalled", || self.signalled.load(Ordering::SeqCst)).await;
@@ -139,12 +139,12 @@ impl Section {
         assert!(is_contended, "the section still runs");
         wait_until_idle(here).await;
         // The lease would expire during a wait.
-        assert_eq!(fleet.records(), 0, "the lock is released");
+        assert_eq!(store.records(), 0, "the lock is released");
     }
 }
 
-async fn term_that_drains_keeps_its_lock(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn term_that_drains_keeps_its_lock(store: TestStore) {
+    let locks = store.manager().await;
     let section = Section::default();
     let leader = tokio::spawn({
         let locks = locks.clone();
@@ -156,7 +156,7 @@ async fn term_that_drains_keeps_its_lock(fleet: Fleet) {
         async move { locks.lead("job:1", &DRAINING, term).await }
     });
 
-    section.assert_outlasts_shutdown(&locks, &fleet).await;
+    section.assert_outlasts_shutdown(&locks, &store).await;
     assert_eq!(leader.await.expect("no panic").expect("it finishes"), LostReason::ShutDown);
 }
 
@@ -166,19 +166,19 @@ fn plain_job(locks: &LockManager, section: &Section) -> Result<(), LockError> {
     Ok(())
 }
 
-async fn plain_fn_keeps_its_lock(fleet: Fleet) {
-    let (locks, section) = (fleet.manager().await, Section::default());
+async fn plain_fn_keeps_its_lock(store: TestStore) {
+    let (locks, section) = (store.manager().await, Section::default());
     let thread = std::thread::spawn({
         let (locks, section) = (locks.clone(), section.clone());
         move || plain_job(&locks, &section)
     });
-    section.assert_outlasts_shutdown(&locks, &fleet).await;
+    section.assert_outlasts_shutdown(&locks, &store).await;
     thread.join().expect("no panic").expect("it finishes");
 }
 
 /// The shutdown cancels the body, but that takes effect only at its next await.
-async fn body_that_blocks_keeps_its_lock(fleet: Fleet) {
-    let (locks, section) = (fleet.manager().await, Section::default());
+async fn body_that_blocks_keeps_its_lock(store: TestStore) {
+    let (locks, section) = (store.manager().await, Section::default());
     let thread = std::thread::spawn({
         let (locks, section) = (locks.clone(), section.clone());
         move || {
@@ -186,7 +186,7 @@ async fn body_that_blocks_keeps_its_lock(fleet: Fleet) {
             pollster::block_on(locks.run("job:1", &PATIENT.expire(LEASE), body))
         }
     });
-    section.assert_outlasts_shutdown(&locks, &fleet).await;
+    section.assert_outlasts_shutdown(&locks, &store).await;
     thread.join().expect("no panic").expect("it was ready in a poll that began in time");
 }
 
@@ -196,18 +196,19 @@ async fn both_jobs(locks: LockManager, section: Section) -> Result<(), LockError
     Ok(())
 }
 
-async fn body_of_set_that_drains_keeps_its_locks(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn body_of_set_that_drains_keeps_its_locks(store: TestStore) {
+    let locks = store.manager().await;
     let section = Section::default();
     let task = tokio::spawn(both_jobs(locks.clone(), section.clone()));
 
-    section.assert_outlasts_shutdown(&locks, &fleet).await;
+    section.assert_outlasts_shutdown(&locks, &store).await;
     task.await.expect("no panic").expect("it finishes");
 }
 
-/// Such a body is never polled again, so it has stopped.
-async fn body_that_is_not_polled_loses_its_lock(fleet: Fleet) {
-    let locks = fleet.manager().await;
+/// Shutdown may release the lock of a parked body, since that body is cancelled before it can
+/// resume.
+async fn body_that_is_not_polled_loses_its_lock(store: TestStore) {
+    let locks = store.manager().await;
     let section = Section::default();
     let body = async |lock: &LockGuard| section.drain(|| lock.is_lost()).await;
     let mut run = pin!(locks.run("job", &PATIENT, body));
@@ -219,21 +220,21 @@ async fn body_that_is_not_polled_loses_its_lock(fleet: Fleet) {
 
     let start = Instant::now();
     locks.shutdown().await;
-    assert_eq!(start.elapsed(), ATTEMPT + first_script_call(&fleet));
+    assert_eq!(start.elapsed(), ATTEMPT + first_script_call(&store));
 
-    let there = fleet.manager().await;
+    let there = store.manager().await;
     release(there.acquire("job", &ONCE).await.expect("it was released")).await;
     assert_eq!(loss(&run.await.expect_err("cancelled")), Some(LostReason::ShutDown));
 }
 
-async fn guard_in_use_is_lost(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn guard_in_use_is_lost(store: TestStore) {
+    let locks = store.manager().await;
     let guard = locks.acquire("job", &PATIENT).await.expect("free");
 
     let start = Instant::now();
     locks.shutdown().await;
-    assert_eq!(start.elapsed(), ATTEMPT + first_script_call(&fleet));
-    assert_eq!(fleet.records(), 0, "it was taken from its holder");
+    assert_eq!(start.elapsed(), ATTEMPT + first_script_call(&store));
+    assert_eq!(store.records(), 0, "it was taken from its holder");
     assert_eq!(guard.lost().await, LostReason::ShutDown);
 
     let extended = guard.extend(LEASE).await.expect_err("lost");
@@ -243,20 +244,20 @@ async fn guard_in_use_is_lost(fleet: Fleet) {
     assert_eq!(locks.in_hand().leases, 0);
 }
 
-async fn cancelled_shutdown_still_releases_guards(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn cancelled_shutdown_still_releases_guards(store: TestStore) {
+    let locks = store.manager().await;
     let _guard = locks.acquire("job", &PATIENT).await.expect("free");
     assert!(poll_once(pin!(locks.shutdown())).await.is_none());
 
     sleep(ATTEMPT - ms(1)).await;
-    assert_eq!(fleet.records(), 1, "the holder has one attempt to drop its guard");
+    assert_eq!(store.records(), 1, "the holder has one attempt to drop its guard");
 
-    sleep(ms(2) + first_script_call(&fleet)).await;
-    assert_eq!(fleet.records(), 0);
+    sleep(ms(2) + first_script_call(&store)).await;
+    assert_eq!(store.records(), 0);
 }
 
-async fn waiters_are_sent_away(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn waiters_are_sent_away(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let guard = there.acquire("job", &PATIENT).await.expect("free");
     let waiter = here.acquire("job", &PATIENT);
     let (waited, ()) = tokio::join!(waiter, async {
@@ -270,15 +271,15 @@ async fn waiters_are_sent_away(fleet: Fleet) {
     assert!(!guard.is_lost());
 }
 
-async fn nothing_is_acquired_any_more(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn nothing_is_acquired_any_more(store: TestStore) {
+    let locks = store.manager().await;
     locks.clone().shutdown().await;
     let acquired = locks.acquire("job", &PATIENT).await;
     assert!(matches!(acquired, Err(LockError::ShutDown)), "{acquired:?}");
     let tried = locks.try_acquire("job", &PATIENT).await;
     assert!(matches!(tried, Err(LockError::ShutDown)), "{tried:?}");
     locks.shutdown().await;
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 /// A server behind a proxy, and a manager that connects through it.

@@ -8,9 +8,9 @@ use test_support::{RedisServer, eventually, wait_until};
 use tracing::Level;
 
 use crate::common::{
-    fleet::ONCE,
     log::{Log, Record},
     simulated::{ms, simulated},
+    store::ONCE,
 };
 
 simulated! {

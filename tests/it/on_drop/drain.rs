@@ -33,10 +33,10 @@ async fn timed_drain(locks: &LockManager) -> (usize, Duration) {
     (interrupted, start.elapsed())
 }
 
-async fn running_body_ends_while_other_calls_are_refused(fleet: Fleet) {
-    for kind in kinds(&fleet) {
+async fn running_body_ends_while_other_calls_are_refused(store: TestStore) {
+    for kind in kinds(&store) {
         let (job, other) =
-            (Job::new(fleet.manager().await, PATIENT), Job::new(fleet.manager().await, PATIENT));
+            (Job::new(store.manager().await, PATIENT), Job::new(store.manager().await, PATIENT));
         drop(job.start(job.call(kind)).await);
         let mut waiting = [Kind::Exclusive, Kind::Set, Kind::Group].map(|kind| job.call(kind));
         for call in &mut waiting {
@@ -52,14 +52,14 @@ async fn running_body_ends_while_other_calls_are_refused(fleet: Fleet) {
         job.gate.add_permits(1);
         assert_eq!(drain.await, 0);
         wait_until_idle(&other.locks).await;
-        assert_eq!((job.finished.load(SeqCst), fleet.records()), (1, 0), "{kind:?}");
+        assert_eq!((job.finished.load(SeqCst), store.records()), (1, 0), "{kind:?}");
     }
 }
 
 /// The body's first inner call already waits when the drain begins, and the second is new.
-async fn running_body_still_acquires_locks(fleet: Fleet) {
-    for kind in kinds(&fleet) {
-        let job = Job::new(fleet.manager().await, PATIENT);
+async fn running_body_still_acquires_locks(store: TestStore) {
+    for kind in kinds(&store) {
+        let job = Job::new(store.manager().await, PATIENT);
         let holder = job.locks.acquire("job:1", &PATIENT).await.expect("the lock is free");
         job.gate.add_permits(2);
         let is_inside = Notify::new();
@@ -77,8 +77,8 @@ async fn running_body_still_acquires_locks(fleet: Fleet) {
     }
 }
 
-async fn sections_that_outlast_the_grace_are_counted_and_cancelled(fleet: Fleet) {
-    let job = Job::new(fleet.manager().await, PATIENT);
+async fn sections_that_outlast_the_grace_are_counted_and_cancelled(store: TestStore) {
+    let job = Job::new(store.manager().await, PATIENT);
     let guard = job.locks.acquire("user", &PATIENT).await.expect("the lock is free");
     let call = job.start(job.call(Kind::Set)).await;
 
@@ -87,10 +87,10 @@ async fn sections_that_outlast_the_grace_are_counted_and_cancelled(fleet: Fleet)
 
     // The shutdown gives the guard one attempt to be dropped.
     let waited = start.elapsed() - ms(20) - ATTEMPT;
-    assert!((round_trip(&fleet)..=first_script_call(&fleet)).contains(&waited), "{waited:?}");
+    assert!((round_trip(&store)..=first_script_call(&store)).contains(&waited), "{waited:?}");
     assert_eq!(call.await.map_err(|error| loss(&error)), Err(Some(LostReason::ShutDown)));
     assert!(guard.is_lost());
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 async fn keys_of_interrupted_sections_are_logged() {

@@ -13,9 +13,9 @@ fn enclosed(job: &Arc<Job>, call: impl Future<Output = Done> + Send + 'static) -
     Box::pin(as_user(Arc::clone(job), Box::pin(call)))
 }
 
-async fn enclosing_lock_is_kept_until_the_body_ends(fleet: Fleet) {
-    for kind in kinds(&fleet) {
-        let job = Job::new(fleet.manager().await, PATIENT);
+async fn enclosing_lock_is_kept_until_the_body_ends(store: TestStore) {
+    for kind in kinds(&store) {
+        let job = Job::new(store.manager().await, PATIENT);
         drop(job.start(enclosed(&job, job.call(kind))).await);
         assert!(job.is_locked("user").await, "{kind:?}");
         assert_eq!(job.finish("user").await, 1, "{kind:?}");
@@ -29,7 +29,7 @@ async fn cancellable(#[lock_shared] job: Arc<Job>, items: Vec<()>) -> Result<Vec
 
 #[tokio::test]
 async fn any_group_keeps_the_enclosing_lock_of_a_dropped_member() {
-    let job = Job::new(Fleet::memory().manager().await, PATIENT);
+    let job = Job::new(TestStore::memory().manager().await, PATIENT);
     let call = |job| async { cancellable(job, vec![()]).await.map(drop) };
     let holder = job.locks.lock("job").await.expect("the lock is free");
     let (mut staying, mut leaving): (Call, _) =
@@ -68,7 +68,7 @@ async fn body_reenters_the_lock_of_a_caller_that_was_dropped() {
     let functions: [fn(Arc<Job>) -> Call; 2] =
         [|job| Box::pin(reenters_twice(job)), |job| Box::pin(is_reentrant_itself(job))];
     for function in functions {
-        let job = Job::new(Fleet::memory().manager().await, PATIENT);
+        let job = Job::new(TestStore::memory().manager().await, PATIENT);
         drop(job.start(enclosed(&job, function(Arc::clone(&job)))).await);
         assert!(job.is_locked("user").await);
         job.gate.add_permits(1);

@@ -5,9 +5,9 @@ use tokio::time::sleep;
 
 use super::*;
 use crate::common::{
-    fleet::{ONCE, guarded},
     log::Log,
     simulated::{ms, simulated},
+    store::{ONCE, guarded},
     timing::validity,
 };
 
@@ -17,11 +17,13 @@ simulated! {
 
 #[tokio::test]
 async fn lost_lease_acts_as_on_lost_says() {
-    for kind in kinds(&Fleet::memory()) {
+    for kind in kinds(&TestStore::memory()) {
         for on_lost in [OnLost::Cancel, OnLost::Finish] {
             let store = MemoryStore::new();
-            let job =
-                Job::new(Fleet::Memory(store.clone()).manager().await, PATIENT.on_lost(on_lost));
+            let job = Job::new(
+                TestStore::Memory(store.clone()).manager().await,
+                PATIENT.on_lost(on_lost),
+            );
             let call = job.start(job.call(kind)).await;
             store.lose("job:1");
             job.gate.add_permits(1);
@@ -70,7 +72,8 @@ async fn failure_is_logged_only_if_no_caller_receives_it() {
     ];
     for function in functions {
         for (panics, text) in [(true, "panicked: out of ink"), (false, "invalid lock ticket")] {
-            let (log, job) = (Log::record(), Job::new(Fleet::memory().manager().await, PATIENT));
+            let (log, job) =
+                (Log::record(), Job::new(TestStore::memory().manager().await, PATIENT));
             let logged = || {
                 log.matching(|record| {
                     record.field("key") == "unheard" && record.field("error").contains(text)
@@ -98,16 +101,16 @@ async fn failure_is_logged_only_if_no_caller_receives_it() {
 /// `block_on` blocks the only thread that could run the task.
 #[tokio::test]
 async fn task_that_never_starts_keeps_no_lock() {
-    let fleet = Fleet::memory();
-    for kind in kinds(&fleet) {
+    let store = TestStore::memory();
+    for kind in kinds(&store) {
         let builder = LockManager::builder().attempt_timeout(Duration::from_millis(100));
-        let job = Job::new(fleet.build(builder).await, ONCE);
+        let job = Job::new(store.build(builder).await, ONCE);
         let error = pollster::block_on(job.call(kind)).expect_err("the task cannot start");
         assert!(
             matches!(&error, LockError::Backend { source, .. } if source.kind() == BackendErrorKind::Stalled),
             "{error}"
         );
-        assert_eq!(fleet.records(), 0);
+        assert_eq!(store.records(), 0);
         job.gate.add_permits(1);
         guarded(async {
             while Arc::strong_count(&job) > 1 {

@@ -10,9 +10,9 @@ use tokio::{
 use tracing::Level;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, release},
     log::Log,
     simulated::{ms, simulated},
+    store::{PATIENT, TestStore, release},
 };
 
 simulated! {
@@ -42,10 +42,10 @@ async fn began(visit: JoinHandle<Option<Instant>>) -> Instant {
 }
 
 /// The first waiter leaves after 2.5 s at the latest.
-async fn assert_place_is_not_inherited(fleet: Fleet, timeout: Duration) {
-    let here = fleet.manager().await;
-    let elsewhere = fleet.manager().await;
-    let holder = fleet.manager().await.acquire("room", &FAIR).await.expect("free");
+async fn assert_place_is_not_inherited(store: TestStore, timeout: Duration) {
+    let here = store.manager().await;
+    let elsewhere = store.manager().await;
+    let holder = store.manager().await.acquire("room", &FAIR).await.expect("free");
 
     let first = visit(&here, FAIR.timeout(timeout));
     sleep(ms(100)).await;
@@ -61,16 +61,16 @@ async fn assert_place_is_not_inherited(fleet: Fleet, timeout: Duration) {
     assert!(began(older).await < began(younger).await);
 }
 
-async fn next_caller_does_not_inherit_place_of_dropped_one(fleet: Fleet) {
-    assert_place_is_not_inherited(fleet, ms(60_000)).await;
+async fn next_caller_does_not_inherit_place_of_dropped_one(store: TestStore) {
+    assert_place_is_not_inherited(store, ms(60_000)).await;
 }
 
-async fn next_caller_does_not_inherit_place_of_timed_out_one(fleet: Fleet) {
-    assert_place_is_not_inherited(fleet, ms(2499)).await;
+async fn next_caller_does_not_inherit_place_of_timed_out_one(store: TestStore) {
+    assert_place_is_not_inherited(store, ms(2499)).await;
 }
 
-async fn short_sections_are_served_by_arrival(fleet: Fleet) {
-    let managers = [fleet.manager().await, fleet.manager().await, fleet.manager().await];
+async fn short_sections_are_served_by_arrival(store: TestStore) {
+    let managers = [store.manager().await, store.manager().await, store.manager().await];
     let holder = managers[0].acquire("room", &FAIR).await.expect("free");
 
     let mut visits = Vec::new();
@@ -87,10 +87,10 @@ async fn short_sections_are_served_by_arrival(fleet: Fleet) {
     assert!(served.is_sorted());
 }
 
-async fn fair_with_hold_at_least_warns_once(fleet: Fleet) {
+async fn fair_with_hold_at_least_warns_once(store: TestStore) {
     let log = Log::record();
     let warnings = || log.matching(|record| record.level == Level::WARN);
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
 
     began(visit(&locks, FAIR)).await;
     began(visit(&locks, PATIENT.hold_at_least(ms(50)))).await;

@@ -7,9 +7,9 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, release},
     poll::{poll_once, slowly},
     simulated::{ms, simulated},
+    store::{PATIENT, TestStore, release},
     timing::HEAD_START,
 };
 
@@ -21,8 +21,8 @@ simulated! {
 
 const DELAYS: [Duration; 3] = [ms(1300), ms(2000), ms(3000)];
 
-async fn late_caller_gets_one_of_many_free_permits(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn late_caller_gets_one_of_many_free_permits(store: TestStore) {
+    let locks = store.manager().await;
     let other = locks.clone();
     tokio::spawn(async move {
         loop {
@@ -41,8 +41,8 @@ async fn late_caller_gets_one_of_many_free_permits(fleet: Fleet) {
     }
 }
 
-async fn late_callers_under_join_all_succeed(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn late_callers_under_join_all_succeed(store: TestStore) {
+    let locks = store.manager().await;
 
     for delay in DELAYS {
         for callers in [2, 8] {
@@ -54,8 +54,8 @@ async fn late_callers_under_join_all_succeed(fleet: Fleet) {
     }
 }
 
-async fn parked_leader_gives_up_its_flight(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn parked_leader_gives_up_its_flight(store: TestStore) {
+    let locks = store.manager().await;
     let options = SingleFlight::new().lock(PATIENT);
     let call =
         |value| locks.single_flight("room", &options, async move || Ok::<u32, Infallible>(value));
@@ -71,8 +71,8 @@ async fn parked_leader_gives_up_its_flight(fleet: Fleet) {
     assert_eq!(parked.await.expect("it shares the value"), 2);
 }
 
-async fn set_that_misses_its_turn_is_stalled(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn set_that_misses_its_turn_is_stalled(store: TestStore) {
+    let locks = store.manager().await;
     let options = PATIENT.timeout(ms(50));
 
     let error = slowly(ms(3000), locks.acquire_all(["room", "seat"], &options))
@@ -82,8 +82,8 @@ async fn set_that_misses_its_turn_is_stalled(fleet: Fleet) {
     assert_eq!(source.kind(), BackendErrorKind::Stalled, "{error}");
 }
 
-async fn second_leader_gets_value_without_lock(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn second_leader_gets_value_without_lock(store: TestStore) {
+    let locks = store.manager().await;
     let options = SingleFlight::new().lock(PATIENT);
     let call = || {
         locks.single_flight("room", &options, async || {
@@ -98,7 +98,7 @@ async fn second_leader_gets_value_without_lock(fleet: Fleet) {
     sleep(HEAD_START + ms(15)).await;
     assert!(poll_once(first.as_mut()).await.is_none());
 
-    let elsewhere = fleet.manager().await;
+    let elsewhere = store.manager().await;
     let (first, second, _next_holder) =
         tokio::join!(biased; first, call(), elsewhere.acquire("room", &PATIENT));
 

@@ -13,8 +13,8 @@ use test_support::{Data, Proxy, RedisServer, eventually, quorum_url};
 use tokio::{task::JoinSet, time::sleep};
 
 use crate::common::{
-    fleet::{ONCE, PATIENT, release},
     simulated::{ms, simulated},
+    store::{ONCE, PATIENT, release},
 };
 
 simulated! {

@@ -12,8 +12,8 @@ use tokio::{
 
 use self::Kind::{Fair, Permit, Reader, Unfenced, Writer};
 use crate::common::{
-    fleet::{PATIENT, release},
     simulated::{ms, simulated},
+    store::{PATIENT, release},
     waiters::{listed, wait_until_clean, wait_until_listed},
 };
 

@@ -18,8 +18,8 @@ use test_support::{Direction, Fault, Proxy, RedisServer, wait_until};
 use tokio::{task::JoinSet, time::sleep};
 
 use crate::common::{
-    fleet::{PATIENT, url_of},
     simulated::ms,
+    store::{PATIENT, url_of},
 };
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

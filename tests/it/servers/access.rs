@@ -8,7 +8,7 @@ use test_support::{Data, LONG_LEASE, Proxy, RedisServer, Verdict, wait_until};
 use tokio::time::Instant;
 
 use crate::common::{
-    chain::assert_no_repeated_message, fleet::ONCE, log::Log, simulated::simulated,
+    chain::assert_no_repeated_message, log::Log, simulated::simulated, store::ONCE,
 };
 
 simulated! {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use cache_lock::{LockGuard, LockManager, LockManagerBuilder, LockOptions, ReleaseOutcome};
 use test_support::{Cluster, RedisBuilder, RedisServer, wait_until};
 
-use crate::common::fleet::{PATIENT, guarded, records};
+use crate::common::store::{PATIENT, guarded, records, release};
 
 /// A lease that is lost within the test unless it is renewed.
 const RENEWED: LockOptions = PATIENT.expire(Duration::from_secs(3));
@@ -44,10 +44,6 @@ fn unhurried() -> LockManagerBuilder {
 
 async fn hold(locks: &LockManager, key: &str, options: &LockOptions) -> LockGuard {
     guarded(locks.acquire(key, options)).await.unwrap_or_else(|error| panic!("{error}"))
-}
-
-async fn release(guard: LockGuard) {
-    assert_eq!(guard.release().await.expect("the node replies"), ReleaseOutcome::Released);
 }
 
 /// Releases the only lock of a shard, and waits until a failover to this replica cannot bring it

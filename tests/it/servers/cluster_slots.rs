@@ -5,7 +5,7 @@ use std::time::Duration;
 use cache_lock::{BackendErrorKind, LockError, LockKey, LockManager};
 use test_support::RedisServer;
 
-use crate::common::fleet::ONCE;
+use crate::common::store::ONCE;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lock_and_fence_share_slot() {

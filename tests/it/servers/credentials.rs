@@ -13,13 +13,13 @@ use test_support::{Proxy, RedisServer, Verdict, eventually};
 use tokio::time::{Instant, sleep};
 
 use crate::common::{
-    fleet::{PATIENT, release},
     simulated::{ms, simulated},
+    store::{PATIENT, release},
 };
 
 simulated! {
     alone:
-        rotating_password_costs_no_lock,
+        locks_survive_password_rotation,
         open_connections_get_new_credentials,
         subscribed_connection_that_refuses_new_credentials_is_replaced,
         provider_that_gives_nothing_is_named_in_error;
@@ -29,7 +29,7 @@ const EVERYTHING: &str = "~* &* +@all";
 
 /// The password is repeatedly changed and all connections are cut. Each caller gets its lock, and
 /// each holder keeps it.
-async fn rotating_password_costs_no_lock() {
+async fn locks_survive_password_rotation() {
     const ROTATIONS: usize = 20;
     let server = Arc::new(RedisServer::builder().user("app", "0", EVERYTHING).start());
     let password = Arc::new(Mutex::new("0".to_owned()));

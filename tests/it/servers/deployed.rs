@@ -7,7 +7,7 @@ use cache_lock::{LockKey, LockManager, LostReason};
 use futures_util::future::try_join_all;
 use test_support::{Data, Process, RedisServer, Reply, TempDir, free_port, wait_until};
 
-use crate::common::fleet::{PATIENT, guarded};
+use crate::common::store::{PATIENT, guarded};
 
 const HAPROXY: &str = include_str!("../../../docs/operations/haproxy.cfg");
 const TWEMPROXY: &str = include_str!("../../../docs/operations/twemproxy.yml");

@@ -8,7 +8,7 @@ use std::{env, fs, process::Command};
 use cache_lock::{LockError, LockManager, ReleaseOutcome};
 use test_support::{RedisServer, TempDir, unshare};
 
-use crate::common::fleet::{ONCE, PATIENT, guarded};
+use crate::common::store::{ONCE, PATIENT, guarded};
 
 /// Runs a program whose name lookups use only the files in a given directory.
 const APART: &str = "mount --bind \"$0/hosts\" /etc/hosts \

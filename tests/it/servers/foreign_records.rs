@@ -5,8 +5,8 @@ use cache_lock::{BackendErrorKind, LockError, LockManager, LostReason, ReleaseOu
 use test_support::{LONG_LEASE, RedisServer};
 
 use crate::common::{
-    fleet::ONCE,
     simulated::{ms, simulated},
+    store::ONCE,
 };
 
 simulated! {

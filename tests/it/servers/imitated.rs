@@ -4,9 +4,9 @@ use cache_lock::{BackendErrorKind, LockError, LockManager, LostReason, ReleaseOu
 use test_support::{Proxy, RedisServer, Verdict, eventually};
 
 use crate::common::{
-    fleet::{PATIENT, guarded, release},
     log::Log,
     simulated::simulated,
+    store::{PATIENT, guarded, release},
     waiters::{wait_until_clean, wait_until_listed},
 };
 

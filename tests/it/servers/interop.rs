@@ -11,8 +11,8 @@ use std::{
 use cache_lock::{LockGuard, LockManager, ReleaseOutcome};
 use test_support::{LONG_LEASE, RedisServer, leave_out, wait_until};
 
-use crate::common::fleet::{ONCE, PATIENT};
 use crate::common::monitor::Monitor;
+use crate::common::store::{ONCE, PATIENT};
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/servers/interop/redis_py.py");
 /// How redlock libraries release, in all languages.

@@ -7,13 +7,13 @@ use test_support::eventually;
 use tokio::time::Instant;
 
 use crate::common::{
-    fleet::{PATIENT, guarded, release},
     simulated::{ms, simulated},
+    store::{PATIENT, guarded, release},
 };
 
 simulated! {
     alone:
-        store_that_fails_costs_callers_their_timeouts,
+        callers_time_out_while_store_is_down,
         holder_loses_lease_in_long_failure;
 }
 
@@ -23,7 +23,7 @@ fn managers(store: &MemoryStore) -> [LockManager; 2] {
     [(); 2].map(|()| LockManager::builder().in_memory(store.clone()).expect("valid"))
 }
 
-async fn store_that_fails_costs_callers_their_timeouts() {
+async fn callers_time_out_while_store_is_down() {
     let store = MemoryStore::new();
     let [here, there] = managers(&store);
     let held = here.acquire("held", &PATIENT).await.expect("free");

@@ -5,8 +5,8 @@ use std::{error::Error, time::Duration};
 use cache_lock::{LockError, LockKey, LockManager};
 use test_support::{Data, RedisServer};
 
-use crate::common::fleet::ONCE;
 use crate::common::log::{Log, Record};
+use crate::common::store::ONCE;
 
 /// A password and its URL encoding. No part of either may appear anywhere.
 const PASSWORD: &str = "hunter2/Tr0ub4dor";

@@ -8,12 +8,12 @@ use cache_lock::{
 use test_support::{Fault, Proxy, RedisServer, ReplicatedRedis, wait_until};
 
 use crate::common::{
-    fleet::{guarded, release},
+    store::{guarded, release, release_best_effort},
     waiters::wait_until_listed,
 };
 
 /// Longer than a failover takes on a busy machine: no lease runs out, and no wait ends.
-const LONG: LockOptions =
+const OUTLASTS_FAILOVER: LockOptions =
     LockOptions::new().expire(Duration::from_secs(600)).timeout(Duration::from_secs(300));
 
 /// How a primary is replaced.
@@ -53,8 +53,8 @@ fn wait_until_replicated(redis: &ReplicatedRedis, key: &str) {
 async fn locks_move(failover: Failover) {
     let redis = ReplicatedRedis::start();
     let (locks, other) = (connect(&redis).await, connect(&redis).await);
-    let guard = locks.acquire("room", &LONG).await.expect("it is free");
-    let waiter = tokio::spawn(async move { other.acquire("room", &LONG).await });
+    let guard = locks.acquire("room", &OUTLASTS_FAILOVER).await.expect("it is free");
+    let waiter = tokio::spawn(async move { other.acquire("room", &OUTLASTS_FAILOVER).await });
     wait_until_listed(redis.primary(), 1).await;
     wait_until_replicated(&redis, "room");
     wait_until_replicated(&redis, "room:{room}:waiting");
@@ -63,11 +63,15 @@ async fn locks_move(failover: Failover) {
     let primary = redis.primary();
     // The old primary grants locks until the manager has learnt of the failover.
     while primary.cli(&["EXISTS", "door:{door}:fence"]) == "0" {
-        release(locks.acquire("door", &LONG).await.expect("a primary takes it")).await;
+        release_best_effort(
+            locks.acquire("door", &OUTLASTS_FAILOVER).await.expect("a primary takes it"),
+        )
+        .await;
     }
     for number in 0..20 {
         let key = format!("hall:{number}");
-        let hall = locks.acquire(&*key, &LONG).await.expect("the new primary takes it");
+        let hall =
+            locks.acquire(&*key, &OUTLASTS_FAILOVER).await.expect("the new primary takes it");
         assert_eq!(primary.cli(&["EXISTS", &key]), "1", "it lies on the new primary");
         release(hall).await;
     }
@@ -109,28 +113,28 @@ async fn lock_counts_once_replicas_have_it() {
     let (both, one) = (with(2).await, with(1).await);
     for number in 0..20 {
         let key = format!("room:{number}");
-        let guard = both.acquire(&*key, &LONG).await.expect("it is free");
+        let guard = both.acquire(&*key, &OUTLASTS_FAILOVER).await.expect("it is free");
         let has_it = |server: &RedisServer| server.cli(&["EXISTS", &key]) == "1";
         assert!(redis.servers().iter().all(has_it), "each server has the lock by now");
         guard.extend(Duration::from_secs(600)).await.expect("the replicas have it");
         release(guard).await;
     }
 
-    let held = both.acquire("held", &LONG).await.expect("it is free");
+    let held = both.acquire("held", &OUTLASTS_FAILOVER).await.expect("it is free");
     let primary = redis.primary().port();
     let replica = redis.servers().iter().find(|server| server.port() != primary);
     let replica = replica.expect("there are two");
     replica.stop();
-    let options = LONG.timeout(Duration::from_millis(100));
+    let options = OUTLASTS_FAILOVER.timeout(Duration::from_millis(100));
     let error = guarded(both.acquire("hall", &options)).await.expect_err("one has it at most");
     assert!(error.is_retryable() && error.to_string().contains("of 2 replicas"), "{error}");
     // The record already lasts longer than this, but the replicas must still confirm it.
     let extended = held.extend(Duration::from_secs(1)).await;
     assert!(extended.is_err_and(|error| error.is_retryable()), "one has it at most");
     wait_until("the lock is given back", || redis.primary().cli(&["EXISTS", "hall"]) == "0");
-    release(one.acquire("hall", &LONG).await.expect("one replica responds")).await;
+    release(one.acquire("hall", &OUTLASTS_FAILOVER).await.expect("one replica responds")).await;
     replica.cont();
-    release(both.acquire("hall", &LONG).await.expect("both respond again")).await;
+    release(both.acquire("hall", &OUTLASTS_FAILOVER).await.expect("both respond again")).await;
 }
 
 /// The runtime of a caller may be blocked while its lock is being confirmed: other locks are
@@ -140,13 +144,13 @@ async fn blocked_caller_holds_up_no_confirmation() {
     let redis = ReplicatedRedis::start();
     let builder = LockManager::builder().replicas(1);
     let locks = builder.connect(&redis.url()).await.expect("the sentinels name the primary");
-    let held = locks.acquire("held", &LONG.expire(Duration::from_secs(4))).await;
+    let held = locks.acquire("held", &OUTLASTS_FAILOVER.expire(Duration::from_secs(4))).await;
     let held = held.expect("it is free");
     let primary = redis.primary();
     let replicas = redis.servers().iter().filter(|server| server.port() != primary.port());
     let replicas: Vec<_> = replicas.collect();
     replicas.iter().for_each(|replica| replica.stop());
-    let mut acquiring = std::pin::pin!(locks.acquire("room", &LONG));
+    let mut acquiring = std::pin::pin!(locks.acquire("room", &OUTLASTS_FAILOVER));
     while primary.cli(&["EXISTS", "room"]) == "0" {
         let polled = tokio::time::timeout(Duration::from_millis(5), acquiring.as_mut()).await;
         assert!(polled.is_err(), "no replica has it");
@@ -163,7 +167,7 @@ async fn connect_outwaits_failover() {
     redis.primary().kill();
     let builder = LockManager::builder().connect_timeout(Duration::from_secs(60));
     let locks = guarded(builder.connect(&redis.url())).await.expect("there is a primary again");
-    release(locks.acquire("room", &LONG).await.expect("it is free")).await;
+    release(locks.acquire("room", &OUTLASTS_FAILOVER).await.expect("it is free")).await;
 }
 
 /// A sentinel that has missed a failover, two that have not, and an old primary that still takes
@@ -196,7 +200,7 @@ impl SplitService {
     }
 
     async fn assert_locks_on_new_primary(&self, locks: &LockManager) {
-        let guard = locks.acquire("room", &LONG).await.expect("it is free");
+        let guard = locks.acquire("room", &OUTLASTS_FAILOVER).await.expect("it is free");
         let has_it = [&self.old, &self.new].map(|server| server.cli(&["EXISTS", "room"]));
         assert_eq!(has_it, ["0", "1"]);
         release(guard).await;
@@ -242,7 +246,7 @@ async fn new_process_does_not_wait_for_sentinels_that_refuse_connections() {
     service.sentinels[..2].iter().for_each(RedisServer::kill);
     let url = SplitService::url(service.sentinels.each_ref().map(RedisServer::port));
     let locks = SplitService::builder().connect_lazy(&url).expect("the URL is valid");
-    let options = LONG.timeout(Duration::from_secs(10));
+    let options = OUTLASTS_FAILOVER.timeout(Duration::from_secs(10));
     release(locks.acquire("room", &options).await.expect("one sentinel is there")).await;
 }
 
@@ -252,7 +256,7 @@ async fn new_process_connects_while_most_sentinels_are_unreachable() {
     redis.sentinels()[0].stop();
     redis.sentinels()[1].kill();
     let locks = guarded(connect(&redis)).await;
-    release(locks.acquire("room", &LONG).await.expect("it is free")).await;
+    release(locks.acquire("room", &OUTLASTS_FAILOVER).await.expect("it is free")).await;
 }
 
 fn kind(result: Result<LockManager, LockError>) -> (BackendErrorKind, String) {
@@ -274,7 +278,7 @@ async fn error_explains_why_sentinels_name_no_primary() {
 
     let url = format!("{url}&sentinelPassword=word");
     let locks = LockManager::connect(&url).await.expect("the sentinel lets it in");
-    let guard = locks.acquire("room", &LONG).await.expect("it is free");
+    let guard = locks.acquire("room", &OUTLASTS_FAILOVER).await.expect("it is free");
     assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::Released));
 
     let (unknown, message) = kind(LockManager::connect(&url.replace("=main", "=mian")).await);
@@ -286,7 +290,7 @@ async fn error_explains_why_sentinels_name_no_primary() {
     assert_eq!(unreachable, BackendErrorKind::Unreachable, "{message}");
     assert!(message.contains("sentinel"), "{message}");
     // A connected manager needs no sentinel.
-    release(locks.acquire("room", &LONG).await.expect("the primary is there")).await;
+    release(locks.acquire("room", &OUTLASTS_FAILOVER).await.expect("the primary is there")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -296,7 +300,7 @@ async fn live_majority_outvotes_a_remembered_primary_that_is_gone() {
     redis.fail_over();
     redis.wait_until_whole();
     let locks = connect(&redis).await;
-    release(locks.acquire("room", &LONG).await.expect("it is free")).await;
+    release(locks.acquire("room", &OUTLASTS_FAILOVER).await.expect("it is free")).await;
     let (down, others) = redis.sentinels().split_first().expect("there are three");
     down.kill();
     let new = RedisServer::start();
@@ -306,7 +310,7 @@ async fn live_majority_outvotes_a_remembered_primary_that_is_gone() {
     }
     redis.servers().iter().for_each(RedisServer::kill);
     // The manager remembers a sentinel's report for longer than this.
-    let options = LONG.timeout(Duration::from_secs(40));
+    let options = OUTLASTS_FAILOVER.timeout(Duration::from_secs(40));
     let _guard = locks.acquire("room", &options).await.expect("the new primary is found");
     assert_eq!(new.cli(&["EXISTS", "room"]), "1");
 }

@@ -6,9 +6,9 @@ use cache_lock::{LockKey, LockManager, ReleaseOutcome};
 use test_support::{Proxy, RedisServer, Verdict, eventually, wait_until};
 
 use crate::common::{
-    fleet::{PATIENT, guarded, records},
     monitor::Monitor,
     simulated::simulated,
+    store::{PATIENT, guarded, records},
 };
 
 simulated! {

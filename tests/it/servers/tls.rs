@@ -6,7 +6,7 @@ use cache_lock::{BackendErrorKind, LockError, LockManager, TlsConfig};
 use test_support::RedisServer;
 
 use crate::common::chain::assert_no_repeated_message;
-use crate::common::fleet::ONCE;
+use crate::common::store::ONCE;
 
 fn read(path: impl AsRef<Path>) -> Vec<u8> {
     fs::read(path).expect("it was generated")

@@ -4,8 +4,8 @@ use cache_lock::{BackendErrorKind, LockError, LockManager};
 use test_support::{Proxy, RedisServer};
 
 use crate::common::{
-    fleet::{PATIENT, release},
     log::Log,
+    store::{PATIENT, release},
 };
 
 /// Returns the message with which a URL is refused.

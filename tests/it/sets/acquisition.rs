@@ -18,10 +18,10 @@ use test_support::{eventually, simulation::ROUND_TRIP, wait_until};
 use tokio::time::{Instant, sleep};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, on_each_store, release},
     monitor::Monitor,
     poll::poll_once,
     simulated::{ms, simulated},
+    store::{PATIENT, TestStore, on_each_store, release},
     waiters::{listed, wait_until_idle, wait_until_listed},
 };
 
@@ -51,12 +51,12 @@ fn account(id: usize) -> LockKey {
 
 /// Each pair of accounts is locked in both orders, by callers of two processes. No two sections
 /// have a lock in common.
-async fn callers_with_opposite_orders_take_turns(fleet: Fleet) {
+async fn callers_with_opposite_orders_take_turns(store: TestStore) {
     const ACCOUNTS: usize = 5;
     let held: Arc<[AtomicU32; ACCOUNTS]> = Arc::default();
     let mut callers = Vec::new();
     for manager in 0..2 {
-        let locks = fleet.manager().await;
+        let locks = store.manager().await;
         for caller in 0..20 {
             let (locks, held) = (locks.clone(), Arc::clone(&held));
             callers.push(tokio::spawn(async move {
@@ -84,9 +84,9 @@ async fn callers_with_opposite_orders_take_turns(fleet: Fleet) {
     }
 }
 
-async fn set_with_taken_lock_leaves_others_free(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn set_with_taken_lock_leaves_others_free(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
 
     for locks in [&here, &there] {
         let taken = there.acquire(account(2), &PATIENT).await.expect("free");
@@ -104,13 +104,13 @@ async fn set_with_taken_lock_leaves_others_free(fleet: Fleet) {
         assert_eq!(all.len(), 3);
 
         all.release().await.expect("no failure");
-        assert_eq!(fleet.records(), 0);
+        assert_eq!(store.records(), 0);
     }
 }
 
-async fn set_that_is_dropped_while_it_waits_leaves_others_free(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn set_that_is_dropped_while_it_waits_leaves_others_free(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let taken = there.acquire(account(2), &PATIENT).await.expect("free");
     let waits = here.acquire_all([1, 2, 3].map(account), &PATIENT);
     let waits = tokio::time::timeout(ms(100), waits).await;
@@ -123,9 +123,9 @@ async fn set_that_is_dropped_while_it_waits_leaves_others_free(fleet: Fleet) {
 }
 
 /// No section ran, so there is no reason to keep any lock.
-async fn set_that_fails_keeps_no_lock(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn set_that_fails_keeps_no_lock(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let taken = there.acquire(account(2), &PATIENT).await.expect("free");
     let hour = PATIENT.hold_at_least(Duration::from_secs(3600));
     let soon = hour.timeout(ms(50));
@@ -143,9 +143,9 @@ async fn set_that_fails_keeps_no_lock(fleet: Fleet) {
     }
 }
 
-async fn set_that_loses_lock_while_it_waits_restarts(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn set_that_loses_lock_while_it_waits_restarts(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let taken = there.acquire(account(2), &PATIENT).await.expect("free");
     let waits = tokio::spawn({
         let here = here.clone();
@@ -168,8 +168,8 @@ async fn set_that_loses_lock_while_it_waits_restarts(fleet: Fleet) {
     assert_eq!(set.len(), 2);
 }
 
-async fn set_is_lost_with_one_of_its_locks(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn set_is_lost_with_one_of_its_locks(store: TestStore) {
+    let locks = store.manager().await;
     let watched = PATIENT.expire(ms(600));
     let set = locks.acquire_all([1, 2].map(account), &watched).await.expect("free");
     let [first, second] = &set[..] else { panic!("{set:?}") };
@@ -186,8 +186,8 @@ async fn set_is_lost_with_one_of_its_locks(fleet: Fleet) {
     assert_eq!(set.release().await.expect("no failure"), ReleaseOutcome::AlreadyExpired);
 }
 
-async fn sets_have_limits(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn sets_have_limits(store: TestStore) {
+    let locks = store.manager().await;
     let of = async |count| locks.acquire_all((0..count).map(account), &PATIENT).await;
     assert!(matches!(of(0).await, Err(LockError::InvalidSet { locks: 0, .. })));
     assert!(matches!(of(1001).await, Err(LockError::InvalidSet { locks: 1001, .. })));
@@ -200,9 +200,9 @@ async fn sets_have_limits(fleet: Fleet) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn free_locks_cost_one_request() {
-    let fleet = Fleet::redis();
-    let locks = fleet.manager().await;
-    let server = fleet.server().expect("it is one");
+    let store = TestStore::redis();
+    let locks = store.manager().await;
+    let server = store.server().expect("it is one");
     // Load the scripts.
     let all = async || locks.acquire_all((0..8).map(account), &PATIENT).await.expect("free");
     all().await.release().await.expect("no failure");
@@ -219,9 +219,9 @@ async fn free_locks_cost_one_request() {
 /// One key holds a record that is not a lock. The locks before it are released.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_with_foreign_record_leaves_others_free() {
-    let fleet = Fleet::redis();
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
-    fleet.server().expect("it is one").cli(&["RPUSH", "account:2", "no lock"]);
+    let store = TestStore::redis();
+    let (here, there) = (store.manager().await, store.manager().await);
+    store.server().expect("it is one").cli(&["RPUSH", "account:2", "no lock"]);
     for _ in 0..2 {
         let error = here.acquire_all([1, 2, 3].map(account), &PATIENT).await.expect_err("no lock");
         assert!(!error.is_contended() && error.key() == Some(&account(2)), "{error}");
@@ -234,8 +234,8 @@ async fn set_with_foreign_record_leaves_others_free() {
 
 /// The locks are granted to a caller that is polled only after the shutdown has begun.
 async fn set_that_is_granted_during_shutdown_is_given_back() {
-    let fleet = Fleet::redis();
-    let locks = fleet.manager().await;
+    let store = TestStore::redis();
+    let locks = store.manager().await;
     let brief = PATIENT.timeout(Duration::from_secs(5));
     let mut set = Box::pin(locks.acquire_all([1, 2].map(account), &brief));
     assert!(poll_once(set.as_mut()).await.is_none());
@@ -250,13 +250,13 @@ async fn set_that_is_granted_during_shutdown_is_given_back() {
     assert!(matches!(error, LockError::ShutDown), "{error}");
 
     shutdown.await;
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 /// Each call gets its locks immediately, and the thread still runs other tasks.
 #[tokio::test]
 async fn calls_that_need_not_wait_leave_other_tasks_their_turns() {
-    let locks = Fleet::memory().manager().await;
+    let locks = TestStore::memory().manager().await;
     let other = tokio::spawn(async {});
     for _ in 0..10_000 {
         if other.is_finished() {
@@ -270,12 +270,12 @@ async fn calls_that_need_not_wait_leave_other_tasks_their_turns() {
 /// The body runs under every lock of the set.
 #[tokio::test]
 async fn body_of_set_ends_with_one_of_its_locks() {
-    let fleet = Fleet::memory();
-    let Fleet::Memory(store) = &fleet else { unreachable!("it is in memory") };
-    let locks = fleet.manager().await;
-    let error = locks.scope(lose_one(store.clone())).await.expect_err("a lock is lost");
+    let store = TestStore::memory();
+    let TestStore::Memory(memory) = &store else { unreachable!("it is in memory") };
+    let locks = store.manager().await;
+    let error = locks.scope(lose_one(memory.clone())).await.expect_err("a lock is lost");
     assert!(error.is_lost() && error.key() == Some(&account(1)), "{error}");
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 #[cache_lock(prefix = "account", keys = [1, 2, 3])]
@@ -306,8 +306,8 @@ async fn book(row: &str, number: u32) -> Result<(), LockError> {
 
 #[tokio::test]
 async fn tuples_name_the_same_locks_as_a_template() {
-    let fleet = Fleet::redis();
-    let keys = fleet.manager().await.scope(book_all(&[("3", 7), ("a:b", 1)])).await;
+    let store = TestStore::redis();
+    let keys = store.manager().await.scope(book_all(&[("3", 7), ("a:b", 1)])).await;
     assert_eq!(keys.expect("free"), ["seat:3:7", "seat:a%3Ab:1"]);
 }
 
@@ -315,7 +315,7 @@ async fn tuples_name_the_same_locks_as_a_template() {
 #[tokio::test]
 async fn body_of_set_is_not_polled_after_end() {
     const LEASE: LockOptions = PATIENT.expire(Duration::from_secs(2)).renew(false);
-    let locks = Fleet::memory().manager().await;
+    let locks = TestStore::memory().manager().await;
     assert!(locks.scope(outlive(LEASE)).await.expect_err("the leases have expired").is_lost());
 }
 
@@ -336,10 +336,10 @@ async fn outlive(options: LockOptions) -> Result<(), LockError> {
 
 /// The set does not read the waiting list, so the waiter's timer has to mark its record.
 async fn waiter_of_free_lock_follows_set_that_took_it() {
-    let fleet = Fleet::redis();
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
-    let server = fleet.server().expect("it is on Redis");
+    let store = TestStore::redis();
+    let here = store.manager().await;
+    let there = store.manager().await;
+    let server = store.server().expect("it is on Redis");
     server.cli(&["SET", "room", "cl2:elsewhere.1.2:3", "EX", "3600"]);
     let waits = tokio::spawn(async move {
         release(there.acquire("room", &PATIENT).await.expect("it gets its turn")).await;
@@ -348,6 +348,7 @@ async fn waiter_of_free_lock_follows_set_that_took_it() {
 
     server.cli(&["DEL", "room"]);
     let set = here.acquire_all(["other", "room"], &PATIENT).await.expect("both are free");
+    assert!(!waits.is_finished(), "the set acquires the lock before the waiter retries");
 
     // A waiter retries after a second, plus up to a sixteenth of jitter.
     sleep(ms(1000) * 17 / 16 + ROUND_TRIP).await;
@@ -357,16 +358,16 @@ async fn waiter_of_free_lock_follows_set_that_took_it() {
     assert_eq!(listed(server), [""; 0], "the release grants the lock");
 
     waits.await.expect("no panic");
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 /// The first release finds a mark that its manager did not know of. From then on the manager
 /// receives demands.
 async fn release_of_demanded_set_costs_one_request() {
-    let fleet = Fleet::redis();
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
-    let server = fleet.server().expect("it is on Redis");
+    let store = TestStore::redis();
+    let here = store.manager().await;
+    let there = store.manager().await;
+    let server = store.server().expect("it is on Redis");
 
     for round in 0..4 {
         let set = here.acquire_all(["other", "room"], &PATIENT).await.expect("both are free");
@@ -391,22 +392,22 @@ async fn release_of_demanded_set_costs_one_request() {
     }
 }
 
-async fn late_release_of_set_leaves_next_holder_alone(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn late_release_of_set_leaves_next_holder_alone(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let set = here.acquire_all(["job", "other"], &PATIENT).await.expect("both are free");
     there.force_release("job").await.expect("the store replies").expect("it was held");
     let next = there.acquire("job", &PATIENT).await.expect("it is free");
     assert_eq!(set.release().await.expect("no failure"), ReleaseOutcome::AlreadyExpired);
     assert!(here.try_acquire("job", &PATIENT).await.expect("no failure").is_none());
     assert_eq!(next.release().await.expect("no failure"), ReleaseOutcome::Released);
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 /// One fence is ahead of the server's clock, so the locks cannot share a fencing token.
 #[tokio::test]
 async fn each_lock_of_set_gets_token_above_its_fence() {
-    let fleet = Fleet::redis();
-    let (locks, server) = (fleet.manager().await, fleet.server().expect("it is on Redis"));
+    let store = TestStore::redis();
+    let (locks, server) = (store.manager().await, store.server().expect("it is on Redis"));
     let all = async || locks.acquire_all([1, 2, 3].map(account), &PATIENT).await;
     let now = all().await.expect("all are free")[0].token().as_i64();
     for ahead in [now + 3_600_000_000, 8_000_000_000_000_000] {
@@ -432,21 +433,21 @@ async fn each_lock_of_set_gets_token_above_its_fence() {
 /// it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_that_waited_releases_each_lock() {
-    let fleet = Fleet::redis();
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let store = TestStore::redis();
+    let (here, there) = (store.manager().await, store.manager().await);
     let taken = there.acquire(account(3), &PATIENT).await.expect("it is free");
     let waits = tokio::spawn(async move { here.acquire_all((1..=5).map(account), &PATIENT).await });
-    let server = fleet.server().expect("it is on Redis");
+    let server = store.server().expect("it is on Redis");
     wait_until("the set has the first locks", || server.cli(&["EXISTS", "account:2"]) == "1");
     release(taken).await;
     let set = waits.await.expect("no panic").expect("it gets its turn");
     assert_eq!(set.release().await.expect("no failure"), ReleaseOutcome::Released);
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 async fn set_of_fresh_manager_is_retained() {
-    let fleet = Fleet::redis();
-    let locks = fleet.manager().await;
+    let store = TestStore::redis();
+    let locks = store.manager().await;
     let options = PATIENT.retain(Duration::from_secs(1));
 
     // The inbox opens meanwhile.

@@ -10,8 +10,8 @@ use test_support::{RedisServer, eventually};
 use tokio::time::sleep;
 
 use crate::common::{
-    fleet::{Fleet, ONCE, PATIENT, release},
     simulated::{ms, simulated},
+    store::{ONCE, PATIENT, TestStore, release},
     waiters::{wait_until_clean, wait_until_idle},
 };
 
@@ -24,15 +24,15 @@ simulated! {
 }
 
 /// The attempt timeout.
-const LONG: Duration = Duration::from_secs(60);
+const LONG_ATTEMPT: Duration = Duration::from_secs(60);
 
 fn account(id: usize) -> LockKey {
     LockKey::new("account").part(id)
 }
 
-async fn unpolled_set_stops_no_other_caller(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn unpolled_set_stops_no_other_caller(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let taken = there.acquire(account(3), &PATIENT).await.expect("free");
     let mut unpolled = Box::pin(here.acquire_all([1, 2].map(account), &PATIENT));
     let is_ready = unpolled.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready();
@@ -53,9 +53,9 @@ async fn unpolled_set_stops_no_other_caller(fleet: Fleet) {
 /// The request is on the connection of a runtime whose only thread is blocked.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blocked_runtime_of_set_stops_no_other_caller() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     // The other callers must not have to wait for the attempt timeout.
-    let locks = fleet.build(LockManager::builder().attempt_timeout(LONG)).await;
+    let locks = store.build(LockManager::builder().attempt_timeout(LONG_ATTEMPT)).await;
     let (requested, was_requested) = std::sync::mpsc::channel();
     let (end, ended) = std::sync::mpsc::channel::<()>();
     let thread = std::thread::spawn({
@@ -74,11 +74,11 @@ async fn blocked_runtime_of_set_stops_no_other_caller() {
         }
     });
     was_requested.recv().expect("it sends a request");
-    let other = tokio::time::timeout(LONG / 2, locks.acquire(account(2), &PATIENT)).await;
+    let other = tokio::time::timeout(LONG_ATTEMPT / 2, locks.acquire(account(2), &PATIENT)).await;
     release(other.expect("it does not hang").expect("it gets its turn")).await;
     end.send(()).expect("it waits");
     thread.join().expect("no panic").expect("no failure");
-    wait_until_clean(fleet.server().expect("it is one")).await;
+    wait_until_clean(store.server().expect("it is one")).await;
     wait_until_idle(&locks).await;
 }
 
@@ -124,9 +124,9 @@ async fn set_that_fails_in_its_middle_releases_the_locks_before() {
 
 /// The set holds the earlier locks while it waits, and the later ones stay free.
 async fn large_set_waits_for_lock_in_its_middle() {
-    let fleet = Fleet::redis();
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+    let store = TestStore::redis();
+    let here = store.manager().await;
+    let there = store.manager().await;
     let taken = there.acquire(account(500), &PATIENT).await.expect("free");
     let waits = tokio::spawn({
         let here = here.clone();
@@ -141,7 +141,7 @@ async fn large_set_waits_for_lock_in_its_middle() {
     assert_eq!((set.len(), set.is_lost()), (1000, false));
 
     set.release().await.expect("no failure");
-    wait_until_clean(fleet.server().expect("it is one")).await;
+    wait_until_clean(store.server().expect("it is one")).await;
     wait_until_idle(&here).await;
 }
 
@@ -163,8 +163,8 @@ async fn set_needs_no_more_rights_than_one_lock() {
 /// The pass script is loaded and the release script is not, so the server executes the pass first.
 #[tokio::test]
 async fn release_of_set_that_next_caller_overtakes_is_in_time() {
-    let fleet = Fleet::redis();
-    let locks = fleet.manager().await;
+    let store = TestStore::redis();
+    let locks = store.manager().await;
     let first = locks.acquire("other", &PATIENT).await.expect("it is free");
     let (_, passed) = tokio::join!(biased; first.release(), locks.acquire("other", &PATIENT));
     release(passed.expect("it gets its turn")).await;
@@ -178,14 +178,14 @@ async fn release_of_set_that_next_caller_overtakes_is_in_time() {
 /// The first request finds a mark, and the caller does not send the second.
 #[tokio::test]
 async fn unpolled_release_of_set_frees_its_locks() {
-    let fleet = Fleet::redis();
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let store = TestStore::redis();
+    let (here, there) = (store.manager().await, store.manager().await);
     let long = PATIENT.expire(Duration::from_secs(3600));
     let both = async || here.acquire_all([1, 2].map(account), &long).await.expect("free");
     // Load the script.
     both().await.release().await.expect("no failure");
     let mut released = Box::pin(both().await.release());
-    let server = fleet.server().expect("it is one");
+    let server = store.server().expect("it is one");
     server.cli(&["APPEND", "account:2", "+"]);
     server.stop();
     assert!(released.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());

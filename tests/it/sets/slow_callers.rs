@@ -7,9 +7,9 @@ use test_support::{LONG_LEASE, RedisServer, eventually, simulation::ROUND_TRIP};
 use tokio::time::Instant;
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, release},
     poll::{poll_once, slowly},
     simulated::{ms, simulated},
+    store::{PATIENT, TestStore, release},
     timing::LONGEST_RETRY,
 };
 
@@ -42,9 +42,9 @@ async fn uncontended_set_of_a_slow_caller_takes_one_request() {
 
 /// Such a set loses its first turn. If it then gained one lock in each round, it would time out.
 async fn unrenewed_set_of_a_slow_caller_is_acquired() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let options = PATIENT.renew(false);
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
 
     let start = Instant::now();
     let set = slowly(DELAY, locks.acquire_all(accounts(), &options)).await;
@@ -53,9 +53,9 @@ async fn unrenewed_set_of_a_slow_caller_is_acquired() {
 }
 
 /// The manager has no inbox yet, so it misses the first demand.
-async fn parked_set_gives_way_to_another_manager(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn parked_set_gives_way_to_another_manager(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let options = PATIENT.timeout(LONG_LEASE);
     let mut parked = pin!(here.acquire_all(accounts(), &options));
     assert!(poll_once(parked.as_mut()).await.is_none());
@@ -70,9 +70,9 @@ async fn parked_set_gives_way_to_another_manager(fleet: Fleet) {
 }
 
 async fn parked_set_gives_way_to_a_demand_after_its_head_start() {
-    let fleet = Fleet::redis();
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+    let store = TestStore::redis();
+    let here = store.manager().await;
+    let there = store.manager().await;
 
     for locks in [&here, &there] {
         assert!(locks.receives_pushes().await.expect("the server runs"));

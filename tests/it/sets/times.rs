@@ -8,10 +8,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::ATTEMPT;
 use crate::common::{
-    fleet::{Fleet, ONCE, PATIENT, guarded, release},
     monitor::Monitor,
     poll::poll_once,
     simulated::{ms, simulated},
+    store::{ONCE, PATIENT, TestStore, guarded, release},
     waiters::{wait_until_clean, wait_until_idle},
 };
 
@@ -31,9 +31,9 @@ fn account(id: usize) -> LockKey {
 }
 
 /// Acquires two locks, and waits for the second. Also returns when the set was complete.
-async fn slow_set(fleet: &Fleet, options: &LockOptions) -> (LockSet, Instant) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn slow_set(store: &TestStore, options: &LockOptions) -> (LockSet, Instant) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let taken = there.acquire(account(2), &PATIENT).await.expect("free");
 
     let free_later = async {
@@ -54,36 +54,36 @@ fn drift(lease: Duration) -> Duration {
     lease / 100 + ms(2)
 }
 
-async fn hold_at_least_counts_from_completion(fleet: Fleet) {
+async fn hold_at_least_counts_from_completion(store: TestStore) {
     let time = ms(1500);
-    let (set, complete) = slow_set(&fleet, &PATIENT.hold_at_least(time)).await;
+    let (set, complete) = slow_set(&store, &PATIENT.hold_at_least(time)).await;
     set.release().await.expect("no failure");
 
     sleep_until(complete + time - COMPLETING).await;
-    assert_eq!(fleet.records(), 2);
+    assert_eq!(store.records(), 2);
 
     sleep_until(complete + time + ROUND_TRIP).await;
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 
-    release(fleet.manager().await.acquire(account(1), &ONCE).await.expect("free at last")).await;
+    release(store.manager().await.acquire(account(1), &ONCE).await.expect("free at last")).await;
 }
 
-async fn leases_are_extended_at_completion(fleet: Fleet) {
+async fn leases_are_extended_at_completion(store: TestStore) {
     let lease = Duration::from_secs(10);
-    let (set, complete) = slow_set(&fleet, &PATIENT.expire(lease).renew(false)).await;
-    let holder = fleet.manager().await.holder(account(1)).await.expect("no failure");
+    let (set, complete) = slow_set(&store, &PATIENT.expire(lease).renew(false)).await;
+    let holder = store.manager().await.holder(account(1)).await.expect("no failure");
     let in_store = holder.and_then(|holder| holder.remaining).expect("it is held");
     assert_eq!(complete.elapsed() + in_store, lease);
 
     // The extension is sent twice, since the server does not know its script yet.
-    let extending = if fleet.is_in_memory() { Duration::ZERO } else { 2 * ROUND_TRIP };
+    let extending = if store.is_in_memory() { Duration::ZERO } else { 2 * ROUND_TRIP };
     assert_eq!(complete.elapsed() + set[0].remaining(), lease - drift(lease) - extending);
 }
 
-async fn max_hold_counts_from_completion(fleet: Fleet) {
+async fn max_hold_counts_from_completion(store: TestStore) {
     let lease = Duration::from_secs(2);
     let most = Duration::from_secs(3);
-    let (set, complete) = slow_set(&fleet, &PATIENT.expire(lease).max_hold(most)).await;
+    let (set, complete) = slow_set(&store, &PATIENT.expire(lease).max_hold(most)).await;
     assert_eq!(set[0].lost().await, LostReason::MaxHold);
 
     let held = complete.elapsed();
@@ -94,14 +94,14 @@ async fn max_hold_counts_from_completion(fleet: Fleet) {
 /// dropped there.
 #[tokio::test]
 async fn set_that_is_cancelled_at_its_last_await_keeps_nothing() {
-    let fleet = Fleet::memory();
-    let (locks, once) = (fleet.manager().await, PATIENT.hold_at_least(Duration::from_secs(3600)));
+    let store = TestStore::memory();
+    let (locks, once) = (store.manager().await, PATIENT.hold_at_least(Duration::from_secs(3600)));
     for first in (0..).step_by(2) {
-        let records = fleet.records();
+        let records = store.records();
         let polled =
             poll_once(pin!(locks.acquire_all([first, first + 1].map(account), &once))).await;
         if polled.is_none() {
-            return assert_eq!(fleet.records(), records);
+            return assert_eq!(store.records(), records);
         }
     }
 }

@@ -15,8 +15,8 @@ use tokio::{
 };
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, on_each_store_but_quorum, release},
     simulated::{ms, simulated},
+    store::{PATIENT, SHORT, SHORT_LEASE, TestStore, on_each_store_but_quorum, release},
     timing::{first_script_call, round_trip, validity},
     waiters::wait_until_idle,
 };
@@ -65,8 +65,8 @@ async fn holders(locks: &LockManager) -> Option<(LockKind, usize)> {
 }
 
 /// Returns once the writer waits.
-async fn waiting_writer(fleet: &Fleet, observer: &LockManager) -> JoinHandle<()> {
-    let locks = fleet.manager().await;
+async fn waiting_writer(store: &TestStore, observer: &LockManager) -> JoinHandle<()> {
+    let locks = store.manager().await;
     let writer = tokio::spawn(async move {
         release(locks.acquire(KEY, &PATIENT).await.expect("the readers leave")).await;
     });
@@ -76,14 +76,14 @@ async fn waiting_writer(fleet: &Fleet, observer: &LockManager) -> JoinHandle<()>
     writer
 }
 
-async fn wait_until_empty(fleet: &Fleet) {
-    while fleet.records() > 0 {
+async fn wait_until_empty(store: &TestStore) {
+    while store.records() > 0 {
         sleep(TICK).await;
     }
 }
 
-async fn readers_overlap_and_exclude_a_writer(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn readers_overlap_and_exclude_a_writer(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let readers =
         [read(&here, &PATIENT).await, read(&here, &PATIENT).await, read(&there, &PATIENT).await];
     assert_eq!(holders(&here).await, Some((LockKind::Read, 2)), "one entry for each manager");
@@ -97,13 +97,13 @@ async fn readers_overlap_and_exclude_a_writer(fleet: Fleet) {
     assert_eq!(holders(&there).await, Some((LockKind::Exclusive, 1)));
     assert!(!can_read(&here).await && !can_read(&there).await);
     release(writer).await;
-    wait_until_empty(&fleet).await;
+    wait_until_empty(&store).await;
     wait_until_idle(&here).await;
 }
 
-async fn permits_stay_within_their_bound(fleet: Fleet) {
+async fn permits_stay_within_their_bound(store: TestStore) {
     let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-    let managers = [fleet.manager().await, fleet.manager().await, fleet.manager().await];
+    let managers = [store.manager().await, store.manager().await, store.manager().await];
     let mut callers = JoinSet::new();
     for locks in managers.clone().into_iter().cycle().take(90) {
         let (running, most) = (Arc::clone(&running), Arc::clone(&most));
@@ -120,16 +120,16 @@ async fn permits_stay_within_their_bound(fleet: Fleet) {
     }
     callers.join_all().await;
     assert_eq!(most.load(SeqCst), 4);
-    wait_until_empty(&fleet).await;
+    wait_until_empty(&store).await;
     for locks in &managers {
         wait_until_idle(locks).await;
     }
 }
 
 /// The guard of one permit is neither renewed nor dropped.
-async fn dead_share_ends_while_another_is_renewed(fleet: Fleet) {
-    let dead = fleet.manager().await;
-    let living = fleet.manager().await;
+async fn dead_share_ends_while_another_is_renewed(store: TestStore) {
+    let dead = store.manager().await;
+    let living = store.manager().await;
     let renewed = permit(&living, 2, &PATIENT.expire(Duration::from_secs(2))).await;
     let _dead = permit(&dead, 2, &SHORT_LEASE.expire(Duration::from_secs(1))).await;
 
@@ -141,9 +141,9 @@ async fn dead_share_ends_while_another_is_renewed(fleet: Fleet) {
     assert_eq!(holders(&living).await, Some((LockKind::Permit, 2)));
 }
 
-async fn short_lease_does_not_shorten_a_long_one(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn short_lease_does_not_shorten_a_long_one(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let long = read(&here, &PATIENT.renew(false)).await;
 
     for locks in [&here, &there] {
@@ -164,9 +164,9 @@ async fn short_lease_does_not_shorten_a_long_one(fleet: Fleet) {
     assert!(!can_write(&here).await && !long.is_lost());
 }
 
-async fn writer_gets_in_under_steady_readers(fleet: Fleet) {
+async fn writer_gets_in_under_steady_readers(store: TestStore) {
     let (running, is_stopped) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
-    let managers = [fleet.manager().await, fleet.manager().await];
+    let managers = [store.manager().await, store.manager().await];
     let mut readers = JoinSet::new();
     for (number, locks) in (0..8).zip(managers.iter().cycle().cloned()) {
         let (running, is_stopped) = (Arc::clone(&running), Arc::clone(&is_stopped));
@@ -179,7 +179,7 @@ async fn writer_gets_in_under_steady_readers(fleet: Fleet) {
             }
         });
     }
-    for writer in [&managers[0], &fleet.manager().await].repeat(3) {
+    for writer in [&managers[0], &store.manager().await].repeat(3) {
         while running.load(SeqCst) < 8 {
             sleep(TICK).await;
         }
@@ -192,8 +192,8 @@ async fn writer_gets_in_under_steady_readers(fleet: Fleet) {
     readers.join_all().await;
 }
 
-async fn waiting_readers_enter_together_after_a_writer(fleet: Fleet) {
-    let managers = [fleet.manager().await, fleet.manager().await, fleet.manager().await];
+async fn waiting_readers_enter_together_after_a_writer(store: TestStore) {
+    let managers = [store.manager().await, store.manager().await, store.manager().await];
     let writing = managers[0].acquire(KEY, &PATIENT).await.expect("it is free");
     let mut readers = JoinSet::new();
     for locks in managers.clone().into_iter().cycle().take(12) {
@@ -209,24 +209,24 @@ async fn waiting_readers_enter_together_after_a_writer(fleet: Fleet) {
     assert_eq!(readers.join_all().await.len(), 12);
 
     // The first reader claims its grant, and then the others claim theirs.
-    assert_eq!(start.elapsed(), first_script_call(&fleet) + 2 * round_trip(&fleet));
+    assert_eq!(start.elapsed(), first_script_call(&store) + 2 * round_trip(&store));
 }
 
-async fn cancelled_writer_lifts_its_bar(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn cancelled_writer_lifts_its_bar(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let _reading = read(&here, &PATIENT).await;
-    let writer = fleet.manager().await;
+    let writer = store.manager().await;
 
     let start = Instant::now();
     let error = writer.acquire(KEY, &BRIEF).await.expect_err("a reader stays");
-    assert_eq!(start.elapsed(), ms(150) + round_trip(&fleet));
+    assert_eq!(start.elapsed(), ms(150) + round_trip(&store));
     assert!(error.is_contended(), "{error}");
 
     wait_until_idle(&writer).await;
     assert!(can_read(&there).await);
 
-    let writer = waiting_writer(&fleet, &there).await;
+    let writer = waiting_writer(&store, &there).await;
     let error = here.acquire_read(KEY, &BRIEF).await.map(drop);
     assert!(error.is_err_and(|error| error.is_contended()), "local readers wait as well");
 
@@ -234,18 +234,18 @@ async fn cancelled_writer_lifts_its_bar(fleet: Fleet) {
     writer.abort();
     let _joined = read(&here, &PATIENT).await;
     // Behind a bar, readers repeat their extension every 100 ms.
-    assert!(start.elapsed() <= ms(100) + round_trip(&fleet), "{:?}", start.elapsed());
+    assert!(start.elapsed() <= ms(100) + round_trip(&store), "{:?}", start.elapsed());
 }
 
-async fn freed_permits_go_to_as_many_waiters(fleet: Fleet) {
-    let here = fleet.manager().await;
+async fn freed_permits_go_to_as_many_waiters(store: TestStore) {
+    let here = store.manager().await;
     let mut held = Vec::new();
     for _ in 0..4 {
         held.push(permit(&here, 4, &PATIENT).await);
     }
 
     let mut waiters = JoinSet::new();
-    for locks in [here.clone(), fleet.manager().await, fleet.manager().await] {
+    for locks in [here.clone(), store.manager().await, store.manager().await] {
         waiters.spawn(async move { permit(&locks, 4, &PATIENT).await });
     }
 
@@ -255,12 +255,12 @@ async fn freed_permits_go_to_as_many_waiters(fleet: Fleet) {
     let start = Instant::now();
     held.truncate(1);
     let _all = waiters.join_all().await;
-    assert_eq!(start.elapsed(), first_script_call(&fleet) + round_trip(&fleet));
+    assert_eq!(start.elapsed(), first_script_call(&store) + round_trip(&store));
     assert_eq!(holders(&here).await, Some((LockKind::Permit, 4)));
 }
 
-async fn callers_without_a_permit_time_out_as_contended(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn callers_without_a_permit_time_out_as_contended(store: TestStore) {
+    let locks = store.manager().await;
     let held = permit(&locks, 1, &PATIENT).await;
 
     let start = Instant::now();
@@ -275,19 +275,19 @@ async fn callers_without_a_permit_time_out_as_contended(fleet: Fleet) {
     assert_eq!(start.elapsed(), ms(150));
 
     drop(held);
-    wait_until_empty(&fleet).await;
+    wait_until_empty(&store).await;
     wait_until_idle(&locks).await;
 }
 
-async fn forced_release_ends_all_shares(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn forced_release_ends_all_shares(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let readers = [read(&here, &PATIENT).await, read(&here, &PATIENT).await];
     let late = read(&there, &PATIENT).await;
 
     assert!(there.force_release(KEY).await.expect("the store responds").is_some());
 
-    let _other = read(&fleet.manager().await, &PATIENT).await;
+    let _other = read(&store.manager().await, &PATIENT).await;
     // A late renewal does not take the share again, and its result reaches all readers of the
     // manager.
     let error = readers[0].extend(Duration::from_secs(60)).await.expect_err("the share is gone");
@@ -300,8 +300,8 @@ async fn forced_release_ends_all_shares(fleet: Fleet) {
     assert!(late.is_lost() && !new.is_lost());
 }
 
-async fn shutdown_ends_shares_and_waits(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn shutdown_ends_shares_and_waits(store: TestStore) {
+    let locks = store.manager().await;
     let held = permit(&locks, 1, &PATIENT).await;
     let mut waiters = JoinSet::new();
     for locks in vec![locks.clone(); 3] {
@@ -313,16 +313,16 @@ async fn shutdown_ends_shares_and_waits(fleet: Fleet) {
     let start = Instant::now();
     let holder = async { assert_eq!({ held }.lost().await, LostReason::ShutDown) };
     tokio::join!(locks.shutdown(), holder);
-    assert_eq!(start.elapsed(), first_script_call(&fleet));
+    assert_eq!(start.elapsed(), first_script_call(&store));
     assert!(
         waiters.join_all().await.iter().all(|waiter| matches!(waiter, Err(LockError::ShutDown)))
     );
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
-async fn invalid_options_are_refused(fleet: Fleet) {
+async fn invalid_options_are_refused(store: TestStore) {
     let kept = LockOptions::new().hold_at_least(Duration::from_secs(60));
-    let locks = fleet.build(LockManager::builder().options_for("doc", kept)).await;
+    let locks = store.build(LockManager::builder().options_for("doc", kept)).await;
     for permits in [0, 1001, usize::MAX] {
         let error =
             locks.acquire_permit(KEY, permits, &PATIENT).await.expect_err("it is out of range");

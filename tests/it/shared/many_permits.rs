@@ -7,9 +7,9 @@ use futures_util::future::{join_all, try_join_all};
 use test_support::{Cluster, LONG_LEASE, RedisServer};
 
 use crate::common::{
-    fleet::{PATIENT, guarded},
     poll::poll_once,
     simulated::simulated,
+    store::{PATIENT, guarded},
     waiters::assert_released,
 };
 

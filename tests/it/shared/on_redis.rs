@@ -14,8 +14,8 @@ use tokio::{
 
 use crate::common::{
     child,
-    fleet::{PATIENT, guarded, release},
     simulated::{ms, simulated},
+    store::{PATIENT, guarded, release},
     waiters::{assert_released, wait_until_clean, wait_until_listed},
 };
 

@@ -18,8 +18,8 @@ use tokio::{
 };
 
 use crate::common::{
-    fleet::{Fleet, ONCE, PATIENT, guarded, on_each_store_but_quorum},
     simulated::{ms, simulated},
+    store::{ONCE, PATIENT, TestStore, guarded, on_each_store_but_quorum},
     timing::{HEAD_START, round_trip, validity},
     waiters::{assert_released, listed, wait_until_idle, wait_until_listed},
 };
@@ -40,7 +40,7 @@ simulated! {
         lowered_limit_ends_hand_overs,
         expired_permit_is_replaced_while_its_guard_lives;
     alone:
-        overload_is_contention_and_costs_no_script_per_caller,
+        overload_is_contention_without_a_script_call_per_caller,
         permits_are_handed_over_without_requests,
         each_manager_waits_once_and_freed_permits_go_round,
         thousand_permits_are_acquired_and_renewed_together,
@@ -108,8 +108,8 @@ impl Load {
     }
 }
 
-async fn parked_callers_lose_their_turns(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn parked_callers_lose_their_turns(store: TestStore) {
+    let locks = store.manager().await;
     let held = all_permits(&locks, 3).await;
     let mut parked = [(); 3].map(|()| Box::pin(locks.acquire_permit(KEY, 3, &PATIENT)));
     assert!(parked.iter_mut().all(|call| call.now_or_never().is_none()));
@@ -117,15 +117,15 @@ async fn parked_callers_lose_their_turns(fleet: Fleet) {
     let start = Instant::now();
     drop(held);
     drop(all_permits(&locks, 3).await);
-    assert_eq!(start.elapsed(), HEAD_START + 3 * round_trip(&fleet));
+    assert_eq!(start.elapsed(), HEAD_START + 3 * round_trip(&store));
 
     for call in parked {
         drop(call.await.expect("it queues again"));
     }
 }
 
-async fn callers_are_served_in_order(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn callers_are_served_in_order(store: TestStore) {
+    let locks = store.manager().await;
     let served = AtomicUsize::new(0);
     let mut held = all_permits(&locks, 2).await;
     let call = async |number| {
@@ -140,9 +140,9 @@ async fn callers_are_served_in_order(fleet: Fleet) {
     calls.await;
 }
 
-async fn raised_limit_applies_to_earlier_waiters(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn raised_limit_applies_to_earlier_waiters(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let _held = all_permits(&there, 2).await;
     let mut earlier = pin!(join_all((0..5).map(|_| permit(&here, 2))));
     assert!(earlier.as_mut().now_or_never().is_none());
@@ -151,13 +151,13 @@ async fn raised_limit_applies_to_earlier_waiters(fleet: Fleet) {
 
     let start = Instant::now();
     let _all = tokio::join!(earlier, permit(&here, 8));
-    assert_eq!(start.elapsed(), round_trip(&fleet));
+    assert_eq!(start.elapsed(), round_trip(&store));
     assert_eq!(here.holder(KEY).await.expect("it responds").map(|holder| holder.count), Some(8));
 }
 
-async fn slow_caller_does_not_undo_a_raised_limit(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn slow_caller_does_not_undo_a_raised_limit(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let _held = all_permits(&there, 2).await;
     // On a cluster, this opens the connection.
     here.holder(KEY).await.expect("it responds");
@@ -168,7 +168,7 @@ async fn slow_caller_does_not_undo_a_raised_limit(fleet: Fleet) {
 
     // The later caller gets the only free permit once the slow one has missed its turn.
     let later = permit(&here, 3).await;
-    assert_eq!(start.elapsed(), HEAD_START + 5 * round_trip(&fleet));
+    assert_eq!(start.elapsed(), HEAD_START + 5 * round_trip(&store));
 
     let mut next = pin!(permit(&here, 3));
     assert!(next.as_mut().now_or_never().is_none());
@@ -178,8 +178,8 @@ async fn slow_caller_does_not_undo_a_raised_limit(fleet: Fleet) {
     tokio::join!(async { drop(slow.await) }, async { drop(next.await) });
 }
 
-async fn lowered_limit_ends_hand_overs(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn lowered_limit_ends_hand_overs(store: TestStore) {
+    let locks = store.manager().await;
     let mut held = all_permits(&locks, 4).await;
     let mut waiter = pin!(permit(&locks, 2));
     assert!(waiter.as_mut().now_or_never().is_none());
@@ -190,13 +190,13 @@ async fn lowered_limit_ends_hand_overs(fleet: Fleet) {
     let start = Instant::now();
     held.pop();
     drop(waiter.await);
-    assert_eq!(start.elapsed(), round_trip(&fleet));
+    assert_eq!(start.elapsed(), round_trip(&store));
 }
 
-async fn writer_gets_in_between_hand_overs(fleet: Fleet) {
-    let (locks, mut load) = (fleet.manager().await, Load::default());
+async fn writer_gets_in_between_hand_overs(store: TestStore) {
+    let (locks, mut load) = (store.manager().await, Load::default());
     load.add(&locks, 12, 3);
-    for writer in [&locks, &fleet.manager().await] {
+    for writer in [&locks, &store.manager().await] {
         load.wait_for(20).await;
         let _writing = writer.acquire(KEY, &PATIENT).await.expect("the permits make way");
         let sections = load.sections.load(SeqCst);
@@ -206,8 +206,8 @@ async fn writer_gets_in_between_hand_overs(fleet: Fleet) {
     load.end().await;
 }
 
-async fn expired_permit_is_replaced_while_its_guard_lives(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn expired_permit_is_replaced_while_its_guard_lives(store: TestStore) {
+    let locks = store.manager().await;
     let short = PATIENT.expire(ms(500)).renew(false);
     let expired = locks.acquire_permit(KEY, 1, &short).await.expect("it is free");
 
@@ -222,18 +222,18 @@ async fn expired_permit_is_replaced_while_its_guard_lives(fleet: Fleet) {
     assert!(!next.is_lost());
 }
 
-async fn forced_release_ends_all_permits(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn forced_release_ends_all_permits(store: TestStore) {
+    let locks = store.manager().await;
     locks.receives_pushes().await.expect("it responds");
     let held = all_permits(&locks, 3).await;
     let mut waiters = pin!(all_permits(&locks, 3));
     assert!(waiters.as_mut().now_or_never().is_none());
-    assert!(fleet.manager().await.force_release(KEY).await.expect("it responds").is_some());
+    assert!(store.manager().await.force_release(KEY).await.expect("it responds").is_some());
     assert_eq!(join_all(held.iter().map(SharedGuard::lost)).await, [LostReason::Gone; 3]);
     assert!(!waiters.await.iter().any(SharedGuard::is_lost));
 }
 
-async fn refusals_name_their_cause(fleet: Fleet) {
+async fn refusals_name_their_cause(store: TestStore) {
     #[track_caller]
     fn assert_cause<T>(refused: Result<T, LockError>, expected: Contention, text: &str) {
         let error = refused.map(drop).expect_err("the lock is taken");
@@ -243,7 +243,7 @@ async fn refusals_name_their_cause(fleet: Fleet) {
         );
         assert!(error.to_string().contains(text), "{error}");
     }
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let (here, there) = (store.manager().await, store.manager().await);
     let held = all_permits(&here, 8).await;
     for locks in [&here, &there] {
         let refused = locks.acquire_permit(KEY, 8, &ONCE).await;
@@ -265,8 +265,8 @@ async fn refusals_name_their_cause(fleet: Fleet) {
     }
 }
 
-async fn shutdown_refuses_the_queue_and_leaves_nothing(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn shutdown_refuses_the_queue_and_leaves_nothing(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let (ours, theirs) = (permit(&here, 2).await, permit(&there, 2).await);
     let mut waiters = pin!(join_all((0..20).map(|_| here.acquire_permit(KEY, 2, &PATIENT))));
     assert!(waiters.as_mut().now_or_never().is_none());
@@ -274,10 +274,10 @@ async fn shutdown_refuses_the_queue_and_leaves_nothing(fleet: Fleet) {
     let (refused, (), ()) = tokio::join!(waiters, here.shutdown(), holder);
     assert!(refused.iter().all(|waiter| matches!(waiter, Err(LockError::ShutDown))));
     theirs.release().await.expect("it responds");
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
-async fn overload_is_contention_and_costs_no_script_per_caller() {
+async fn overload_is_contention_without_a_script_call_per_caller() {
     let server = RedisServer::start();
     let holder = listening(&server.url()).await;
     let mut callers = JoinSet::new();

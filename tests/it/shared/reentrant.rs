@@ -9,8 +9,8 @@ use cache_lock::{FencingToken, LockError, LockKind, LockManager, LostReason, cac
 use tokio::time::{Instant, sleep};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT_LEASE, loss, on_each_store},
     simulated::{ms, simulated},
+    store::{PATIENT, SHORT_LEASE, TestStore, loss, on_each_store},
 };
 
 on_each_store!(
@@ -66,8 +66,8 @@ async fn kind(locks: &LockManager) -> Outcome<Option<(LockKind, usize)>> {
     Ok(locks.holder("cart").await?.map(|holder| (holder.kind, holder.count)))
 }
 
-async fn inner_call_shares_the_lease_and_its_token(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn inner_call_shares_the_lease_and_its_token(store: TestStore) {
+    let locks = store.manager().await;
     let body = async |outer: &cache_lock::LockGuard| {
         assert_eq!(token(&locks).await?, outer.token());
         assert_eq!(read(&locks, kind(&locks)).await?, Some((LockKind::Exclusive, 1)));
@@ -78,11 +78,11 @@ async fn inner_call_shares_the_lease_and_its_token(fleet: Fleet) {
         Outcome::Ok(())
     };
     locks.run("cart", &PATIENT, body).await.expect("it is free").expect("it is held");
-    assert_eq!((fleet.records(), locks.stats().acquired), (0, 1));
+    assert_eq!((store.records(), locks.stats().acquired), (0, 1));
 }
 
-async fn inner_calls_take_turns_at_each_depth(fleet: Fleet) {
-    let (locks, running) = (fleet.manager().await, AtomicUsize::new(0));
+async fn inner_calls_take_turns_at_each_depth(store: TestStore) {
+    let (locks, running) = (store.manager().await, AtomicUsize::new(0));
     let leaf = || {
         write(&locks, async {
             assert_eq!(running.fetch_add(1, SeqCst), 0);
@@ -96,8 +96,8 @@ async fn inner_calls_take_turns_at_each_depth(fleet: Fleet) {
         .expect("all get a turn");
 }
 
-async fn reader_cannot_become_a_writer(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn reader_cannot_become_a_writer(store: TestStore) {
+    let locks = store.manager().await;
     let error =
         read(&locks, write(&locks, async { Ok(()) })).await.expect_err("there is no upgrade");
     assert!(matches!(error, LockError::Nested { is_upgrade: true, .. }), "{error}");
@@ -106,9 +106,9 @@ async fn reader_cannot_become_a_writer(fleet: Fleet) {
     assert!(matches!(error, LockError::Nested { .. }), "{error}");
 }
 
-async fn inner_reader_ignores_a_waiting_writer(fleet: Fleet) {
-    let locks = fleet.manager().await;
-    let other = fleet.manager().await;
+async fn inner_reader_ignores_a_waiting_writer(store: TestStore) {
+    let locks = store.manager().await;
+    let other = store.manager().await;
 
     let body = async {
         let writer = other.clone();
@@ -126,22 +126,22 @@ async fn inner_reader_ignores_a_waiting_writer(fleet: Fleet) {
     writer.await.expect("it does not panic").expect("the reader has left");
 }
 
-async fn inner_call_uses_the_outer_permit(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn inner_call_uses_the_outer_permit(store: TestStore) {
+    let locks = store.manager().await;
     let held = limited(&locks, 1, limited(&locks, 1, kind(&locks))).await;
     assert_eq!(held.expect("one permit suffices"), Some((LockKind::Permit, 1)));
 }
 
-async fn inner_call_names_a_missing_token(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn inner_call_names_a_missing_token(store: TestStore) {
+    let locks = store.manager().await;
     let error =
         write_unfenced(&locks, token(&locks)).await.expect_err("the outer call has no token");
     assert!(matches!(error, LockError::NestedWithoutToken { .. }), "{error}");
     write(&locks, token(&locks)).await.expect("a reentrant lock always has one");
 }
 
-async fn loss_cancels_a_reentrant_body(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn loss_cancels_a_reentrant_body(store: TestStore) {
+    let locks = store.manager().await;
     let options = SHORT_LEASE.expire(ms(500)).on_lost(cache_lock::OnLost::Finish);
 
     let inner = async |lock: &cache_lock::LockGuard| {
@@ -154,7 +154,7 @@ async fn loss_cancels_a_reentrant_body(fleet: Fleet) {
     assert_eq!(loss(&inner.expect_err("the lease ends")), Some(LostReason::Expired));
 }
 
-async fn plain_functions_have_all_kinds(fleet: Fleet) {
+async fn plain_functions_have_all_kinds(store: TestStore) {
     #[cache_lock(prefix = "cart", key = "", read, reentrant, bind = lock, with = locks, on_lost = "finish")]
     fn depth(locks: &LockManager, rest: u8) -> Outcome<bool> {
         if rest == 0 { Ok(lock.is_lost()) } else { depth(locks, rest - 1) }
@@ -165,7 +165,7 @@ async fn plain_functions_have_all_kinds(fleet: Fleet) {
         Ok(other.blocking().try_acquire_permit("gate", 1, &PATIENT)?.is_none())
     }
 
-    let (locks, other) = (fleet.manager().await, fleet.manager().await);
+    let (locks, other) = (store.manager().await, store.manager().await);
     let calls = move || {
         let reading = other.blocking().acquire_read("cart", &PATIENT)?;
         assert!(!depth(&locks, 3)? && is_full(&locks, &other)?);
@@ -173,7 +173,7 @@ async fn plain_functions_have_all_kinds(fleet: Fleet) {
         reading.release()
     };
     tokio::task::spawn_blocking(calls).await.expect("it does not panic").expect("all are free");
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 #[tokio::test]

@@ -18,9 +18,9 @@ use tokio::{
 };
 
 use crate::common::{
-    fleet::{Fleet, ONCE, PATIENT, loss, on_each_store, release},
     poll::poll_once,
     simulated::{ms, simulated},
+    store::{ONCE, PATIENT, TestStore, loss, on_each_store, release},
     timing::{ATTEMPT, first_script_call},
 };
 
@@ -80,8 +80,8 @@ async fn is_taken(locks: &LockManager, key: &str) -> bool {
     locks.holder(key).await.expect("the store is there").is_some()
 }
 
-async fn returned_inner_body_does_not_run_after_the_release(fleet: Fleet) {
-    let (locks, other) = (fleet.manager().await, fleet.manager().await);
+async fn returned_inner_body_does_not_run_after_the_release(store: TestStore) {
+    let (locks, other) = (store.manager().await, store.manager().await);
     let (gate, has_run, body) = gated();
     let inner = cancelled(locks.clone(), started(cancelled(locks, body))).await.expect("free");
     let _next = other.acquire("cart", &PATIENT).await.expect("it is released");
@@ -90,8 +90,8 @@ async fn returned_inner_body_does_not_run_after_the_release(fleet: Fleet) {
     assert_eq!((loss(&error), has_run.load(SeqCst)), (Some(LostReason::Released), false));
 }
 
-async fn spawned_inner_body_is_cancelled_at_the_release(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn spawned_inner_body_is_cancelled_at_the_release(store: TestStore) {
+    let locks = store.manager().await;
     let (_gate, _, body) = gated();
     let outer = async {
         let inner = tokio::spawn(started(cancelled(locks.clone(), body)).await?);
@@ -104,9 +104,9 @@ async fn spawned_inner_body_is_cancelled_at_the_release(fleet: Fleet) {
     assert_eq!(loss(&error), Some(LostReason::Released));
 }
 
-async fn inner_body_that_finishes_defers_the_release(fleet: Fleet) {
-    let locks = fleet.manager().await;
-    let other = fleet.manager().await;
+async fn inner_body_that_finishes_defers_the_release(store: TestStore) {
+    let locks = store.manager().await;
+    let other = store.manager().await;
     let (gate, has_run, body) = gated();
     let nested = cancelled(locks.clone(), async {
         yield_now().await;
@@ -128,13 +128,13 @@ async fn inner_body_that_finishes_defers_the_release(fleet: Fleet) {
     inner.await.expect("it still has the lock, also for its own inner call");
     assert!(has_run.load(SeqCst));
 
-    sleep(first_script_call(&fleet)).await;
+    sleep(first_script_call(&store)).await;
     release(other.acquire("cart", &ONCE).await.expect("it is released")).await;
     assert_eq!(locks.stats().lost, 0);
 }
 
-async fn dropped_inner_body_ends_the_deferral(fleet: Fleet) {
-    let (locks, other) = (fleet.manager().await, fleet.manager().await);
+async fn dropped_inner_body_ends_the_deferral(store: TestStore) {
+    let (locks, other) = (store.manager().await, store.manager().await);
     let (_gate, _, body) = gated();
     let inner = cancelled(locks.clone(), started(finishing(locks, body))).await.expect("free");
     assert!(is_taken(&other, "cart").await);
@@ -142,8 +142,8 @@ async fn dropped_inner_body_ends_the_deferral(fleet: Fleet) {
     release(other.acquire("cart", &PATIENT).await.expect("it is released")).await;
 }
 
-async fn inner_call_that_waits_for_its_turn_is_lost(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn inner_call_that_waits_for_its_turn_is_lost(store: TestStore) {
+    let locks = store.manager().await;
     let ((_gate, _, first), (_, has_run, second)) = (gated(), gated());
     let outer = async {
         let first = started(finishing(locks.clone(), first)).await?;
@@ -154,8 +154,8 @@ async fn inner_call_that_waits_for_its_turn_is_lost(fleet: Fleet) {
     assert_eq!((loss(&error), has_run.load(SeqCst)), (Some(LostReason::Released), false));
 }
 
-async fn escaped_body_keeps_the_turn_of_its_caller(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn escaped_body_keeps_the_turn_of_its_caller(store: TestStore) {
+    let locks = store.manager().await;
     let ((gate, _, escaping), (_, has_run, sibling)) = (gated(), gated());
     let outer = async {
         let escaped = cancelled(locks.clone(), started(finishing(locks.clone(), escaping))).await?;
@@ -168,8 +168,8 @@ async fn escaped_body_keeps_the_turn_of_its_caller(fleet: Fleet) {
     cancelled(locks.clone(), outer).await.expect("both get their turn");
 }
 
-async fn release_waits_for_a_poll_on_another_thread(fleet: Fleet) {
-    let (locks, other) = (fleet.manager().await, fleet.manager().await);
+async fn release_waits_for_a_poll_on_another_thread(store: TestStore) {
+    let (locks, other) = (store.manager().await, store.manager().await);
     let ((entered, has_entered), (unblock, blocked)) =
         (oneshot::channel(), std::sync::mpsc::channel::<()>());
     let body = async move {
@@ -191,7 +191,7 @@ async fn release_waits_for_a_poll_on_another_thread(fleet: Fleet) {
     release(other.acquire("cart", &PATIENT).await.expect("it is released")).await;
 }
 
-async fn set_defers_only_the_lock_of_the_inner_body(fleet: Fleet) {
+async fn set_defers_only_the_lock_of_the_inner_body(store: TestStore) {
     #[cache_lock(prefix = "seat", key = "{seat}", reentrant, with = locks, on_lost = "finish")]
     async fn one(locks: LockManager, seat: u8, body: Boxed) -> Outcome {
         body.await
@@ -202,7 +202,7 @@ async fn set_defers_only_the_lock_of_the_inner_body(fleet: Fleet) {
         started(one(locks.clone(), 1, body)).await
     }
 
-    let (locks, (gate, _, body)) = (fleet.manager().await, gated());
+    let (locks, (gate, _, body)) = (store.manager().await, gated());
     let inner = both(&locks, body).await.expect("they are free");
     assert!(is_taken(&locks, "seat:1").await && !is_taken(&locks, "seat:2").await);
     drop(gate);
@@ -210,13 +210,13 @@ async fn set_defers_only_the_lock_of_the_inner_body(fleet: Fleet) {
     release(locks.acquire("seat:1", &PATIENT).await.expect("it is released")).await;
 }
 
-async fn spawned_body_of_another_key_is_not_enclosed(fleet: Fleet) {
+async fn spawned_body_of_another_key_is_not_enclosed(store: TestStore) {
     #[cache_lock(prefix = "user", key = "", with = locks, options = PATIENT)]
     async fn user<T>(locks: LockManager, body: impl Future<Output = Outcome<T>>) -> Outcome<T> {
         body.await
     }
 
-    let (locks, (gate, _, body)) = (fleet.manager().await, gated());
+    let (locks, (gate, _, body)) = (store.manager().await, gated());
     let ((entered, has_entered), again) = (oneshot::channel(), locks.clone());
     let body = async move {
         entered.send(()).expect("the outer body waits");
@@ -235,7 +235,7 @@ async fn spawned_body_of_another_key_is_not_enclosed(fleet: Fleet) {
     call.await.expect("it does not panic").expect("no enclosing body holds the cart");
 }
 
-async fn other_tasks_under_a_plain_fn_are_not_enclosed(fleet: Fleet) {
+async fn other_tasks_under_a_plain_fn_are_not_enclosed(store: TestStore) {
     #[cache_lock(prefix = "cart", key = "", reentrant, with = locks, options = PATIENT, on_lost = "finish")]
     fn plain(locks: &LockManager) -> Outcome {
         let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
@@ -249,7 +249,7 @@ async fn other_tasks_under_a_plain_fn_are_not_enclosed(fleet: Fleet) {
         runtime.block_on(cancelled(locks.clone(), async { Ok(()) }))
     }
 
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
     let on_both_kinds_of_thread = move || {
         plain(&locks)?;
         std::thread::spawn(move || plain(&locks)).join().expect("it does not panic")
@@ -258,8 +258,8 @@ async fn other_tasks_under_a_plain_fn_are_not_enclosed(fleet: Fleet) {
     outcome.expect("the future that the holder itself blocks on is enclosed");
 }
 
-async fn finishing_body_reenters_after_a_shutdown(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn finishing_body_reenters_after_a_shutdown(store: TestStore) {
+    let locks = store.manager().await;
     let pause = || async {
         yield_now().await;
         Ok(())
@@ -275,14 +275,14 @@ async fn finishing_body_reenters_after_a_shutdown(fleet: Fleet) {
         finishing(locks.clone(), pause()).await?;
         let other_key = locks.run("user", &PATIENT.reentrant(true), async |_| ()).await;
         assert!(matches!(other_key, Err(LockError::ShutDown)), "{other_key:?}");
-        Ok(fleet.records())
+        Ok(store.records())
     };
     assert_eq!(finishing(locks.clone(), outer).await.expect("it still holds the lock"), 1);
 }
 
-async fn shutdown_keeps_the_lock_of_an_escaped_body(fleet: Fleet) {
-    let locks = fleet.manager().await;
-    let other = fleet.manager().await;
+async fn shutdown_keeps_the_lock_of_an_escaped_body(store: TestStore) {
+    let locks = store.manager().await;
+    let other = store.manager().await;
     let (gate, _, body) = gated();
     let inner = cancelled(locks.clone(), started(finishing(locks.clone(), body))).await;
 
@@ -296,9 +296,9 @@ async fn shutdown_keeps_the_lock_of_an_escaped_body(fleet: Fleet) {
     release(other.acquire("cart", &PATIENT).await.expect("it is released")).await;
 }
 
-async fn loss_during_a_shutdown_cancels_the_inner_body(fleet: Fleet) {
-    let locks = fleet.manager().await;
-    let other = fleet.manager().await;
+async fn loss_during_a_shutdown_cancels_the_inner_body(store: TestStore) {
+    let locks = store.manager().await;
+    let other = store.manager().await;
     let (_gate, _, body) = gated();
     let options = PATIENT.expire(Duration::from_secs(6)).on_lost(OnLost::Finish);
 

@@ -8,8 +8,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{LOCAL, LOCKED, Outcome, PATIENT, RECORDED, Work, call, calling, is_contended};
 use crate::common::{
-    fleet::{Fleet, on_each_store},
     simulated::{ms, simulated},
+    store::{TestStore, on_each_store},
     timing::{ATTEMPT, round_trip},
 };
 
@@ -28,9 +28,9 @@ simulated! {
 const SOON: Duration = Duration::from_millis(50);
 
 /// A waiter in the process that computes, and a waiter for the lock.
-async fn waiter_gives_up_at_its_deadline(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn waiter_gives_up_at_its_deadline(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let work = Work::that_waits();
     let computing = tokio::spawn(call(here.clone(), RECORDED, work.clone()));
     eventually("the first computes", || work.begun() == 1).await;
@@ -44,7 +44,7 @@ async fn waiter_gives_up_at_its_deadline(fleet: Fleet) {
             let start = Instant::now();
             let outcome = call(locks.clone(), options, work.clone()).await;
             assert!(is_contended(&outcome), "{outcome:?}");
-            assert_eq!(start.elapsed(), timeout + requests * round_trip(&fleet));
+            assert_eq!(start.elapsed(), timeout + requests * round_trip(&store));
 
             if let Err(SingleFlightError::Lock(LockError::Contended { waited, .. })) = outcome {
                 assert!((timeout..=start.elapsed()).contains(&waited), "{waited:?}");
@@ -63,8 +63,8 @@ async fn waiter_gives_up_at_its_deadline(fleet: Fleet) {
     drop(computing);
 }
 
-async fn caller_with_no_time_tries_once(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn caller_with_no_time_tries_once(store: TestStore) {
+    let locks = store.manager().await;
     let work = Work::that_is_done();
     let once = PATIENT.timeout(Duration::ZERO);
     assert_eq!(call(locks.clone(), LOCAL.lock(once), work.clone()).await.ok(), Some(1));
@@ -73,8 +73,8 @@ async fn caller_with_no_time_tries_once(fleet: Fleet) {
     assert_eq!(call(locks.clone(), RECORDED.lock(once), work.clone()).await.ok(), Some(3));
 }
 
-async fn manager_that_was_shut_down_computes_nothing(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn manager_that_was_shut_down_computes_nothing(store: TestStore) {
+    let locks = store.manager().await;
     let work = Work::that_waits();
     let computing = tokio::spawn(call(locks.clone(), RECORDED, work.clone()));
     wait_until("the first computes", || work.begun() == 1);
@@ -96,11 +96,11 @@ async fn manager_that_was_shut_down_computes_nothing(fleet: Fleet) {
 }
 
 /// The computation is dropped, unless its options let it finish.
-async fn shutdown_ends_local_flights(fleet: Fleet) {
+async fn shutdown_ends_local_flights(store: TestStore) {
     let is_shut_down =
         |outcome: &Outcome| matches!(outcome, Err(SingleFlightError::Lock(LockError::ShutDown)));
     for on_lost in [OnLost::Cancel, OnLost::Finish] {
-        let locks = fleet.manager().await;
+        let locks = store.manager().await;
         let work = Work::that_waits();
         let options = LOCAL.lock(PATIENT.on_lost(on_lost));
         let computing = tokio::spawn(call(locks.clone(), options, work.clone()));
@@ -128,9 +128,9 @@ async fn shutdown_ends_local_flights(fleet: Fleet) {
 
 /// The lookup of the recorded value and the acquisition each get one attempt.
 async fn dead_server_keeps_no_caller() {
-    let fleet = Fleet::redis();
-    let locks = fleet.manager().await;
-    let server = fleet.server().expect("it is on Redis");
+    let store = TestStore::redis();
+    let locks = store.manager().await;
+    let server = store.server().expect("it is on Redis");
     for stop in [true, false] {
         if stop {
             server.stop()
@@ -159,9 +159,9 @@ async fn dead_server_keeps_no_caller() {
 
 /// Waiters for a flight outlast the outage, as waiters for a lock do.
 async fn server_that_comes_back_serves_waiters() {
-    let fleet = Fleet::redis();
-    let locks = fleet.manager().await;
-    let server = fleet.server().expect("it is on Redis");
+    let store = TestStore::redis();
+    let locks = store.manager().await;
+    let server = store.server().expect("it is on Redis");
 
     server.kill();
     let work = Work::that_is_done();
@@ -176,9 +176,9 @@ async fn server_that_comes_back_serves_waiters() {
 
 /// A waiter behind a caller that waits for a dead server gets the server's error, not contention.
 async fn dead_server_is_named() {
-    let fleet = Fleet::redis();
-    let locks = fleet.manager().await;
-    fleet.server().expect("it is on Redis").kill();
+    let store = TestStore::redis();
+    let locks = store.manager().await;
+    store.server().expect("it is on Redis").kill();
     let work = Work::that_is_done();
     let with_timeout = |time| LOCKED.lock(PATIENT.timeout(time));
 

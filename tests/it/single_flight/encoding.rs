@@ -10,7 +10,7 @@ use std::{
 use cache_lock::single_flight::{Kind, Recorded};
 
 use super::RECORDED;
-use crate::common::fleet::{Fleet, on_each_store_but_quorum};
+use crate::common::store::{TestStore, on_each_store_but_quorum};
 
 on_each_store_but_quorum!(
     value_that_json_keeps_is_recorded,
@@ -19,7 +19,7 @@ on_each_store_but_quorum!(
 
 /// Two processes each request a value three times. Returns the number of computations, and the
 /// results.
-async fn round_trip<T>(fleet: &Fleet, value: &T) -> (usize, Vec<T>)
+async fn round_trip<T>(store: &TestStore, value: &T) -> (usize, Vec<T>)
 where
     T: Clone + Debug + Send + Sync + 'static,
     Recorded: Kind<T>,
@@ -29,7 +29,7 @@ where
     let key = cache_lock::LockKey::new("value").part(std::any::type_name::<T>()).part(key);
     let mut values = Vec::new();
     for _ in 0..2 {
-        let locks = fleet.manager().await;
+        let locks = store.manager().await;
         for _ in 0..3 {
             let compute = async || {
                 computed.fetch_add(1, Ordering::SeqCst);
@@ -42,41 +42,41 @@ where
     (computed.into_inner(), values)
 }
 
-async fn is_kept<T>(fleet: &Fleet, value: T)
+async fn is_kept<T>(store: &TestStore, value: T)
 where
     T: Clone + Debug + PartialEq + Send + Sync + 'static,
     Recorded: Kind<T>,
 {
-    let (computed, values) = round_trip(fleet, &value).await;
+    let (computed, values) = round_trip(store, &value).await;
     assert_eq!(computed, 1, "{value:?}");
     assert!(values.iter().all(|received| *received == value), "{value:?}: {values:?}");
 }
 
 /// Asserts that each process computes the value once, and gets it unchanged.
-async fn is_lost<T>(fleet: &Fleet, value: T)
+async fn is_lost<T>(store: &TestStore, value: T)
 where
     T: Clone + Debug + Send + Sync + 'static,
     Recorded: Kind<T>,
 {
-    let (computed, values) = round_trip(fleet, &value).await;
+    let (computed, values) = round_trip(store, &value).await;
     let is_same = |received: &T| format!("{received:?}") == format!("{value:?}");
     assert!(values.iter().all(is_same), "{value:?}: {values:?}");
     assert_eq!(computed, 2, "{value:?}");
 }
 
-async fn value_that_json_keeps_is_recorded(fleet: Fleet) {
-    is_kept(&fleet, Some(Some(1_u8))).await;
-    is_kept(&fleet, None::<Option<u8>>).await;
-    is_kept(&fleet, ()).await;
-    is_kept(&fleet, (u128::MAX, i128::MIN, u64::MAX, i64::MIN)).await;
-    is_kept(&fleet, ('\u{0}', "\u{2028}\"{}\u{7f}".to_owned())).await;
-    is_kept(&fleet, vec![0_u8, 255]).await;
-    is_kept(&fleet, Ok::<_, String>(vec![Some(true), None])).await;
-    is_kept(&fleet, (0..100).map(|n| (n, n.to_string())).collect::<HashMap<i32, _>>()).await;
-    is_kept(&fleet, BTreeMap::from([('a', 1), ('"', 2)])).await;
-    is_kept(&fleet, (0..100).collect::<HashSet<i32>>()).await;
-    is_kept(&fleet, std::time::Duration::from_nanos(1_000_000_001)).await;
-    let negative = round_trip(&fleet, &-0.0_f64).await;
+async fn value_that_json_keeps_is_recorded(store: TestStore) {
+    is_kept(&store, Some(Some(1_u8))).await;
+    is_kept(&store, None::<Option<u8>>).await;
+    is_kept(&store, ()).await;
+    is_kept(&store, (u128::MAX, i128::MIN, u64::MAX, i64::MIN)).await;
+    is_kept(&store, ('\u{0}', "\u{2028}\"{}\u{7f}".to_owned())).await;
+    is_kept(&store, vec![0_u8, 255]).await;
+    is_kept(&store, Ok::<_, String>(vec![Some(true), None])).await;
+    is_kept(&store, (0..100).map(|n| (n, n.to_string())).collect::<HashMap<i32, _>>()).await;
+    is_kept(&store, BTreeMap::from([('a', 1), ('"', 2)])).await;
+    is_kept(&store, (0..100).collect::<HashSet<i32>>()).await;
+    is_kept(&store, std::time::Duration::from_nanos(1_000_000_001)).await;
+    let negative = round_trip(&store, &-0.0_f64).await;
     assert_eq!(negative.0, 1);
     assert!(negative.1.iter().all(|received| received.is_sign_negative()), "{negative:?}");
     // Full-precision floats, whose last digit an inexact parser would lose.
@@ -90,17 +90,17 @@ async fn value_that_json_keeps_is_recorded(fleet: Fleet) {
     }
     doubles.retain(|number| number.is_finite());
     floats.retain(|number| number.is_finite());
-    is_kept(&fleet, doubles).await;
-    is_kept(&fleet, floats).await;
+    is_kept(&store, doubles).await;
+    is_kept(&store, floats).await;
 }
 
-async fn value_that_json_loses_stays_in_its_process(fleet: Fleet) {
-    is_lost(&fleet, Some(None::<u8>)).await;
-    is_lost(&fleet, Some(())).await;
-    is_lost(&fleet, vec![Some(None::<u8>), None]).await;
-    is_lost(&fleet, f64::NAN).await;
-    is_lost(&fleet, f32::INFINITY).await;
-    is_lost(&fleet, Some(f64::NAN)).await;
-    is_lost(&fleet, HashMap::from([("rate".to_owned(), Some(f64::NEG_INFINITY))])).await;
-    is_lost(&fleet, BTreeMap::from([((1, 2), 3)])).await;
+async fn value_that_json_loses_stays_in_its_process(store: TestStore) {
+    is_lost(&store, Some(None::<u8>)).await;
+    is_lost(&store, Some(())).await;
+    is_lost(&store, vec![Some(None::<u8>), None]).await;
+    is_lost(&store, f64::NAN).await;
+    is_lost(&store, f32::INFINITY).await;
+    is_lost(&store, Some(f64::NAN)).await;
+    is_lost(&store, HashMap::from([("rate".to_owned(), Some(f64::NEG_INFINITY))])).await;
+    is_lost(&store, BTreeMap::from([((1, 2), 3)])).await;
 }

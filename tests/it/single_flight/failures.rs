@@ -15,8 +15,9 @@ use tokio::time::sleep;
 
 use super::{Failed, LOCAL, LOCKED, RECORDED, Work, all, call, calling, never, sorted};
 use crate::common::{
-    fleet::{Fleet, SHORT, SHORT_LEASE, on_each_store},
+    poll::assert_pending,
     simulated::simulated,
+    store::{SHORT, SHORT_LEASE, TestStore, on_each_store},
     waiters::wait_until_idle,
 };
 
@@ -38,13 +39,13 @@ simulated! {
 }
 
 /// Runs a test with each kind of flight.
-async fn of_each_kind(fleet: &Fleet, test: impl AsyncFn(LockManager, &str)) {
+async fn of_each_kind(store: &TestStore, test: impl AsyncFn(LockManager, &str)) {
     for kind in ["local", "locked", "recorded"] {
-        let locks = fleet.manager().await;
+        let locks = store.manager().await;
         test(locks.clone(), kind).await;
         wait_until("nothing is left", || locks.in_hand().flights == 0);
         wait_until_idle(&locks).await;
-        if let Some(server) = fleet.server() {
+        if let Some(server) = store.server() {
             server.cli(&["FLUSHALL"]);
         }
     }
@@ -60,8 +61,8 @@ fn calls(locks: &LockManager, kind: &str, work: &Work, number: usize) -> Vec<sup
         .collect()
 }
 
-async fn error_is_its_callers_alone(fleet: Fleet) {
-    of_each_kind(&fleet, async |locks, kind| {
+async fn error_is_its_callers_alone(store: TestStore) {
+    of_each_kind(&store, async |locks, kind| {
         let work = Work::that_waits().failing(3);
         let calls = calls(&locks, kind, &work, 10);
         work.let_go();
@@ -73,8 +74,8 @@ async fn error_is_its_callers_alone(fleet: Fleet) {
     .await;
 }
 
-async fn shared_error_reaches_all_earlier_callers(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn shared_error_reaches_all_earlier_callers(store: TestStore) {
+    let locks = store.manager().await;
     shared_errors(&locks, LOCAL).await;
     shared_errors(&locks, LOCKED).await;
     shared_errors(&locks, RECORDED).await;
@@ -97,8 +98,8 @@ where
 }
 
 /// This holds even while an earlier caller has not seen the outcome yet.
-async fn later_caller_starts_afresh(fleet: Fleet) {
-    of_each_kind(&fleet, async |locks, kind| {
+async fn later_caller_starts_afresh(store: TestStore) {
+    of_each_kind(&store, async |locks, kind| {
         let share = LOCAL.share_errors();
         for failures in [0, 1] {
             let work = Work::that_waits().failing(failures);
@@ -129,8 +130,8 @@ fn calls_of_once(locks: &LockManager, kind: &str, work: &Work) -> [super::Callin
     }]
 }
 
-async fn error_of_another_type_is_not_taken(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn error_of_another_type_is_not_taken(store: TestStore) {
+    let locks = store.manager().await;
     let options = LOCKED.share_errors();
     let work = Work::that_waits().failing(1);
     let first = calling(&locks, options, &work);
@@ -145,8 +146,8 @@ async fn error_of_another_type_is_not_taken(fleet: Fleet) {
     assert_eq!(other.await.expect("no panic").ok(), Some(7));
 }
 
-async fn error_stays_in_its_process(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn error_stays_in_its_process(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let options = RECORDED.share_errors();
     let work = Work::that_waits().failing(1);
     let first = tokio::spawn(call(here, options, work.clone()));
@@ -158,8 +159,8 @@ async fn error_stays_in_its_process(fleet: Fleet) {
     assert_eq!(second.await.expect("no panic").ok(), Some(2));
 }
 
-async fn panic_is_its_callers_alone(fleet: Fleet) {
-    of_each_kind(&fleet, async |locks, kind| {
+async fn panic_is_its_callers_alone(store: TestStore) {
+    of_each_kind(&store, async |locks, kind| {
         let work = Work::that_waits();
         let panics = {
             let (locks, work, local) = (locks.clone(), work.clone(), kind == "local");
@@ -175,7 +176,7 @@ async fn panic_is_its_callers_alone(fleet: Fleet) {
             }
         };
         let mut panics: super::Calling = Box::pin(panics);
-        super::poll_once(&mut panics);
+        assert_pending(&mut panics);
         let mut all_calls = calls(&locks, kind, &work, 9);
         all_calls.push(panics);
         work.let_go();
@@ -187,8 +188,8 @@ async fn panic_is_its_callers_alone(fleet: Fleet) {
     .await;
 }
 
-async fn next_computes_when_first_is_dropped(fleet: Fleet) {
-    of_each_kind(&fleet, async |locks, kind| {
+async fn next_computes_when_first_is_dropped(store: TestStore) {
+    of_each_kind(&store, async |locks, kind| {
         let work = Work::that_waits();
         let mut calls = calls(&locks, kind, &work, 5).into_iter();
         let first = tokio::spawn(calls.next().expect("there are five"));
@@ -204,8 +205,8 @@ async fn next_computes_when_first_is_dropped(fleet: Fleet) {
 }
 
 /// A turn is not handed to a waiter that may never be polled.
-async fn unpolled_caller_holds_up_no_other(fleet: Fleet) {
-    of_each_kind(&fleet, async |locks, kind| {
+async fn unpolled_caller_holds_up_no_other(store: TestStore) {
+    of_each_kind(&store, async |locks, kind| {
         let work = Work::that_waits().failing(1);
         let mut calls = calls(&locks, kind, &work, 3).into_iter();
         let mut next = || calls.next().expect("there are three");
@@ -223,8 +224,8 @@ async fn unpolled_caller_holds_up_no_other(fleet: Fleet) {
     .await;
 }
 
-async fn ten_thousand_callers_that_give_up_leave_nothing(fleet: Fleet) {
-    of_each_kind(&fleet, async |locks, kind| {
+async fn ten_thousand_callers_that_give_up_leave_nothing(store: TestStore) {
+    of_each_kind(&store, async |locks, kind| {
         let work = Work::that_waits();
         let first = tokio::spawn(calls(&locks, kind, &work, 1).remove(0));
         wait_until("the first computes", || work.begun() == 1);
@@ -237,8 +238,8 @@ async fn ten_thousand_callers_that_give_up_leave_nothing(fleet: Fleet) {
     .await;
 }
 
-async fn lost_lock_is_its_callers_alone(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn lost_lock_is_its_callers_alone(store: TestStore) {
+    let locks = store.manager().await;
     let brief = SingleFlight::new().lock(SHORT_LEASE).record(super::HOUR);
     let hangs = locks.single_flight("room", &brief, never::<Result<usize, Failed>>);
     let work = Work::that_is_done();

@@ -7,8 +7,8 @@ use tokio::time::sleep;
 
 use super::{HOUR, LOCAL, LOCKED, Work, all, call, calling, sorted};
 use crate::common::{
-    fleet::{Fleet, on_each_store},
     simulated::{ms, simulated},
+    store::{TestStore, on_each_store},
 };
 
 on_each_store!(value_is_kept, each_process_keeps_its_own);
@@ -17,8 +17,8 @@ simulated! {
     alone: expired_value_is_dropped;
 }
 
-async fn value_is_kept(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn value_is_kept(store: TestStore) {
+    let locks = store.manager().await;
     let work = Work::that_waits();
     let calls: Vec<_> = (0..10).map(|_| calling(&locks, LOCKED.keep(HOUR), &work)).collect();
     work.let_go();
@@ -34,10 +34,10 @@ async fn value_is_kept(fleet: Fleet) {
     assert_eq!(locks.in_hand().flights, 1);
 }
 
-async fn each_process_keeps_its_own(fleet: Fleet) {
+async fn each_process_keeps_its_own(store: TestStore) {
     let work = Work::that_is_done();
     for process in 1..4 {
-        let locks = fleet.manager().await;
+        let locks = store.manager().await;
         for _ in 0..3 {
             let value = call(locks.clone(), LOCAL.keep(Duration::MAX), work.clone()).await;
             assert_eq!(value.ok(), Some(process));

@@ -4,7 +4,7 @@ use cache_lock::{LockError, LockGuard, LockManager, SingleFlightError, single_fl
 use test_support::wait_until;
 
 use super::{LOCAL, LOCKED, Outcome, PATIENT, RECORDED, SingleFlight, Work, call};
-use crate::common::fleet::{Fleet, on_each_store};
+use crate::common::store::{TestStore, on_each_store};
 
 on_each_store!(
     local_flight_takes_no_lock;
@@ -29,8 +29,8 @@ async fn in_itself<K: Kind<usize>>(locks: &LockManager, options: SingleFlight<K>
     assert_eq!(work.begun(), 0);
 }
 
-async fn caller_that_would_wait_for_itself_fails_at_once(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn caller_that_would_wait_for_itself_fails_at_once(store: TestStore) {
+    let locks = store.manager().await;
     in_itself(&locks, LOCAL).await;
     in_itself(&locks, LOCKED).await;
     in_itself(&locks, RECORDED).await;
@@ -51,16 +51,16 @@ async fn caller_that_would_wait_for_itself_fails_at_once(fleet: Fleet) {
     assert!(is_nested(&outcome), "{outcome:?}");
 }
 
-async fn local_flight_takes_no_lock(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn local_flight_takes_no_lock(store: TestStore) {
+    let locks = store.manager().await;
     let work = Work::that_is_done();
     let body = async |_: &LockGuard| call(locks.clone(), LOCAL, work.clone()).await;
     let outcome = locks.run("room", &PATIENT, body).await.expect("it is free");
     assert_eq!(outcome.ok(), Some(1));
 }
 
-async fn flights_inside_of_other_locks(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn flights_inside_of_other_locks(store: TestStore) {
+    let locks = store.manager().await;
     let work = Work::that_is_done();
     let body = async |_: &LockGuard| call(locks.clone(), RECORDED, work.clone()).await;
     let outcome = locks.run("house", &PATIENT, body).await.expect("it is free");

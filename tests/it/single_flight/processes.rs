@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use super::{HOUR, Work, call, never};
 use crate::common::{
     child::{next_message, report, start, task},
-    fleet::{PATIENT, guarded},
+    store::{PATIENT, guarded},
 };
 
 /// The test that the child processes run.

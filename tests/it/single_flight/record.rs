@@ -8,8 +8,8 @@ use tokio::time::sleep;
 
 use super::{HOUR, RECORDED, Work, all, call, calling, sorted};
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT_LEASE, on_each_store_but_quorum},
     simulated::{ms, simulated},
+    store::{PATIENT, SHORT_LEASE, TestStore, on_each_store_but_quorum},
     timing::first_script_call,
 };
 
@@ -24,10 +24,10 @@ simulated! {
     alone: record_is_json_with_expiry_of_its_ttl, round_trips_are_those_of_docs;
 }
 
-async fn record_is_found_by_others(fleet: Fleet) {
+async fn record_is_found_by_others(store: TestStore) {
     let work = Work::that_is_done();
     for _ in 0..3 {
-        let locks = fleet.manager().await;
+        let locks = store.manager().await;
         for _ in 0..3 {
             assert_eq!(call(locks.clone(), RECORDED, work.clone()).await.ok(), Some(1));
         }
@@ -35,8 +35,8 @@ async fn record_is_found_by_others(fleet: Fleet) {
     assert_eq!(work.begun(), 1);
 }
 
-async fn record_ends_with_its_time(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn record_ends_with_its_time(store: TestStore) {
+    let locks = store.manager().await;
     let work = Work::that_is_done();
     let brief = SingleFlight::new().record(ms(100));
 
@@ -50,8 +50,8 @@ async fn record_ends_with_its_time(fleet: Fleet) {
     }
 }
 
-async fn value_that_is_too_large_is_not_recorded(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn value_that_is_too_large_is_not_recorded(store: TestStore) {
+    let locks = store.manager().await;
     let work = Work::that_is_done();
     // The JSON encoding adds two quotes.
     for (max_size, computed) in [(9, [1, 2]), (10, [3, 3])] {
@@ -69,9 +69,9 @@ async fn value_that_is_too_large_is_not_recorded(fleet: Fleet) {
 }
 
 /// A holder is stopped for longer than its lease, and then finishes its work.
-async fn late_holder_records_nothing(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn late_holder_records_nothing(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let options = SingleFlight::new().lock(SHORT_LEASE.on_lost(OnLost::Finish)).record(HOUR);
     let work = Work::that_is_done();
 
@@ -84,8 +84,8 @@ async fn late_holder_records_nothing(fleet: Fleet) {
     assert_eq!(call(here.clone(), RECORDED, work.clone()).await.ok(), Some(1));
 }
 
-async fn options_out_of_range_are_refused(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn options_out_of_range_are_refused(store: TestStore) {
+    let locks = store.manager().await;
     let work = Work::that_is_done();
     for (name, options) in [
         ("record", SingleFlight::new().record(Duration::ZERO)),
@@ -109,9 +109,9 @@ async fn options_out_of_range_are_refused(fleet: Fleet) {
 }
 
 async fn record_is_json_with_expiry_of_its_ttl() {
-    let fleet = Fleet::redis();
-    let server = fleet.server().expect("it is on Redis");
-    let locks = fleet.manager().await;
+    let store = TestStore::redis();
+    let server = store.server().expect("it is on Redis");
+    let locks = store.manager().await;
     let values = async || Ok::<_, Infallible>(vec![1, 2]);
     let options = RECORDED.stale(HOUR);
     locks.single_flight("house:room", &options, values).await.expect("no error");
@@ -121,15 +121,15 @@ async fn record_is_json_with_expiry_of_its_ttl() {
 
     let left: u64 = server.cli(&["PTTL", name]).parse().expect("it has an end");
     // The reply to the write and the release have taken time since.
-    assert_eq!(ms(left), 2 * HOUR - ROUND_TRIP / 2 - first_script_call(&fleet));
+    assert_eq!(ms(left), 2 * HOUR - ROUND_TRIP / 2 - first_script_call(&store));
     assert_eq!(server.cli(&["EXISTS", "house:room"]), "0");
 }
 
 /// Checks the counts in docs/single-flight.md.
 async fn round_trips_are_those_of_docs() {
-    let fleet = Fleet::redis();
-    let server = fleet.server().expect("it is on Redis");
-    let locks = fleet.manager().await;
+    let store = TestStore::redis();
+    let server = store.server().expect("it is on Redis");
+    let locks = store.manager().await;
     let work = Work::that_is_done();
     call(locks.clone(), RECORDED, work.clone()).await.expect("no error");
 
@@ -166,10 +166,10 @@ async fn rights_of_readme_suffice() {
 
 /// The caller gets its value even if the value cannot be recorded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn full_server_costs_record_and_no_value() {
-    let fleet = Fleet::redis();
-    let server = fleet.server().expect("it is on Redis");
-    let locks = fleet.manager().await;
+async fn value_is_returned_if_redis_is_full() {
+    let store = TestStore::redis();
+    let server = store.server().expect("it is on Redis");
+    let locks = store.manager().await;
     let compute = async || {
         server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
         Ok::<_, Infallible>(7)

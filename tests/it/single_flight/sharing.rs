@@ -7,7 +7,7 @@ use test_support::wait_until;
 
 use super::{LOCAL, LOCKED, RECORDED, Work, all, call, calling, sorted};
 use crate::common::{
-    fleet::{Fleet, on_each_store},
+    store::{TestStore, on_each_store},
     waiters::wait_until_idle,
 };
 
@@ -24,11 +24,11 @@ on_each_store!(
     token_is_that_of_lock,
 );
 
-async fn of_many<K>(fleet: Fleet, options: SingleFlight<K>)
+async fn of_many<K>(store: TestStore, options: SingleFlight<K>)
 where
     K: Kind<usize> + Send + Sync + 'static,
 {
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
     let work = Work::that_waits();
     let calls: Vec<_> = (0..1000).map(|_| calling(&locks, options, &work)).collect();
     work.let_go();
@@ -39,20 +39,20 @@ where
     wait_until_idle(&locks).await;
 }
 
-async fn one_of_many_computes(fleet: Fleet) {
-    of_many(fleet, LOCAL).await;
+async fn one_of_many_computes(store: TestStore) {
+    of_many(store, LOCAL).await;
 }
 
-async fn one_of_many_computes_under_lock(fleet: Fleet) {
-    of_many(fleet, LOCKED).await;
+async fn one_of_many_computes_under_lock(store: TestStore) {
+    of_many(store, LOCKED).await;
 }
 
-async fn one_of_many_computes_and_records(fleet: Fleet) {
-    of_many(fleet, RECORDED).await;
+async fn one_of_many_computes_and_records(store: TestStore) {
+    of_many(store, RECORDED).await;
 }
 
-async fn later_caller_computes_again(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn later_caller_computes_again(store: TestStore) {
+    let locks = store.manager().await;
     let work = Work::that_is_done();
     assert_eq!(call(locks.clone(), LOCKED, work.clone()).await.ok(), Some(1));
     assert_eq!(call(locks.clone(), LOCKED, work.clone()).await.ok(), Some(2));
@@ -60,8 +60,8 @@ async fn later_caller_computes_again(fleet: Fleet) {
 }
 
 /// Without a record each process computes, but not two at once, unless the flight is local.
-async fn processes_take_turns(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn processes_take_turns(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let work = Work::that_waits();
     let first = tokio::spawn(call(here.clone(), LOCKED, work.clone()));
     wait_until("the first computes", || work.begun() == 1);
@@ -75,11 +75,11 @@ async fn processes_take_turns(fleet: Fleet) {
     assert_eq!(second.await.expect("no panic").ok(), Some(3));
 }
 
-async fn fleet_computes_once(fleet: Fleet) {
+async fn fleet_computes_once(store: TestStore) {
     let work = Work::that_waits();
     let mut calls = Vec::new();
     for _ in 0..4 {
-        let locks = fleet.manager().await;
+        let locks = store.manager().await;
         calls.extend((0..50).map(|_| calling(&locks, RECORDED, &work)));
     }
     work.let_go();
@@ -88,8 +88,8 @@ async fn fleet_computes_once(fleet: Fleet) {
     assert_eq!(work.begun(), 1);
 }
 
-async fn other_keys_are_computed_apart(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn other_keys_are_computed_apart(store: TestStore) {
+    let locks = store.manager().await;
     for number in 0..3_u32 {
         let key = LockKey::new("room").part(number);
         let value = locks.single_flight(key, &RECORDED, || async { Ok::<_, Infallible>(number) });
@@ -97,8 +97,8 @@ async fn other_keys_are_computed_apart(fleet: Fleet) {
     }
 }
 
-async fn other_types_are_computed_apart(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn other_types_are_computed_apart(store: TestStore) {
+    let locks = store.manager().await;
     for keep in [LOCAL, LOCAL.keep(super::HOUR)] {
         let number = locks.single_flight("room", &keep, || async {
             // This flight runs while one of another type is in progress.
@@ -110,8 +110,8 @@ async fn other_types_are_computed_apart(fleet: Fleet) {
     }
 }
 
-async fn token_is_that_of_lock(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn token_is_that_of_lock(store: TestStore) {
+    let locks = store.manager().await;
     let before = locks.acquire("room", &super::PATIENT).await.expect("it is free").token();
     let compute = |token| async move { Ok::<_, Infallible>(token) };
     let token = locks.single_flight_fenced("room", &RECORDED, compute).await.expect("no error");

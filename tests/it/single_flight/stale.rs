@@ -8,8 +8,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{HOUR, LOCKED, RECORDED, Work, call, calling};
 use crate::common::{
-    fleet::{Fleet, PATIENT, on_each_store_but_quorum},
     simulated::{ms, simulated},
+    store::{PATIENT, TestStore, on_each_store_but_quorum},
     timing::round_trip,
 };
 
@@ -35,9 +35,9 @@ async fn recorded(locks: &LockManager, work: &Work) {
     work.go.forget_permits(1);
 }
 
-async fn one_refreshes_and_others_do_not_wait(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn one_refreshes_and_others_do_not_wait(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let work = Work::that_waits();
     recorded(&here, &work).await;
 
@@ -48,12 +48,12 @@ async fn one_refreshes_and_others_do_not_wait(fleet: Fleet) {
     }
 
     // A caller knows without a lock request that its own process is refreshing the value.
-    let scripts = || fleet.server().map_or(0, |server| server.calls("evalsha"));
+    let scripts = || store.server().map_or(0, |server| server.calls("evalsha"));
     let before = scripts();
     let start = Instant::now();
     assert_eq!(call(here.clone(), STALE, work.clone()).await.ok(), Some(1));
-    assert_eq!(start.elapsed(), round_trip(&fleet));
-    assert_eq!(scripts() - before, u64::from(fleet.server().is_some()));
+    assert_eq!(start.elapsed(), round_trip(&store));
+    assert_eq!(scripts() - before, u64::from(store.server().is_some()));
     work.let_go();
     assert_eq!(refreshing.await.expect("no panic").ok(), Some(2));
 
@@ -64,9 +64,9 @@ async fn one_refreshes_and_others_do_not_wait(fleet: Fleet) {
     assert_eq!(here.in_hand().flights, 0);
 }
 
-async fn refresh_ignores_hold_at_least(fleet: Fleet) {
+async fn refresh_ignores_hold_at_least(store: TestStore) {
     let once = PATIENT.hold_at_least(HOUR);
-    let locks = fleet.build(LockManager::builder().options_for("rate", once)).await;
+    let locks = store.build(LockManager::builder().options_for("rate", once)).await;
     for (key, options) in [("rate:usd", STALE), ("other", STALE.lock(once))] {
         let value = async |options: &SingleFlight<Recorded>, value: u32| {
             locks.single_flight(key, options, async || Ok::<_, ()>(value)).await.ok()
@@ -77,8 +77,8 @@ async fn refresh_ignores_hold_at_least(fleet: Fleet) {
     }
 }
 
-async fn refresh_that_fails_leaves_stale_value(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn refresh_that_fails_leaves_stale_value(store: TestStore) {
+    let locks = store.manager().await;
     let work = Work::that_is_done();
     recorded(&locks, &work).await;
     let work = Work::that_is_done().failing(2);
@@ -89,8 +89,8 @@ async fn refresh_that_fails_leaves_stale_value(fleet: Fleet) {
     assert_eq!(call(locks.clone(), STALE, work.clone()).await.ok(), Some(3));
 }
 
-async fn refresh_that_is_dropped_leaves_stale_value(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn refresh_that_is_dropped_leaves_stale_value(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let work = Work::that_waits();
     recorded(&here, &work).await;
     let refreshing = tokio::spawn(calling(&here, STALE, &work));
@@ -98,13 +98,13 @@ async fn refresh_that_is_dropped_leaves_stale_value(fleet: Fleet) {
     refreshing.abort();
     assert!(refreshing.await.is_err());
     work.let_go();
-    wait_until("its lock is free", || fleet.records() == usize::from(!fleet.is_in_memory()));
+    wait_until("its lock is free", || store.records() == usize::from(!store.is_in_memory()));
     assert_eq!(call(there.clone(), STALE, work.clone()).await.ok(), Some(3));
     assert_eq!(call(here.clone(), STALE, work.clone()).await.ok(), Some(3));
 }
 
-async fn expired_value_is_not_returned(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn expired_value_is_not_returned(store: TestStore) {
+    let locks = store.manager().await;
     let work = Work::that_is_done();
     let brief = LOCKED.record(ms(1)).stale(ms(1));
     assert_eq!(call(locks.clone(), brief, work.clone()).await.ok(), Some(1));
@@ -117,11 +117,11 @@ async fn expired_value_is_not_returned(fleet: Fleet) {
 /// Another caller records a new value after this one has read the stale value, and before it gets
 /// the lock.
 async fn late_refresh_gets_new_value() {
-    let fleet = Fleet::redis();
-    let server = fleet.server().expect("it is on Redis");
+    let store = TestStore::redis();
+    let server = store.server().expect("it is on Redis");
     let proxy = Proxy::start(server.port());
     let late = LockManager::connect(&server.url_through(proxy.port())).await.expect("it is there");
-    let here = fleet.manager().await;
+    let here = store.manager().await;
     let work = Work::that_waits();
     recorded(&here, &work).await;
 

@@ -11,7 +11,7 @@ use cache_lock::{
     single_flight::{Local, Recorded},
 };
 
-use crate::common::fleet::{Fleet, on_each_store_but_quorum};
+use crate::common::store::{TestStore, on_each_store_but_quorum};
 
 on_each_store_but_quorum!(each_process_connects_once_and_one_migrates);
 
@@ -45,9 +45,9 @@ async fn start(locks: &LockManager, database: &Database) -> Result<Schema, Faile
     locks.single_flight_fenced("schema", &SCHEMA, migrate).await
 }
 
-async fn each_process_connects_once_and_one_migrates(fleet: Fleet) {
+async fn each_process_connects_once_and_one_migrates(store: TestStore) {
     let database = Database::default();
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let (here, there) = (store.manager().await, store.manager().await);
     let (first, second, third) =
         tokio::join!(start(&here, &database), start(&here, &database), start(&there, &database),);
     let schema = first.expect("no failure");

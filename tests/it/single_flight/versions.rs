@@ -10,8 +10,8 @@ use tokio::time::sleep;
 
 use super::{HOUR, RECORDED, Work, call};
 use crate::common::{
-    fleet::{Fleet, on_each_store_but_quorum},
     simulated::{ms, simulated},
+    store::{TestStore, on_each_store_but_quorum},
 };
 
 on_each_store_but_quorum!(
@@ -40,34 +40,34 @@ async fn text(
     locks.single_flight("room", &options, compute).await.expect("no error")
 }
 
-async fn each_computes_once(fleet: &Fleet, options: SingleFlight<Recorded>) {
+async fn each_computes_once(store: &TestStore, options: SingleFlight<Recorded>) {
     let texts = AtomicUsize::new(0);
     let numbers = Work::that_is_done();
-    let (old, new) = (fleet.manager().await, fleet.manager().await);
+    let (old, new) = (store.manager().await, store.manager().await);
     for _ in 0..100 {
         assert_eq!(text(&old, options, &texts).await, "text 1");
         assert_eq!(call(new.clone(), options, numbers.clone()).await.ok(), Some(1));
     }
     assert_eq!((texts.load(Ordering::SeqCst), numbers.begun()), (1, 1));
     // The first record is left alone, so another old process finds it.
-    assert_eq!(text(&fleet.manager().await, options, &texts).await, "text 1");
-    if let Some(server) = fleet.server() {
+    assert_eq!(text(&store.manager().await, options, &texts).await, "text 1");
+    if let Some(server) = store.server() {
         assert_eq!(server.cli(&["GET", "room:{room}:result"]), "\"text 1\"");
     }
 }
 
-async fn each_program_computes_once_beside_record_it_cannot_read(fleet: Fleet) {
-    each_computes_once(&fleet, RECORDED).await;
+async fn each_program_computes_once_beside_record_it_cannot_read(store: TestStore) {
+    each_computes_once(&store, RECORDED).await;
 }
 
-async fn each_program_computes_once_beside_stale_record_it_cannot_read(fleet: Fleet) {
-    each_computes_once(&fleet, RECORDED.stale(HOUR)).await;
+async fn each_program_computes_once_beside_stale_record_it_cannot_read(store: TestStore) {
+    each_computes_once(&store, RECORDED.stale(HOUR)).await;
 }
 
-async fn own_value_lasts_no_longer_than_record(fleet: Fleet) {
+async fn own_value_lasts_no_longer_than_record(store: TestStore) {
     let texts = AtomicUsize::new(0);
-    let old = fleet.manager().await;
-    let new = fleet.manager().await;
+    let old = store.manager().await;
+    let new = store.manager().await;
     text(&old, SingleFlight::new().record(ms(500)), &texts).await;
 
     let work = Work::that_is_done();
@@ -77,13 +77,13 @@ async fn own_value_lasts_no_longer_than_record(fleet: Fleet) {
     assert_eq!(call(new.clone(), RECORDED, work.clone()).await.ok(), Some(2));
 
     // The record is now the new program's.
-    let other = fleet.manager().await;
+    let other = store.manager().await;
     assert_eq!(call(other, RECORDED, work.clone()).await.ok(), Some(2));
 }
 
-async fn own_value_lasts_no_longer_than_its_ttl(fleet: Fleet) {
+async fn own_value_lasts_no_longer_than_its_ttl(store: TestStore) {
     let texts = AtomicUsize::new(0);
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
     text(&locks, RECORDED, &texts).await;
 
     let work = Work::that_is_done();
@@ -95,12 +95,12 @@ async fn own_value_lasts_no_longer_than_its_ttl(fleet: Fleet) {
     }
 }
 
-async fn each_version_has_its_own_record(fleet: Fleet) {
+async fn each_version_has_its_own_record(store: TestStore) {
     let texts = AtomicUsize::new(0);
     let numbers = Work::that_is_done();
     for _ in 0..3 {
         // One process computes for all processes of its version.
-        let locks = fleet.manager().await;
+        let locks = store.manager().await;
         for _ in 0..3 {
             assert_eq!(text(&locks, RECORDED, &texts).await, "text 1");
             assert_eq!(call(locks.clone(), RATES, numbers.clone()).await.ok(), Some(1));
@@ -108,8 +108,8 @@ async fn each_version_has_its_own_record(fleet: Fleet) {
     }
     assert_eq!((texts.load(Ordering::SeqCst), numbers.begun()), (1, 1));
     // Different versions do not share values of the same type either.
-    assert_eq!(text(&fleet.manager().await, RECORDED.version(3), &texts).await, "text 2");
-    if let Some(server) = fleet.server() {
+    assert_eq!(text(&store.manager().await, RECORDED.version(3), &texts).await, "text 2");
+    if let Some(server) = store.server() {
         assert_eq!(server.cli(&["GET", "room:{room}:result"]), "\"text 1\"");
         assert_eq!(server.cli(&["GET", "room:{room}:v2:result"]), "1");
         assert_eq!(server.cli(&["GET", "room:{room}:v3:result"]), "\"text 2\"");

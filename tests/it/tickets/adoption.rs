@@ -7,9 +7,9 @@ use test_support::{eventually, simulation::ROUND_TRIP, wait_until};
 use tokio::time::{Instant, sleep};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, loss, on_each_store_but_quorum, release},
     poll::poll_once,
     simulated::{ms, simulated},
+    store::{PATIENT, TestStore, loss, on_each_store_but_quorum, release},
 };
 
 simulated! {
@@ -33,8 +33,8 @@ on_each_store_but_quorum!(
     refused_options_leave_ticket_good,
 );
 
-async fn lock_goes_to_process_with_its_ticket(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn lock_goes_to_process_with_its_ticket(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let guard = here.acquire("job", &PATIENT).await.expect("free");
     let first = guard.token();
     let text = guard.into_ticket().await.expect("it is held").to_string();
@@ -50,12 +50,12 @@ async fn lock_goes_to_process_with_its_ticket(fleet: Fleet) {
     assert!(holder.is_here);
     assert_eq!(there.in_hand().keys, 1);
     release(guard).await;
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
     assert_eq!((here.in_hand().keys, there.in_hand().keys), (0, 0));
 }
 
-async fn ticket_is_adopted_once(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn ticket_is_adopted_once(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let guard = here.acquire("job", &PATIENT).await.expect("free");
     let ticket = guard.into_ticket().await.expect("it is held");
     let guard = there.adopt(&ticket, &PATIENT).await.expect("it is valid");
@@ -72,16 +72,16 @@ async fn ticket_is_adopted_once(fleet: Fleet) {
     release(next).await;
 }
 
-async fn ticket_expires_with_its_lease(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn ticket_expires_with_its_lease(store: TestStore) {
+    let locks = store.manager().await;
     let guard = locks.acquire("job", &PATIENT.expire(Duration::from_secs(3))).await.expect("free");
     let ticket = guard.into_ticket().await.expect("the lease is renewed");
 
     sleep(ms(3000) - ROUND_TRIP).await;
-    assert_eq!(fleet.records(), 1);
+    assert_eq!(store.records(), 1);
 
     sleep(ROUND_TRIP).await;
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 
     let late = locks.adopt(&ticket, &PATIENT).await.expect_err("the ticket has expired");
     assert_eq!(loss(&late), Some(LostReason::TicketOver));
@@ -89,8 +89,8 @@ async fn ticket_expires_with_its_lease(fleet: Fleet) {
     release(locks.acquire("job", &PATIENT).await.expect("free")).await;
 }
 
-async fn lost_lock_has_no_ticket(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn lost_lock_has_no_ticket(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let guard = here.acquire("job", &PATIENT).await.expect("free");
     there.force_release("job").await.expect("no failure").expect("it was held");
     let next = there.acquire("job", &PATIENT).await.expect("free");
@@ -101,9 +101,9 @@ async fn lost_lock_has_no_ticket(fleet: Fleet) {
 }
 
 /// One caller waits in the process that creates the ticket, and one in the process that adopts it.
-async fn waiters_follow_adopter(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn waiters_follow_adopter(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let guard = here.acquire("job", &PATIENT).await.expect("free");
     let waiters = [&here, &there].map(|locks| {
         let locks = locks.clone();
@@ -128,10 +128,10 @@ async fn waiters_follow_adopter(fleet: Fleet) {
     }
 }
 
-async fn adopted_lock_is_renewed_and_lost_as_others(fleet: Fleet) {
+async fn adopted_lock_is_renewed_and_lost_as_others(store: TestStore) {
     const EXPIRE: Duration = ms(600);
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+    let here = store.manager().await;
+    let there = store.manager().await;
     let guard = here.acquire("job", &PATIENT).await.expect("free");
     let ticket = guard.into_ticket().await.expect("it is held");
     let guard = there.adopt(&ticket, &PATIENT.expire(EXPIRE)).await.expect("it is valid");
@@ -146,8 +146,8 @@ async fn adopted_lock_is_renewed_and_lost_as_others(fleet: Fleet) {
     assert!(start.elapsed() <= EXPIRE / 3 + ROUND_TRIP, "{:?}", start.elapsed());
 }
 
-async fn dropped_adoption_leaves_no_lock(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn dropped_adoption_leaves_no_lock(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let guard = here.acquire("job", &PATIENT).await.expect("free");
     let ticket = guard.into_ticket().await.expect("it is held");
     {
@@ -163,20 +163,20 @@ async fn dropped_adoption_leaves_no_lock(fleet: Fleet) {
     release(here.acquire("job", &PATIENT).await.expect("free")).await;
 }
 
-async fn shutdown_releases_adopted_lock(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn shutdown_releases_adopted_lock(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let guard = here.acquire("job", &PATIENT).await.expect("free");
     let ticket = guard.into_ticket().await.expect("it is held");
     let guard = there.adopt(&ticket, &PATIENT).await.expect("it is valid");
     there.shutdown().await;
     assert!(guard.is_lost());
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
     let late = there.adopt(&ticket, &PATIENT).await.expect_err("it has ended");
     assert!(matches!(late, LockError::ShutDown), "{late}");
 }
 
-async fn adopted_lock_goes_on_with_another_ticket(fleet: Fleet) {
-    let managers = [fleet.manager().await, fleet.manager().await, fleet.manager().await];
+async fn adopted_lock_goes_on_with_another_ticket(store: TestStore) {
+    let managers = [store.manager().await, store.manager().await, store.manager().await];
     let mut guard = managers[0].acquire("job", &PATIENT).await.expect("free");
     for locks in managers.iter().cycle().skip(1).take(4) {
         let (before, ticket) = (guard.token(), guard.into_ticket().await.expect("it is held"));
@@ -187,12 +187,12 @@ async fn adopted_lock_goes_on_with_another_ticket(fleet: Fleet) {
         assert!(guard.token() > before);
     }
     release(guard).await;
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
     assert!(managers.iter().all(|locks| locks.in_hand().keys == 0));
 }
 
-async fn lock_of_ignored_ticket_is_free_in_the_end(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn lock_of_ignored_ticket_is_free_in_the_end(store: TestStore) {
+    let locks = store.manager().await;
     let guard = locks.acquire("job", &PATIENT).await.expect("free");
     let ticket = guard.into_ticket().await.expect("it is held");
     let brief = PATIENT.expire(Duration::from_secs(1));
@@ -213,8 +213,8 @@ async fn lock_of_ignored_ticket_is_free_in_the_end(fleet: Fleet) {
     assert_eq!(locks.in_hand().keys, 0);
 }
 
-async fn callers_with_one_ticket_get_one_lock(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn callers_with_one_ticket_get_one_lock(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     for _ in 0..20 {
         let guard = here.acquire("job", &PATIENT).await.expect("free");
         let ticket = guard.into_ticket().await.expect("it is held");
@@ -233,13 +233,13 @@ async fn callers_with_one_ticket_get_one_lock(fleet: Fleet) {
         assert!(!adopted[0].is_lost());
         release(adopted.remove(0)).await;
     }
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
     assert_eq!((here.in_hand().keys, there.in_hand().keys), (0, 0));
 }
 
 /// An adoption inside the lock's own body is nested, like any other acquisition.
-async fn ticket_is_not_adopted_inside_of_its_lock(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn ticket_is_not_adopted_inside_of_its_lock(store: TestStore) {
+    let locks = store.manager().await;
     let ticket = locks.acquire("job", &PATIENT).await.expect("free").into_ticket().await;
     let ticket = ticket.expect("it is held");
     let other = locks.run("other", &PATIENT, async |_| locks.adopt(&ticket, &PATIENT).await);
@@ -251,8 +251,8 @@ async fn ticket_is_not_adopted_inside_of_its_lock(fleet: Fleet) {
 }
 
 /// Without the ticket, the lock would be retained or kept for an hour after its release.
-async fn lock_with_other_plans_goes_on_with_its_ticket(fleet: Fleet) {
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+async fn lock_with_other_plans_goes_on_with_its_ticket(store: TestStore) {
+    let (here, there) = (store.manager().await, store.manager().await);
     let hour = PATIENT.hold_at_least(Duration::from_secs(3600));
     for options in [PATIENT.retain(Duration::from_secs(1)), hour] {
         for _ in 0..3 {
@@ -260,13 +260,13 @@ async fn lock_with_other_plans_goes_on_with_its_ticket(fleet: Fleet) {
             let ticket = guard.into_ticket().await.expect("it is held");
             assert!(here.try_acquire("job", &options).await.expect("no failure").is_none());
             release(there.adopt(&ticket, &options).await.expect("it is valid")).await;
-            assert_eq!(fleet.records(), 0);
+            assert_eq!(store.records(), 0);
         }
     }
 }
 
-async fn refused_options_leave_ticket_good(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn refused_options_leave_ticket_good(store: TestStore) {
+    let locks = store.manager().await;
     let guard = locks.acquire("job", &PATIENT).await.expect("free");
     let ticket = guard.into_ticket().await.expect("it is held");
     let error = locks.adopt(&ticket, &PATIENT.expire(Duration::ZERO)).await.expect_err("too short");
@@ -277,10 +277,10 @@ async fn refused_options_leave_ticket_good(fleet: Fleet) {
 /// The adopter's release grants the lock to the waiter, which has sent no request meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn listed_waiter_is_granted_lock_by_adopter() {
-    let fleet = Fleet::redis();
-    let server = fleet.server().expect("it is one");
+    let store = TestStore::redis();
+    let server = store.server().expect("it is one");
     let (here, there, waits) =
-        (fleet.manager().await, fleet.manager().await, fleet.manager().await);
+        (store.manager().await, store.manager().await, store.manager().await);
     let mut granted = 0;
     for _ in 0..5 {
         let guard = here.acquire("job", &PATIENT).await.expect("free");

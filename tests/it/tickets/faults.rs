@@ -9,21 +9,21 @@ use cache_lock::{LockError, LockManager, LostReason};
 use test_support::{Data, RedisServer, eventually, wait_until};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT_LEASE, loss, release},
     simulated::simulated,
+    store::{PATIENT, SHORT_LEASE, TestStore, loss, release},
     waiters::wait_until_idle,
 };
 
 simulated! {
     alone:
-        adoption_that_is_read_too_late_grants_nothing;
+        adopt_fails_if_polled_after_the_lease_expires;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ticket_is_invalid_when_its_record_is_gone() {
-    let fleet = Fleet::redis();
-    let server = fleet.server().expect("it is one");
-    let (here, there) = (fleet.manager().await, fleet.manager().await);
+    let store = TestStore::redis();
+    let server = store.server().expect("it is one");
+    let (here, there) = (store.manager().await, store.manager().await);
     for forced in [true, false] {
         let guard = here.acquire("job", &PATIENT).await.expect("free");
         let ticket = guard.into_ticket().await.expect("it is held");
@@ -72,21 +72,21 @@ async fn user_with_least_rights_adopts() {
 /// An unconfirmed adoption leaves the lock without a holder, so it is released.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn adoption_that_too_few_replicas_have_is_taken_back() {
-    let fleet = Fleet::redis();
-    let locks = fleet.manager().await;
-    let strict = fleet.build(LockManager::builder().replicas(1)).await;
+    let store = TestStore::redis();
+    let locks = store.manager().await;
+    let strict = store.build(LockManager::builder().replicas(1)).await;
     let guard = locks.acquire("job", &PATIENT).await.expect("free");
     let ticket = guard.into_ticket().await.expect("it is held");
     let error = strict.adopt(&ticket, &PATIENT).await.expect_err("there is no replica");
     assert!(matches!(error, LockError::Backend { .. }), "{error}");
-    wait_until("it is taken back", || fleet.records() == 0);
+    wait_until("it is taken back", || store.records() == 0);
     let invalid = locks.adopt(&ticket, &PATIENT).await.expect_err("it has ended");
     assert_eq!(loss(&invalid), Some(LostReason::TicketOver), "{invalid}");
     wait_until_idle(&strict).await;
 }
 
 /// The caller is not polled while its lease runs out.
-async fn adoption_that_is_read_too_late_grants_nothing() {
+async fn adopt_fails_if_polled_after_the_lease_expires() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("it runs");
     let guard = locks.acquire("job", &PATIENT).await.expect("free");
@@ -104,7 +104,7 @@ async fn adoption_that_is_read_too_late_grants_nothing() {
 /// A job may reach a worker of another environment.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ticket_of_other_store_is_invalid() {
-    let stores = [Fleet::memory(), Fleet::redis(), Fleet::memory(), Fleet::redis()];
+    let stores = [TestStore::memory(), TestStore::redis(), TestStore::memory(), TestStore::redis()];
     for (number, store) in stores.iter().enumerate() {
         let guard = store.manager().await.acquire("job", &PATIENT).await.expect("free");
         let ticket = guard.into_ticket().await.expect("it is held").to_string();

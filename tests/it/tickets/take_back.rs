@@ -8,9 +8,9 @@ use tokio::time::Instant;
 
 use super::ATTEMPT;
 use crate::common::{
-    fleet::{PATIENT, release},
     poll::poll_once,
     simulated::simulated,
+    store::{PATIENT, release},
     waiters::wait_until_idle,
 };
 

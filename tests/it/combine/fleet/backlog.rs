@@ -16,8 +16,8 @@ simulated! {
         overloaded_fleet_keeps_serving;
 }
 
-async fn managers(fleet: &Fleet, count: usize) -> Vec<LockManager> {
-    futures_util::future::join_all((0..count).map(|_| fleet.manager())).await
+async fn managers(store: &TestStore, count: usize) -> Vec<LockManager> {
+    futures_util::future::join_all((0..count).map(|_| store.manager())).await
 }
 
 /// Makes a hundred calls at once, of which two groups take ten.
@@ -33,10 +33,10 @@ async fn backlog(shop: &Arc<Shop>, locks: &LockManager) -> JoinSet<Sold> {
 }
 
 async fn waiting_calls_cause_few_requests() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let shop = Shop::open();
-    let managers = managers(&fleet, 8).await;
-    let holder = fleet.manager().await.lock(KEY).await.expect("it is free");
+    let managers = managers(&store, 8).await;
+    let holder = store.manager().await.lock(KEY).await.expect("it is free");
 
     let mut calls = JoinSet::new();
     for (buyer, locks) in (1000..2000).zip(managers.iter().cycle()) {
@@ -44,7 +44,7 @@ async fn waiting_calls_cause_few_requests() {
         sleep(ms(1)).await;
     }
 
-    let scripts = || server_of(&fleet).calls("evalsha");
+    let scripts = || server_of(&store).calls("evalsha");
     let before = scripts();
     sleep(ms(1000)).await;
     let in_a_second = scripts() - before;
@@ -56,9 +56,9 @@ async fn waiting_calls_cause_few_requests() {
 }
 
 async fn dropped_calls_are_withdrawn() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let shop = Shop::open();
-    let ([locks, ..], holder) = gathering(&fleet).await;
+    let ([locks, ..], holder) = gathering(&store).await;
 
     backlog(&shop, &locks).await.shutdown().await;
     drop(holder);
@@ -68,9 +68,9 @@ async fn dropped_calls_are_withdrawn() {
 }
 
 async fn calls_in_the_backlog_time_out() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let shop = Shop::open();
-    let ([locks, ..], holder) = gathering(&fleet).await;
+    let ([locks, ..], holder) = gathering(&store).await;
     let calls = backlog(&shop, &locks).await;
 
     let start = Instant::now();
@@ -84,9 +84,9 @@ async fn calls_in_the_backlog_time_out() {
 }
 
 async fn drain_refuses_the_backlog_at_once() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let shop = Shop::open();
-    let ([locks, ..], holder) = gathering(&fleet).await;
+    let ([locks, ..], holder) = gathering(&store).await;
     let mut calls = backlog(&shop, &locks).await;
 
     let start = Instant::now();
@@ -103,10 +103,10 @@ async fn drain_refuses_the_backlog_at_once() {
 }
 
 async fn groups_of_a_dead_leader_hold_up_no_later_call() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let shop = Shop::open();
-    let ([member, ..], holder) = gathering(&fleet).await;
-    let server = server_of(&fleet);
+    let ([member, ..], holder) = gathering(&store).await;
+    let server = server_of(&store);
     let proxy = Proxy::start(server.port());
     let leader = connect_through(server, &proxy).await;
 
@@ -126,9 +126,9 @@ async fn groups_of_a_dead_leader_hold_up_no_later_call() {
 
 /// The lock has time for 100 groups of five, and twice as many calls arrive.
 async fn overloaded_fleet_keeps_serving() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let shop = Shop::slow(ms(100));
-    let managers = managers(&fleet, 4).await;
+    let managers = managers(&store, 4).await;
 
     let mut calls = JoinSet::new();
     for locks in managers.iter().cycle().take(1000) {

@@ -4,7 +4,7 @@ use test_support::{Proxy, simulation::ROUND_TRIP};
 use tokio::time::Instant;
 
 use super::*;
-use crate::common::{fleet::guarded, log::Log, poll::poll_once, simulated::ms};
+use crate::common::{log::Log, poll::poll_once, simulated::ms, store::guarded};
 
 simulated! {
     alone:
@@ -18,10 +18,10 @@ simulated! {
 }
 
 async fn error_of_the_body_goes_only_to_a_lone_call() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let shop = Shop::open();
-    let ([leader, member, _], holder) = gathering(&fleet).await;
-    let server = server_of(&fleet);
+    let ([leader, member, _], holder) = gathering(&store).await;
+    let server = server_of(&store);
     let calls =
         [shop.post(server, &leader, &[1], 4).await, shop.post(server, &member, &[BAD], 3).await];
 
@@ -39,12 +39,12 @@ async fn error_of_the_body_goes_only_to_a_lone_call() {
 }
 
 async fn failure_names_the_leader_and_shows_in_the_span_of_each_call() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let shop = Shop::open();
     let log = Log::record();
-    let ([member, ..], holder) = gathering(&fleet).await;
-    let leader = fleet.build(builder().label("shop-3")).await;
-    let server = server_of(&fleet);
+    let ([member, ..], holder) = gathering(&store).await;
+    let leader = store.build(builder().label("shop-3")).await;
+    let server = server_of(&store);
     let calls =
         [shop.post(server, &leader, &[1], 4).await, shop.post(server, &member, &[BAD], 3).await];
 
@@ -64,10 +64,10 @@ async fn failure_names_the_leader_and_shows_in_the_span_of_each_call() {
 }
 
 async fn members_of_a_leader_that_shuts_down_go_local() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let shop = Shop::open();
-    let ([leader, member, _], holder) = gathering(&fleet).await;
-    let server = server_of(&fleet);
+    let ([leader, member, _], holder) = gathering(&store).await;
+    let server = server_of(&store);
     let refused = shop.post(server, &leader, &[1], 4).await;
     let returned = shop.post(server, &member, &[2], 3).await;
 
@@ -82,13 +82,13 @@ async fn members_of_a_leader_that_shuts_down_go_local() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_go_local_if_the_runtime_of_their_leader_is_blocked_or_gone() {
     for is_gone in [false, true] {
-        let (fleet, shop) = (Fleet::redis(), Shop::open());
-        let server = server_of(&fleet);
+        let (store, shop) = (TestStore::redis(), Shop::open());
+        let server = server_of(&store);
         // On real time, a busy machine must not make a request time out.
         let patient = builder().attempt_timeout(Duration::from_secs(20));
-        let holder = fleet.build(patient.clone()).await.lock(KEY).await.expect("it is free");
-        let member = fleet.build(patient).await;
-        let leader = fleet.build(builder().attempt_timeout(Duration::from_secs(3))).await;
+        let holder = store.build(patient.clone()).await.lock(KEY).await.expect("it is free");
+        let member = store.build(patient).await;
+        let leader = store.build(builder().attempt_timeout(Duration::from_secs(3))).await;
         let ((resume, resumed), mut call) = (std::sync::mpsc::channel(), shop.call(&leader, &[1]));
         let thread = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
@@ -107,9 +107,9 @@ async fn calls_go_local_if_the_runtime_of_their_leader_is_blocked_or_gone() {
 }
 
 async fn calls_that_time_out_are_refused_and_never_run() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let shop = Shop::open();
-    let (managers, holder) = gathering(&fleet).await;
+    let (managers, holder) = gathering(&store).await;
     let options = PATIENT.timeout(ms(700));
     let calls =
         managers.iter().map(|locks| sell(locks.clone(), options, Arc::clone(&shop), vec![1]));
@@ -132,10 +132,10 @@ async fn calls_that_time_out_are_refused_and_never_run() {
 }
 
 async fn members_of_a_leader_that_disappears_fail_and_do_not_run_again() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let shop = Shop::open();
-    let ([_, member, _], holder) = gathering(&fleet).await;
-    let server = server_of(&fleet);
+    let ([_, member, _], holder) = gathering(&store).await;
+    let server = server_of(&store);
     let proxy = Proxy::start(server.port());
     let leader = connect_through(server, &proxy).await;
 
@@ -158,10 +158,10 @@ async fn members_of_a_leader_that_disappears_fail_and_do_not_run_again() {
 }
 
 async fn join_whose_reply_is_lost_is_not_repeated() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let shop = Shop::open();
-    let ([leader, ..], holder) = gathering(&fleet).await;
-    let server = server_of(&fleet);
+    let ([leader, ..], holder) = gathering(&store).await;
+    let server = server_of(&store);
     let proxy = Proxy::start(server.port());
     let member = connect_through(server, &proxy).await;
     let first = shop.post(server, &leader, &[1], 4).await;
@@ -182,17 +182,17 @@ async fn join_whose_reply_is_lost_is_not_repeated() {
 
 async fn store_without_groups_is_reported_once_and_calls_go_local() {
     let without = |rule| {
-        let fleet = Fleet::redis();
-        server_of(&fleet).cli(&["ACL", "SETUSER", "default", rule]);
-        fleet
+        let store = TestStore::redis();
+        server_of(&store).cli(&["ACL", "SETUSER", "default", rule]);
+        store
     };
 
-    for (fleet, reason) in [
+    for (store, reason) in [
         (without("-hset"), "+hset"),
         (without("-subscribe"), "notifications"),
-        (Fleet::quorum(), "quorum"),
+        (TestStore::quorum(), "quorum"),
     ] {
-        let locks = fleet.manager().await;
+        let locks = store.manager().await;
         let shop = Shop::open();
         let log = Log::record();
         locks.receives_pushes().await.expect("the server runs");

@@ -19,8 +19,8 @@ async fn divide(#[lock_shared] locks: LockManager, divisors: Vec<Option<f64>>) -
 }
 
 async fn changed_item_runs_locally_and_changed_result_is_an_error() {
-    for fleet in [Fleet::memory(), Fleet::redis()] {
-        let locks = fleet.manager().await;
+    for store in [TestStore::memory(), TestStore::redis()] {
+        let locks = store.manager().await;
         assert_eq!(
             divide(locks.clone(), vec![Some(4.0), None]).await.ok(),
             Some(vec![Some(0.25), None])
@@ -38,14 +38,14 @@ async fn changed_item_runs_locally_and_changed_result_is_an_error() {
 }
 
 async fn changed_result_fails_only_its_own_member() {
-    let fleet = Fleet::redis();
-    let ([leader, member, other], _) = gathering(&fleet).await;
+    let store = TestStore::redis();
+    let ([leader, member, other], _) = gathering(&store).await;
     let holder = leader.lock("ratio").await.expect("it is free");
 
     let mut calls = Vec::new();
     for (locks, divisor, room) in [(&leader, 1.0, 999), (&member, 0.0, 998), (&other, 2.0, 997)] {
         calls.push(tokio::spawn(divide(locks.clone(), vec![Some(divisor)])));
-        wait_for_room(server_of(&fleet), room).await;
+        wait_for_room(server_of(&store), room).await;
     }
 
     drop(holder);
@@ -55,10 +55,10 @@ async fn changed_result_fails_only_its_own_member() {
 }
 
 async fn parcel_of_another_type_is_returned() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let shop = Shop::open();
-    let ([leader, ..], holder) = gathering(&fleet).await;
-    let server = server_of(&fleet);
+    let ([leader, ..], holder) = gathering(&store).await;
+    let server = server_of(&store);
     let call = shop.post(server, &leader, &[1], 4).await;
 
     let id = open_group(server);
@@ -95,8 +95,8 @@ async fn apply(
 
 /// The two instances of `apply` even have the same `type_name`.
 async fn only_calls_of_one_function_share_a_group() {
-    let fleet = Fleet::redis();
-    let ([leader, member, other], _) = gathering(&fleet).await;
+    let store = TestStore::redis();
+    let ([leader, member, other], _) = gathering(&store).await;
     let holder = other.lock("twin").await.expect("it is free");
 
     let mut calls = Vec::new();
@@ -105,7 +105,7 @@ async fn only_calls_of_one_function_share_a_group() {
         calls.push(tokio::spawn(triple(locks.clone(), vec![10])));
         calls.push(tokio::spawn(apply(locks.clone(), |item| item + 1, vec![10])));
         calls.push(tokio::spawn(apply(locks.clone(), |item| item - 1, vec![10])));
-        wait_for_room(server_of(&fleet), 4 * room).await;
+        wait_for_room(server_of(&store), 4 * room).await;
     }
 
     drop(holder);

@@ -50,10 +50,10 @@ async fn stall_fails_no_call() {
 }
 
 async fn members_wait_for_a_leader_whose_record_expired_in_a_stall() {
-    let fleet = Fleet::redis();
+    let store = TestStore::redis();
     let shop = Shop::slow(STALL + 2 * GROUP_LIFETIME);
-    let ([leader, member, _], holder) = gathering(&fleet).await;
-    let server = server_of(&fleet);
+    let ([leader, member, _], holder) = gathering(&store).await;
+    let server = server_of(&store);
 
     let first = shop.post(server, &leader, &[1], 4).await;
     let second = shop.post(server, &member, &[2], 3).await;
@@ -70,10 +70,10 @@ async fn members_wait_for_a_leader_whose_record_expired_in_a_stall() {
 
 async fn member_that_is_cut_off_gets_its_result_under_its_enclosing_lock() {
     for runs_during_outage in [true, false] {
-        let fleet = Fleet::redis();
+        let store = TestStore::redis();
         let shop = Shop::open();
-        let ([leader, other, _], holder) = gathering(&fleet).await;
-        let server = server_of(&fleet);
+        let ([leader, other, _], holder) = gathering(&store).await;
+        let server = server_of(&store);
         let proxy = Proxy::start(server.port());
         let member = connect_through(server, &proxy).await;
 
@@ -101,10 +101,10 @@ async fn member_that_is_cut_off_gets_its_result_under_its_enclosing_lock() {
 
 async fn member_gives_up_on_an_unreachable_server() {
     for timeout in [ms(2000), ms(40_000)] {
-        let fleet = Fleet::redis();
+        let store = TestStore::redis();
         let shop = Shop::open();
-        let ([leader, member, _], _holder) = gathering(&fleet).await;
-        let server = server_of(&fleet);
+        let ([leader, member, _], _holder) = gathering(&store).await;
+        let server = server_of(&store);
         let call = |locks| sell(locks, PATIENT.timeout(timeout), Arc::clone(&shop), vec![1]);
 
         tokio::spawn(call(leader.clone()));

@@ -14,8 +14,8 @@ use test_support::{LONG_LEASE, RedisServer, simulation::ROUND_TRIP};
 use tokio::time::{Instant, sleep};
 
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, loss, on_each_store},
     simulated::{ms, simulated},
+    store::{PATIENT, SHORT, SHORT_LEASE, TestStore, loss, on_each_store},
     timing::{acquisition, round_trip, validity, warm_manager, warm_up},
 };
 
@@ -42,7 +42,7 @@ const TOO_LONG: Duration = Duration::from_millis(200);
 const BEGINS: LockOptions = PATIENT.expire(Duration::from_secs(2)).renew(false);
 const LONGER: Duration = Duration::from_millis(2100);
 
-async fn body_is_cancelled_where_it_stands(fleet: Fleet) {
+async fn body_is_cancelled_where_it_stands(store: TestStore) {
     struct Flag(Arc<AtomicBool>);
     impl Drop for Flag {
         fn drop(&mut self) {
@@ -50,7 +50,7 @@ async fn body_is_cancelled_where_it_stands(fleet: Fleet) {
         }
     }
 
-    let locks = warm_manager(&fleet).await;
+    let locks = warm_manager(&store).await;
     let dropped = Arc::new(AtomicBool::new(false));
     let finished = AtomicBool::new(false);
     let flag = Flag(Arc::clone(&dropped));
@@ -62,15 +62,15 @@ async fn body_is_cancelled_where_it_stands(fleet: Fleet) {
 
     let start = Instant::now();
     let error = locks.run("job", &SHORT_LEASE, body).await.expect_err("lost");
-    assert_eq!(start.elapsed(), validity(SHORT) + round_trip(&fleet), "it waits for its release");
+    assert_eq!(start.elapsed(), validity(SHORT) + round_trip(&store), "it waits for its release");
     assert_eq!(loss(&error), Some(LostReason::Expired));
     assert!(error.is_lost() && !error.is_retryable());
     assert!(dropped.load(Ordering::SeqCst) && !finished.load(Ordering::SeqCst));
 }
 
-async fn body_may_be_left_to_finish(fleet: Fleet) {
-    let here = warm_manager(&fleet).await;
-    let there = warm_manager(&fleet).await;
+async fn body_may_be_left_to_finish(store: TestStore) {
+    let here = warm_manager(&store).await;
+    let there = warm_manager(&store).await;
 
     let start = Instant::now();
     let body = async |lock: &LockGuard| {
@@ -93,8 +93,8 @@ async fn body_may_be_left_to_finish(fleet: Fleet) {
     drop(next);
 }
 
-async fn body_that_is_ready_has_won(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn body_that_is_ready_has_won(store: TestStore) {
+    let locks = store.manager().await;
     let body = async |lock: &LockGuard| {
         std::thread::sleep(LONGER);
         lock.is_lost()
@@ -103,8 +103,8 @@ async fn body_that_is_ready_has_won(fleet: Fleet) {
     assert!(lost, "the lease had expired at the end of that poll");
 }
 
-async fn body_is_not_polled_after_end(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn body_is_not_polled_after_end(store: TestStore) {
+    let locks = store.manager().await;
     let polls = AtomicUsize::new(0);
     let body = async |_: &LockGuard| {
         std::future::poll_fn(|context| {
@@ -121,8 +121,8 @@ async fn body_is_not_polled_after_end(fleet: Fleet) {
     assert_eq!(polls.load(Ordering::SeqCst), 1);
 }
 
-async fn loss_before_wait_for_it_is_not_missed(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn loss_before_wait_for_it_is_not_missed(store: TestStore) {
+    let locks = store.manager().await;
     let guard = locks.acquire("job", &SHORT_LEASE).await.expect("free");
 
     {
@@ -138,8 +138,8 @@ async fn loss_before_wait_for_it_is_not_missed(fleet: Fleet) {
     assert_eq!(start.elapsed(), Duration::ZERO);
 }
 
-async fn held_lease_is_not_lost(fleet: Fleet) {
-    let locks = warm_manager(&fleet).await;
+async fn held_lease_is_not_lost(store: TestStore) {
+    let locks = warm_manager(&store).await;
     let start = Instant::now();
     let guard = locks.acquire("job", &PATIENT).await.expect("free");
     assert!(tokio::time::timeout(TOO_LONG, guard.lost()).await.is_err());
@@ -149,28 +149,28 @@ async fn held_lease_is_not_lost(fleet: Fleet) {
 
 /// Local waiters send no requests while their manager holds the lock. They must not have to wait
 /// for the guard's drop.
-async fn lost_lease_passes_on_while_its_guard_lives(fleet: Fleet) {
-    let locks = warm_manager(&fleet).await;
+async fn lost_lease_passes_on_while_its_guard_lives(store: TestStore) {
+    let locks = warm_manager(&store).await;
     let start = Instant::now();
     let late = locks.acquire("job", &SHORT_LEASE).await.expect("it is free");
     let next = locks.acquire("job", &PATIENT).await.expect("the lease has ended");
-    assert_eq!(start.elapsed(), validity(SHORT) + acquisition(&fleet));
+    assert_eq!(start.elapsed(), validity(SHORT) + acquisition(&store));
     assert!(late.is_lost() && next.token() > late.token());
 
     late.release().await.expect("no failure");
     assert!(!next.is_lost());
 }
 
-async fn forced_release_is_noticed_at_once_with_pushes(fleet: Fleet) {
-    let locks = warm_manager(&fleet).await;
-    let operator = warm_manager(&fleet).await;
+async fn forced_release_is_noticed_at_once_with_pushes(store: TestStore) {
+    let locks = warm_manager(&store).await;
+    let operator = warm_manager(&store).await;
     let guard = locks.acquire("job", &PATIENT).await.expect("free");
 
     // The push arrives with the operator's reply, and one request confirms it.
     operator.force_release("job").await.expect("it is held");
     let start = Instant::now();
     assert_eq!(guard.lost().await, LostReason::Gone);
-    assert_eq!(start.elapsed(), round_trip(&fleet));
+    assert_eq!(start.elapsed(), round_trip(&store));
 }
 
 async fn forced_release_is_noticed_at_next_renewal_without_pushes() {

@@ -8,8 +8,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{EXPIRE, RENEWED, extensions, proxied};
 use crate::common::{
-    fleet::{Fleet, PATIENT, loss},
     simulated::{ms, simulated},
+    store::{PATIENT, TestStore, loss},
     timing::{assert_within, pttl_of, validity, warm_manager, warm_up},
 };
 
@@ -22,9 +22,9 @@ simulated! {
         slow_renewal_does_not_pass_bound;
 }
 
-async fn hold_ends_at_its_bound(fleet: Fleet) {
-    let here = warm_manager(&fleet).await;
-    let there = warm_manager(&fleet).await;
+async fn hold_ends_at_its_bound(store: TestStore) {
+    let here = warm_manager(&store).await;
+    let there = warm_manager(&store).await;
     let max_hold = 2 * EXPIRE;
     let mut renewed = false;
     let body = async |lock: &LockGuard| {
@@ -50,17 +50,17 @@ async fn hold_ends_at_its_bound(fleet: Fleet) {
     drop(there.acquire("job", &PATIENT).await.expect("it is free"));
 }
 
-async fn bound_of_one_lease_is_one_lease(fleet: Fleet) {
-    let locks = warm_manager(&fleet).await;
+async fn bound_of_one_lease_is_one_lease(store: TestStore) {
+    let locks = warm_manager(&store).await;
     let expire = ms(200);
-    let before = fleet.server().map(extensions);
+    let before = store.server().map(extensions);
 
     let start = Instant::now();
     let guard = locks.acquire("job", &PATIENT.expire(expire).max_hold(expire)).await;
     assert_eq!(guard.expect("free").lost().await, LostReason::MaxHold);
     assert_eq!(start.elapsed(), validity(expire));
 
-    assert_eq!(fleet.server().map(extensions), before);
+    assert_eq!(store.server().map(extensions), before);
 }
 
 /// The record on the server outlasts `max_hold` by at most the latency of the request that extended

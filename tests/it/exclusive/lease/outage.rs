@@ -11,8 +11,8 @@ use tokio::{
 
 use super::{EXPIRE, RENEWED, extensions, proxied};
 use crate::common::{
-    fleet::{PATIENT, loss},
     simulated::simulated,
+    store::{PATIENT, loss},
     timing::{ATTEMPT, validity, warm_up},
 };
 
@@ -22,16 +22,16 @@ simulated! {
         server_may_restart_with_its_data,
         server_may_freeze_for_while,
         server_that_lost_its_data_is_noticed,
-        silent_server_costs_lease_at_its_end,
-        dead_server_costs_lease_at_its_end;
+        lease_is_lost_at_expiry_if_server_is_silent,
+        lease_is_lost_at_expiry_if_server_is_dead;
 }
 
 /// Long enough for several tries of a renewal.
-const LONG: LockOptions = PATIENT.expire(Duration::from_secs(6));
+const OUTLASTS_RETRIES: LockOptions = PATIENT.expire(Duration::from_secs(6));
 
 async fn renewal_that_fails_is_tried_again() {
     let (server, proxy, locks) = proxied().await;
-    let guard = locks.acquire("job", &LONG).await.expect("free");
+    let guard = locks.acquire("job", &OUTLASTS_RETRIES).await.expect("free");
     let before = proxy.accepted();
 
     proxy.refuse();
@@ -48,7 +48,7 @@ async fn renewal_that_fails_is_tried_again() {
 async fn server_may_freeze_for_while() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("the server is there");
-    let guard = locks.acquire("job", &LONG).await.expect("free");
+    let guard = locks.acquire("job", &OUTLASTS_RETRIES).await.expect("free");
     eventually("the acquisition has ended", || locks.in_hand().tasks == 0).await;
 
     server.stop();
@@ -66,7 +66,7 @@ async fn server_may_freeze_for_while() {
 async fn server_may_restart_with_its_data() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("the server is there");
-    let guard = locks.acquire("job", &LONG).await.expect("free");
+    let guard = locks.acquire("job", &OUTLASTS_RETRIES).await.expect("free");
 
     server.restart(Data::Keep);
     // The restarted server has lost the scripts and the connections.
@@ -80,7 +80,7 @@ async fn server_may_restart_with_its_data() {
 async fn server_that_lost_its_data_is_noticed() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("the server is there");
-    let guard = locks.acquire("job", &LONG).await.expect("free");
+    let guard = locks.acquire("job", &OUTLASTS_RETRIES).await.expect("free");
 
     let start = Instant::now();
     server.restart(Data::Lose);
@@ -89,7 +89,7 @@ async fn server_that_lost_its_data_is_noticed() {
 }
 
 /// The server stays silent, so only this process's clock ends the lease.
-async fn silent_server_costs_lease_at_its_end() {
+async fn lease_is_lost_at_expiry_if_server_is_silent() {
     let (_server, proxy, locks) = proxied().await;
     warm_up(&locks).await;
 
@@ -112,7 +112,7 @@ async fn silent_server_costs_lease_at_its_end() {
     assert_eq!(loss(&error), Some(LostReason::Expired));
 }
 
-async fn dead_server_costs_lease_at_its_end() {
+async fn lease_is_lost_at_expiry_if_server_is_dead() {
     let server = RedisServer::start();
     let locks = LockManager::connect(&server.url()).await.expect("the server is there");
     warm_up(&locks).await;

@@ -10,8 +10,8 @@ use tokio::{
 
 use super::{EXPIRE, RENEWED, extensions};
 use crate::common::{
-    fleet::{Fleet, PATIENT, SHORT, SHORT_LEASE, expired, loss, release},
     simulated::{ms, simulated},
+    store::{PATIENT, SHORT, SHORT_LEASE, TestStore, expired, loss, release},
     timing::{round_trip, validity, warm_manager, warm_up},
     waiters::wait_until_idle,
 };
@@ -30,9 +30,9 @@ simulated! {
         first_mismatch_is_final;
 }
 
-async fn body_longer_than_its_lease_keeps_it(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+async fn body_longer_than_its_lease_keeps_it(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let body = async |lock: &LockGuard| {
         sleep(3 * EXPIRE / 2).await;
         assert!(!lock.is_lost());
@@ -43,20 +43,20 @@ async fn body_longer_than_its_lease_keeps_it(fleet: Fleet) {
     assert!(there.try_acquire("job", &PATIENT).await.expect("no failure").is_some());
 }
 
-async fn without_renewal_lease_ends(fleet: Fleet) {
-    let here = warm_manager(&fleet).await;
-    let there = warm_manager(&fleet).await;
+async fn without_renewal_lease_ends(store: TestStore) {
+    let here = warm_manager(&store).await;
+    let there = warm_manager(&store).await;
     let body = async |_: &LockGuard| std::future::pending::<()>().await;
     let start = Instant::now();
     let error = here.run("job", &SHORT_LEASE, body).await.expect_err("the body has no end");
-    assert_eq!(start.elapsed(), validity(SHORT) + round_trip(&fleet), "it waits for its release");
+    assert_eq!(start.elapsed(), validity(SHORT) + round_trip(&store), "it waits for its release");
     assert_eq!(loss(&error), Some(LostReason::Expired));
 
     there.acquire("job", &PATIENT).await.expect("free").release().await.expect("no failure");
 }
 
-async fn manual_extension_counts(fleet: Fleet) {
-    let locks = warm_manager(&fleet).await;
+async fn manual_extension_counts(store: TestStore) {
+    let locks = warm_manager(&store).await;
     let guard = locks.acquire("job", &RENEWED.renew(false)).await.expect("free");
 
     let start = Instant::now();
@@ -67,30 +67,30 @@ async fn manual_extension_counts(fleet: Fleet) {
     assert_eq!(start.elapsed(), validity(2 * EXPIRE));
 }
 
-async fn manual_extension_and_renewal_go_together(fleet: Fleet) {
-    let locks = warm_manager(&fleet).await;
+async fn manual_extension_and_renewal_go_together(store: TestStore) {
+    let locks = warm_manager(&store).await;
     let guard = locks.acquire("job", &RENEWED).await.expect("free");
 
     guard.extend(2 * EXPIRE).await.expect("held");
-    assert_eq!(guard.remaining(), validity(2 * EXPIRE) - round_trip(&fleet));
+    assert_eq!(guard.remaining(), validity(2 * EXPIRE) - round_trip(&store));
 
     sleep(5 * EXPIRE / 2).await;
     assert!(!guard.is_lost(), "renewal goes on from where the extension ends");
     assert_eq!(guard.release().await.expect("no failure"), ReleaseOutcome::Released);
 }
 
-async fn wait_until_released(fleet: &Fleet, locks: &LockManager) {
+async fn wait_until_released(store: &TestStore, locks: &LockManager) {
     wait_until_idle(locks).await;
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 
-    if let Some(server) = fleet.server() {
+    if let Some(server) = store.server() {
         assert_eq!(expired(server), 0, "the records were released before their leases ended");
     }
 }
 
-async fn many_leases_stay_held(fleet: Fleet) {
+async fn many_leases_stay_held(store: TestStore) {
     const LEASES: usize = 2000;
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
 
     let keys = (0..LEASES).map(|number| LockKey::new("item").part(number));
     let guards = try_join_all(keys.map(|key| locks.acquire(key, &RENEWED))).await.expect("free");
@@ -98,18 +98,18 @@ async fn many_leases_stay_held(fleet: Fleet) {
 
     sleep(3 * EXPIRE / 2).await;
     let lost = guards.iter().filter(|guard| guard.is_lost()).count();
-    assert_eq!((lost, fleet.records()), (0, LEASES));
+    assert_eq!((lost, store.records()), (0, LEASES));
 
     let start = Instant::now();
     drop(guards);
-    wait_until_released(&fleet, &locks).await;
+    wait_until_released(&store, &locks).await;
     assert!(start.elapsed() < EXPIRE / 2, "no lease has had the time to expire");
 }
 
 /// Releases locks at every stage of a renewal.
-async fn leases_that_end_while_they_are_renewed_leave_nothing(fleet: Fleet) {
+async fn leases_that_end_while_they_are_renewed_leave_nothing(store: TestStore) {
     let expire = ms(150);
-    let locks = fleet.manager().await;
+    let locks = store.manager().await;
     let options = PATIENT.expire(expire);
     let mut tasks = JoinSet::new();
 
@@ -130,7 +130,7 @@ async fn leases_that_end_while_they_are_renewed_leave_nothing(fleet: Fleet) {
 
     tasks.join_all().await;
     let start = Instant::now();
-    wait_until_released(&fleet, &locks).await;
+    wait_until_released(&store, &locks).await;
     assert!(start.elapsed() < expire / 3, "no lease has had the time to expire");
 }
 

@@ -9,9 +9,9 @@ use tokio::time::{Instant, sleep};
 
 use super::proxied;
 use crate::common::{
-    fleet::{PATIENT, records},
     poll::poll_once,
     simulated::{ms, simulated},
+    store::{PATIENT, records},
     timing::{validity, warm_up},
 };
 

@@ -18,9 +18,9 @@ use super::{
     inbox, kill_inboxes, listed, wait_until_clean, wait_until_idle, wait_until_listed,
 };
 use crate::common::{
-    fleet::{expired, guarded, release},
     monitor::{Call, Monitor},
     simulated::simulated,
+    store::{expired, guarded, release},
     timing::{LONGEST_RETRY, assert_within, pttl_of, warm_up},
 };
 
@@ -32,8 +32,8 @@ simulated! {
         manager_that_has_gone_is_skipped,
         manager_that_has_gone_is_skipped_beside_pattern_subscriber,
         right_to_count_subscribers_is_optional,
-        lost_pushes_cost_no_turn,
-        flushed_scripts_cost_no_turn,
+        waiter_acquires_despite_lost_pushes,
+        waiter_acquires_after_script_flush,
         server_that_comes_back_empty_serves_waiters,
         unwanted_grants_go_back,
         forged_push_begins_no_section,
@@ -258,7 +258,7 @@ async fn grant_of_stopped_process_passes_on() {
 }
 
 /// The manager opens a new connection, and its waiters retry.
-async fn lost_pushes_cost_no_turn() {
+async fn waiter_acquires_despite_lost_pushes() {
     let server = RedisServer::start();
     let holder = manager(&server).await;
     let locks = manager(&server).await;
@@ -308,7 +308,7 @@ async fn lock_that_becomes_free_without_push_is_taken() {
     wait_until_clean(&server).await;
 }
 
-async fn flushed_scripts_cost_no_turn() {
+async fn waiter_acquires_after_script_flush() {
     let server = RedisServer::start();
     let holder = manager(&server).await;
     let locks = manager(&server).await;

@@ -10,10 +10,11 @@ use std::{
 use cache_lock::{LockGuard, LockManager, ReleaseOutcome};
 use test_support::eventually;
 
-use super::{LONG, acquiring, poll_once, wait_until_idle};
+use super::{LONG, acquiring, wait_until_idle};
 use crate::common::{
-    fleet::{Fleet, guarded, on_each_store},
+    poll::assert_pending,
     simulated::simulated,
+    store::{TestStore, guarded, on_each_store},
 };
 
 simulated! {
@@ -33,17 +34,17 @@ async fn taken(locks: &LockManager) -> LockGuard {
 }
 
 /// Asserts that nothing is left in the store or in the manager.
-async fn assert_clean(fleet: &Fleet, locks: &LockManager) {
-    eventually("no record is left", || fleet.records() == 0).await;
+async fn assert_clean(store: &TestStore, locks: &LockManager) {
+    eventually("no record is left", || store.records() == 0).await;
     wait_until_idle(locks).await;
 }
 
-async fn waiter_cancelled_in_middle_of_line_leaves_nothing(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn waiter_cancelled_in_middle_of_line_leaves_nothing(store: TestStore) {
+    let locks = store.manager().await;
     let guard = taken(&locks).await;
     let mut line: Vec<_> = (0..30).map(|number| (number, acquiring(&locks, LONG))).collect();
 
-    line.iter_mut().for_each(|(_, waiting)| poll_once(waiting));
+    line.iter_mut().for_each(|(_, waiting)| assert_pending(waiting));
     line.retain(|(number, _)| number % 3 == 0);
     let order = Arc::new(Mutex::new(Vec::new()));
     let line: Vec<_> = line
@@ -64,47 +65,47 @@ async fn waiter_cancelled_in_middle_of_line_leaves_nothing(fleet: Fleet) {
     }
     let order = order.lock().expect("no panic").clone();
     assert_eq!(order, (0..30).step_by(3).collect::<Vec<_>>());
-    assert_clean(&fleet, &locks).await;
+    assert_clean(&store, &locks).await;
 }
 
 /// The next waiter takes over the request of the cancelled one.
-async fn waiter_cancelled_during_its_request_leaves_nothing(fleet: Fleet) {
-    let (locks, holder) = (fleet.manager().await, fleet.manager().await);
+async fn waiter_cancelled_during_its_request_leaves_nothing(store: TestStore) {
+    let (locks, holder) = (store.manager().await, store.manager().await);
     for others in [0, 1, 5] {
         let guard = taken(&holder).await;
         let mut leader = acquiring(&locks, LONG);
-        poll_once(&mut leader);
+        assert_pending(&mut leader);
         let mut line: Vec<_> = (0..others).map(|_| acquiring(&locks, LONG)).collect();
-        line.iter_mut().for_each(poll_once);
+        line.iter_mut().for_each(assert_pending);
         drop(leader);
         assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::Released));
         for waiting in line {
             drop(guarded(waiting).await.expect("it gets its turn"));
         }
-        assert_clean(&fleet, &locks).await;
+        assert_clean(&store, &locks).await;
     }
 }
 
-async fn waiter_cancelled_with_grant_leaves_nothing(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn waiter_cancelled_with_grant_leaves_nothing(store: TestStore) {
+    let locks = store.manager().await;
     for others in [0, 1, 5] {
         let guard = taken(&locks).await;
         let mut handed = acquiring(&locks, LONG);
-        poll_once(&mut handed);
+        assert_pending(&mut handed);
         let mut line: Vec<_> = (0..others).map(|_| acquiring(&locks, LONG)).collect();
-        line.iter_mut().for_each(poll_once);
+        line.iter_mut().for_each(assert_pending);
         assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::Released));
         drop(handed);
         for waiting in line {
             drop(guarded(waiting).await.expect("it gets its turn"));
         }
-        assert_clean(&fleet, &locks).await;
+        assert_clean(&store, &locks).await;
     }
 }
 
 /// Cancels a waiter at each poll of a hand-over, both from this process and from another.
-async fn waiter_cancelled_at_any_poll_of_hand_over_leaves_nothing(fleet: Fleet) {
-    let (locks, other) = (fleet.manager().await, fleet.manager().await);
+async fn waiter_cancelled_at_any_poll_of_hand_over_leaves_nothing(store: TestStore) {
+    let (locks, other) = (store.manager().await, store.manager().await);
     for holder in [&locks, &other] {
         let mut polls = 1;
         loop {
@@ -129,7 +130,7 @@ async fn waiter_cancelled_at_any_poll_of_hand_over_leaves_nothing(fleet: Fleet) 
             let released = releasing.await.expect("no panic").expect("the store responds");
             assert_eq!(released, ReleaseOutcome::Released);
             drop(guarded(behind).await.expect("no panic").expect("it gets its turn"));
-            assert_clean(&fleet, &locks).await;
+            assert_clean(&store, &locks).await;
             if done {
                 break;
             }
@@ -139,8 +140,8 @@ async fn waiter_cancelled_at_any_poll_of_hand_over_leaves_nothing(fleet: Fleet) 
     }
 }
 
-async fn thousands_of_cancelled_waits_leave_nothing(fleet: Fleet) {
-    let (locks, holder) = (fleet.manager().await, fleet.manager().await);
+async fn thousands_of_cancelled_waits_leave_nothing(store: TestStore) {
+    let (locks, holder) = (store.manager().await, store.manager().await);
     let guard = taken(&holder).await;
     for round in 0..100 {
         let waiting: Vec<_> = (0..100)
@@ -148,7 +149,7 @@ async fn thousands_of_cancelled_waits_leave_nothing(fleet: Fleet) {
                 let mut waiting = acquiring(&locks, LONG);
                 tokio::spawn(async move {
                     if number % 2 == 0 {
-                        poll_once(&mut waiting);
+                        assert_pending(&mut waiting);
                         // Dropped after the first poll.
                         return;
                     }
@@ -163,9 +164,9 @@ async fn thousands_of_cancelled_waits_leave_nothing(fleet: Fleet) {
         }
     }
     wait_until_idle(&locks).await;
-    assert_eq!(fleet.records(), 1, "the holder's record alone is left");
+    assert_eq!(store.records(), 1, "the holder's record alone is left");
     assert_eq!(guard.release().await.ok(), Some(ReleaseOutcome::Released), "the lock is ours");
     drop(taken(&locks).await);
-    assert_clean(&fleet, &locks).await;
+    assert_clean(&store, &locks).await;
     wait_until_idle(&holder).await;
 }

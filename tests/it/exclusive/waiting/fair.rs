@@ -11,9 +11,9 @@ use tokio::{task::JoinSet, time::sleep};
 
 use super::{LONG, wait_until_idle};
 use crate::common::{
-    fleet::Fleet,
     poll::poll_once,
     simulated::{ms, simulated},
+    store::TestStore,
     timing::warm_manager,
 };
 
@@ -33,13 +33,13 @@ async fn visit(locks: LockManager, served: Served, number: usize) -> Result<(), 
     Ok(())
 }
 
-async fn managers(fleet: &Fleet) -> [LockManager; 3] {
-    [warm_manager(fleet).await, warm_manager(fleet).await, warm_manager(fleet).await]
+async fn managers(store: &TestStore) -> [LockManager; 3] {
+    [warm_manager(store).await, warm_manager(store).await, warm_manager(store).await]
 }
 
 /// Without `fair`, the managers would take turns.
-async fn callers_are_served_by_arrival(fleet: Fleet) {
-    let managers = managers(&fleet).await;
+async fn callers_are_served_by_arrival(store: TestStore) {
+    let managers = managers(&store).await;
     let served = Served::default();
     let mut calls = JoinSet::new();
     let holder = managers[0].acquire("room", &LONG.fair(true)).await.expect("it is free");
@@ -61,11 +61,11 @@ async fn callers_are_served_by_arrival(fleet: Fleet) {
     for locks in &managers {
         wait_until_idle(locks).await;
     }
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
-async fn cancelled_caller_keeps_no_position(fleet: Fleet) {
-    let [first, second, third] = managers(&fleet).await;
+async fn cancelled_caller_keeps_no_position(store: TestStore) {
+    let [first, second, third] = managers(&store).await;
     let fair = LONG.fair(true);
     let holder = first.acquire("room", &fair).await.expect("it is free");
     let timed_out = second.acquire("room", &fair.timeout(ms(300))).await;
@@ -78,14 +78,14 @@ async fn cancelled_caller_keeps_no_position(fleet: Fleet) {
 
 #[tokio::test]
 async fn fair_is_refused_where_it_has_no_effect() {
-    let (fair, quorum) = (LONG.fair(true), Fleet::quorum());
+    let (fair, quorum) = (LONG.fair(true), TestStore::quorum());
     let error = quorum.manager().await.acquire("room", &fair).await.expect_err("a quorum");
     assert!(
         error.to_string().starts_with("`fair` is set; a quorum has no waiting list"),
         "{error}"
     );
 
-    let locks = Fleet::memory().build(LockManager::builder().options_for("room", fair)).await;
+    let locks = TestStore::memory().build(LockManager::builder().options_for("room", fair)).await;
     let error = locks.acquire_read("room", &fair).await.expect_err("a reader");
     assert!(
         error.to_string().starts_with("`fair` is set; it applies only to exclusive"),

@@ -18,7 +18,7 @@ use super::{
     LONG, SECOND,
     crew::{Log, Member, Work, sections},
 };
-use crate::common::{fleet::release, simulated::simulated};
+use crate::common::{simulated::simulated, store::release};
 
 simulated! {
     alone:

@@ -8,8 +8,8 @@ use tokio::time::sleep;
 
 use super::{LONG, SECOND, wait_until_idle};
 use crate::common::{
-    fleet::{Fleet, guarded, on_each_store},
     simulated::simulated,
+    store::{TestStore, guarded, on_each_store},
     waiters::assert_released,
 };
 
@@ -60,11 +60,11 @@ async fn cycles(locks: &LockManager, keys: usize) {
     wait_until_idle(locks).await;
 }
 
-async fn idle_keys_leave_nothing(fleet: Fleet) {
-    let locks = fleet.manager().await;
-    let keys = if matches!(fleet, Fleet::Memory(_)) { 100_000 } else { 10_000 };
+async fn idle_keys_leave_nothing(store: TestStore) {
+    let locks = store.manager().await;
+    let keys = if matches!(store, TestStore::Memory(_)) { 100_000 } else { 10_000 };
     cycles(&locks, keys).await;
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 /// Holds `keys` locks at once. Few calls renew their leases, and no lease is lost.

@@ -15,10 +15,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{LONG, Offer, SECOND, acquiring, poll_once, wait_until_listed};
+use super::{LONG, Offer, SECOND, acquiring, wait_until_listed};
 use crate::common::{
-    fleet::{Fleet, SHORT},
+    poll::assert_pending,
     simulated::{ms, simulated},
+    store::{SHORT, TestStore},
     timing::{
         ATTEMPT, HEAD_START, LONGEST_RETRY, TICK, assert_within, pttl_of, round_trip, warm_manager,
     },
@@ -39,9 +40,9 @@ simulated! {
 }
 
 async fn crashed_holder_frees_lock_after_expire() {
-    let fleet = Fleet::redis();
-    let server = fleet.server().expect("it is one");
-    let locks = warm_manager(&fleet).await;
+    let store = TestStore::redis();
+    let server = store.server().expect("it is one");
+    let locks = warm_manager(&store).await;
     let proxy = Proxy::start(server.port());
     let crashed = LockManager::connect(&server.url_through(proxy.port())).await.expect("it runs");
 
@@ -56,10 +57,10 @@ async fn crashed_holder_frees_lock_after_expire() {
 }
 
 async fn listed_waiter_retries_every_second() {
-    let fleet = Fleet::redis();
-    let server = fleet.server().expect("it is one");
-    let holder = warm_manager(&fleet).await;
-    let locks = warm_manager(&fleet).await;
+    let store = TestStore::redis();
+    let server = store.server().expect("it is one");
+    let holder = warm_manager(&store).await;
+    let locks = warm_manager(&store).await;
     let _guard = holder.acquire("room", &LONG).await.expect("it is free");
     let _waiter = tokio::spawn(acquiring(&locks, LONG));
     wait_until_listed(server, 1).await;
@@ -77,9 +78,9 @@ async fn listed_waiter_retries_every_second() {
 const FIRST_SECTION: Duration = ms(5);
 
 /// Counts the sections that 300 callers of one manager run before a waiting manager gets the lock.
-async fn sections_of_one_turn(fleet: &Fleet, section: Duration) -> usize {
-    let here = warm_manager(fleet).await;
-    let there = warm_manager(fleet).await;
+async fn sections_of_one_turn(store: &TestStore, section: Duration) -> usize {
+    let here = warm_manager(store).await;
+    let there = warm_manager(store).await;
     let first = here.acquire_unfenced("room", &LONG).await.expect("it is free");
     let other = tokio::spawn(acquiring(&there, LONG));
 
@@ -97,19 +98,19 @@ async fn sections_of_one_turn(fleet: &Fleet, section: Duration) -> usize {
         });
     }
 
-    sleep(FIRST_SECTION - round_trip(fleet)).await;
+    sleep(FIRST_SECTION - round_trip(store)).await;
     drop(first);
 
     let _guard = other.await.expect("no panic").expect("it gets its turn");
     sections.load(Ordering::SeqCst)
 }
 
-async fn turn_ends_after_128_sections(fleet: Fleet) {
-    assert_eq!(sections_of_one_turn(&fleet, Duration::ZERO).await, 128);
+async fn turn_ends_after_128_sections(store: TestStore) {
+    assert_eq!(sections_of_one_turn(&store, Duration::ZERO).await, 128);
 }
 
-async fn turn_ends_after_10_ms(fleet: Fleet) {
-    let hand_overs = sections_of_one_turn(&fleet, TICK).await as u32 - 1;
+async fn turn_ends_after_10_ms(store: TestStore) {
+    let hand_overs = sections_of_one_turn(&store, TICK).await as u32 - 1;
     assert_eq!(FIRST_SECTION + hand_overs * TICK, ms(10));
 }
 
@@ -117,8 +118,8 @@ async fn turn_ends_after_10_ms(fleet: Fleet) {
 /// two round trips that a hand-off takes, if anything remains of them.
 async fn yields(options: LockOptions) -> Vec<Duration> {
     const SECTION: Duration = ms(20);
-    let fleet = Fleet::redis();
-    let managers = [warm_manager(&fleet).await, warm_manager(&fleet).await];
+    let store = TestStore::redis();
+    let managers = [warm_manager(&store).await, warm_manager(&store).await];
     let end = Instant::now() + 10 * SECOND;
 
     let mut callers = JoinSet::new();
@@ -160,13 +161,13 @@ async fn fair_lock_never_stays_free() {
     assert_eq!(yields(LONG.fair(true)).await, [Duration::ZERO; 0]);
 }
 
-async fn slow_caller_has_twice_its_delay_and_at_most_one_attempt(fleet: Fleet) {
-    let locks = warm_manager(&fleet).await;
+async fn slow_caller_has_twice_its_delay_and_at_most_one_attempt(store: TestStore) {
+    let locks = warm_manager(&store).await;
 
     for (delay, head_start) in [(ms(300), ms(600)), (ms(800), ATTEMPT)] {
         let holder = locks.acquire("room", &LONG).await.expect("it is free");
         let mut slow = acquiring(&locks, LONG);
-        poll_once(&mut slow);
+        assert_pending(&mut slow);
 
         // The slow caller misses its turn, and is polled `delay` after it was woken.
         drop(holder);
@@ -176,7 +177,7 @@ async fn slow_caller_has_twice_its_delay_and_at_most_one_attempt(fleet: Fleet) {
 
         drop(holder);
         let holder = locks.acquire("room", &LONG).await.expect("the head start ends");
-        if (fleet.is_quorum() || fleet.is_in_memory()) && head_start == ATTEMPT {
+        if (store.is_quorum() || store.is_in_memory()) && head_start == ATTEMPT {
             // Without pushes, the offer itself ends then, and all waiters are called shortly before.
             assert_eq!(offer.age(), ATTEMPT - ms(20));
         } else {

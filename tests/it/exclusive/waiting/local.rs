@@ -9,10 +9,11 @@ use cache_lock::{LockGuard, LockManager};
 use test_support::RedisServer;
 use tokio::{task::JoinHandle, time::Instant};
 
-use super::{LONG, SECOND, acquiring, poll_once, wait_until_idle};
+use super::{LONG, SECOND, acquiring, wait_until_idle};
 use crate::common::{
-    fleet::{Fleet, guarded},
+    poll::assert_pending,
     simulated::simulated,
+    store::{TestStore, guarded},
     timing::warm_up,
 };
 
@@ -33,7 +34,7 @@ fn line(locks: &LockManager, callers: usize, sections: &Sections) -> Vec<JoinHan
         .map(|number| {
             let mut waiting = acquiring(locks, LONG);
             // The first poll joins the queue.
-            poll_once(&mut waiting);
+            assert_pending(&mut waiting);
             let sections = Arc::clone(sections);
             tokio::spawn(async move {
                 let guard = waiting.await.expect("it gets its turn");
@@ -67,8 +68,8 @@ fn fence_and_time(server: &RedisServer) -> (i64, i64) {
     (fence, server.cli(&["EVAL", time, "0"]).parse().expect("a number"))
 }
 
-async fn first_caller_is_served_first(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn first_caller_is_served_first(store: TestStore) {
+    let locks = store.manager().await;
     let sections = Sections::default();
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
 
@@ -82,16 +83,16 @@ async fn first_caller_is_served_first(fleet: Fleet) {
         sections.lock().expect("no panic").iter().map(|&(number, _)| number).collect();
     assert!(order.is_sorted(), "{order:?}");
     wait_until_idle(&locks).await;
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
 /// These calls send no request, since the process knows that it holds the lock.
-async fn zero_timeouts_end_at_once(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn zero_timeouts_end_at_once(store: TestStore) {
+    let locks = store.manager().await;
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
 
     // Each request starts as EVALSHA. EVAL is not counted, since it also probes new connections.
-    let calls = || fleet.server().map(|server| server.calls("evalsha"));
+    let calls = || store.server().map(|server| server.calls("evalsha"));
     let start = Instant::now();
     let before = calls();
 
@@ -194,7 +195,7 @@ async fn blocks_that_are_reserved_faster_than_time_goes_by() {
         .map(|number| {
             let expire = if number % 2 == 0 { 60 * SECOND } else { 10 * SECOND };
             let mut waiting = acquiring(&locks, LONG.expire(expire));
-            poll_once(&mut waiting);
+            assert_pending(&mut waiting);
             let sections = Arc::clone(&sections);
             tokio::spawn(async move {
                 let guard = waiting.await.expect("it gets its turn");

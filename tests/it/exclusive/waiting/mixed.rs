@@ -6,10 +6,11 @@ use cache_lock::{LockManager, LockOptions};
 use test_support::eventually;
 use tokio::{task::JoinSet, time::Instant};
 
-use super::{LONG, SECOND, acquiring, listed, poll_once, wait_until_idle};
+use super::{LONG, SECOND, acquiring, listed, wait_until_idle};
 use crate::common::{
-    fleet::Fleet,
+    poll::assert_pending,
     simulated::{ms, simulated},
+    store::TestStore,
     timing::{assert_within, pttl_of, round_trip, validity, warm_manager},
 };
 
@@ -29,8 +30,8 @@ const EXPIRES: [Duration; 5] = [
     Duration::from_millis(400),
 ];
 
-async fn each_gets_lease_that_it_requests(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn each_gets_lease_that_it_requests(store: TestStore) {
+    let locks = store.manager().await;
     let guard = locks.acquire("room", &LONG).await.expect("it is free");
     let mut line = JoinSet::new();
 
@@ -43,7 +44,7 @@ async fn each_gets_lease_that_it_requests(fleet: Fleet) {
         }
 
         let mut waiting = acquiring(&locks, options);
-        poll_once(&mut waiting);
+        assert_pending(&mut waiting);
         line.spawn(async move { (expire, renew, waiting.await) });
     }
 
@@ -54,7 +55,7 @@ async fn each_gets_lease_that_it_requests(fleet: Fleet) {
         let least = if renew { expire / 2 } else { expire * 9 / 10 };
         assert_within(guard.remaining(), least..=validity(expire));
 
-        if let Some(server) = fleet.server() {
+        if let Some(server) = store.server() {
             // The record is about as long as this holder's lease, which bounds the wait of others
             // if the holder dies now.
             assert_within(pttl_of(server, "room"), guard.remaining()..=expire);
@@ -65,9 +66,9 @@ async fn each_gets_lease_that_it_requests(fleet: Fleet) {
     wait_until_idle(&locks).await;
 }
 
-async fn each_waits_for_its_own_timeout(fleet: Fleet) {
-    let locks = warm_manager(&fleet).await;
-    let holder = warm_manager(&fleet).await;
+async fn each_waits_for_its_own_timeout(store: TestStore) {
+    let locks = warm_manager(&store).await;
+    let holder = warm_manager(&store).await;
 
     // In the first round another manager holds the lock, and in the second the waiters' own does.
     for holder in [&holder, &locks] {
@@ -77,7 +78,7 @@ async fn each_waits_for_its_own_timeout(fleet: Fleet) {
             .into_iter()
             .map(|timeout| {
                 let timeout = ms(timeout);
-                let latest = timeout + 2 * round_trip(&fleet);
+                let latest = timeout + 2 * round_trip(&store);
                 let waiting = acquiring(&locks, LONG.timeout(timeout));
                 tokio::spawn(async move {
                     let start = Instant::now();
@@ -102,7 +103,7 @@ async fn each_waits_for_its_own_timeout(fleet: Fleet) {
         wait_until_idle(&locks).await;
     }
 
-    if let Some(server) = fleet.server() {
+    if let Some(server) = store.server() {
         eventually("the waiting list is empty", || listed(server).is_empty()).await;
     }
 }
@@ -114,9 +115,9 @@ async fn one_section(locks: LockManager, options: LockOptions) {
 
 /// The waiter's last request, at its deadline, does not join the waiting list.
 async fn waiter_that_gives_up_leaves_list() {
-    let fleet = Fleet::redis();
-    let server = fleet.server().expect("it is one");
-    let locks = fleet.manager().await;
+    let store = TestStore::redis();
+    let server = store.server().expect("it is one");
+    let locks = store.manager().await;
 
     server.cli(&["SET", "room", "theirs", "NX"]);
     for timeout in 1..100 {

@@ -6,11 +6,11 @@ use cache_lock::{LockError, LockManager, LockOptions};
 use futures_util::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 
-use super::{LONG, Offer, SECOND, acquiring, poll_once};
+use super::{LONG, Offer, SECOND, acquiring};
 use crate::common::{
-    fleet::Fleet,
-    poll::slowly,
+    poll::{assert_pending, poll_once, slowly},
     simulated::{ms, simulated},
+    store::TestStore,
     timing::{ATTEMPT, HEAD_START, assert_within, warm_manager},
 };
 
@@ -27,8 +27,8 @@ async fn section(locks: &LockManager, options: LockOptions) -> Result<(), LockEr
     locks.run("room", &options, async |_| sleep(Duration::from_millis(5)).await).await
 }
 
-async fn consumer_of_buffered_calls_takes_their_lock(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn consumer_of_buffered_calls_takes_their_lock(store: TestStore) {
+    let locks = store.manager().await;
     let mut calls = stream::iter(0..12).map(|_| locks.acquire("room", &LONG)).buffer_unordered(12);
 
     while let Some(guard) = calls.next().await {
@@ -39,12 +39,12 @@ async fn consumer_of_buffered_calls_takes_their_lock(fleet: Fleet) {
 
 /// After the head start, 1, 2, 4 and so on waiters are called every 20 ms. The tenth round reaches
 /// the last one.
-async fn call_passes_many_parked_waiters(fleet: Fleet) {
-    let locks = warm_manager(&fleet).await;
+async fn call_passes_many_parked_waiters(store: TestStore) {
+    let locks = warm_manager(&store).await;
     let holder = locks.acquire("room", &LONG).await.expect("it is free");
     let mut parked: Vec<_> = (0..1000).map(|_| acquiring(&locks, LONG)).collect();
 
-    parked.iter_mut().for_each(poll_once);
+    parked.iter_mut().for_each(assert_pending);
 
     let offer = Offer::watch(&mut parked[0]);
     drop(holder);
@@ -53,8 +53,8 @@ async fn call_passes_many_parked_waiters(fleet: Fleet) {
 }
 
 /// Its delay is longer than any offer.
-async fn slow_caller_alone_gets_its_lock_with_most_of_its_lease(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn slow_caller_alone_gets_its_lock_with_most_of_its_lease(store: TestStore) {
+    let locks = store.manager().await;
     let call = async |key, options| {
         let guard = slowly(SECOND * 2, locks.acquire(key, &options)).await.expect("it is free");
         assert!(guard.remaining() > SECOND * 3, "{key}: {:?}", guard.remaining());
@@ -64,11 +64,11 @@ async fn slow_caller_alone_gets_its_lock_with_most_of_its_lease(fleet: Fleet) {
     tokio::join!(call("renewed", options), call("unrenewed", options.renew(false)));
 }
 
-/// The caller is polled only when the test says so. Growing turns would soon outlast the other
-/// manager's timeout.
-async fn rarely_polled_caller_keeps_no_other_manager_out(fleet: Fleet) {
-    let here = fleet.manager().await;
-    let there = fleet.manager().await;
+/// The caller is polled only when the test says so. However many offers it misses, the other
+/// manager gets the lock within one attempt.
+async fn rarely_polled_caller_keeps_no_other_manager_out(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
     let mut rare = acquiring(&here, LONG.timeout(Duration::MAX));
 
     for _ in 0..6 {
@@ -76,7 +76,7 @@ async fn rarely_polled_caller_keeps_no_other_manager_out(fleet: Fleet) {
         let holder = there.acquire("room", &LONG).await.expect("no section runs");
         assert_within(start.elapsed(), Duration::ZERO..=ATTEMPT);
 
-        poll_once(&mut rare);
+        assert_pending(&mut rare);
         drop(holder);
 
         // Time for the offer.
@@ -85,14 +85,14 @@ async fn rarely_polled_caller_keeps_no_other_manager_out(fleet: Fleet) {
     section(&there, LONG).await.expect("no section runs");
 }
 
-async fn parked_inner_call_blocks_no_other(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn parked_inner_call_blocks_no_other(store: TestStore) {
+    let locks = store.manager().await;
     let options = LONG.reentrant(true);
     let body = async |_: &_| {
         let mut first = Box::pin(section(&locks, options));
         let mut parked = Box::pin(section(&locks, options));
-        assert!(crate::common::poll::poll_once(first.as_mut()).await.is_none());
-        assert!(crate::common::poll::poll_once(parked.as_mut()).await.is_none());
+        assert!(poll_once(first.as_mut()).await.is_none());
+        assert!(poll_once(parked.as_mut()).await.is_none());
 
         first.await?;
         section(&locks, options).await?;

@@ -7,8 +7,8 @@ use test_support::{RedisServer, wait_until};
 
 use super::{LONG, acquiring, listed, retained::manager, wait_until_clean, wait_until_listed};
 use crate::common::{
-    fleet::{guarded, release},
     monitor::Monitor,
+    store::{guarded, release},
 };
 
 const WAITING: &str = "room:{room}:waiting";

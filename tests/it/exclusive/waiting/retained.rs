@@ -8,8 +8,8 @@ use test_support::{Direction, Fault, Proxy, RedisServer};
 
 use super::{LONG, SECOND, kill_inboxes, wait_until_clean, wait_until_idle};
 use crate::common::{
-    fleet::release,
     simulated::{ms, simulated},
+    store::release,
 };
 
 simulated! {

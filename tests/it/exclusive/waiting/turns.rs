@@ -8,7 +8,7 @@ use super::{
     crew::{self, Log, Member, Report, Work},
     wait_until_clean,
 };
-use crate::common::fleet::expired;
+use crate::common::store::expired;
 
 const ROUNDS: usize = 3;
 const PROCESSES: usize = 4;

@@ -10,9 +10,7 @@ use std::{
     time::Duration,
 };
 
-use cache_lock::{
-    BackendErrorKind, LockError, LockGuard, LockManager, LockOptions, ReleaseOutcome,
-};
+use cache_lock::{BackendErrorKind, LockError, LockGuard, LockManager, LockOptions};
 use test_support::{RedisServer, eventually, simulation::ROUND_TRIP, wait_until};
 use tokio::{
     sync::oneshot,
@@ -20,13 +18,13 @@ use tokio::{
 };
 
 use super::{
-    Acquiring, LONG, Offer, SECOND, acquiring, poll_once, wait_until_clean, wait_until_idle,
-    wait_until_listed,
+    Acquiring, LONG, Offer, SECOND, acquiring, wait_until_clean, wait_until_idle, wait_until_listed,
 };
 use crate::common::{
-    fleet::{Fleet, guarded, on_store},
     monitor::Monitor,
+    poll::assert_pending,
     simulated::{ms, simulated},
+    store::{TestStore, guarded, on_store, release},
     timing::{ATTEMPT, HEAD_START, assert_within, round_trip, warm_manager},
 };
 
@@ -52,18 +50,14 @@ async fn taken(locks: &LockManager) -> LockGuard {
     locks.acquire("room", &LONG).await.expect("the lock is free")
 }
 
-async fn release(guard: LockGuard) {
-    assert_eq!(guard.release().await.expect("the store responds"), ReleaseOutcome::Released);
-}
-
 /// A caller that was left unpolled gets the lock when it is polled again.
 async fn comes_back(unpolled: Acquiring, locks: &LockManager) {
     release(unpolled.await.expect("the lock is free")).await;
     wait_until_idle(locks).await;
 }
 
-async fn grant_to_unpolled_waiter_passes_on(fleet: Fleet) {
-    let locks = warm_manager(&fleet).await;
+async fn grant_to_unpolled_waiter_passes_on(store: TestStore) {
+    let locks = warm_manager(&store).await;
     let guard = taken(&locks).await;
     let mut unpolled = acquiring(&locks, LONG);
 
@@ -78,12 +72,12 @@ async fn grant_to_unpolled_waiter_passes_on(fleet: Fleet) {
 }
 
 /// The server is not at fault, and the error says so.
-async fn waiter_polled_after_its_timeout_is_stalled(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn waiter_polled_after_its_timeout_is_stalled(store: TestStore) {
+    let locks = store.manager().await;
     let guard = taken(&locks).await;
     let mut unpolled = acquiring(&locks, LONG.timeout(SECOND * 3 / 2));
 
-    poll_once(&mut unpolled);
+    assert_pending(&mut unpolled);
     release(guard).await;
     release(taken(&locks).await).await;
     sleep(SECOND * 5 / 2).await;
@@ -93,9 +87,9 @@ async fn waiter_polled_after_its_timeout_is_stalled(fleet: Fleet) {
     wait_until_idle(&locks).await;
 }
 
-async fn grant_to_unpolled_waiter_passes_to_other_manager(fleet: Fleet) {
-    let locks = warm_manager(&fleet).await;
-    let other = warm_manager(&fleet).await;
+async fn grant_to_unpolled_waiter_passes_to_other_manager(store: TestStore) {
+    let locks = warm_manager(&store).await;
+    let other = warm_manager(&store).await;
     let guard = taken(&locks).await;
     let mut unpolled = acquiring(&locks, LONG);
 
@@ -104,9 +98,9 @@ async fn grant_to_unpolled_waiter_passes_to_other_manager(fleet: Fleet) {
     release(guard).await;
     sleep(HEAD_START / 2).await;
     let guard = taken(&other).await;
-    if fleet.is_in_memory() || fleet.is_quorum() {
+    if store.is_in_memory() || store.is_quorum() {
         // No demand arrives, so the offer lasts an attempt. Polls are up to 4 ms apart.
-        assert_within(offer.age(), HEAD_START..=ATTEMPT + ms(4) + 4 * round_trip(&fleet));
+        assert_within(offer.age(), HEAD_START..=ATTEMPT + ms(4) + 4 * round_trip(&store));
     } else {
         assert_eq!(offer.age(), HEAD_START + 2 * ROUND_TRIP, "a release and a claim follow");
     }
@@ -116,12 +110,12 @@ async fn grant_to_unpolled_waiter_passes_to_other_manager(fleet: Fleet) {
     wait_until_idle(&other).await;
 }
 
-async fn unpolled_waiters_stop_no_later_waiter(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn unpolled_waiters_stop_no_later_waiter(store: TestStore) {
+    let locks = store.manager().await;
     let guard = taken(&locks).await;
     let mut unpolled: Vec<_> = (0..10).map(|_| acquiring(&locks, LONG)).collect();
 
-    unpolled.iter_mut().for_each(poll_once);
+    unpolled.iter_mut().for_each(assert_pending);
     let last = acquiring(&locks, LONG);
     release(guard).await;
     release(last.await.expect("the lock is free")).await;
@@ -135,13 +129,13 @@ async fn unpolled_waiters_stop_no_later_waiter(fleet: Fleet) {
 /// A caller that has requested the free lock, and has not seen the response.
 fn in_flight(locks: &LockManager) -> Acquiring {
     let mut unpolled = acquiring(locks, LONG);
-    poll_once(&mut unpolled);
+    assert_pending(&mut unpolled);
     unpolled
 }
 
-async fn unpolled_request_stops_no_other_caller(fleet: Fleet) {
-    let locks = fleet.manager().await;
-    let other = fleet.manager().await;
+async fn unpolled_request_stops_no_other_caller(store: TestStore) {
+    let locks = store.manager().await;
+    let other = store.manager().await;
     let unpolled = in_flight(&locks);
 
     release(taken(&other).await).await;
@@ -149,14 +143,14 @@ async fn unpolled_request_stops_no_other_caller(fleet: Fleet) {
     comes_back(unpolled, &locks).await;
 }
 
-async fn unpolled_release_stops_no_other_caller(fleet: Fleet) {
-    let locks = fleet.manager().await;
-    let other = fleet.manager().await;
+async fn unpolled_release_stops_no_other_caller(store: TestStore) {
+    let locks = store.manager().await;
+    let other = store.manager().await;
     let mut releasing = Box::pin(taken(&locks).await.release());
     assert!(releasing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
 
     let mut unpolled = acquiring(&locks, LONG);
-    poll_once(&mut unpolled);
+    assert_pending(&mut unpolled);
     release(taken(&other).await).await;
     release(taken(&locks).await).await;
     releasing.await.expect("the server responds");
@@ -164,8 +158,8 @@ async fn unpolled_release_stops_no_other_caller(fleet: Fleet) {
 }
 
 /// The runtime has no other thread, so its connection stalls too.
-async fn blocked_thread_stops_no_other_caller(fleet: Fleet) {
-    let (locks, other) = (fleet.manager().await, fleet.manager().await);
+async fn blocked_thread_stops_no_other_caller(store: TestStore) {
+    let (locks, other) = (store.manager().await, store.manager().await);
     let (blocked, is_blocked) = oneshot::channel();
     let (free, is_free) = std::sync::mpsc::channel();
     let thread = std::thread::spawn({
@@ -190,15 +184,15 @@ async fn blocked_thread_stops_no_other_caller(fleet: Fleet) {
 
 /// A manager whose only waiter is left unpolled is granted the lock, by push.
 async fn grant_by_push_to_unpolled_waiter_passes_on() {
-    let fleet = Fleet::redis();
-    let server = fleet.server().expect("it is one");
-    let holder = warm_manager(&fleet).await;
-    let locks = warm_manager(&fleet).await;
-    let other = warm_manager(&fleet).await;
+    let store = TestStore::redis();
+    let server = store.server().expect("it is one");
+    let holder = warm_manager(&store).await;
+    let locks = warm_manager(&store).await;
+    let other = warm_manager(&store).await;
     let guard = taken(&holder).await;
     let mut unpolled = acquiring(&locks, LONG);
 
-    poll_once(&mut unpolled);
+    assert_pending(&mut unpolled);
     wait_until_listed(server, 1).await;
 
     let waiting = tokio::spawn(acquiring(&other, LONG));
@@ -220,12 +214,12 @@ async fn grant_by_push_to_unpolled_waiter_passes_on() {
 /// before.
 async fn lease_of_unpolled_waiter_is_not_extended() {
     const EXPIRE: LockOptions = LONG.expire(SECOND.saturating_mul(6));
-    let fleet = Fleet::redis();
-    let server = fleet.server().expect("it is one");
-    let locks = fleet.manager().await;
+    let store = TestStore::redis();
+    let server = store.server().expect("it is one");
+    let locks = store.manager().await;
     let guard = locks.acquire("room", &EXPIRE.renew(false)).await.expect("it is free");
     let mut unpolled = acquiring(&locks, EXPIRE);
-    poll_once(&mut unpolled);
+    assert_pending(&mut unpolled);
     sleep(SECOND * 5 / 2).await;
     let monitor = Monitor::of(server);
     release(guard).await;
@@ -261,7 +255,7 @@ async fn blocked_thread_stops_no_caller_of_slow_server() {
             runtime.expect("a runtime").block_on(async {
                 release(taken(&locks).await).await;
                 let mut unpolled = acquiring(&locks, LONG);
-                poll_once(&mut unpolled);
+                assert_pending(&mut unpolled);
                 blocked.store(true, Ordering::SeqCst);
                 wait_until("the other had the lock", || free.load(Ordering::SeqCst));
             });
@@ -277,13 +271,13 @@ async fn blocked_thread_stops_no_caller_of_slow_server() {
 /// makes the grant itself, without an expiry, so that only the manager can free the lock.
 #[tokio::test]
 async fn blocked_runtime_lets_no_grant_run_out() {
-    let fleet = Fleet::redis();
-    let server = fleet.server().expect("it is one");
-    let locks = fleet.manager().await;
+    let store = TestStore::redis();
+    let server = store.server().expect("it is one");
+    let locks = store.manager().await;
     for is_dropped in [false, true] {
         server.cli(&["SET", "room", "cl2:elsewhere.1.2:3", "EX", "3600"]);
         let mut waiter = Some(acquiring(&locks, LONG));
-        waiter.iter_mut().for_each(poll_once);
+        waiter.iter_mut().for_each(assert_pending);
         // Each of these waits blocks the only thread of the runtime.
         wait_until_listed(server, 1).await;
         let token = super::listed(server).remove(0);
@@ -335,15 +329,15 @@ async fn without_driver<T>(locks: &LockManager, meanwhile: impl Future<Output = 
 #[tokio::test]
 async fn timeout_holds_while_a_grant_is_unclaimed() {
     const TIMEOUT: Duration = Duration::from_millis(300);
-    let fleet = Fleet::redis();
-    let (holder, locks) = (fleet.manager().await, fleet.manager().await);
+    let store = TestStore::redis();
+    let (holder, locks) = (store.manager().await, store.manager().await);
     // A manager that retains has an inbox.
     guarded(super::retained::retain(&locks)).await;
     let guard = taken(&holder).await;
     let late_poll = async {
         let mut waiter = acquiring(&locks, LONG.timeout(TIMEOUT));
-        poll_once(&mut waiter);
-        wait_until_listed(fleet.server().expect("it is one"), 1).await;
+        assert_pending(&mut waiter);
+        wait_until_listed(store.server().expect("it is one"), 1).await;
         release(guard).await;
         // Also sleep past the attempt timeout, for which a waiter may wait for its first response.
         std::thread::sleep(TIMEOUT + SECOND);

@@ -12,7 +12,7 @@ use test_support::wait_until;
 use tokio::{runtime::Runtime, time::sleep};
 
 use super::{current_thread, multi_thread, on_each_store_outside_of_tokio};
-use crate::common::fleet::{Fleet, PATIENT};
+use crate::common::store::{PATIENT, TestStore};
 
 on_each_store_outside_of_tokio!(
     body_that_blocks_its_thread_keeps_its_lease,
@@ -29,9 +29,9 @@ const EXPIRE: Duration = Duration::from_secs(9);
 const RENEWED: LockOptions = PATIENT.expire(EXPIRE);
 const HOUR: Duration = Duration::from_secs(3600);
 
-fn body_that_blocks_its_thread_keeps_its_lease(fleet: Fleet) {
+fn body_that_blocks_its_thread_keeps_its_lease(store: TestStore) {
     let (here, there) =
-        pollster::block_on(async { (fleet.manager().await, fleet.manager().await) });
+        pollster::block_on(async { (store.manager().await, store.manager().await) });
     let holds = |make: fn() -> Runtime, key: &'static str| {
         let body = async |lock: &LockGuard| {
             block_until_renewed(lock);
@@ -48,20 +48,20 @@ fn body_that_blocks_its_thread_keeps_its_lease(fleet: Fleet) {
 }
 
 /// The release is a task on the caller's runtime, which stops running once the call has returned.
-fn background_release_outlives_its_runtime(fleet: Fleet) {
+fn background_release_outlives_its_runtime(store: TestStore) {
     let builder = LockManager::builder().background_release(true);
     let runtime = current_thread();
-    let locks = runtime.block_on(fleet.build(builder));
+    let locks = runtime.block_on(store.build(builder));
     let options = PATIENT.expire(HOUR);
     runtime.block_on(locks.run("job", &options, async |_| ())).expect("it is free");
-    wait_until("the driver has released it", || fleet.records() == 0);
+    wait_until("the driver has released it", || store.records() == 0);
 }
 
 /// Another task blocks the thread before the release is written.
-fn release_on_blocked_runtime_reaches_waiter(fleet: Fleet) {
+fn release_on_blocked_runtime_reaches_waiter(store: TestStore) {
     let runtime = current_thread();
     let (here, there) =
-        pollster::block_on(async { (fleet.manager().await, fleet.manager().await) });
+        pollster::block_on(async { (store.manager().await, store.manager().await) });
     let guard = runtime.block_on(here.acquire("job", &PATIENT.expire(HOUR))).expect("free");
     runtime.block_on(async {
         let mut releasing = pin!(guard.release());
@@ -102,9 +102,9 @@ fn paused<T>(test: impl Future<Output = T>) -> T {
     builder.enable_all().start_paused(true).build().expect("a runtime").block_on(test)
 }
 
-fn paused_test_takes_turns(fleet: Fleet) {
+fn paused_test_takes_turns(store: TestStore) {
     paused(async {
-        let (here, there) = (fleet.manager().await, fleet.manager().await);
+        let (here, there) = (store.manager().await, store.manager().await);
         let start = tokio::time::Instant::now();
         let section = async |number: u32| {
             let locks = if number.is_multiple_of(2) { &here } else { &there };
@@ -118,12 +118,12 @@ fn paused_test_takes_turns(fleet: Fleet) {
         tokio::join!(section(0), section(1), section(2), section(3));
         assert!(start.elapsed() >= 4 * HOUR, "one after another, by the test's own clock");
     });
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
-fn paused_test_holds_for_longer_than_lease(fleet: Fleet) {
+fn paused_test_holds_for_longer_than_lease(store: TestStore) {
     paused(async {
-        let locks = fleet.manager().await;
+        let locks = store.manager().await;
         let body = async |lock: &LockGuard| {
             sleep(HOUR).await;
             // Renewal follows real time, while the test's clock stands still.
@@ -134,9 +134,9 @@ fn paused_test_holds_for_longer_than_lease(fleet: Fleet) {
 }
 
 /// A timeout is measured in real time, so the paused clock's jumps do not cut it short.
-fn paused_test_waits_for_its_whole_timeout(fleet: Fleet) {
+fn paused_test_waits_for_its_whole_timeout(store: TestStore) {
     paused(async {
-        let (here, there) = (fleet.manager().await, fleet.manager().await);
+        let (here, there) = (store.manager().await, store.manager().await);
         let timeout = Duration::from_millis(300);
         let guard = here.acquire("job", &PATIENT).await.expect("free");
         let waiting = async {

@@ -7,7 +7,7 @@ use test_support::wait_until;
 use tokio::sync::oneshot;
 
 use super::{current_thread, multi_thread, on_each_store_outside_of_tokio};
-use crate::common::fleet::{Fleet, PATIENT};
+use crate::common::store::{PATIENT, TestStore};
 
 on_each_store_outside_of_tokio!(
     drop_outside_of_runtime_frees_lock,
@@ -16,26 +16,26 @@ on_each_store_outside_of_tokio!(
     drop_in_thread_that_ends_frees_lock,
 );
 
-fn manager(fleet: &Fleet) -> LockManager {
-    current_thread().block_on(fleet.manager())
+fn manager(store: &TestStore) -> LockManager {
+    current_thread().block_on(store.manager())
 }
 
-fn wait_until_free(fleet: &Fleet, locks: &LockManager) {
+fn wait_until_free(store: &TestStore, locks: &LockManager) {
     wait_until("the drop has done its work", || {
         locks.in_hand().leases == 0 && locks.in_hand().tasks == 0
     });
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
-fn drop_outside_of_runtime_frees_lock(fleet: Fleet) {
-    let locks = manager(&fleet);
+fn drop_outside_of_runtime_frees_lock(store: TestStore) {
+    let locks = manager(&store);
     let guard = current_thread().block_on(locks.acquire("job", &PATIENT)).expect("free");
     drop(guard);
-    wait_until_free(&fleet, &locks);
+    wait_until_free(&store, &locks);
 }
 
-fn drop_in_panicking_task_frees_lock(fleet: Fleet) {
-    let locks = manager(&fleet);
+fn drop_in_panicking_task_frees_lock(store: TestStore) {
+    let locks = manager(&store);
     for make in [current_thread, multi_thread] {
         let runtime = make();
         let own = locks.clone();
@@ -44,7 +44,7 @@ fn drop_in_panicking_task_frees_lock(fleet: Fleet) {
             panic!("on purpose");
         });
         assert!(runtime.block_on(task).expect_err("it panics").is_panic());
-        wait_until_free(&fleet, &locks);
+        wait_until_free(&store, &locks);
 
         let own = locks.clone();
         let task = runtime.spawn(async move {
@@ -52,12 +52,12 @@ fn drop_in_panicking_task_frees_lock(fleet: Fleet) {
             own.run("job", &PATIENT, body).await
         });
         assert!(runtime.block_on(task).expect_err("it panics").is_panic());
-        wait_until_free(&fleet, &locks);
+        wait_until_free(&store, &locks);
     }
 }
 
-fn drop_in_runtime_that_ends_frees_lock(fleet: Fleet) {
-    let locks = manager(&fleet);
+fn drop_in_runtime_that_ends_frees_lock(store: TestStore) {
+    let locks = manager(&store);
     for make in [current_thread, multi_thread] {
         for background in [false, true] {
             let runtime = make();
@@ -71,13 +71,13 @@ fn drop_in_runtime_that_ends_frees_lock(fleet: Fleet) {
                 own.run("job", &PATIENT, body).await
             });
             runtime.block_on(when_held).expect("the body runs");
-            assert_eq!(fleet.records(), 1);
+            assert_eq!(store.records(), 1);
             if background {
                 runtime.shutdown_background();
             } else {
                 drop(runtime);
             }
-            wait_until_free(&fleet, &locks);
+            wait_until_free(&store, &locks);
         }
     }
 }
@@ -88,13 +88,13 @@ thread_local! {
 
 /// When a thread's locals are dropped, other locals may be gone already. A panic there would abort
 /// the process.
-fn drop_in_thread_that_ends_frees_lock(fleet: Fleet) {
-    let locks = manager(&fleet);
+fn drop_in_thread_that_ends_frees_lock(store: TestStore) {
+    let locks = manager(&store);
     let own = locks.clone();
     let thread = thread::spawn(move || {
         let guard = pollster::block_on(own.acquire("job", &PATIENT)).expect("free");
         KEPT.with_borrow_mut(|kept| *kept = Some(guard));
     });
     thread.join().expect("no panic");
-    wait_until_free(&fleet, &locks);
+    wait_until_free(&store, &locks);
 }

@@ -11,7 +11,7 @@ use test_support::{Data, LONG_LEASE, RedisServer, wait_until};
 use tokio::runtime::Runtime;
 
 use super::{current_thread, multi_thread, on_each_store_outside_of_tokio};
-use crate::common::fleet::{Fleet, PATIENT};
+use crate::common::store::{PATIENT, TestStore};
 
 on_each_store_outside_of_tokio!(
     one_manager_serves_runtimes_one_after_another,
@@ -21,8 +21,8 @@ on_each_store_outside_of_tokio!(
     guard_outlives_its_runtime,
 );
 
-fn one_manager_serves_runtimes_one_after_another(fleet: Fleet) {
-    let locks = current_thread().block_on(fleet.manager());
+fn one_manager_serves_runtimes_one_after_another(store: TestStore) {
+    let locks = current_thread().block_on(store.manager());
     let mut last = None;
     for make in [current_thread, multi_thread, current_thread, multi_thread] {
         let body = async |lock: &LockGuard| lock.token();
@@ -35,15 +35,15 @@ fn one_manager_serves_runtimes_one_after_another(fleet: Fleet) {
         }
     }
     assert!(
-        locks.in_hand().connections <= 1 + fleet.other_connections(),
+        locks.in_hand().connections <= 1 + store.other_connections(),
         "all runtimes share one connection"
     );
 }
 
-fn one_manager_serves_runtimes_at_once(fleet: Fleet) {
+fn one_manager_serves_runtimes_at_once(store: TestStore) {
     const RUNTIMES: u64 = 4;
     const ROUNDS: u64 = 20;
-    let locks = current_thread().block_on(fleet.manager());
+    let locks = current_thread().block_on(store.manager());
     let count = AtomicU64::new(0);
     thread::scope(|scope| {
         for number in 0..RUNTIMES {
@@ -65,15 +65,15 @@ fn one_manager_serves_runtimes_at_once(fleet: Fleet) {
     });
     assert_eq!(count.load(Ordering::SeqCst), RUNTIMES * ROUNDS);
     assert!(
-        locks.in_hand().connections <= 2 + fleet.other_connections(),
+        locks.in_hand().connections <= 2 + store.other_connections(),
         "one for requests, and one for pushes"
     );
 }
 
 /// The tasks of a current-thread runtime are not polled between two calls of its `block_on`, so it
 /// can read no reply for another caller.
-fn resting_runtime_blocks_no_other(fleet: Fleet) {
-    let locks = current_thread().block_on(fleet.manager());
+fn resting_runtime_blocks_no_other(store: TestStore) {
+    let locks = current_thread().block_on(store.manager());
     let once = PATIENT.timeout(std::time::Duration::ZERO);
     let (resting, other) = (current_thread(), current_thread());
     let body = async |lock: &LockGuard| lock.token();
@@ -87,9 +87,9 @@ fn resting_runtime_blocks_no_other(fleet: Fleet) {
     resting.block_on(locks.run("resting", &once, body)).expect("it goes on where it was");
 }
 
-fn callers_need_no_runtime(fleet: Fleet) {
+fn callers_need_no_runtime(store: TestStore) {
     let (here, there) =
-        pollster::block_on(async { (fleet.manager().await, fleet.manager().await) });
+        pollster::block_on(async { (store.manager().await, store.manager().await) });
     pollster::block_on(async {
         let guard = here.acquire("job", &PATIENT).await.expect("free");
         assert!(there.try_acquire("job", &PATIENT).await.expect("no failure").is_none());
@@ -104,11 +104,11 @@ fn callers_need_no_runtime(fleet: Fleet) {
         assert!(waiter.join().expect("no panic").expect("its turn comes") > token);
         here.shutdown().await;
     });
-    assert_eq!(fleet.records(), 0);
+    assert_eq!(store.records(), 0);
 }
 
-fn guard_outlives_its_runtime(fleet: Fleet) {
-    let locks = current_thread().block_on(fleet.manager());
+fn guard_outlives_its_runtime(store: TestStore) {
+    let locks = current_thread().block_on(store.manager());
     let acquire = |runtime: &Runtime| {
         runtime.block_on(locks.acquire("job", &PATIENT)).expect("the one before is released")
     };
@@ -125,7 +125,7 @@ fn guard_outlives_its_runtime(fleet: Fleet) {
         let second = make();
         second.block_on(async move { drop(guard) });
         drop(second);
-        wait_until("the drop has done its work", || fleet.records() == 0);
+        wait_until("the drop has done its work", || store.records() == 0);
     }
 }
 

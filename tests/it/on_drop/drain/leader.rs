@@ -65,8 +65,8 @@ mod tests {
 
     use super::*;
     use crate::common::{
-        fleet::Fleet,
         simulated::{ms, simulated},
+        store::TestStore,
         timing::{acquisition, round_trip, warm_manager},
     };
 
@@ -75,17 +75,17 @@ mod tests {
     }
 
     /// The first job runs from 5 s to 8 s.
-    async fn leader_stops_between_jobs(fleet: Fleet) {
+    async fn leader_stops_between_jobs(store: TestStore) {
         for (stop_at, rest_of_job) in [(ms(6000), ms(2000)), (ms(9000), ms(0))] {
-            let service = Service::new(warm_manager(&fleet).await);
+            let service = Service::new(warm_manager(&store).await);
             let campaign = tokio::spawn(Arc::clone(&service).campaign());
-            sleep(acquisition(&fleet) + stop_at).await;
+            sleep(acquisition(&store) + stop_at).await;
 
             let start = Instant::now();
             assert_eq!(service.stop().await, 0);
 
-            assert_eq!(start.elapsed(), rest_of_job + round_trip(&fleet));
-            assert_eq!(fleet.records(), 0);
+            assert_eq!(start.elapsed(), rest_of_job + round_trip(&store));
+            assert_eq!(store.records(), 0);
             assert!(matches!(campaign.await, Ok(Err(LockError::ShutDown))));
         }
     }

@@ -12,8 +12,8 @@ simulated! {
 
 const EXPIRING: LockOptions = PATIENT.expire(ms(1000)).renew(false);
 
-async fn expired_guards_are_not_awaited(fleet: Fleet) {
-    let locks = fleet.manager().await;
+async fn expired_guards_are_not_awaited(store: TestStore) {
+    let locks = store.manager().await;
     let _guard = locks.acquire("user", &EXPIRING).await.expect("it is free");
     let _set = locks.acquire_all(["a", "b"], &EXPIRING).await.expect("they are free");
     sleep(ms(2000)).await;
@@ -22,8 +22,8 @@ async fn expired_guards_are_not_awaited(fleet: Fleet) {
 }
 
 /// The expired guard is dropped during the drain, which must not count as the end of the body.
-async fn body_that_outlives_its_lease_is_awaited(fleet: Fleet) {
-    let job = Job::new(fleet.manager().await, EXPIRING.on_lost(OnLost::Finish));
+async fn body_that_outlives_its_lease_is_awaited(store: TestStore) {
+    let job = Job::new(store.manager().await, EXPIRING.on_lost(OnLost::Finish));
     let guard = job.locks.acquire("user", &EXPIRING).await.expect("it is free");
     let _call = job.start(job.call(Kind::Exclusive)).await;
     sleep(ms(2000)).await;

@@ -3,7 +3,7 @@
 use cache_lock::LockError;
 
 use super::*;
-use crate::common::fleet::records;
+use crate::common::store::records;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn first_try_succeeds_after_a_failover() {

@@ -3,6 +3,7 @@
 use test_support::Data;
 
 use super::*;
+use crate::common::store::release_best_effort;
 
 fn connections(node: &RedisServer) -> u64 {
     let stats = node.cli(&["INFO", "stats"]);
@@ -55,7 +56,7 @@ async fn locks_are_acquired_after_two_failovers_in_a_row() {
         cluster.wait_until_settled();
         let _ = guard.extend(Duration::from_secs(60)).await;
         assert!(!guard.is_lost());
-        crate::common::fleet::release(guard).await;
+        release_best_effort(guard).await;
         let after = cycle(&locks, &keys).await;
         assert!(before.iter().zip(&after).all(|(before, after)| before < after));
         if is_killed {

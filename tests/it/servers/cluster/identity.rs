@@ -4,7 +4,7 @@ use cache_lock::LostReason;
 use test_support::{Proxy, eventually};
 
 use super::*;
-use crate::common::{fleet::records, simulated::simulated};
+use crate::common::{simulated::simulated, store::records};
 
 simulated! {
     alone:

@@ -6,7 +6,10 @@ use std::sync::{
 };
 
 use super::*;
-use crate::common::{fleet::records, waiters::wait_until_idle};
+use crate::common::{
+    store::{records, release_best_effort},
+    waiters::wait_until_idle,
+};
 
 const KEY: &str = "room:1";
 const FENCE: &str = "room:{room:1}:fence";
@@ -131,7 +134,7 @@ async fn sections_exclude_each_other_while_their_slot_keeps_moving() {
                 assert!(last.swap(guard.token().as_i64(), SeqCst) < guard.token().as_i64());
                 tokio::time::sleep(Duration::from_millis(2)).await;
                 is_inside.store(false, SeqCst);
-                crate::common::fleet::release(guard).await;
+                release_best_effort(guard).await;
             }
         });
     }

@@ -8,9 +8,9 @@ use tokio::time::sleep;
 
 use super::{KEY, manager, manager_that_waits, servers};
 use crate::common::{
-    fleet::{ONCE, PATIENT, guarded, release, url_of},
     log::Log,
     simulated::{ms, simulated},
+    store::{ONCE, PATIENT, guarded, release, url_of},
 };
 
 simulated! {

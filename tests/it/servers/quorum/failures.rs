@@ -12,9 +12,9 @@ use super::{
     wait_until_free,
 };
 use crate::common::{
-    fleet::{ONCE, PATIENT, SHORT_LEASE, loss, release, url_of},
     log::Log,
     simulated::{ms, simulated},
+    store::{ONCE, PATIENT, SHORT_LEASE, loss, release, url_of},
 };
 
 simulated! {

@@ -9,8 +9,8 @@ use tokio::time::Instant;
 
 use super::{ATTEMPT, KEY, Recorder, kind, manager, servers};
 use crate::common::{
-    fleet::{ONCE, PATIENT, records, release},
     simulated::{ms, simulated},
+    store::{ONCE, PATIENT, records, release},
     waiters::{wait_until_clean, wait_until_idle},
 };
 

@@ -15,8 +15,8 @@ use super::{
     wait_until_free,
 };
 use crate::common::{
-    fleet::{PATIENT, guarded, release},
     simulated::{ms, simulated},
+    store::{PATIENT, guarded, release},
 };
 
 simulated! {

@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{KEY, Recorder, connect, has_lock, manager, occupy, servers};
 use crate::common::{
-    fleet::{ONCE, PATIENT},
     simulated::{ms, simulated},
+    store::{ONCE, PATIENT},
 };
 
 simulated! {

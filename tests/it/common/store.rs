@@ -1,4 +1,4 @@
-//! Several managers on one store, like the processes of a fleet.
+//! The store that a test runs on, common lock options, and macros that run a test on each store.
 
 use std::time::{Duration, Instant};
 
@@ -9,14 +9,14 @@ use cache_lock::{
 use test_support::{Cluster, LONG_LEASE, RedisServer, quorum_url, simulation};
 
 /// A private server, cluster, quorum or memory store.
-pub(crate) enum Fleet {
+pub(crate) enum TestStore {
     Memory(MemoryStore),
     Redis(RedisServer),
     Cluster(Cluster),
     Quorum(Box<[RedisServer; 3]>),
 }
 
-impl Fleet {
+impl TestStore {
     pub(crate) fn memory() -> Self {
         Self::Memory(MemoryStore::new())
     }
@@ -132,6 +132,10 @@ pub(crate) fn url_of(servers: &[RedisServer]) -> String {
 pub(crate) const PATIENT: LockOptions =
     LockOptions::new().timeout(Duration::from_secs(60)).expire(LONG_LEASE);
 
+/// A lease of an hour, and a timeout that ends before [`guarded`] reports a hang.
+pub(crate) const LONG: LockOptions =
+    LockOptions::new().expire(Duration::from_secs(3600)).timeout(Duration::from_secs(50));
+
 /// Tries once, and its lease outlasts the test.
 pub(crate) const ONCE: LockOptions = PATIENT.timeout(Duration::ZERO);
 
@@ -148,14 +152,17 @@ pub(crate) fn loss(error: &LockError) -> Option<LostReason> {
     }
 }
 
-/// Releases a lock. On a busy machine the reply may take longer than an attempt, and the release
-/// then continues in the background. In a simulation, it must succeed.
+/// Releases a lock, and asserts that it was held until the release.
 pub(crate) async fn release(guard: LockGuard) {
+    let key = guard.key().clone();
     let result = guard.release().await;
+    assert!(matches!(result, Ok(ReleaseOutcome::Released)), "release of `{key}`: {result:?}");
+}
 
-    if simulation::is_on() {
-        assert_eq!(result.expect("the release succeeds"), ReleaseOutcome::Released);
-    } else if let Err(error) = result {
+/// Releases a lock during a fault, which may have removed the record or may delay the reply. It
+/// accepts any outcome and any retryable error, so it proves nothing about the release.
+pub(crate) async fn release_best_effort(guard: LockGuard) {
+    if let Err(error) = guard.release().await {
         assert!(error.is_retryable(), "{error}");
     }
 }
@@ -165,29 +172,29 @@ pub(crate) async fn guarded<F: Future>(test: F) -> F::Output {
     tokio::time::timeout(Duration::from_secs(60), test).await.expect("the test does not hang")
 }
 
-/// Makes a module with a test of each function, on the store of that name: `async fn(Fleet)`.
+/// Makes a module with a test of each function, on the store of that name: `async fn(TestStore)`.
 macro_rules! on_store {
     ($store:ident: $($test:ident),+) => {
         mod $store {
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $test() {
-                use crate::common::fleet::{Fleet, guarded};
-                guarded(super::$test(Fleet::$store())).await;
+                use crate::common::store::{TestStore, guarded};
+                guarded(super::$test(TestStore::$store())).await;
             })+
         }
     };
 }
 pub(crate) use on_store;
 
-/// Makes a test of each function, for each store: `async fn(Fleet)`. The functions after
+/// Makes a test of each function, for each store: `async fn(TestStore)`. The functions after
 /// `with_requests:` are left out in memory, where no request is ever in flight. Those after
 /// `without_quorum:` need a feature that a quorum lacks.
 macro_rules! on_each_store {
     ($($test:ident),+ $(,)? $(; with_requests: $($remote:ident),+ $(,)?)? $(; without_quorum: $($other:ident),+ $(,)?)?) => {
-        crate::common::fleet::on_store!(memory: $($test),+ $($(, $other)+)?);
-        crate::common::fleet::on_store!(redis: $($test),+ $($(, $remote)+)? $($(, $other)+)?);
-        crate::common::fleet::on_store!(cluster: $($test),+ $($(, $remote)+)? $($(, $other)+)?);
-        crate::common::fleet::on_store!(quorum: $($test),+ $($(, $remote)+)?);
+        crate::common::store::on_store!(memory: $($test),+ $($(, $other)+)?);
+        crate::common::store::on_store!(redis: $($test),+ $($(, $remote)+)? $($(, $other)+)?);
+        crate::common::store::on_store!(cluster: $($test),+ $($(, $remote)+)? $($(, $other)+)?);
+        crate::common::store::on_store!(quorum: $($test),+ $($(, $remote)+)?);
     };
 }
 pub(crate) use on_each_store;
@@ -195,20 +202,20 @@ pub(crate) use on_each_store;
 /// Like `on_each_store!`, for the tests of a feature that a quorum lacks.
 macro_rules! on_each_store_but_quorum {
     ($($test:ident),+ $(,)? $(; with_requests: $($remote:ident),+ $(,)?)?) => {
-        crate::common::fleet::on_store!(memory: $($test),+);
-        crate::common::fleet::on_store!(redis: $($test),+ $($(, $remote)+)?);
-        crate::common::fleet::on_store!(cluster: $($test),+ $($(, $remote)+)?);
+        crate::common::store::on_store!(memory: $($test),+);
+        crate::common::store::on_store!(redis: $($test),+ $($(, $remote)+)?);
+        crate::common::store::on_store!(cluster: $($test),+ $($(, $remote)+)?);
     };
 }
 pub(crate) use on_each_store_but_quorum;
 
-/// Makes a test of each function, for each store: `fn(Fleet)`.
+/// Makes a test of each function, for each store: `fn(TestStore)`.
 macro_rules! on_each_store_outside_of_tokio {
     (@ $store:ident: $($test:ident),+) => {
         mod $store {
             $(#[test]
             fn $test() {
-                super::$test(crate::common::fleet::Fleet::$store());
+                super::$test(crate::common::store::TestStore::$store());
             })+
         }
     };
