@@ -67,6 +67,8 @@ product() { # TEST-ARGUMENT...
 
 quick_lints() {
     step "Format" cargo fmt --all --check
+    # `cargo fmt` does not find modules that a macro declares.
+    step "Format of the pass cases" rustfmt --check tests/ui/pass/*/*.rs
     step "Shell scripts" shellcheck --external-sources .ci/run scripts/*.sh
     if command -v actionlint >/dev/null; then
         step "Workflow" actionlint .github/workflows/*.yml

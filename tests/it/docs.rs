@@ -141,8 +141,8 @@ fn every_listing_is_built() {
         let path = page.strip_prefix(ROOT).expect("it is ours").display();
         tested.contains(&format!("include_str!(\"../../../../{path}\")"))
     };
-    let sources =
-        files("rs").filter(|(path, _)| !path.starts_with(Path::new(ROOT).join("tests/ui")));
+    let failing = Path::new(ROOT).join("tests/ui/fail");
+    let sources = files("rs").filter(|(path, _)| !path.starts_with(&failing));
     let sources: Vec<_> = sources.map(|(_, text)| unindented(&text)).collect();
     let is_built = |listing: &String| {
         let listing = unindented(listing);

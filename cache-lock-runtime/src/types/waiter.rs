@@ -22,7 +22,7 @@ pub(crate) enum Refusal {
     Backend(BackendError),
     /// The manager has shut down.
     ShutDown,
-    /// The waiter has left the queue because its offer has ended or it was called. Its caller, who
+    /// The waiter has left the queue because its offer has ended or it was woken. Its caller, who
     /// was woken at this time, joins again when it is polled.
     Missed(Instant),
 }

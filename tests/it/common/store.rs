@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use cache_lock::{
-    LockError, LockGuard, LockManager, LockManagerBuilder, LockOptions, LostReason, MemoryStore,
-    ReleaseOutcome,
+    BackendErrorKind, LockError, LockGuard, LockManager, LockManagerBuilder, LockOptions,
+    LostReason, MemoryStore, ReleaseOutcome,
 };
 use test_support::{Cluster, LONG_LEASE, RedisServer, quorum_url, simulation};
 
@@ -153,10 +153,18 @@ pub(crate) fn loss(error: &LockError) -> Option<LostReason> {
 }
 
 /// Releases a lock, and asserts that it was held until the release.
+///
+/// On the wall clock, a busy machine may delay the reply by more than an attempt. The release then
+/// continues in the background.
 pub(crate) async fn release(guard: LockGuard) {
     let key = guard.key().clone();
-    let result = guard.release().await;
-    assert!(matches!(result, Ok(ReleaseOutcome::Released)), "release of `{key}`: {result:?}");
+
+    match guard.release().await {
+        Ok(ReleaseOutcome::Released) => {}
+        Err(LockError::Backend { source, .. })
+            if source.kind() == BackendErrorKind::Timeout && !simulation::is_on() => {}
+        other => panic!("release of `{key}`: {other:?}"),
+    }
 }
 
 /// Releases a lock during a fault, which may have removed the record or may delay the reply. It

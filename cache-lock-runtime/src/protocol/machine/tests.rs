@@ -479,7 +479,7 @@ fn waiter_goes_on_when_no_lease_is_valid() {
 }
 
 #[test]
-fn unpolled_waiters_cost_other_holder_nothing() {
+fn holder_keeps_its_lease_beside_unpolled_waiters() {
     let (mut key, _, waiters) = with_three_leases();
     let lease = lease_of(&waiters[1]);
     while let Some(due) = key.at(START, |machine| machine.due()) {

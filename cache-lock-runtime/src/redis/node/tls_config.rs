@@ -49,7 +49,7 @@ impl TlsConfig {
         self
     }
 
-    /// Accepts any server certificate, and sends no SNI.
+    /// Accepts any server certificate.
     ///
     /// Use it only in tests. The connection is encrypted, but **anyone on the network path can read
     /// and modify it**.

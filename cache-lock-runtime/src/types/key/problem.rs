@@ -32,7 +32,7 @@ impl fmt::Display for KeyProblem {
                 write!(f, "is {len} bytes long; the limit is {MAX_LEN}; hash the long part")
             }
             Self::Braces => f.write_str(
-                "has a brace but no hash tag; write a tag as `{tag}` in the prefix, or leave braces out",
+                "has a brace but no hash tag; write a tag as `{tag}`, or leave braces out",
             ),
             Self::Reserved => f.write_str(
                 "has a hash tag and ends in `:fence`, `:waiting` or `:result`, which are reserved; choose another suffix",

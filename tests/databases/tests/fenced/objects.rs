@@ -31,7 +31,8 @@ async fn replace(
     loop {
         let condition = match store.get(path).await {
             Ok(found) => {
-                let (e_tag, version) = (found.meta.e_tag.clone(), found.meta.version.clone());
+                let e_tag = found.meta.e_tag.clone();
+                let version = found.meta.version.clone();
                 let report: Report = serde_json::from_slice(&found.bytes().await?)?;
                 if report.fence > fence {
                     return Err(FenceError::stale(lock).into());

@@ -17,8 +17,10 @@ use crate::{
 
 /// Sells one unit. Returns `false` if none is left.
 async fn sell(lock: &LockGuard, db: &Database, id: i32) -> Result<bool, FenceError> {
-    let (items, orders) = (db.collection::<Document>("items"), db.collection("orders"));
+    let items = db.collection::<Document>("items");
     let items = lock.fenced(&items);
+    let orders = db.collection("orders");
+
     lock.transaction(db, async |session| {
         let in_stock = doc! { "_id": id, "stock": { "$gt": 0 } };
         let take = doc! { "$inc": { "stock": -1 } };

@@ -178,7 +178,7 @@ async fn slow_caller_has_twice_its_delay_and_at_most_one_attempt(store: TestStor
         drop(holder);
         let holder = locks.acquire("room", &LONG).await.expect("the head start ends");
         if (store.is_quorum() || store.is_in_memory()) && head_start == ATTEMPT {
-            // Without pushes, the offer itself ends then, and all waiters are called shortly before.
+            // Without pushes, the offer itself ends then, and all waiters are woken shortly before.
             assert_eq!(offer.age(), ATTEMPT - ms(20));
         } else {
             assert_eq!(offer.age(), head_start);

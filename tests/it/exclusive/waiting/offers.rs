@@ -37,7 +37,7 @@ async fn consumer_of_buffered_calls_takes_their_lock(store: TestStore) {
     }
 }
 
-/// After the head start, 1, 2, 4 and so on waiters are called every 20 ms. The tenth round reaches
+/// After the head start, 1, 2, 4 and so on waiters are woken every 20 ms. The tenth round reaches
 /// the last one.
 async fn call_passes_many_parked_waiters(store: TestStore) {
     let locks = warm_manager(&store).await;
