@@ -127,8 +127,8 @@ where
         compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
     ) -> Option<T> {
         let name = self.record_name();
-        let finding = record.find(self.manager, &name, self.settings.expire, self.deadline);
-        let unreadable = match finding.await.ok()? {
+        let expire = self.settings.expire;
+        let unreadable = match record.find(self.manager, &name, expire, self.deadline).await.ok()? {
             Lookup::Fresh(value) => return Some(value),
             Lookup::Unreadable(other) => Some(other),
             Lookup::Stale(_) | Lookup::Missing => None,
