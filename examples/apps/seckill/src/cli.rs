@@ -23,7 +23,7 @@ const MONGODB: &str = if cfg!(feature = "mongodb") {
     "MongoDB server for items and orders; needs the cargo feature `mongodb`"
 };
 
-/// A flash sale: many buyers at once, few pieces, and nothing may be sold twice.
+/// A flash sale: many buyers at once, few units, and nothing may be sold twice.
 ///
 /// With neither --redis nor --mongodb it runs inside this process alone.
 #[derive(Debug, Clone, Parser)]
@@ -34,11 +34,11 @@ pub struct Options {
     #[arg(long, value_enum, default_value_t = Selection::All)]
     pub mode: Selection,
 
-    /// Pieces of each item.
+    /// Units of each item.
     #[arg(long, default_value_t = 300, allow_negative_numbers = true, value_parser = clap::value_parser!(u32).range(0..))]
     pub stock: u32,
 
-    /// Buyers, who arrive at once unless --spread is given; each wants one piece.
+    /// Buyers, who arrive at once unless --spread is given; each wants one unit.
     #[arg(long, default_value_t = 1000, allow_negative_numbers = true, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub buyers: u32,
 
@@ -123,7 +123,7 @@ impl Options {
         }
         if self.stall && (self.stock == 0 || self.buyers <= self.items) {
             return Err(Error::Usage(
-                "--stall needs a piece to sell and a second buyer of the first item: \
+                "--stall needs a unit to sell and a second buyer of the first item: \
                  raise --stock or --buyers"
                     .to_owned(),
             ));

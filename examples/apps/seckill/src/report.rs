@@ -455,10 +455,10 @@ impl Report {
         };
         let (sound, unsound) = (names(true), names(false));
         match (sound.is_empty(), unsound.is_empty()) {
-            (false, true) => format!("an order for every piece sold in {sound}"),
+            (false, true) => format!("an order for every unit sold in {sound}"),
             (true, _) => format!("orders and stock disagree in {unsound}, as expected"),
             (false, false) => format!(
-                "an order for every piece sold in {sound}; orders and stock disagree in {unsound}, \
+                "an order for every unit sold in {sound}; orders and stock disagree in {unsound}, \
                  as expected"
             ),
         }

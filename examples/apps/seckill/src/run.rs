@@ -81,7 +81,7 @@ impl Run {
         };
         let when = if spread.is_zero() { String::new() } else { format!(" over {spread:?}") };
         format!(
-            "Seckill: {buyers} buyers from {where_from}{when}, items: {items}, pieces of each: {stock}, \
+            "Seckill: {buyers} buyers from {where_from}{when}, items: {items}, units of each: {stock}, \
              think time: {think:?}\n\
              Locks: {locks}\n\
              Inventory: {inventory}\n"

@@ -153,7 +153,7 @@ fn the_report_names_the_stores_and_the_result() {
         "fenced: one buyer paused until its lease had expired, and its late write was refused",
         "combined: one buyer paused until its lease had expired, and its late write was refused",
         "the think time is spent once per group, like a database round trip",
-        "OK: an order for every piece sold in fenced, atomic, combined; orders and stock disagree \
+        "OK: an order for every unit sold in fenced, atomic, combined; orders and stock disagree \
          in naive, lock, as expected.",
     ] {
         assert!(output.stdout.contains(part), "{part:?} is missing in:\n{}", output.stdout);

@@ -31,7 +31,7 @@ fn the_verdict_counts_unserved_buyers_and_names_the_main_reason() {
     let unserved_summary = report(&[("gone", 3), ("late", 7)], Audit::default());
     let text = unserved_summary.text();
     let verdict = "INCOMPLETE: 10 of 100 buyers in lock were not served (7 of them: late); \
-                   an order for every piece sold in lock.\n";
+                   an order for every unit sold in lock.\n";
     assert!(text.ends_with(verdict), "{text}");
     assert!(text.contains("lock: 7 x late.\nlock: 3 x gone.\n"), "{text}");
     assert!(unserved_summary.is_ok(), "nothing is oversold or lost");

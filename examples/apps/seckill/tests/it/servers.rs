@@ -296,7 +296,7 @@ async fn the_collections_match_the_report_and_are_dropped_afterwards() {
             orders.iter().filter(|order| order.item == item.id).map(|order| order.token).collect();
         tokens.sort_unstable();
         tokens.dedup();
-        assert_eq!(tokens.len(), 30, "each hold sells one piece: {orders:?}");
+        assert_eq!(tokens.len(), 30, "each hold sells one unit: {orders:?}");
         assert!(tokens.iter().all(|token| *token <= Some(item.fence)), "{item:?}");
     }
 
