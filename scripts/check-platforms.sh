@@ -39,5 +39,5 @@ done
 # Cargo does if the configuration has an entry for the script's library.
 echo "the services on $windows"
 ring=$(sed -n '/^name = "ring"$/{n;s/^version = "\(.*\)"/\1/p;}' Cargo.lock)
-check cross --package guide-tests --package in-axum --package shop --target "$windows" \
+check cross --package guide --package in-axum --package shop --target "$windows" \
     --config "target.$windows.ring_core_${ring//./_}_.rustc-link-lib=[]"

@@ -15,6 +15,12 @@ fail() {
     exit 1
 }
 
+tests() { # ARGUMENT...
+    # shellcheck disable=SC2086 # Each word of SUITES is an argument.
+    cargo test --package={cache-lock,cache-lock-cli,cache-lock-runtime,test-support} \
+        --all-features --tests --no-fail-fast -- ${SUITES:-} "$@" </dev/null
+}
+
 servers=()
 for server in "$@"; do
     [ -x "$server" ] || fail "$server is not a program; usage: $0 [PATH-OF-A-SERVER...]"
@@ -30,14 +36,13 @@ if [ "${SERVERS:-all}" != given ]; then
 fi
 [ ${#servers[@]} != 0 ] || fail "no server is given"
 
+names=$(tests --list)
+[[ $names = *": test"* ]] || fail "no test matches SUITES"
+
 failed=()
 for server in "${servers[@]}"; do
     printf '\n== %s\n' "$("$server" --version)"
-    # The timeout only turns a hang into a failure.
-    # shellcheck disable=SC2086 # Each word of SUITES is an argument.
-    REDIS_SERVER=$server timeout --foreground 1h cargo test --quiet --no-fail-fast --all-features --tests \
-        --package={cache-lock,cache-lock-cli,cache-lock-runtime,test-support} -- ${SUITES:-} </dev/null ||
-        failed+=("$server")
+    REDIS_SERVER=$server tests --quiet || failed+=("$server")
 done
 
 [ ${#failed[@]} = 0 ] || fail "tests have failed on ${failed[*]}"

@@ -121,7 +121,7 @@ tls_choices() { # ARGUMENT...
 # In a workspace build, an application could rely on features that another one enables.
 applications_alone() {
     local application
-    for application in seckill single-flight hostel booking in-axum shop; do cargo check -p "$application"; done
+    for application in seckill single-flight hostel booking in-axum guide shop; do cargo check -p "$application"; done
     cargo check -p seckill --no-default-features --all-targets
 }
 
@@ -189,6 +189,7 @@ soak() {
     start_background untimed_checks
     other_servers
     step "Booking at unusual hours" scripts/test-hours.sh
+    step "The shop under each fault" cargo test --package shop pauses -- --ignored --nocapture
     step "Build the fault lab" cargo build --package fault-lab
     faults 2
     step "The latest dependencies" scripts/test-fresh.sh

@@ -19,7 +19,7 @@ simulated! {
     alone:
         reply_latency_is_subtracted_from_lease,
         replies_slower_than_lease_grant_nothing,
-        reply_that_is_read_too_late_grants_nothing;
+        no_lock_if_the_reply_is_polled_after_the_lease_expires;
 }
 
 /// The delay of the server's replies.
@@ -58,7 +58,7 @@ async fn replies_slower_than_lease_grant_nothing() {
 }
 
 /// The reply arrives in time, but the caller is not polled until the lease has expired.
-async fn reply_that_is_read_too_late_grants_nothing() {
+async fn no_lock_if_the_reply_is_polled_after_the_lease_expires() {
     let (server, _proxy, locks) = proxied().await;
     let expire = Duration::from_secs(2);
     let options = PATIENT.expire(expire).timeout(Duration::ZERO);
