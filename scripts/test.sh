@@ -185,6 +185,8 @@ soak() {
     # test-servers.sh selects the same packages, so the tests are built once.
     packages=(--package={cache-lock,cache-lock-cli,cache-lock-runtime,test-support})
     heavy_load
+    step "The benchmark's tests" cargo test --release --manifest-path $benchmark --target-dir "$target" --locked
+    step "The latest dependencies" scripts/test-fresh.sh
 
     start_background untimed_checks
     other_servers
@@ -192,11 +194,8 @@ soak() {
     step "The shop under each fault" cargo test --package shop pauses -- --ignored --nocapture
     step "Build the fault lab" cargo build --package fault-lab
     faults 2
-    step "The latest dependencies" scripts/test-fresh.sh
     step "Applications, each alone" applications_alone
     join_background
-
-    step "The benchmark's tests" cargo test --release --manifest-path $benchmark --target-dir "$target" --locked
 }
 
 applications() {
