@@ -19,7 +19,24 @@ impl Run<'_> {
         // Either `restart_wait` must pass, or the leases from before the loss must end.
         let takes_lease =
             fault.kind.loses_data() || fault.kind == FaultKind::Restart && self.setup.is_quorum();
-        fault.span.extended(RECOVERY + if takes_lease { self.setup.lease } else { 0 })
+        let wait = if takes_lease || self.hides_restart(fault) { self.setup.lease } else { 0 };
+
+        fault.span.extended(RECOVERY + wait)
+    }
+
+    /// A process that notices a restart late takes it for a move, and begins `restart_wait` then.
+    fn hides_restart(&self, fault: &Fault) -> bool {
+        let is_hidden = |other: &Fault| {
+            matches!(other.kind, FaultKind::Restart | FaultKind::EmptyRestart)
+                && fault.span.overlaps(Span::at(other.span.to))
+                && other.servers.iter().any(|server| fault.servers.contains(server))
+        };
+        let hides_close = matches!(
+            fault.kind,
+            FaultKind::Stall | FaultKind::Silence | FaultKind::LateReplies | FaultKind::LostReplies
+        );
+
+        self.setup.is_quorum() && hides_close && self.faults.iter().any(is_hidden)
     }
 
     pub(super) fn is_healthy(&self, process: usize, span: Span) -> bool {
@@ -106,10 +123,10 @@ impl Run<'_> {
             // The requests that were held up arrive now, and have to be taken back.
             spans.push(Span::new(fault.span.to, recovered));
 
-            // A vote that arrives after its last take-back leaves an orphan.
-            let delays_votes = self.setup.is_quorum()
-                && matches!(fault.kind, FaultKind::Freeze | FaultKind::Stall);
-            if delays_votes && fault.span.length() > victim.request.expire {
+            // A request that arrives after its last take-back leaves an orphan.
+            if self.separates_take_back(fault, victim.request.process)
+                && fault.span.length() > victim.request.expire
+            {
                 spans.push(Span::at(fault.span.to).extended(victim.request.expire));
             }
 
@@ -124,6 +141,19 @@ impl Run<'_> {
             }
         }
         spans
+    }
+
+    /// Whether a request may be held up without its take-back behind it. On one server, that needs a
+    /// second fault, which breaks the connection.
+    fn separates_take_back(&self, fault: &Fault, process: usize) -> bool {
+        let holds_up = |fault: &Fault| matches!(fault.kind, FaultKind::Freeze | FaultKind::Stall);
+        let breaks_connection = |other: &Fault| {
+            !holds_up(other)
+                && other.processes.contains(&process)
+                && other.span.overlaps(fault.span)
+        };
+
+        holds_up(fault) && (self.setup.is_quorum() || self.outages().any(breaks_connection))
     }
 
     fn may_hold(&self, fault: &Fault, key: Key) -> bool {
