@@ -5,12 +5,15 @@ use std::{
     collections::HashSet,
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
 };
 
 use super::call_lists::ListName;
-use crate::util::{clock::Instant, mutex::Mutex, seams::HashMap, signal::Signal};
+use crate::{
+    protocol::messages::Push,
+    util::{clock::Instant, mutex::Mutex, seams::HashMap, signal::Signal},
+};
 
 #[derive(Default)]
 pub(crate) struct Fleets {
@@ -28,6 +31,8 @@ pub(crate) struct Fleets {
 pub(crate) struct Watch {
     pub(crate) group: String,
     pub(crate) is_done: AtomicBool,
+    /// How often the inbox has opened or closed. The push may have been lost each time.
+    pub(crate) gaps: AtomicU32,
     pub(crate) changed: Signal,
     fleets: Arc<Fleets>,
 }
@@ -42,11 +47,27 @@ impl Fleets {
         let watch = Arc::new(Watch {
             group: group.clone(),
             is_done: AtomicBool::new(false),
+            gaps: AtomicU32::new(0),
             changed: Signal::default(),
             fleets: Arc::clone(self),
         });
         watched.insert(group, Arc::downgrade(&watch));
         watch
+    }
+
+    pub(crate) fn pushed(&self, push: &Push) {
+        match push {
+            Push::Done { group, .. } => self.on_done(group),
+            Push::Missed => self.on_missed_pushes(),
+            _ => {}
+        }
+    }
+
+    fn on_missed_pushes(&self) {
+        for watch in self.watches() {
+            watch.gaps.fetch_add(1, Ordering::SeqCst);
+            watch.changed.notify();
+        }
     }
 
     pub(crate) fn on_done(&self, group: &str) {
@@ -62,10 +83,13 @@ impl Fleets {
             poster.notify();
         }
 
-        let watches = Vec::from_iter(self.watched.lock().values().filter_map(Weak::upgrade));
-        for watch in &watches {
+        for watch in self.watches() {
             watch.changed.notify();
         }
+    }
+
+    fn watches(&self) -> Vec<Arc<Watch>> {
+        self.watched.lock().values().filter_map(Weak::upgrade).collect()
     }
 }
 

@@ -71,11 +71,11 @@ impl Core {
             async move {
                 loop {
                     match store.next_event().await {
-                        #[cfg(feature = "serde")]
-                        Event::Push(crate::protocol::messages::Push::Done { group, .. }) => {
-                            fleets.on_done(&group)
+                        Event::Push(push) => {
+                            #[cfg(feature = "serde")]
+                            fleets.pushed(&push);
+                            catch_panic(|| queues.pushed(push));
                         }
-                        Event::Push(push) => catch_panic(|| queues.pushed(push)),
                         Event::Reconnected => renewer.check_all(),
                     }
                 }

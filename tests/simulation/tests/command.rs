@@ -40,6 +40,20 @@ fn replay_shows_requests_of_same_history() {
     assert_ne!(replay.lines().last(), report("--seeds 2..3").lines().last());
 }
 
+/// In this seed, a group's verdict is pushed just before a new member subscribes.
+#[test]
+fn member_reads_its_group_when_its_inbox_opens() {
+    if !IS_SUPPORTED {
+        return leave_out("simulated time needs Linux");
+    }
+
+    let replay = report("--replay 17985932331983");
+    assert!(
+        replay.contains("153 call 29 begins: Request { process: 2, kind: Fleet"),
+        "the seed's plan has changed"
+    );
+}
+
 #[test]
 fn bad_arguments_are_explained() {
     for (arguments, explanation) in [

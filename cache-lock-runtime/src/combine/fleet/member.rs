@@ -67,6 +67,10 @@ impl Membership {
         self.watch.is_done.load(Ordering::SeqCst)
     }
 
+    fn gaps(&self) -> u32 {
+        self.watch.gaps.load(Ordering::SeqCst)
+    }
+
     pub(super) fn add(self: Arc<Self>, id: OwnerToken, calls: Vec<Call>, groups: &Arc<Unfinished>) {
         let mut parcels = self.parcels.lock();
         parcels.push(Posted { id, calls });
@@ -95,17 +99,23 @@ impl Membership {
     async fn follow(&self, mut unfinished: Option<UnfinishedGroup>) -> Result<(), String> {
         let mut next_read = Instant::now() + PERIOD;
         let mut has_seen_end = false;
+        let mut seen_gaps = 0;
         let mut lifetime = GROUP_LIFETIME;
         let mut unreachable_since = None;
 
         while !self.parcels.lock().is_empty() {
-            self.pause(next_read, has_seen_end).await;
+            self.pause(next_read, has_seen_end, seen_gaps).await;
             if self.shared.manager.is_closed() {
                 return Err(SHUT_DOWN.to_owned());
             }
 
             let sent_at = Instant::now();
-            next_read = sent_at + PERIOD;
+            // An extra read after a gap in the pushes does not count towards the group's expiry.
+            let is_extra = self.gaps() != seen_gaps && sent_at < next_read;
+            if !is_extra {
+                next_read = sent_at + PERIOD;
+            }
+            seen_gaps = self.gaps();
             has_seen_end = self.has_ended();
 
             let GroupState { remaining, verdict } = match self.read().await {
@@ -124,6 +134,10 @@ impl Membership {
                 continue;
             }
 
+            if is_extra {
+                continue;
+            }
+
             // Later calls do not wait for a leader that may be dead.
             let remaining = remaining.unwrap_or(Duration::ZERO);
             if remaining <= GROUP_LIFETIME - MISSED_RENEWALS {
@@ -138,8 +152,9 @@ impl Membership {
         Ok(())
     }
 
-    /// Waits until the next read is due, the group ends, or the manager shuts down.
-    async fn pause(&self, next_read: Instant, has_seen_end: bool) {
+    /// Waits until the next read is due, the group ends, its push may have been lost, or the manager
+    /// shuts down.
+    async fn pause(&self, next_read: Instant, has_seen_end: bool, seen_gaps: u32) {
         let manager = &self.shared.manager;
 
         loop {
@@ -152,7 +167,13 @@ impl Membership {
 
             if self.led_by == LedBy::ThisManager && !has_seen_end {
                 change.await;
-            } else if manager.driver.within(next_read, change).await.is_none() {
+                continue;
+            }
+
+            if self.gaps() != seen_gaps {
+                return;
+            }
+            if manager.driver.within(next_read, change).await.is_none() {
                 return;
             }
         }
