@@ -84,6 +84,9 @@ impl Quorum {
     }
 
     /// Returns the record that a majority has, or `None` if no record can have a majority.
+    ///
+    /// Its lease is the longest in that majority, since only one of those servers is certain to have
+    /// the last confirmed extension.
     pub(super) async fn find(
         &self,
         key: &LockKey,
@@ -110,8 +113,8 @@ impl Quorum {
                     let alike = records.iter().filter(|other| other.token == record.token);
                     most_alike = most_alike.max(alike.clone().count() + 1);
                     if most_alike >= members.majority() {
-                        record.remaining =
-                            alike.map(|other| other.remaining).fold(record.remaining, Ord::min);
+                        let leases = alike.map(|other| other.remaining);
+                        record.remaining = leases.fold(record.remaining, longer);
                         return Ok(Some(record));
                     }
                     records.push(record);
@@ -128,4 +131,9 @@ impl Quorum {
 
         Err(members.summarize(errors))
     }
+}
+
+/// The longer of two leases. `None` is a lease that never expires.
+fn longer(one: Option<Duration>, other: Option<Duration>) -> Option<Duration> {
+    Some(one?.max(other?))
 }

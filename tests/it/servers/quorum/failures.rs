@@ -28,6 +28,7 @@ simulated! {
         lasting_split_is_an_error_and_not_contention,
         split_of_plain_sets_is_not_contention,
         unconfirmed_extension_repairs_the_lock_and_a_missing_majority_ends_it,
+        holder_reports_an_extension_that_one_server_has_missed,
         vote_that_arrives_after_its_release_is_taken_back,
         late_release_is_reported_although_one_server_still_has_the_record;
 }
@@ -152,6 +153,25 @@ async fn exactly_one_of_ten_callers_that_do_not_wait_runs_while_a_server_is_down
         let guards: Result<Vec<_>, _> = join_all(tries).await.into_iter().collect();
         assert_eq!(guards.expect("no failure").iter().flatten().count(), 1);
     }
+}
+
+async fn holder_reports_an_extension_that_one_server_has_missed() {
+    let servers = servers();
+    let [a, b, c] = &servers;
+    let proxy = Proxy::start(a.port());
+    let locks = connect([proxy.port(), b.port(), c.port()]).await;
+    let operator = manager(&servers).await;
+
+    let guard = locks.acquire(KEY, &PATIENT).await.expect("free");
+    eventually("each server has the lock", || servers.iter().all(has_lock)).await;
+
+    proxy.swallow();
+    guard.extend(LONG_LEASE * 2).await.expect("two servers confirm it");
+
+    // The operator's majority now includes the server with the old lease.
+    c.stop();
+    let holder = operator.holder(KEY).await.expect("two servers reply").expect("it is held");
+    assert!(holder.remaining > Some(LONG_LEASE), "{holder:?}");
 }
 
 async fn lasting_split_is_an_error_and_not_contention() {
