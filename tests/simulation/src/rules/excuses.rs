@@ -2,7 +2,7 @@
 
 use super::Run;
 use super::bounds::{ATTEMPT, BAR, HEAD_START, RECOVERY, RETRY, ROUNDING, SILENT_LEADER};
-use crate::history::{Call, Section};
+use crate::history::{Call, Outcome, Section};
 use crate::plan::{Fault, FaultKind, Key, Kind, RETAIN};
 use crate::time::{Millis, Span};
 
@@ -22,6 +22,17 @@ impl Run<'_> {
         let wait = if takes_lease || self.hides_restart(fault) { self.setup.lease } else { 0 };
 
         fault.span.extended(RECOVERY + wait)
+    }
+
+    /// The time for which a fault excuses a call of a process that it hits.
+    pub(super) fn own_outage(&self, fault: &Fault, call: &Call) -> Span {
+        let aftermath = self.aftermath(fault);
+
+        // A member of a fleet group counts its leader's silence only while it reaches the server.
+        if call.outcome == Outcome::GroupFailed && aftermath.overlaps(call.span) {
+            return aftermath.extended(SILENT_LEADER);
+        }
+        aftermath
     }
 
     /// A process that notices a restart late takes it for a move, and begins `restart_wait` then.

@@ -121,7 +121,7 @@ impl Run<'_> {
         let mut spans = Vec::new();
         for fault in self.outages() {
             if fault.processes.contains(&call.request.process) {
-                spans.push(self.aftermath(fault));
+                spans.push(self.own_outage(fault, call));
             }
             spans.extend(self.blocked_by(fault, key, call.request.kind));
         }
