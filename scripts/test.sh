@@ -157,10 +157,13 @@ heavy_load() {
     step "A debug build with a CPU limit" tests "${alone[@]}" starved::unoptimised
 }
 
-# These checks do not depend on the wall clock, so they can run while the tests wait.
-untimed_checks() {
+fresh_seeds() {
     local seed=$(($(date +%s) * 10000))
     step "Seeded search from seed $seed" cargo run --release --package simulation -- --seeds "$seed..$((seed + 10000))"
+}
+
+# These checks do not depend on the wall clock, so they can run while the tests wait.
+untimed_checks() {
     step "The larger models of fleet groups" cargo test --release --package lock-model --test fleet -- --ignored --nocapture
 
     if command -v micromamba >/dev/null; then
@@ -182,6 +185,9 @@ other_servers() {
 }
 
 soak() {
+    # This step is the most likely to find a new fault, so it runs first.
+    fresh_seeds
+
     # test-servers.sh selects the same packages, so the tests are built once.
     packages=(--package={cache-lock,cache-lock-cli,cache-lock-runtime,test-support})
     heavy_load
