@@ -56,6 +56,20 @@ async fn locks_are_listed_shown_and_released_through_the_quorum() {
 }
 
 #[test]
+fn lease_is_shown_although_one_server_has_missed_its_renewal() {
+    let servers = [(); 3].map(|()| RedisServer::start());
+    let url = quorum_url(servers.iter().map(RedisServer::port), "0");
+    for (server, seconds) in servers.iter().zip(["3600", "600", "3600"]) {
+        server.cli(&["SET", "job", "cl0:host.1.0:0q", "EX", seconds]);
+    }
+
+    for arguments in [&["ls"][..], &["show", "job"]] {
+        let (_, locks) = json(&url, arguments);
+        assert!(locks[0]["lease"]["remaining_ms"].as_u64() > Some(600_000), "{locks:?}");
+    }
+}
+
+#[test]
 fn exec_runs_nothing_for_a_user_who_may_not_run_scripts() {
     let rights = "~* +@all -eval -evalsha";
     let servers = [(); 3].map(|()| RedisServer::builder().user("app", "word", rights).start());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cache_lock::private::records::ServerHandle;
 
-use super::LockRecords;
+use super::{Lease, LockRecords};
 use crate::error::Error;
 
 /// Takes one result for each server. Returns those of the servers that have replied, or an error
@@ -53,20 +53,26 @@ pub(crate) fn merge(
     servers: usize,
 ) -> Vec<LockRecords> {
     let mut by_key = BTreeMap::<_, Vec<_>>::new();
-    records.into_iter().for_each(|lock| by_key.entry(lock.key.clone()).or_default().push(lock));
+    for lock in records {
+        by_key.entry(lock.key.clone()).or_default().push(lock);
+    }
+
     let needed = (servers / 2 + 1).saturating_sub(servers - replied);
-    let merged = |(key, records): (String, Vec<LockRecords>)| {
-        let leases = || records.iter().filter_map(|lock| lock.lease.as_ref());
-        let count = |token: &[u8]| leases().filter(|lease| lease.token == token).count();
-        let held = leases().filter(|lease| count(&lease.token) >= needed);
-        let lease =
-            held.min_by_key(|lease| (servers - count(&lease.token), lease.remaining_ms)).cloned();
-        LockRecords {
-            key,
-            lease,
-            fence: records.iter().filter_map(|lock| lock.fence).max(),
-            waiters: Some(Vec::new()),
-        }
+    let merged = |(key, records): (String, Vec<LockRecords>)| LockRecords {
+        key,
+        lease: common_lease(&records, needed).cloned(),
+        fence: records.iter().filter_map(|lock| lock.fence).max(),
+        waiters: Some(Vec::new()),
     };
     by_key.into_iter().map(merged).collect()
+}
+
+/// The lease that the most servers have, if at least `needed` do. Its longest copy counts, since a
+/// server may have missed a renewal.
+fn common_lease(records: &[LockRecords], needed: usize) -> Option<&Lease> {
+    let leases = || records.iter().filter_map(|lock| lock.lease.as_ref());
+    let count = |token: &[u8]| leases().filter(|lease| lease.token == token).count();
+
+    let held = leases().filter(|lease| count(&lease.token) >= needed);
+    held.max_by_key(|lease| (count(&lease.token), lease.remaining_ms.unwrap_or(u64::MAX)))
 }
