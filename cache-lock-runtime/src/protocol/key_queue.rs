@@ -7,7 +7,7 @@ use super::{
     waiter_queue::WaiterQueue,
 };
 use crate::{
-    types::{error::BackendError, lease::Lease, waiter::Refusal},
+    types::{error::BackendError, kind::Contention, lease::Lease, waiter::Refusal},
     util::clock::Instant,
 };
 
@@ -21,6 +21,8 @@ pub(crate) struct KeyQueue {
     pub(super) refusal: Option<Refusal>,
     /// When the manager learned that reason.
     pub(super) refused_at: Instant,
+    /// When a share or a permit last ended a wait, and what had caused that wait.
+    pub(super) ended_contention: Option<(Instant, Contention)>,
     /// The time of arrival in the last request, if that was fair.
     pub(super) requested_arrival: Option<Instant>,
     pub(super) backoff: Backoff,
@@ -47,6 +49,7 @@ impl KeyQueue {
             waiters: WaiterQueue::default(),
             refusal: None,
             refused_at: Instant::from_nanos(0),
+            ended_contention: None,
             requested_arrival: None,
             backoff: Backoff::new(random),
             has_reported_outage: false,

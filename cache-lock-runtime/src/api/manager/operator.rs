@@ -27,6 +27,7 @@ pub struct Holder {
     /// The [label](crate::LockManagerBuilder::label) of that holder's manager, if it has one.
     pub label: Option<String>,
     /// The time until the lease expires, unless it is extended. `None` if the key has no expiry.
+    /// On a quorum, it is an upper bound.
     pub remaining: Option<Duration>,
     /// Whether a caller of this manager holds the lock.
     pub is_here: bool,

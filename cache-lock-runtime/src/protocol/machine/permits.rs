@@ -99,7 +99,7 @@ impl Machine<'_> {
 
         self.queue.permits.others = others || pending.others;
         self.queue.backoff.reset();
-        self.queue.refusal = None;
+        self.end_contention();
 
         let mut tokens = iter::once((pending.token, pending.expire)).chain(pending.further);
         for (token, expire) in tokens.by_ref().take(count) {

@@ -32,7 +32,7 @@ impl Machine<'_> {
         let requested_at = tenure.cohort.requested_at;
         let is_barred = tenure.cohort.others;
 
-        self.queue.refusal = None;
+        self.end_contention();
         tenure.check = Check::Due(self.env.now);
         self.queue.phase = Phase::Holding(tenure);
         self.admit_readers(Some(expire), requested_at);
@@ -114,7 +114,7 @@ impl Machine<'_> {
                 tenure.cohort.others = false;
                 tenure.check = Check::Due(now);
                 self.queue.backoff.reset();
-                self.queue.refusal = None;
+                self.end_contention();
 
                 self.admit_readers(Some(check.expire), now);
                 self.check_share();

@@ -16,6 +16,7 @@ use crate::{
 
 mod offers;
 mod retention;
+mod shares;
 
 const EXPIRE: Duration = Duration::from_secs(10);
 const START: Instant = Instant::from_nanos(1_000_000_000);

@@ -35,6 +35,22 @@ impl Machine<'_> {
         }
     }
 
+    /// The server has admitted readers or granted permits, so the last refusal no longer holds.
+    pub(super) fn end_contention(&mut self) {
+        if let Some(Refusal::Busy { cause, .. }) = self.queue.refusal.take() {
+            self.queue.ended_contention = Some((self.env.now, cause));
+        }
+    }
+
+    /// The refusal for a waiter that had less than an attempt left when the contention ended. Its
+    /// time has gone to other callers, and not to a silent server.
+    fn recent_contention(&self, waiter: &Waiter) -> Option<Refusal> {
+        let (ended_at, cause) = self.queue.ended_contention?;
+        let attempt = self.env.attempt(waiter.settings.expire);
+
+        (waiter.response_deadline < ended_at + attempt).then(|| Refusal::because(cause))
+    }
+
     /// Removes a waiter that has timed out, and returns its error. Returns `None` if it must first
     /// wait for the pending response.
     pub(crate) fn give_up(&mut self, waiter: &Arc<Waiter>) -> Option<Refusal> {
@@ -50,9 +66,14 @@ impl Machine<'_> {
         let is_overdue = now >= overdue_at;
         let has_time = now < waiter.response_deadline;
 
-        let refusal = match &self.queue.refusal {
+        let mut reason = self.queue.refusal.clone();
+        if reason.is_none() && !has_time {
+            reason = self.recent_contention(waiter);
+        }
+
+        let refusal = match reason {
             _ if is_last_try && !is_overdue && has_time => return None,
-            Some(refusal) if !is_overdue => refusal.clone(),
+            Some(refusal) if !is_overdue => refusal,
             // The first response said that the lock is taken.
             _ if self.queue.phase.has_demanded() && has_time => return None,
             _ if self.queue.phase.has_demanded() => Refusal::BUSY,
