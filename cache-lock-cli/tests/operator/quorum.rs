@@ -56,16 +56,17 @@ async fn locks_are_listed_shown_and_released_through_the_quorum() {
 }
 
 #[test]
-fn lease_is_shown_although_one_server_has_missed_its_renewal() {
+fn lease_is_shown_for_as_long_as_a_majority_has_it() {
     let servers = [(); 3].map(|()| RedisServer::start());
     let url = quorum_url(servers.iter().map(RedisServer::port), "0");
-    for (server, seconds) in servers.iter().zip(["3600", "600", "3600"]) {
+    for (server, seconds) in servers.iter().zip(["7200", "600", "3600"]) {
         server.cli(&["SET", "job", "cl0:host.1.0:0q", "EX", seconds]);
     }
 
     for arguments in [&["ls"][..], &["show", "job"]] {
         let (_, locks) = json(&url, arguments);
-        assert!(locks[0]["lease"]["remaining_ms"].as_u64() > Some(600_000), "{locks:?}");
+        let remaining = locks[0]["lease"]["remaining_ms"].as_u64().expect("it is held");
+        assert!((600_001..=3_600_000).contains(&remaining), "{locks:?}");
     }
 }
 

@@ -67,12 +67,14 @@ pub(crate) fn merge(
     by_key.into_iter().map(merged).collect()
 }
 
-/// The lease that the most servers have, if at least `needed` do. Its longest copy counts, since a
-/// server may have missed a renewal.
+/// The lease that the most servers have, if at least `needed` do. A server may have missed a renewal,
+/// so the lease lasts until fewer than `needed` copies are left.
 fn common_lease(records: &[LockRecords], needed: usize) -> Option<&Lease> {
     let leases = || records.iter().filter_map(|lock| lock.lease.as_ref());
     let count = |token: &[u8]| leases().filter(|lease| lease.token == token).count();
+    let most_common = leases().max_by_key(|lease| count(&lease.token))?;
 
-    let held = leases().filter(|lease| count(&lease.token) >= needed);
-    held.max_by_key(|lease| (count(&lease.token), lease.remaining_ms.unwrap_or(u64::MAX)))
+    let mut copies: Vec<_> = leases().filter(|lease| lease.token == most_common.token).collect();
+    copies.sort_by_key(|lease| lease.remaining_ms.unwrap_or(u64::MAX));
+    copies.into_iter().nth_back(needed.saturating_sub(1))
 }
