@@ -30,7 +30,8 @@ impl Run<'_> {
 
         // A member of a fleet group counts its leader's silence only while it reaches the server.
         if call.outcome == Outcome::GroupFailed && aftermath.overlaps(call.span) {
-            return aftermath.extended(SILENT_LEADER);
+            let given_up = fault.span.to + RECOVERY + SILENT_LEADER;
+            return Span::new(aftermath.from, aftermath.to.max(given_up));
         }
         aftermath
     }
