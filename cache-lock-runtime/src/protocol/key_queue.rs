@@ -21,7 +21,7 @@ pub(crate) struct KeyQueue {
     pub(super) refusal: Option<Refusal>,
     /// When the manager learned that reason.
     pub(super) refused_at: Instant,
-    /// When a share or a permit last ended a wait, and what had caused that wait.
+    /// When other callers last stopped keeping the waiters out, and how they had done so.
     pub(super) ended_contention: Option<(Instant, Contention)>,
     /// The time of arrival in the last request, if that was fair.
     pub(super) requested_arrival: Option<Instant>,

@@ -132,6 +132,7 @@ impl Machine<'_> {
             let Some(waiter) = self.queue.waiters.pop_front() else { break };
             let missed = Refusal::Missed(waiter.woken_since(self.env.now));
             self.effects.wake.extend(waiter.resolve(Err(missed)));
+            self.note_contention();
         }
 
         if self.queue.waiters.is_empty() {

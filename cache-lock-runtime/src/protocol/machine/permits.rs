@@ -58,7 +58,7 @@ impl Machine<'_> {
             && waiting.token.permits() < self.queue.permits.limit
         {
             self.drop_request();
-            self.queue.refusal = None;
+            self.end_contention();
         }
         if !matches!(self.queue.phase, Phase::Idle) {
             return;

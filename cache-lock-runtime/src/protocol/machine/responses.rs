@@ -200,7 +200,7 @@ impl Machine<'_> {
     fn on_list_reset(&mut self, pending: Pending) {
         let Pending { token, expire, .. } = pending;
         self.queue.expires_by = self.env.now + expire;
-        self.queue.refusal = None;
+        self.end_contention();
 
         let kind = RequestKind::Pass(ReleaseRequest::new(token, expire, self.queue.expires_by));
         let due = self.env.now + REJOIN;

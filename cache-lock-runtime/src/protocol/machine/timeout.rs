@@ -35,9 +35,15 @@ impl Machine<'_> {
         }
     }
 
-    /// The server has admitted readers or granted permits, so the last refusal no longer holds.
+    /// Forgets the last refusal, since the waiters' next request may succeed.
     pub(super) fn end_contention(&mut self) {
-        if let Some(Refusal::Busy { cause, .. }) = self.queue.refusal.take() {
+        self.note_contention();
+        self.queue.refusal = None;
+    }
+
+    /// Records that other callers have kept the waiters out until now, if they have.
+    pub(super) fn note_contention(&mut self) {
+        if let Some(Refusal::Busy { cause, .. }) = self.queue.refusal {
             self.queue.ended_contention = Some((self.env.now, cause));
         }
     }

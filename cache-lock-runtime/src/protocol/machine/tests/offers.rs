@@ -54,6 +54,23 @@ fn woken_waiter_takes_the_lease_over_with_its_fencing_token() {
 }
 
 #[test]
+fn woken_waiter_without_time_for_its_request_reports_contention() {
+    let waiters = [EXPIRE; 2].map(waiter);
+    let (mut key, token) = offered(Key::new(), &waiters);
+    key.at(START, |machine| machine.on_demand(token));
+    let now = START + fire(&mut key);
+    assert!(waiters[1].is_refused() && key.effects.release.is_some());
+
+    let deadline = now + MS;
+    let woken = Waiter::new(waiters[1].settings, deadline, deadline);
+    let woken = Arc::new(woken.of_call(START, Some(Duration::ZERO)));
+    key.at(now, |machine| machine.join(&woken));
+
+    let refusal = key.at(deadline, |machine| machine.give_up(&woken));
+    assert!(matches!(refusal, Some(Refusal::Busy { .. })), "{refusal:?}");
+}
+
+#[test]
 fn offer_to_a_slow_caller_is_bounded() {
     for (delay, renew, is_demanded, lasts) in [
         (300, true, true, MS * 600),
