@@ -23,7 +23,7 @@ use crate::{
         scope,
     },
     types::{error::LockError, fence::FencingToken, key::LockKey},
-    util::{clock::Instant, log},
+    util::clock::Instant,
 };
 
 mod error;
@@ -202,12 +202,7 @@ where
                 None => continue,
             },
             Position::ShutDown => return Err(LockError::ShutDown.into()),
-            Position::Late(Some(error)) => return Err(error.into()),
-            Position::Late(None) => {
-                let waited = started.elapsed();
-                log::debug!(key = %id.key, ?waited, "single flight contended");
-                return Err(LockError::contended(id.key.clone(), waited).into());
-            }
+            Position::Late(trouble) => return Err(call.timed_out(trouble).into()),
         };
 
         return call.lead(leader, compute).await;

@@ -243,6 +243,12 @@ impl KeyQueues {
         self.leases(key, lane).iter().any(|lease| lease.is_valid(Instant::now()))
     }
 
+    /// The last known reason why callers wait for an exclusive lock, if any do.
+    pub(crate) fn reason_to_wait(&self, key: &LockKey) -> Option<Refusal> {
+        let entry = self.keys.get(key, Lane::Exclusive)?;
+        entry.lock().queue.reason_to_wait().cloned()
+    }
+
     /// The leases of a lane's sections.
     pub(crate) fn leases(&self, key: &LockKey, lane: Lane) -> Vec<Arc<Lease>> {
         let Some(entry) = self.keys.get(key, lane) else { return Vec::new() };

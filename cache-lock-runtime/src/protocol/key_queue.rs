@@ -88,6 +88,11 @@ impl KeyQueue {
         !self.waiters.is_empty()
     }
 
+    /// The last known reason why callers wait, if any do.
+    pub(crate) fn reason_to_wait(&self) -> Option<&Refusal> {
+        self.refusal.as_ref().filter(|_| self.has_waiters())
+    }
+
     /// The leases of all sections.
     pub(crate) fn leases(&self) -> impl Iterator<Item = &Arc<Lease>> {
         let held = match &self.phase {

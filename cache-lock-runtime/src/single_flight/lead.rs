@@ -30,8 +30,9 @@ use crate::{
         error::{LockError, LostReason},
         fence::FencingToken,
         options::{OnLost, Settings},
+        waiter::Refusal,
     },
-    util::clock::Instant,
+    util::{clock::Instant, log},
 };
 
 #[cfg(feature = "serde")]
@@ -71,6 +72,25 @@ where
         match outcome {
             Ok(value) => value.downcast_ref::<T>().cloned().map(Ok),
             Err(error) => P::shared(error).map(|error| Err(SingleFlightError::Compute(error))),
+        }
+    }
+
+    /// The error of a caller that has timed out behind a leader. `trouble` is the last failure of a
+    /// leader. While the leader waits for the lock, the lock's queue has a more recent reason.
+    pub(super) fn timed_out(&self, trouble: Option<LockError>) -> LockError {
+        let key = &self.id.key;
+        let waited = self.started.elapsed();
+        let reason = if self.plan.local { None } else { self.manager.queues.reason_to_wait(key) };
+
+        match (reason, trouble) {
+            (Some(Refusal::Backend(error)), _) => {
+                LockError::backend(key, waited, self.manager.backend.store.locate(key, error))
+            }
+            (None, Some(error)) => error,
+            _ => {
+                log::debug!(%key, ?waited, "single flight contended");
+                LockError::contended(key.clone(), waited)
+            }
         }
     }
 

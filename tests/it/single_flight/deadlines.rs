@@ -22,7 +22,12 @@ on_each_store!(
 
 simulated! {
     without_quorum: waiter_gives_up_at_its_deadline;
-    alone: dead_server_keeps_no_caller, server_that_comes_back_serves_waiters, dead_server_is_named;
+    alone:
+        dead_server_keeps_no_caller,
+        server_that_comes_back_serves_waiters,
+        dead_server_is_named,
+        outage_that_has_ended_is_not_named,
+        outage_is_named_before_the_leader_gives_up;
 }
 
 const SOON: Duration = Duration::from_millis(50);
@@ -197,4 +202,46 @@ async fn dead_server_is_named() {
     assert!(start.elapsed() <= ms(1000) + ATTEMPT, "{:?}", start.elapsed());
 
     second.abort();
+}
+
+/// The leader's lookup fails, and after the outage it waits for another process.
+async fn outage_that_has_ended_is_not_named() {
+    let store = TestStore::redis();
+    let server = store.server().expect("it is on Redis");
+    let here = store.manager().await;
+    let there = store.manager().await;
+
+    let work = Work::that_waits();
+    let computing = tokio::spawn(call(there, RECORDED, work.clone()));
+    eventually("the other process computes", || work.begun() == 1).await;
+
+    server.stop();
+    let leader = tokio::spawn(call(here.clone(), RECORDED, work.clone()));
+    sleep(2 * ATTEMPT).await;
+    server.cont();
+    sleep(2 * ATTEMPT).await;
+
+    let outcome = call(here, RECORDED.lock(PATIENT.timeout(SOON)), work).await;
+    assert!(is_contended(&outcome), "{outcome:?}");
+
+    leader.abort();
+    computing.abort();
+}
+
+async fn outage_is_named_before_the_leader_gives_up() {
+    let store = TestStore::redis();
+    let locks = store.manager().await;
+    store.server().expect("it is on Redis").kill();
+
+    let work = Work::that_is_done();
+    let leader = tokio::spawn(call(locks.clone(), LOCKED, work.clone()));
+    sleep(2 * ATTEMPT).await;
+
+    let outcome = call(locks, LOCKED.lock(PATIENT.timeout(SOON)), work).await;
+    assert!(
+        matches!(outcome, Err(SingleFlightError::Lock(LockError::Backend { .. }))),
+        "{outcome:?}"
+    );
+
+    leader.abort();
 }
