@@ -125,7 +125,7 @@ impl Run<'_> {
         let recovered = self.aftermath(fault).to;
         let mut spans = Vec::new();
 
-        let last_request = if self.stops_requests(fault) { fault.span.from } else { fault.span.to };
+        let last_request = self.last_request(fault);
         if self.may_hold(fault, key) {
             let freed = recovered.min(last_request + self.setup.lease);
             spans.push(Span::new(fault.span.from, freed + RETRY));
@@ -177,7 +177,7 @@ impl Run<'_> {
         {
             return true;
         }
-        if !self.stops_requests(fault) {
+        if !self.stops_requests(fault) || self.last_request(fault) > fault.span.from {
             return self.victims(fault, key).next().is_some();
         }
 
@@ -193,6 +193,22 @@ impl Run<'_> {
         };
         self.victims(fault, key)
             .any(|call| call.span.from <= began && !was_taken(call.request.kind))
+    }
+
+    /// The last time at which a server may execute a request of the processes that a fault hits.
+    fn last_request(&self, fault: &Fault) -> Millis {
+        if !self.stops_requests(fault) {
+            return fault.span.to;
+        }
+
+        // A request that an earlier fault holds up still arrives, even if its process has died.
+        let began = fault.span.from;
+        let delays = self.faults.iter().filter(|other| {
+            matches!(other.kind, FaultKind::Freeze | FaultKind::Stall | FaultKind::LateRequests)
+                && other.span.from < began
+                && other.processes.iter().any(|process| fault.processes.contains(process))
+        });
+        delays.map(|delay| delay.span.to).fold(began, Millis::max)
     }
 
     fn stops_requests(&self, fault: &Fault) -> bool {
