@@ -201,14 +201,11 @@ impl Run<'_> {
             return fault.span.to;
         }
 
-        // A request that an earlier fault holds up still arrives, even if its process has died.
+        // A frozen server executes its requests later, even if their process has died.
         let began = fault.span.from;
-        let delays = self.faults.iter().filter(|other| {
-            matches!(other.kind, FaultKind::Freeze | FaultKind::Stall | FaultKind::LateRequests)
-                && other.span.from < began
-                && other.processes.iter().any(|process| fault.processes.contains(process))
-        });
-        delays.map(|delay| delay.span.to).fold(began, Millis::max)
+        let freezes = self.faults.iter().filter(|other| other.kind == FaultKind::Freeze);
+        let earlier = freezes.filter(|freeze| freeze.span.from < began);
+        earlier.map(|freeze| freeze.span.to).fold(began, Millis::max)
     }
 
     fn stops_requests(&self, fault: &Fault) -> bool {
