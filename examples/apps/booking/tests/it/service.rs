@@ -1,5 +1,7 @@
 //! A running service, and helpers to call it.
 
+use std::fs::{self, File};
+use std::io;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::LazyLock;
@@ -14,7 +16,7 @@ use booking::repository::MongoRepository;
 use example_support::mongodb_at;
 use hyper::Method;
 use serde_json::{Value, json};
-use test_support::{MongoServer, RedisServer};
+use test_support::{MongoServer, RedisServer, TempDir};
 use time::format_description::well_known::Rfc3339;
 use time::{OffsetDateTime, Time};
 
@@ -57,7 +59,14 @@ impl Service {
     /// A service on servers, in a database of its own.
     pub(crate) async fn served(redis: &str, database: &str, arguments: &[&str]) -> Self {
         let arguments = [&["--database", database], arguments].concat();
-        Self::start(&arguments, redis, MongoServer::start().uri(), Stdio::null()).await
+        let mongodb = MongoServer::start();
+
+        let directory = TempDir::new("booking");
+        let log = directory.path().join("stderr");
+        let stderr = File::create(&log).expect("the directory is writable");
+
+        let service = Self::try_start(&NOW, &arguments, redis, mongodb.uri(), stderr.into()).await;
+        service.unwrap_or_else(|error| panic!("{error}: {:?}", fs::read_to_string(&log)))
     }
 
     pub(crate) async fn start(
@@ -77,12 +86,22 @@ impl Service {
         mongodb: &str,
         stderr: Stdio,
     ) -> Self {
+        Self::try_start(now, arguments, redis, mongodb, stderr).await.expect("the service starts")
+    }
+
+    async fn try_start(
+        now: &str,
+        arguments: &[&str],
+        redis: &str,
+        mongodb: &str,
+        stderr: Stdio,
+    ) -> io::Result<Self> {
         let program = Path::new(env!("CARGO_BIN_EXE_booking"));
         let arguments = [&["--now", now], arguments].concat();
         let variables =
             [("REDIS_URL", redis), ("MONGODB_URI", mongodb), ("BOOKING_JWT_SECRET", SECRET)];
-        let replica = Replica::start(program, &arguments, variables, stderr).await;
-        Self { replica: replica.expect("the service starts") }
+        let replica = Replica::start(program, &arguments, variables, stderr).await?;
+        Ok(Self { replica })
     }
 
     /// A new connection.
