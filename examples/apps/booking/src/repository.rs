@@ -23,7 +23,7 @@ pub enum RepositoryError {
     /// The fence rejected the write, because a newer holder has written the slot.
     #[error(transparent)]
     Fence(FenceError),
-    /// MongoDB did not respond within 5 s. A write may have happened.
+    /// MongoDB did not respond in time: within 5 s, unless it builds an index. A write may have happened.
     #[error("MongoDB did not respond in time")]
     Silent,
     /// A document does not have the expected format.

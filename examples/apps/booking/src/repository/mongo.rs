@@ -20,6 +20,9 @@ const DUPLICATE_KEY: i32 = 11000;
 /// driver alone would wait for half a minute, or forever.
 const LONGEST_OPERATION: Duration = Duration::from_secs(5);
 
+/// Building an index takes far longer than a request if the collection is large or the disk is busy.
+const LONGEST_INDEX_BUILD: Duration = Duration::from_secs(300);
+
 /// Users and slots in MongoDB.
 ///
 /// Ids are strings, so that a document reads in the shell as it does in a URL.
@@ -72,14 +75,19 @@ impl MongoRepository {
         let users = database.collection("users");
         let slots = database.collection("slots");
         let repository = Self { database, users, slots };
-        repository.create_indexes().await?;
+
+        // A silent server is reported as soon as in a request.
+        within(repository.database.run_command(doc! { "ping": 1 })).await?;
+
+        let built = tokio::time::timeout(LONGEST_INDEX_BUILD, repository.create_indexes()).await;
+        built.map_err(|_| RepositoryError::Silent)??;
         Ok(repository)
     }
 
     async fn create_indexes(&self) -> Result<()> {
         let unique = IndexOptions::builder().unique(true).build();
         let by_email = IndexModel::builder().keys(doc! { "email": 1 }).options(unique).build();
-        within(self.users.create_index(by_email)).await?;
+        self.users.create_index(by_email).await?;
         let indexes = [
             doc! { "day": 1, "starts": 1, "_id": 1 },
             doc! { "starts": 1, "_id": 1 },
@@ -88,7 +96,7 @@ impl MongoRepository {
             doc! { "booking.user": 1, "starts": 1 },
         ];
         let indexes = indexes.map(|keys| IndexModel::builder().keys(keys).build());
-        within(self.slots.create_indexes(indexes)).await?;
+        self.slots.create_indexes(indexes).await?;
         Ok(())
     }
 

@@ -3,8 +3,12 @@
 use std::sync::Arc;
 
 use booking::domain::{Booking, Day, Email, NewSlot, Role, Slot, SlotId, Title, User, UserId};
-use booking::repository::{LocalRepository, Repository, RepositoryError, SlotQuery};
+use booking::repository::{
+    LocalRepository, MongoRepository, Repository, RepositoryError, SlotQuery,
+};
 use cache_lock::{LockGuard, LockManager, LockOptions};
+use example_support::mongodb_at;
+use test_support::{MongoServer, Proxy, eventually, leave_out};
 use time::Duration;
 
 use crate::service::{database, now, repository};
@@ -204,4 +208,28 @@ async fn slots_are_found_in_order_by_day_and_by_owner() {
         repository.ping().await.expect("it is there");
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn building_an_index_may_take_longer_than_a_request() {
+    let uri = MongoServer::start().uri();
+    let (_, port) = uri.trim_end_matches('/').rsplit_once(':').expect("it has a port");
+    let Ok(port) = port.parse() else {
+        return leave_out("MONGODB_URI names no single server");
+    };
+
+    let proxy = Proxy::start(port);
+    let url = format!("mongodb://127.0.0.1:{}/?directConnection=true", proxy.port());
+    let mongodb = mongodb_at(&url.into()).await.expect("it is reachable");
+
+    proxy.hold_from("createIndexes");
+    let opening = tokio::spawn(MongoRepository::open(mongodb.database(&database())));
+    eventually("the index is requested", || proxy.has_held()).await;
+
+    // A request may take 5 s.
+    tokio::time::sleep(std::time::Duration::from_secs(6)).await;
+    proxy.pass();
+
+    let repository = opening.await.expect("no panic").expect("it waits for the index");
+    repository.discard().await.expect("it goes");
 }
