@@ -76,7 +76,7 @@ impl MongoRepository {
         let slots = database.collection("slots");
         let repository = Self { database, users, slots };
 
-        // A silent server is reported as soon as in a request.
+        // The ping detects a silent server without the long wait for the indexes.
         within(repository.database.run_command(doc! { "ping": 1 })).await?;
 
         let built = tokio::time::timeout(LONGEST_INDEX_BUILD, repository.create_indexes()).await;
