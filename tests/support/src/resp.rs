@@ -1,6 +1,6 @@
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 /// A Redis server's reply to a command, other than an error.
@@ -125,5 +125,34 @@ impl Connection {
             }
             _ => return Err(invalid()),
         }))
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        // A child that another thread is starting shares the socket, and would keep it open. A test
+        // that counts the server's clients would then count this one too.
+        let _ = self.0.get_ref().shutdown(Shutdown::Both);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Connection;
+    use crate::RedisServer;
+    use crate::wait::wait_until;
+
+    #[test]
+    fn drop_closes_a_socket_that_is_shared() {
+        let server = RedisServer::start();
+        let is_listed = || server.cli(&["CLIENT", "LIST"]).contains(" name=shared ");
+
+        let mut connection = Connection::open(server.port(), None).unwrap();
+        connection.command(&["CLIENT", "SETNAME", "shared"]).unwrap().unwrap();
+        let _inherited = connection.0.get_ref().try_clone().unwrap();
+        assert!(is_listed());
+
+        drop(connection);
+        wait_until("the connection is closed", || !is_listed());
     }
 }
