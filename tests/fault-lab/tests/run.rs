@@ -71,17 +71,45 @@ fn stop_excuses_the_only_process_whatever_number_was_drawn() {
     assert_eq!(report["faults"][0]["fault"], json!({ "Stop": { "process": 0 } }));
 }
 
+/// With this few files, Redis rejects its own default for `maxclients`.
+#[test]
+fn client_limit_is_lifted_under_a_low_limit_on_open_files() {
+    let mut lab = Command::new("sh");
+    lab.args(["-c", r#"ulimit -n 1024 && exec "$0" "$@""#, env!("CARGO_BIN_EXE_fault-lab")]);
+    let schedule = json!({
+        "seed": 1, "store": "redis", "length": 2_000,
+        "work": {
+            "processes": 1, "callers": 2, "foreigners": 0, "sections": ["Guard"],
+            "hot": 1, "slow": 1, "many": 100, "long": 100, "flights": 1,
+        },
+        "faults": [{ "at": 1_000, "lasts": 100, "fault": "MaxClients" }],
+    });
+
+    let (stdout, report) = run_with(lab, &schedule);
+
+    // A manager that cannot connect again keeps its pending releases.
+    let violations = report["violations"].as_array().expect("it is a list");
+    assert!(violations.iter().all(|violation| violation["rule"] != "Left"), "{stdout}");
+}
+
 /// Runs a schedule, and returns the output and the JSON report.
 fn run(schedule: &serde_json::Value) -> (String, serde_json::Value) {
+    run_with(Command::new(env!("CARGO_BIN_EXE_fault-lab")), schedule)
+}
+
+fn run_with(mut lab: Command, schedule: &serde_json::Value) -> (String, serde_json::Value) {
     let dir = TempDir::new("fault-lab-test");
     fs::write(dir.join("schedule.json"), schedule.to_string()).expect("the directory is writable");
-    let ran = Command::new(env!("CARGO_BIN_EXE_fault-lab"))
+
+    let ran = lab
         .args(["--schedule", "schedule.json", "--output", ".", "--json", "report.json"])
         .current_dir(dir.path())
         .output()
         .expect("it was built");
     let stdout = String::from_utf8_lossy(&ran.stdout);
-    let text = fs::read(dir.join("report.json")).expect("it was written");
+    let stderr = String::from_utf8_lossy(&ran.stderr);
+
+    let text = fs::read(dir.join("report.json")).expect(&stderr);
     let report: serde_json::Value = serde_json::from_slice(&text).expect("it is JSON");
     (stdout.into_owned(), report[0].clone())
 }

@@ -69,6 +69,8 @@ struct Redis {
     clock: Option<JumpingClock>,
     /// When the last replica was promoted.
     promoted: u64,
+    /// The server's initial `maxclients`, which depends on the limit on open files.
+    max_clients: String,
 }
 
 fn start_server(clock: Option<&JumpingClock>) -> RedisServer {
@@ -92,18 +94,34 @@ impl Redis {
         let clock = JumpingClock::new();
         let server = start_server(clock.as_ref());
         let proxies = (0..processes).map(|_| network::proxy(server.port(), setup)).collect();
-        Self { session: server.session(), server, proxies, clock, promoted: 0 }
+
+        let setting = server.cli(&["CONFIG", "GET", "maxclients"]);
+        let max_clients = setting.lines().last().expect("it has a value").to_owned();
+
+        Self { session: server.session(), server, proxies, clock, promoted: 0, max_clients }
     }
 
-    /// Runs one of the lab's own commands, even while the server is busy. A command that the server
-    /// rejects is skipped.
+    /// Runs one of the lab's own commands. A command that the server rejects is skipped.
     fn control(&mut self, parts: &[&str]) -> Option<Reply> {
+        self.send(parts)?.ok()
+    }
+
+    /// Runs a command that ends a fault. A rejection stops the lab, since the checks would blame the
+    /// library for the fault that remains.
+    fn restore(&mut self, parts: &[&str]) {
+        if let Some(Err(error)) = self.send(parts) {
+            panic!("the lab cannot end a fault, since Redis rejects {parts:?}: {error}");
+        }
+    }
+
+    /// Retries a command while the server is busy. Returns `None` after the timeout.
+    fn send(&mut self, parts: &[&str]) -> Option<Result<Reply, String>> {
         let until = Instant::now() + TIMEOUT;
         while Instant::now() < until {
             match self.session.command(parts) {
-                Ok(Ok(reply)) => return Some(reply),
+                Ok(Ok(reply)) => return Some(Ok(reply)),
                 Ok(Err(error)) if !error.starts_with("BUSY ") && !error.starts_with("LOADING") => {
-                    return None;
+                    return Some(Err(error));
                 }
                 Ok(Err(_)) | Err(_) => sleep(Duration::from_millis(20)),
             }
@@ -250,16 +268,19 @@ impl Backend for Redis {
 
     fn end(&mut self, fault: Fault) -> Option<Loss> {
         match fault {
-            Fault::FullMemory => drop(self.control(&["CONFIG", "SET", "maxmemory", "0"])),
+            Fault::FullMemory => self.restore(&["CONFIG", "SET", "maxmemory", "0"]),
             Fault::FailedSave => {
                 if let Some(obstacle) = self.obstacle() {
                     let _ = fs::remove_dir(obstacle);
                 }
-                self.control(&["CONFIG", "SET", "save", ""]);
+                self.restore(&["CONFIG", "SET", "save", ""]);
             }
-            Fault::MaxClients => drop(self.control(&["CONFIG", "SET", "maxclients", "10000"])),
+            Fault::MaxClients => {
+                let max_clients = self.max_clients.clone();
+                self.restore(&["CONFIG", "SET", "maxclients", &max_clients]);
+            }
             Fault::Rights { .. } => {
-                self.control(&["ACL", "SETUSER", "worker", "+@all", "~*", "&*"]);
+                self.restore(&["ACL", "SETUSER", "worker", "+@all", "~*", "&*"]);
             }
             Fault::ServerClock { .. } => return self.jump(0),
             fault => network::end(self.proxy(network::process(fault)?), fault),
