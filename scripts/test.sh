@@ -185,8 +185,10 @@ other_servers() {
 }
 
 soak() {
-    # This step is the most likely to find a new fault, so it runs first.
+    # These steps are the most likely to find a new fault, so they run first.
     fresh_seeds
+    step "Build the fault lab" cargo build --package fault-lab
+    faults 2
 
     # test-servers.sh selects the same packages, so the tests are built once.
     packages=(--package={cache-lock,cache-lock-cli,cache-lock-runtime,test-support})
@@ -198,8 +200,6 @@ soak() {
     other_servers
     step "Booking at unusual hours" scripts/test-hours.sh
     step "The shop under each fault" cargo test --package shop pauses -- --ignored --nocapture
-    step "Build the fault lab" cargo build --package fault-lab
-    faults 2
     step "Applications, each alone" applications_alone
     join_background
 }
