@@ -3,6 +3,7 @@
 mod availability;
 mod coverage;
 mod fleet;
+mod hand_offs;
 mod liveness;
 mod rule;
 mod safety;
@@ -11,14 +12,16 @@ mod topology;
 use self::{
     availability::{check_leases, check_refusals},
     fleet::check_fleet_items,
-    liveness::{check_callers, check_hand_overs, check_slow_runtimes, check_waits},
+    hand_offs::check_hand_offs,
+    liveness::{check_callers, check_slow_runtimes, check_waits},
     safety::{check_combined_calls, check_escapes, check_flights, check_sections, check_updates},
     topology::{check_first_tries, check_strangers},
 };
 pub(crate) use self::{
     coverage::{Coverage, Run, Status, coverage},
     fleet::{remote_results, spanning_groups},
-    liveness::{check_recovery, check_shares, hand_overs, shares},
+    hand_offs::{hand_off_limit, hand_offs},
+    liveness::{check_recovery, check_shares, shares},
     rule::{Rule, Violation, describe},
 };
 use crate::{
@@ -37,7 +40,7 @@ pub(crate) fn check(history: &History) -> Vec<Violation> {
     check_waits(history, &mut found);
     check_refusals(history, &mut found);
     check_leases(history, &mut found);
-    check_hand_overs(history, &mut found);
+    check_hand_offs(history, &mut found);
     check_slow_runtimes(history, &mut found);
     check_flights(history, &mut found);
     check_combined_calls(history, &mut found);

@@ -8,7 +8,8 @@ use serde::Serialize;
 use super::{
     availability::{calm_refusals, calm_sections},
     fleet::{remote_results, spanning_groups},
-    liveness::{HAND_OVERS, LATENESS, hand_overs, shares, undisturbed_slow_runtimes},
+    hand_offs::{HAND_OFFS, judged_hand_offs},
+    liveness::{LATENESS, shares, undisturbed_slow_runtimes},
     rule::Rule,
     safety::is_excused,
     topology::undisturbed_tries,
@@ -54,7 +55,7 @@ pub(crate) fn coverage(history: &History, run: Run<'_>) -> Vec<Coverage> {
     let successions = history.successions();
     let of_rule = |rule| {
         let samples = samples(rule, history, &successions, run);
-        let needed = if rule == Rule::SlowHandOvers { HAND_OVERS } else { 1 };
+        let needed = if rule == Rule::SlowHandOvers { HAND_OFFS } else { 1 };
         let is_void = history.is_quorum
             && matches!(rule, Rule::SlowHandOvers | Rule::TicketLeft | Rule::WrongValue);
         // In memory and on a quorum, the calls of a fleet form groups only within their process.
@@ -130,9 +131,7 @@ fn samples(rule: Rule, history: &History, successions: &[[&Section; 2]], run: Ru
                 + sections(&|section| section.key.group.is_steady() && is_calm(section))
         }
         Rule::LeaseLost => calm_sections(history).count(),
-        Rule::SlowHandOvers => {
-            hand_overs(history).map(|of| of.count).into_iter().fold(0, usize::max)
-        }
+        Rule::SlowHandOvers => judged_hand_offs(history),
         Rule::SlowRuntimeStalled => undisturbed_slow_runtimes(history).count(),
         Rule::WrongValue => history.landed.len(),
         Rule::ItemMishandled => history.combined.len(),

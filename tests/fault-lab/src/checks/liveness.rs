@@ -1,4 +1,4 @@
-//! The rules about progress: timeouts, waits, hand-offs and throughput.
+//! The rules about progress: timeouts, waits and throughput.
 
 use std::collections::HashMap;
 
@@ -14,12 +14,6 @@ use crate::{
 /// How late a call may return on a busy machine, in addition to the time for which its process was
 /// not scheduled.
 pub(super) const LATENESS: u64 = millis(1_500);
-/// Nine of ten waiters in other processes begin within this time after the end of a section. A
-/// waiter that gets no push retries after up to a second.
-const HAND_OVER: u64 = millis(150);
-/// The minimum number of hand-offs to judge. With fewer, a few late ones would already be one in
-/// ten.
-pub(super) const HAND_OVERS: usize = 40;
 /// The minimum number of sections that a slow runtime begins on its own key. The first may begin
 /// without a wait.
 const PROGRESS: usize = 3;
@@ -126,52 +120,6 @@ fn is_missed(history: &History, free: u64, until: u64) -> bool {
     let faults = history.faults.iter().filter(|span| span.from < until);
     let calm = faults.map(|span| span.until + AFTERMATH).max().unwrap_or(0).max(free);
     until > calm + LATENESS + lag(history.lags.values().flatten(), calm, until)
-}
-
-/// The usual hand-off is by a push. A timer makes up for a lost push, so a single hand-off shows
-/// nothing.
-pub(super) fn check_hand_overs(history: &History, found: &mut Vec<Violation>) {
-    for HandOvers { group, count, most } in hand_overs(history) {
-        if !history.is_quorum && count >= HAND_OVERS && most > HAND_OVER {
-            let text = format!(
-                "one in ten of {count} hand-offs of the {} keys took {} ms or more",
-                group.name(),
-                most / 1_000_000
-            );
-            found.push(Violation { rule: Rule::SlowHandOvers, at: history.ended, text, key: None });
-        }
-    }
-}
-
-/// Hand-offs between processes without a fault.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct HandOvers {
-    pub(crate) group: Group,
-    pub(crate) count: usize,
-    /// The 90th percentile of their durations.
-    pub(crate) most: u64,
-}
-
-/// The groups are judged apart. Only the slow keys go through all kinds of sections and both
-/// commits of a mixed fleet, and the relay keys would outnumber them.
-pub(crate) fn hand_overs(history: &History) -> [HandOvers; 2] {
-    let successions = history.successions();
-    [Group::Slow, Group::Relay].map(|group| {
-        let of_group = successions.iter().filter(|[earlier, _]| earlier.key.group == group);
-        let mut times: Vec<_> =
-            of_group.filter_map(|[earlier, next]| hand_off(history, earlier, next)).collect();
-        times.sort_unstable();
-        let most = times.get(times.len() * 9 / 10).copied().unwrap_or(0);
-        HandOvers { group, count: times.len(), most }
-    })
-}
-
-/// The time between two sections, if the first one freed the lock for a waiter in another process.
-fn hand_off(history: &History, earlier: &Section, next: &Section) -> Option<u64> {
-    let frees = !earlier.lost && !earlier.kind.is_shared() && earlier.kept_until == 0;
-    let end = earlier.end.filter(|_| frees && earlier.process != next.process)?;
-    let waited = next.called < end && end <= next.begin;
-    (waited && history.is_quiet(end, next.begin)).then(|| next.begin - end)
 }
 
 fn slow_runtimes(history: &History) -> impl Iterator<Item = (u16, &Span)> {

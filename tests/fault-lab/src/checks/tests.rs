@@ -1,10 +1,7 @@
 mod fleet;
 mod topology;
 
-use super::{
-    liveness::{HAND_OVERS, LATENESS},
-    *,
-};
+use super::{hand_offs::HAND_OFFS, liveness::LATENESS, *};
 use crate::{
     clock::millis,
     history::{Landed, Loss, LostUpdate, Refused, Span},
@@ -119,12 +116,12 @@ fn hand_offs(group: Group, pause: u64, count: u64) -> Vec<Section> {
 }
 
 #[test]
-fn hand_overs_that_are_slow_as_a_rule_are_found() {
+fn hand_offs_that_are_slow_as_a_rule_are_found() {
     for group in [Group::Slow, Group::Relay] {
         let with = |pause, count| history(hand_offs(group, pause, count));
         assert_eq!(rules(&with(150, 80)), []);
         assert_eq!(rules(&with(160, 80)), [Rule::SlowHandOvers]);
-        assert_eq!(rules(&with(160, HAND_OVERS as u64)), [], "one less than the sections");
+        assert_eq!(rules(&with(160, HAND_OFFS as u64)), [], "one less than the sections");
         let mut disturbed = with(160, 80);
         disturbed.faults.push(Span { fault: Fault::Spin, from: 0, until: millis(80_000) });
         assert_eq!(rules(&disturbed), []);
@@ -135,6 +132,39 @@ fn hand_overs_that_are_slow_as_a_rule_are_found() {
 fn fast_hand_offs_of_one_group_do_not_hide_slow_ones_of_the_other() {
     let sections = [hand_offs(Group::Slow, 160, 41), hand_offs(Group::Relay, 1, 1_000)];
     assert_eq!(rules(&history(sections.concat())), [Rule::SlowHandOvers]);
+}
+
+/// A run whose hand-offs take `hand_off` ms, and in which a free permit takes `acquisition` ms.
+fn on_slow_machine(acquisition: u64, hand_off: u64) -> History {
+    let mut permit = section(0, 1, 90_000, 90_001);
+    permit.begun.key.group = Group::Wide;
+    permit.begun.called = permit.begin - millis(acquisition);
+
+    let mut sections = hand_offs(Group::Relay, hand_off, 80);
+    sections.push(permit);
+    history(sections)
+}
+
+#[test]
+fn limit_for_hand_offs_rises_with_the_time_to_acquire_a_free_permit() {
+    assert_eq!(rules(&on_slow_machine(10, 150)), []);
+    assert_eq!(rules(&on_slow_machine(10, 160)), [Rule::SlowHandOvers]);
+    assert_eq!(rules(&on_slow_machine(100, 300)), []);
+    assert_eq!(rules(&on_slow_machine(100, 310)), [Rule::SlowHandOvers]);
+}
+
+#[test]
+fn acquisition_during_a_fault_does_not_raise_the_limit_for_hand_offs() {
+    let mut history = on_slow_machine(100, 160);
+    history.faults.push(Span { fault: Fault::Spin, from: millis(89_000), until: millis(91_000) });
+
+    assert_eq!(rules(&history), [Rule::SlowHandOvers]);
+}
+
+#[test]
+fn hand_offs_are_not_checked_if_their_limit_could_hide_lost_pushes() {
+    assert_eq!(status(&on_slow_machine(200, 1), Rule::SlowHandOvers), Status::Checked);
+    assert_eq!(status(&on_slow_machine(210, 1), Rule::SlowHandOvers), Status::NotChecked);
 }
 
 fn slow(process: u16) -> Span {
@@ -412,8 +442,8 @@ fn run_without_sections_checks_only_that_processes_end() {
 #[test]
 fn too_few_hand_offs_are_reported_as_not_checked() {
     let with = |count| status(&history(hand_offs(Group::Relay, 1, count)), Rule::SlowHandOvers);
-    assert_eq!(with(HAND_OVERS as u64), Status::NotChecked, "one less than the sections");
-    assert_eq!(with(HAND_OVERS as u64 + 1), Status::Checked);
+    assert_eq!(with(HAND_OFFS as u64), Status::NotChecked, "one less than the sections");
+    assert_eq!(with(HAND_OFFS as u64 + 1), Status::Checked);
 }
 
 #[test]

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, fmt::Write};
 
 use crate::{
     checks::{
-        Coverage, Rule, Status, Violation, describe, hand_overs, remote_results, shares,
-        spanning_groups,
+        Coverage, Rule, Status, Violation, describe, hand_off_limit, hand_offs, remote_results,
+        shares, spanning_groups,
     },
     clock::millis,
     key::Group,
@@ -54,12 +54,15 @@ pub(crate) fn table(schedule: &Schedule, outcome: &Outcome) -> String {
     row("retained leases demanded", stats.demanded.to_string());
     row("batches of surviving processes", stats.batches.to_string());
     row("  requests in them", stats.batched.to_string());
-    for of_group in hand_overs(history) {
+    for of_group in hand_offs(history) {
         row(
             &format!("hand-offs of the {} keys", of_group.group.name()),
             of_group.count.to_string(),
         );
         row("  90th percentile, in ms", format!("{:.1}", of_group.most as f64 / 1e6));
+    }
+    if !history.is_quorum {
+        row("limit for hand-offs, in ms", format!("{:.1}", hand_off_limit(history) as f64 / 1e6));
     }
     let own = history.sections.iter().filter(|section| section.key.group == Group::Own);
     row("sections on the keys of slow runtimes", own.count().to_string());
