@@ -55,7 +55,9 @@ pub struct Options {
     #[arg(long, default_value_t = 1, allow_negative_numbers = true, value_parser = clap::value_parser!(u32).range(1..=64))]
     pub processes: u32,
 
-    /// Kills one of the processes with SIGKILL at this interval, and starts a replacement.
+    /// Kills one of the processes with SIGKILL at this interval, and starts a replacement. If a
+    /// process finished no visit, its replacements may live twice as long as that process did, so
+    /// that the run ends.
     #[arg(long, value_name = "TIME", value_parser = parse_pause)]
     pub kill_every: Option<Duration>,
 

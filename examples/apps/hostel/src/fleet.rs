@@ -9,6 +9,7 @@ use example_support::try_join_all;
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
 
 use crate::Error;
 use crate::settle::Settled;
@@ -72,6 +73,9 @@ pub(crate) async fn race(
 }
 
 /// Runs a worker, and replaces it whenever it dies, until all of `job` is done.
+///
+/// If a worker dies before it has finished a visit, its successors are spared for twice as long as
+/// it lived. Otherwise a run would never end when visits take longer than the time between kills.
 async fn keep_alive(
     mut job: Job,
     mut kill_requests: mpsc::Receiver<()>,
@@ -80,11 +84,20 @@ async fn keep_alive(
     let mut fleet = Fleet::default();
     let mut left: BTreeMap<u32, Visit> =
         job.visits.drain(..).map(|visit| (visit.number, visit)).collect();
+    let mut grace_period = Duration::ZERO;
+
     loop {
         job.visits = left.values().cloned().collect();
         let mut worker = Child::start(&["--worker"], &job)?;
+        let started = Instant::now();
         let mut is_killed = false;
+
         loop {
+            let kill_request = async {
+                sleep_until(started + grace_period).await;
+                kill_requests.recv().await
+            };
+
             tokio::select! {
                 message = worker.next() => match message? {
                     Some(Message::Response(response)) => {
@@ -96,21 +109,28 @@ async fn keep_alive(
                     }
                     None => break,
                 },
-                Some(()) = kill_requests.recv(), if !is_killed => {
+                Some(()) = kill_request, if !is_killed => {
                     worker.process.kill()?;
                     is_killed = true;
                     fleet.killed += 1;
                 }
             }
         }
+
         if left.is_empty() {
             return Ok(fleet);
         }
+
         let has_crashed = job.crash_after.take().is_some();
         fleet.killed += u64::from(has_crashed && !is_killed);
         if !is_killed && !has_crashed {
             return Err(io::Error::other("it exited before all its students had a response").into());
         }
+
+        if left.len() == job.visits.len() {
+            grace_period = 2 * started.elapsed();
+        }
+
         fleet.begun_again += left.len() as u64;
         for visit in left.values_mut() {
             // The killed process may have made calls for this student, and their responses are

@@ -76,6 +76,19 @@ fn chaos_holds_with_processes_that_are_killed() {
     assert!(reports.iter().all(|report| number(&report["audit"], "taken") > 20), "{reports:?}");
 }
 
+#[test]
+fn run_ends_when_visits_take_longer_than_the_time_between_kills() {
+    let redis = RedisServer::start();
+    let race = ["--students", "6", "--processes", "2", "--payment-time", "200ms", "--json"];
+    let kill = ["--kill-every", "10ms"];
+
+    let output = hostel(&on(&redis.url(), &[&race[..], &kill].concat()));
+
+    let report = sound_reports(&output).remove(0);
+    assert_eq!(number(&report, "visits"), 6, "{report}");
+    assert!(number(&report, "killed") > 0, "{report}");
+}
+
 /// A process dies between paying and reserving, and at other critical steps.
 #[test]
 fn no_bed_is_lost_when_a_process_dies_after_a_step() {
