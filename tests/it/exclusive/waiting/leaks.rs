@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::{LONG, SECOND, wait_until_idle};
 use crate::common::{
     simulated::simulated,
-    store::{TestStore, guarded, on_each_store},
+    store::{TestStore, guarded, on_each_store_outside_of_tokio},
     waiters::assert_released,
 };
 
@@ -18,11 +18,13 @@ simulated! {
         many_leases_are_extended_together;
 }
 
-on_each_store! { idle_keys_leave_nothing }
+on_each_store_outside_of_tokio! { idle_keys_leave_nothing }
 
 /// A concurrency that one connection handles well.
 const TASKS: usize = 64;
 
+/// Runs `task` for each key. Each key has its own guard against a hang, because the time for all of
+/// them depends on the machine's load.
 async fn in_tasks<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     keys: usize,
     task: impl Fn(usize) -> F + Send + Sync + Clone + 'static,
@@ -33,7 +35,7 @@ async fn in_tasks<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
             tokio::spawn(async move {
                 let mut done = Vec::new();
                 for key in (first..keys).step_by(TASKS) {
-                    done.push(task(key).await);
+                    done.push(guarded(task(key)).await);
                 }
                 done
             })
@@ -41,7 +43,7 @@ async fn in_tasks<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         .collect();
     let mut done = Vec::new();
     for task in tasks {
-        done.extend(guarded(task).await.expect("no panic"));
+        done.extend(task.await.expect("no panic"));
     }
     done
 }
@@ -60,8 +62,9 @@ async fn cycles(locks: &LockManager, keys: usize) {
     wait_until_idle(locks).await;
 }
 
+#[tokio::main(worker_threads = 2)]
 async fn idle_keys_leave_nothing(store: TestStore) {
-    let locks = store.manager().await;
+    let locks = guarded(store.manager()).await;
     let keys = if matches!(store, TestStore::Memory(_)) { 100_000 } else { 10_000 };
     cycles(&locks, keys).await;
     assert_eq!(store.records(), 0);
