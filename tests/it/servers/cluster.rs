@@ -12,7 +12,7 @@ use std::time::Duration;
 use cache_lock::{LockGuard, LockManager, LockManagerBuilder, LockOptions, ReleaseOutcome};
 use test_support::{Cluster, RedisBuilder, RedisServer, wait_until};
 
-use crate::common::store::{PATIENT, guarded, records, release};
+use crate::common::store::{PATIENT, guarded, release};
 
 /// A lease that is lost within the test unless it is renewed.
 const RENEWED: LockOptions = PATIENT.expire(Duration::from_secs(3));
@@ -44,14 +44,6 @@ fn unhurried() -> LockManagerBuilder {
 
 async fn hold(locks: &LockManager, key: &str, options: &LockOptions) -> LockGuard {
     guarded(locks.acquire(key, options)).await.unwrap_or_else(|error| panic!("{error}"))
-}
-
-/// Releases the only lock of a shard, and waits until a failover to this replica cannot bring it
-/// back.
-async fn release_with_replica(guard: LockGuard, replica: &RedisServer) {
-    wait_until("the replica has the lock", || records(replica) == 1);
-    release(guard).await;
-    wait_until("the replica has the release", || records(replica) == 0);
 }
 
 /// Acquires and releases each lock. Returns the fencing tokens.

@@ -327,6 +327,25 @@ impl RedisServer {
         calls.map_or(0, |text| text.parse().expect("calls is a number"))
     }
 
+    /// Waits until this replica has applied all that `primary` has written so far. Replication is
+    /// asynchronous, so a failover before that may lose a lock or bring back a released one.
+    ///
+    /// # Panics
+    ///
+    /// When that does not happen within a minute.
+    pub fn wait_until_caught_up(&self, primary: &Self) {
+        let written = primary.replication_offset();
+
+        wait_until("the replica has caught up", || self.replication_offset() >= written);
+    }
+
+    fn replication_offset(&self) -> u64 {
+        let info = self.cli(&["INFO", "replication"]);
+        let offset = info.lines().find_map(|line| line.strip_prefix("master_repl_offset:"));
+
+        offset.and_then(|text| text.trim().parse().ok()).expect("the offset is a number")
+    }
+
     fn process(&self) -> MutexGuard<'_, Option<Process>> {
         self.process.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -16,12 +16,15 @@ async fn first_try_succeeds_after_a_failover() {
             tokio::time::sleep(Duration::from_millis(600)).await;
         }
         let old = &cluster.nodes()[1];
+        let new = &cluster.nodes()[4];
+        new.wait_until_caught_up(old);
+
         if is_stopped {
             old.stop()
         } else {
             old.kill()
         }
-        cluster.take_over(&cluster.nodes()[4]);
+        cluster.take_over(new);
         release(first_try(&locks, &key).await).await;
     }
 }
@@ -72,7 +75,9 @@ async fn user_without_the_slot_map_follows_a_failover() {
         let url = cluster.nodes()[0].url_of_user("blind");
         let locks = unhurried().connect(&url).await.expect("it runs");
         let (old, new) = (&cluster.nodes()[1], &cluster.nodes()[4]);
-        release_with_replica(first_try(&locks, &key).await, new).await;
+        release(first_try(&locks, &key).await).await;
+        new.wait_until_caught_up(old);
+
         if is_killed {
             old.kill();
         }

@@ -34,6 +34,8 @@ async fn each_database_of_a_cluster_has_its_own_locks() {
 
     let primary = cluster.primary(cluster.slot(&keys[2]));
     let replica = cluster.replicas(primary)[0];
+    replica.wait_until_caught_up(primary);
+
     primary.kill();
     cluster.take_over(replica);
     let _guard = hold(&holder, &keys[2], &PATIENT).await;

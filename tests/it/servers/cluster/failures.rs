@@ -47,7 +47,7 @@ async fn locks_are_acquired_after_two_failovers_in_a_row() {
         let guard = hold(&locks, &keys[0], &PATIENT).await;
         let old = cluster.primary(slot);
         let replica = cluster.replicas(old)[0];
-        wait_until("the replica has the lock", || replica.cli(&["KEYS", &keys[0]]) == keys[0]);
+        replica.wait_until_caught_up(old);
         if is_killed {
             old.kill()
         } else {
@@ -78,6 +78,8 @@ async fn only_shard_is_followed_to_its_new_primary() {
     wait_until("the primary lists its replica", || old.cli(&["CLUSTER", "SLOTS"]).contains(&id));
     let (locks, keys) = (manager(&cluster).await, ["room:1".to_owned()]);
     cycle(&locks, &keys).await;
+    new.wait_until_caught_up(old);
+
     old.kill();
     new.cli(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
     cycle(&locks, &keys).await;
@@ -93,6 +95,10 @@ async fn grant_of_a_replaced_primary_does_not_count() {
     let key = cluster.key_on_each_primary("room").remove(1);
     cycle(&late, std::slice::from_ref(&key)).await;
     let old = cluster.primary(cluster.slot(&key));
+    for replica in cluster.replicas(old) {
+        replica.wait_until_caught_up(old);
+    }
+
     old.stop();
     let wanted = key.clone();
     let waiting = tokio::spawn(async move { late.try_acquire(wanted, &PATIENT).await });

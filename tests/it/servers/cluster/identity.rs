@@ -28,7 +28,9 @@ async fn stranger_at_the_address_of_a_removed_primary_gets_no_lock() {
         // One has a connection to the primary, and the other one has never used it.
         let connect = async || unhurried().connect(&cluster.url()).await.expect("it runs");
         let managers = [connect().await, connect().await];
-        release_with_replica(first_try(&managers[0], &key).await, new).await;
+        release(first_try(&managers[0], &key).await).await;
+        new.wait_until_caught_up(old);
+
         old.kill();
         cluster.take_over(new);
         cluster.forget(old);
