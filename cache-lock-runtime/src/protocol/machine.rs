@@ -245,11 +245,15 @@ impl Machine<'_> {
 
     /// The refusal for a waiter that is blocked by other callers of this manager.
     fn busy(&self) -> Refusal {
-        Refusal::because(match self.env.lane {
+        Refusal::because(self.local_contention())
+    }
+
+    fn local_contention(&self) -> Contention {
+        match self.env.lane {
             Lane::Exclusive => Contention::Holder,
             Lane::Read => Contention::WaitingWriter,
             Lane::Permit => Contention::AllPermits(self.queue.permits.limit),
-        })
+        }
     }
 
     /// Refuses the first waiters if it is too late to hand them a lease.

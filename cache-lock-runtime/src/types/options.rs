@@ -497,6 +497,14 @@ pub(crate) struct Settings {
     pub(crate) is_term: bool,
 }
 
+impl Settings {
+    /// How long the news that a lock is taken stays recent enough to report contention: a tenth of
+    /// the timeout, from 10 to 100 ms.
+    pub(crate) fn slack(&self) -> Duration {
+        (self.timeout / 10).clamp(Duration::from_millis(10), Duration::from_millis(100))
+    }
+}
+
 #[cfg(test)]
 impl Settings {
     /// The settings of a fenced caller. The limits are not checked.

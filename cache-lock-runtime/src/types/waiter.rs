@@ -22,9 +22,12 @@ pub(crate) enum Refusal {
     Backend(BackendError),
     /// The manager has shut down.
     ShutDown,
-    /// The waiter has left the queue because its offer has ended or it was woken. Its caller, who
-    /// was woken at this time, joins again when it is polled.
+    /// The waiter's offer has ended. Its caller, who was woken at this time, joins again when it is
+    /// polled.
     Missed(Instant),
+    /// The waiter was woken at this time, because another caller has not taken its offer. It has
+    /// left the queue, and its caller joins again when it is polled.
+    Woken(Instant, Contention),
 }
 
 impl Refusal {
@@ -46,7 +49,7 @@ pub(crate) struct Waiter {
     /// When its call began.
     pub(crate) arrived: Instant,
     /// How long its caller took to be polled after the last wake-up, if it has
-    /// [missed](Refusal::Missed) a turn.
+    /// [missed](Refusal::Missed) a turn or was [woken](Refusal::Woken).
     pub(crate) delay: Option<Duration>,
     /// The time of the first wake-up since the last poll, in nanoseconds; 0 if there was none.
     woken: AtomicU64,
@@ -108,16 +111,10 @@ impl Waiter {
         }
     }
 
-    /// The age up to which a response is recent enough to report contention: a tenth of the
-    /// timeout, from 10 to 100 ms.
-    pub(crate) fn slack(&self) -> Duration {
-        (self.settings.timeout / 10).clamp(Duration::from_millis(10), Duration::from_millis(100))
-    }
-
     /// When it sends a last request: at its timeout, or earlier if the response could not arrive by
     /// `response_deadline`.
     pub(crate) fn last_try(&self) -> Instant {
-        self.wait_deadline.min(self.response_deadline - self.slack())
+        self.wait_deadline.min(self.response_deadline - self.settings.slack())
     }
 
     pub(crate) fn serial(&self) -> u64 {

@@ -130,8 +130,8 @@ impl Machine<'_> {
     fn wake_waiters(&mut self, count: usize) {
         for _ in 0..count {
             let Some(waiter) = self.queue.waiters.pop_front() else { break };
-            let missed = Refusal::Missed(waiter.woken_since(self.env.now));
-            self.effects.wake.extend(waiter.resolve(Err(missed)));
+            let woken = Refusal::Woken(waiter.woken_since(self.env.now), self.local_contention());
+            self.effects.wake.extend(waiter.resolve(Err(woken)));
             self.note_contention();
         }
 

@@ -16,7 +16,7 @@ impl Machine<'_> {
     /// Requests the lock once more if the response that found it taken is old. A lock may become
     /// free without a push: one that was kept, and one whose ticket was adopted.
     pub(crate) fn retry_before_timeout(&mut self, waiter: &Waiter) {
-        let is_old = self.queue.refused_at + waiter.slack() < self.env.now;
+        let is_old = self.queue.refused_at + waiter.settings.slack() < self.env.now;
         if !is_old || !matches!(self.queue.refusal, Some(Refusal::Busy { .. })) {
             return;
         }

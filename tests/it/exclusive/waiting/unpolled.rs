@@ -14,7 +14,7 @@ use cache_lock::{BackendErrorKind, LockError, LockGuard, LockManager, LockOption
 use test_support::{RedisServer, eventually, simulation::ROUND_TRIP, wait_until};
 use tokio::{
     sync::oneshot,
-    time::{Instant, sleep},
+    time::{Instant, sleep, sleep_until},
 };
 
 use super::{
@@ -33,6 +33,8 @@ simulated! {
         grant_to_unpolled_waiter_passes_on,
         grant_to_unpolled_waiter_passes_to_other_manager,
         waiter_polled_after_its_timeout_is_stalled,
+        waiter_woken_near_its_timeout_reports_contention,
+        woken_waiter_that_is_polled_late_is_stalled,
         unpolled_waiters_stop_no_later_waiter;
     with_requests:
         unpolled_request_stops_no_other_caller,
@@ -85,6 +87,44 @@ async fn waiter_polled_after_its_timeout_is_stalled(store: TestStore) {
     let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
     assert_eq!(source.kind(), BackendErrorKind::Stalled, "{error}");
     wait_until_idle(&locks).await;
+}
+
+/// The error of a waiter that is woken 50 ms before its timeout, because the waiter ahead of it has
+/// not taken its offer, and is polled `delay` after that.
+async fn error_of_woken_waiter(store: &TestStore, delay: Duration) -> LockError {
+    let locks = warm_manager(store).await;
+    let guard = taken(&locks).await;
+    let timeout = SECOND * 2;
+    let woken_at = Instant::now() + timeout - ms(50);
+
+    let mut unpolled = acquiring(&locks, LONG);
+    let mut woken = acquiring(&locks, LONG.timeout(timeout));
+    assert_pending(&mut unpolled);
+    assert_pending(&mut woken);
+
+    sleep_until(woken_at - HEAD_START).await;
+    release(guard).await;
+
+    sleep_until(woken_at + delay).await;
+    let error = woken.await.expect_err("its time has expired");
+
+    comes_back(unpolled, &locks).await;
+    error
+}
+
+async fn waiter_woken_near_its_timeout_reports_contention(store: TestStore) {
+    for delay in [ms(50), ms(60)] {
+        let error = error_of_woken_waiter(&store, delay).await;
+        assert!(error.is_contended(), "{delay:?}: {error}");
+    }
+}
+
+/// The lock may have become free since the wake-up, so the error names the caller's runtime.
+async fn woken_waiter_that_is_polled_late_is_stalled(store: TestStore) {
+    let error = error_of_woken_waiter(&store, ms(200)).await;
+
+    let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
+    assert_eq!(source.kind(), BackendErrorKind::Stalled, "{error}");
 }
 
 async fn grant_to_unpolled_waiter_passes_to_other_manager(store: TestStore) {
