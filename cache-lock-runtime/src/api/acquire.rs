@@ -266,7 +266,7 @@ impl<'a> AcquireCall<'a> {
         let outcome = match &acquired {
             Ok(_) => "acquired",
             Err(Refusal::Busy { .. }) => "contended",
-            Err(Refusal::Backend(_) | Refusal::Missed(_) | Refusal::Woken(..)) => "failed",
+            Err(Refusal::Backend(_) | Refusal::Missed(_) | Refusal::Displaced(..)) => "failed",
             Err(Refusal::ShutDown) => "shut down",
         };
         span.record(waited, outcome);
@@ -298,7 +298,7 @@ impl<'a> AcquireCall<'a> {
             Err(Refusal::Backend(error)) => {
                 Err(self.failed(manager.backend.store.locate(key, error), waited))
             }
-            Err(Refusal::Missed(_) | Refusal::Woken(..)) => {
+            Err(Refusal::Missed(_) | Refusal::Displaced(..)) => {
                 Err(self.failed(BackendError::stalled(), waited))
             }
             Err(Refusal::ShutDown) => Err(LockError::ShutDown),
@@ -322,7 +322,7 @@ impl<'a> AcquireCall<'a> {
         loop {
             let acquired = match acquire.await {
                 // The caller is being polled now, so it joins again.
-                Err(Refusal::Missed(woken) | Refusal::Woken(woken, _))
+                Err(Refusal::Missed(woken) | Refusal::Displaced(woken, _))
                     if Instant::now() < self.response_deadline() =>
                 {
                     delay = Some(woken.elapsed());
@@ -330,7 +330,9 @@ impl<'a> AcquireCall<'a> {
                     continue;
                 }
                 // The caller is not slow: others have kept it out until its time was up.
-                Err(Refusal::Woken(woken, cause)) if woken.elapsed() <= self.settings.slack() => {
+                Err(Refusal::Displaced(woken, cause))
+                    if woken.elapsed() <= self.settings.slack() =>
+                {
                     return Err(Refusal::because(cause));
                 }
                 outcome => outcome?,

@@ -13,7 +13,7 @@ use super::{cohort::Cohort, effects::Env, offer::Offer};
 use crate::{
     types::{
         fence::TokenRange,
-        kind::Lane,
+        kind::{Contention, Lane},
         lease::{Lease, LeaseTerms, valid_until},
         options::Settings,
         owner::OwnerToken,
@@ -191,8 +191,14 @@ impl Tenure {
         }
     }
 
-    /// Replaces the lease of an offer with one for a caller that is running.
-    pub(super) fn take_over(&mut self, waiter: &Arc<Waiter>, env: &Env<'_>) -> Option<Arc<Lease>> {
+    /// Replaces the lease of an offer with one for a caller that is running. The displaced waiter
+    /// reports `cause` if it has no time left.
+    pub(super) fn take_over(
+        &mut self,
+        waiter: &Arc<Waiter>,
+        cause: Contention,
+        env: &Env<'_>,
+    ) -> Option<Arc<Lease>> {
         let offer = self.offer.as_ref()?;
         let settings = &waiter.settings;
         let now = env.now;
@@ -212,7 +218,7 @@ impl Tenure {
             return None;
         }
 
-        let untaken = offer.waiter.withdraw_offer(Some(Refusal::Missed(offer.woken)))?;
+        let untaken = offer.waiter.withdraw_offer(Some(Refusal::Displaced(offer.woken, cause)))?;
         untaken.release(now);
         self.remove_lease(&untaken);
         self.fencing_tokens = fencing_tokens;

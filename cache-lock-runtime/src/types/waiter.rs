@@ -22,12 +22,11 @@ pub(crate) enum Refusal {
     Backend(BackendError),
     /// The manager has shut down.
     ShutDown,
-    /// The waiter's offer has ended. Its caller, who was woken at this time, joins again when it is
-    /// polled.
+    /// The waiter has left the queue because its offer has ended or it was woken. Its caller, who
+    /// was woken at this time, joins again when it is polled.
     Missed(Instant),
-    /// The waiter was woken at this time, because another caller has not taken its offer. It has
-    /// left the queue, and its caller joins again when it is polled.
-    Woken(Instant, Contention),
+    /// Like `Missed`, but another caller of this manager has the lease or an offer of it.
+    Displaced(Instant, Contention),
 }
 
 impl Refusal {
@@ -49,7 +48,7 @@ pub(crate) struct Waiter {
     /// When its call began.
     pub(crate) arrived: Instant,
     /// How long its caller took to be polled after the last wake-up, if it has
-    /// [missed](Refusal::Missed) a turn or was [woken](Refusal::Woken).
+    /// [missed](Refusal::Missed) a turn.
     pub(crate) delay: Option<Duration>,
     /// The time of the first wake-up since the last poll, in nanoseconds; 0 if there was none.
     woken: AtomicU64,

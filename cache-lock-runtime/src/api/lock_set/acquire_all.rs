@@ -197,7 +197,7 @@ async fn acquire_free(
                     manager.backend.store.locate(key, error),
                 ));
             }
-            Err(Refusal::Missed(woken) | Refusal::Woken(woken, _)) => {
+            Err(Refusal::Missed(woken) | Refusal::Displaced(woken, _)) => {
                 *delay = Some(now - woken);
                 break;
             }

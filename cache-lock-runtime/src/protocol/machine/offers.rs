@@ -32,8 +32,9 @@ impl Machine<'_> {
             return false;
         }
 
+        let cause = self.local_contention();
         for tenure in tenures(self.queue) {
-            if let Some(lease) = tenure.take_over(waiter, self.env) {
+            if let Some(lease) = tenure.take_over(waiter, cause, self.env) {
                 self.effects.wake.extend(waiter.resolve(Ok(lease)));
                 return true;
             }
@@ -130,8 +131,14 @@ impl Machine<'_> {
     fn wake_waiters(&mut self, count: usize) {
         for _ in 0..count {
             let Some(waiter) = self.queue.waiters.pop_front() else { break };
-            let woken = Refusal::Woken(waiter.woken_since(self.env.now), self.local_contention());
-            self.effects.wake.extend(waiter.resolve(Err(woken)));
+            let woken = waiter.woken_since(self.env.now);
+            let refusal = if self.has_free_permits() {
+                Refusal::Missed(woken)
+            } else {
+                Refusal::Displaced(woken, self.local_contention())
+            };
+
+            self.effects.wake.extend(waiter.resolve(Err(refusal)));
             self.note_contention();
         }
 

@@ -127,8 +127,8 @@ pub enum BackendErrorKind {
     /// The program makes more requests than the server can execute. The deadline passed while the
     /// request was queued in this process, so it was not sent.
     Overloaded,
-    /// The server granted the lock in time, but the caller's future was not polled, for example
-    /// because its runtime is blocked or overloaded.
+    /// It was the caller's turn, but its future was not polled in time, for example because its
+    /// runtime is blocked or overloaded.
     Stalled,
     /// The server is loading its data.
     Loading,

@@ -35,6 +35,7 @@ simulated! {
         waiter_polled_after_its_timeout_is_stalled,
         waiter_woken_near_its_timeout_reports_contention,
         woken_waiter_that_is_polled_late_is_stalled,
+        waiter_whose_offer_is_taken_over_reports_contention,
         unpolled_waiters_stop_no_later_waiter;
     with_requests:
         unpolled_request_stops_no_other_caller,
@@ -125,6 +126,32 @@ async fn woken_waiter_that_is_polled_late_is_stalled(store: TestStore) {
 
     let LockError::Backend { source, .. } = &error else { panic!("{error:?}") };
     assert_eq!(source.kind(), BackendErrorKind::Stalled, "{error}");
+}
+
+/// A caller that returns after a missed turn does not wait for the head start of the next one.
+async fn waiter_whose_offer_is_taken_over_reports_contention(store: TestStore) {
+    let locks = warm_manager(&store).await;
+    let guard = taken(&locks).await;
+    let mut returning = acquiring(&locks, LONG);
+    assert_pending(&mut returning);
+    release(guard).await;
+
+    let guard = taken(&locks).await;
+    let timeout = SECOND * 2;
+    let deadline = Instant::now() + timeout;
+    let mut displaced = acquiring(&locks, LONG.timeout(timeout));
+    assert_pending(&mut displaced);
+
+    sleep_until(deadline - ms(50)).await;
+    release(guard).await;
+
+    sleep_until(deadline).await;
+    let guard = returning.await.expect("it takes the offer over");
+    let error = displaced.await.expect_err("its time has expired");
+    assert!(error.is_contended(), "{error}");
+
+    release(guard).await;
+    wait_until_idle(&locks).await;
 }
 
 async fn grant_to_unpolled_waiter_passes_to_other_manager(store: TestStore) {

@@ -1,5 +1,7 @@
 //! Leases that their waiters do not take.
 
+use std::task::{Context, Poll, Waker};
+
 use super::*;
 
 const MS: Duration = Duration::from_millis(1);
@@ -68,6 +70,29 @@ fn woken_waiter_without_time_for_its_request_reports_contention() {
 
     let refusal = key.at(deadline, |machine| machine.give_up(&woken));
     assert!(matches!(refusal, Some(Refusal::Busy { .. })), "{refusal:?}");
+}
+
+#[test]
+fn woken_waiter_is_kept_out_only_if_no_permit_is_free() {
+    for (permits, is_kept_out) in [(1, true), (10, false)] {
+        let settings = Settings { lane: Lane::Permit, permits, ..Settings::of(EXPIRE, EXPIRE) };
+        let settings = Settings { fenced: false, ..settings };
+        let deadline = START + EXPIRE;
+        let [parked, woken] = [(); 2].map(|()| Arc::new(Waiter::new(settings, deadline, deadline)));
+
+        let mut key = Key { lane: Lane::Permit, ..Key::new() };
+        key.at(START, |machine| machine.join(&parked));
+        let token = key.request().token;
+        let permitted =
+            AcquireResponse::Permitted { count: 1, sent_at: START, others: false, next: None };
+        key.at(START, |machine| machine.on_response(&token, Ok(permitted)));
+        key.at(START, |machine| machine.join(&woken));
+        fire(&mut key);
+
+        let outcome = woken.poll_outcome(&mut Context::from_waker(Waker::noop()));
+        let Poll::Ready(Err(refusal)) = outcome else { panic!("the waiter was not woken") };
+        assert_eq!(matches!(refusal, Refusal::Displaced(..)), is_kept_out, "{refusal:?}");
+    }
 }
 
 #[test]
