@@ -22,7 +22,7 @@ export PATH="$PATH:${CARGO_HOME:-${HOME:-/root}/.cargo}/bin:$PWD/target/actionli
 # apply to builds that have their own manifest.
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-false}
 target=${CARGO_TARGET_DIR:-target}
-last_release=8673af64
+last_release=4d596b92
 benchmark=benches/comparison/suite/Cargo.toml
 
 # shellcheck source=scripts/steps.sh

@@ -165,11 +165,16 @@ def shop() -> None:
         headers = {"Content-Type": "application/json"}
 
         for order, buyer, quantity in [("a", "ann", 3), ("b", "ann", 2), ("c/1", "zoe\u0308", 4)]:
+            # If `orders` refuses the last order, it stays in the outbox, as after a crash.
+            stays_in_outbox = order == "c/1" and RELEASE != "8673af64"
+            if stays_in_outbox:
+                MONGO["shop"].command("collMod", "orders", validator={"buyer": "ann"})
+
             body = json.dumps({"id": order, "buyer": buyer, "quantity": quantity})
             connection = http.client.HTTPConnection(address)
             connection.request("POST", "/items/1/orders", body, headers)
             response = connection.getresponse()
-            assert response.status == 201, response.read()
+            assert response.status == (500 if stays_in_outbox else 201), response.read()
 
     dump("shop", "shop")
 

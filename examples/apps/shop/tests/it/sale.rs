@@ -22,7 +22,7 @@ use crate::restore;
 use crate::servers::{Servers, assert_stops_cleanly, stop};
 
 /// The releases that have a dump of the shop.
-const RELEASES: [&str; 1] = ["8673af64"];
+const RELEASES: [&str; 2] = ["8673af64", "4d596b92"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_request_gets_its_status() {
@@ -79,7 +79,7 @@ async fn sale_continues_from_the_dumps_of_releases() {
         stop(shop);
 
         let orders = servers.all("orders").await;
-        assert_eq!(orders.len(), dumped.len() + 1);
+        assert_eq!(orders.len(), 4, "{release}: three dumped orders and a new one");
         assert!(dumped.iter().all(|order| orders.contains(order)), "{release}: {orders:?}");
         assert_eq!(servers.all("items").await[0].get_i64("stock"), Ok(990));
     }
