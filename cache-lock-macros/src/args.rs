@@ -11,6 +11,7 @@ mod kind;
 mod on_drop;
 mod parse;
 mod table;
+mod uses;
 mod values;
 
 #[derive(Default)]

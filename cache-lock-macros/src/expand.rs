@@ -376,16 +376,7 @@ impl Expansion<'_> {
 
     /// Whether the attribute uses the parameter, so that rustc must not report it as unused.
     fn is_used_outside(&self, name: &Ident) -> bool {
-        let args = self.args;
-        let or_else = args.or_else.as_ref().map(|or_else| match or_else {
-            OrElse::Path(path) => path.to_token_stream(),
-            OrElse::Closure(closure) => closure.to_token_stream(),
-        });
-        let expressions =
-            [&args.exact_key, &args.keys, &args.permits, &args.options, &args.when, &args.with]
-                .into_iter()
-                .flatten();
-        let expressions = expressions.map(|expr| self.expression(expr));
+        let expressions = self.args.expressions().map(|tokens| self.expression(&tokens));
         let values = self.key.iter().filter_map(|part| match part {
             Part::Value(value, _) => Some(value.clone()),
             Part::Text(_) => None,
@@ -394,7 +385,7 @@ impl Expansion<'_> {
         let is_in_format_string = |tokens: &TokenStream| {
             key::names_in_braces(&tokens.to_string()).any(|captured| name.unraw() == captured)
         };
-        let mut all = expressions.chain(or_else).chain(values);
+        let mut all = expressions.chain(values);
         all.any(|tokens| is_in_format_string(&tokens) || scope::mentions(tokens, name))
     }
 

@@ -12,6 +12,7 @@ use crate::{
     boxed::{self, Boxed},
     errors::Errors,
     key::{self, Field},
+    marks,
     pattern::{self, Binding},
     signature,
 };
@@ -53,9 +54,9 @@ impl Function {
     /// Checks the function and takes it apart. Returns `None` if locking its body would not protect
     /// the work, as in a plain `fn` that returns a future.
     pub(crate) fn new(mut item: ItemFn, args: &Args, errors: &mut Errors) -> Option<Self> {
-        let boxed = boxed::take(&mut item);
+        let boxed = boxed::take(&mut item, args, errors);
         let returns = signature::check(&item, boxed.as_ref(), args, errors)?;
-        let marked = signature::strip_lock_keys(&mut item);
+        let marked = marks::strip_lock_keys(&mut item);
         let lock_keys = lock_keys(&marked, boxed.as_ref(), args, errors);
         let inputs = inputs(&mut item, boxed.as_ref(), errors);
         let mut function = Self {
@@ -201,7 +202,7 @@ impl Function {
 }
 
 fn inputs(item: &mut ItemFn, boxed: Option<&Boxed>, errors: &mut Errors) -> Vec<(FnArg, bool)> {
-    let marks = signature::strip_lock_shared(item);
+    let marks = marks::strip_lock_shared(item);
     for mark in marks.iter().flatten().filter(|mark| !matches!(mark.meta, Meta::Path(_))) {
         errors.on(mark, "`#[lock_shared]` takes no arguments; it marks the whole parameter");
     }

@@ -13,6 +13,7 @@ mod errors;
 mod expand;
 mod function;
 mod key;
+mod marks;
 mod mistakes;
 mod options;
 mod owned;
@@ -76,8 +77,8 @@ fn cache_lock_at(args: TokenStream, item: TokenStream, default_path: TokenStream
 /// Returns the function without the lock, so that callers and editors resolve it despite the
 /// errors.
 fn without_lock(mut item: ItemFn, args: &Args, crate_path: &CratePath) -> ItemFn {
-    signature::strip_lock_keys(&mut item);
-    signature::strip_lock_shared(&mut item);
+    marks::strip_lock_keys(&mut item);
+    marks::strip_lock_shared(&mut item);
     item.attrs.retain(|attr| !signature::is_cache_lock(attr));
     // A parameter that only the attribute uses would now be reported as unused.
     item.attrs.push(parse_quote!(#[allow(unused_variables)]));

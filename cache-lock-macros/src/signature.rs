@@ -15,6 +15,7 @@ use crate::{
     args::{Args, OnLostArg},
     boxed::Boxed,
     errors::Errors,
+    marks::{has_lock_key, is_named},
 };
 
 /// Parses the annotated function. For any other item, the error says where the attribute belongs.
@@ -190,40 +191,6 @@ fn check_qualifiers(item: &ItemFn, errors: &mut Errors) {
     if let Err(error) = item.modifiers.require_empty() {
         refuse(error.span(), "a function with this modifier");
     }
-}
-
-fn has_lock_key(item: &ItemFn) -> bool {
-    item.sig.inputs.iter().any(|input| {
-        let (FnArg::Receiver(syn::Receiver { attrs, .. })
-        | FnArg::Typed(syn::PatType { attrs, .. })) = input;
-        attrs.iter().any(|attr| is_named(attr, "lock_key"))
-    })
-}
-
-/// Removes `#[lock_key]` from the parameters, since rustc does not know the attribute.
-pub(crate) fn strip_lock_keys(item: &mut ItemFn) -> Vec<(FnArg, Attribute)> {
-    let mut taken = Vec::new();
-    for input in &mut item.sig.inputs {
-        let found = strip(input, "lock_key");
-        taken.extend(found.into_iter().map(|attr| (input.clone(), attr)));
-    }
-    taken
-}
-
-/// Removes `#[lock_shared]` from the parameters, and returns the removed attributes of each.
-pub(crate) fn strip_lock_shared(item: &mut ItemFn) -> Vec<Vec<Attribute>> {
-    item.sig.inputs.iter_mut().map(|input| strip(input, "lock_shared")).collect()
-}
-
-fn strip(input: &mut FnArg, name: &str) -> Vec<Attribute> {
-    let (FnArg::Receiver(syn::Receiver { attrs, .. }) | FnArg::Typed(syn::PatType { attrs, .. })) =
-        input;
-    attrs.extract_if(.., |attr| is_named(attr, name)).collect()
-}
-
-/// Whether `attr` has this name, with or without a path.
-fn is_named(attr: &Attribute, name: &str) -> bool {
-    attr.path().segments.last().is_some_and(|segment| segment.ident == name)
 }
 
 /// Reports a generic function without a key, since all its instantiations would share a lock.

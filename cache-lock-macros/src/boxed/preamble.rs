@@ -1,0 +1,136 @@
+//! The first statements of a boxed block, which define the names that the attribute may use.
+//!
+//! They run before the acquisition. A statement counts as async_trait's only if its whole shape
+//! matches, so one that a user has written in the same way does no work either.
+
+use proc_macro2::Ident;
+use quote::ToTokens as _;
+use syn::{Expr, FnArg, Local, Pat, PatIdent, Signature, Stmt};
+
+use crate::{errors::Errors, key::unspaced, pattern};
+
+/// A statement `let pattern = ..;` whose value is a parameter.
+pub(crate) struct MovedArgument {
+    pub(crate) parameter: Ident,
+    pub(crate) local: Local,
+}
+
+/// Removes async_trait's `if let Some(__ret) = None::<Ret> { return __ret; }`.
+pub(super) fn take_type_hint(body: &mut Vec<Stmt>) -> Option<Stmt> {
+    if is_type_hint(body.first()?) { Some(body.remove(0)) } else { None }
+}
+
+/// Whether the statement is an `if` without `else` that can never be entered.
+fn is_type_hint(statement: &Stmt) -> bool {
+    let Stmt::Expr(Expr::If(hint), _) = statement else { return false };
+    let Expr::Let(condition) = &*hint.cond else { return false };
+    let Expr::Path(value) = &*condition.expr else { return false };
+
+    hint.else_branch.is_none()
+        && unspaced(condition.pat.to_token_stream()) == "::core::option::Option::Some(__ret)"
+        && unspaced(value.to_token_stream()).starts_with("::core::option::Option::None::<")
+}
+
+/// Removes async_trait's moves of the arguments. If the attribute needs a name that the next
+/// statements take out of a parameter, it removes those too, and warns if they do other work.
+pub(super) fn take_moves(
+    body: &mut Vec<Stmt>,
+    sig: &Signature,
+    is_needed: impl Fn(&Ident) -> bool,
+    errors: &mut Errors,
+) -> Vec<MovedArgument> {
+    let mut moves: Vec<_> = body.iter().map_while(|statement| parse(statement, sig)).collect();
+
+    let generated = moves.iter().take_while(|moved| moved.is_generated()).count();
+    let last_needed = moves.iter().rposition(|moved| moved.new_names().any(&is_needed));
+    moves.truncate(generated.max(last_needed.map_or(0, |last| last + 1)));
+    body.drain(..moves.len());
+
+    for moved in &moves[generated..] {
+        if !moved.only_moves() {
+            errors.warn(
+                moved.local.let_token.span,
+                "this statement runs before the lock is acquired, since the attribute uses a name from the body; move the statement to the caller, and pass the value as a parameter",
+            );
+        }
+    }
+
+    moves
+}
+
+fn parse(statement: &Stmt, sig: &Signature) -> Option<MovedArgument> {
+    let Stmt::Local(local) = statement else { return None };
+
+    let value = match &*local.init.as_ref()?.expr {
+        Expr::Block(block) => match block.block.stmts.last()? {
+            Stmt::Expr(tail, None) => tail,
+            _ => return None,
+        },
+        value => value,
+    };
+    let parameter = name_of(value).filter(|name| is_parameter(name, sig))?;
+
+    // After `let id = other;`, the key `{id}` would have the wrong value.
+    let shadows_another = |pat: &PatIdent| pat.ident != *parameter && is_parameter(&pat.ident, sig);
+    if pattern::names(&local.pat).into_iter().any(shadows_another) {
+        return None;
+    }
+
+    Some(MovedArgument { parameter: parameter.clone(), local: local.clone() })
+}
+
+impl MovedArgument {
+    /// Recognises `let x = x;`, `let __self = self;` and
+    /// `let (a, b) = { let __arg0 = __arg0; __arg0 };`.
+    fn is_generated(&self) -> bool {
+        let Some(value) = self.value_without_else() else { return false };
+        let parameter = self.parameter.to_string();
+
+        if let Expr::Block(block) = value {
+            let expected = format!("{{let{parameter}={parameter};{parameter}}}");
+            return parameter.starts_with("__arg") && unspaced(block.to_token_stream()) == expected;
+        }
+
+        let expected = if parameter == "self" { "__self" } else { &parameter };
+        plain_name(&self.local.pat).is_some_and(|name| name == expected)
+    }
+
+    fn only_moves(&self) -> bool {
+        matches!(self.value_without_else(), Some(Expr::Path(_)))
+    }
+
+    fn value_without_else(&self) -> Option<&Expr> {
+        let init = self.local.init.as_ref().filter(|init| init.diverge.is_none())?;
+        Some(&init.expr)
+    }
+
+    /// The names that the pattern defines, unless it only repeats the name of the parameter.
+    fn new_names(&self) -> impl Iterator<Item = &Ident> {
+        let pat = match &self.local.pat {
+            Pat::Type(typed) => &typed.pat,
+            pat => pat,
+        };
+
+        let is_new = plain_name(pat) != Some(&self.parameter);
+        pattern::names(pat).into_iter().map(|name| &name.ident).filter(move |_| is_new)
+    }
+}
+
+fn plain_name(pat: &Pat) -> Option<&Ident> {
+    match pat {
+        Pat::Ident(PatIdent { ident, by_ref: None, subpat: None, .. }) => Some(ident),
+        _ => None,
+    }
+}
+
+fn name_of(value: &Expr) -> Option<&Ident> {
+    let Expr::Path(path) = value else { return None };
+    path.path.get_ident()
+}
+
+fn is_parameter(name: &Ident, sig: &Signature) -> bool {
+    sig.inputs.iter().any(|input| match input {
+        FnArg::Receiver(_) => name == "self",
+        FnArg::Typed(typed) => pattern::names(&typed.pat).iter().any(|pat| pat.ident == *name),
+    })
+}

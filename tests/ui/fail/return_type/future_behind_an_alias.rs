@@ -1,0 +1,30 @@
+#![deny(deprecated)]
+#![allow(unused)]
+use std::pin::Pin;
+
+use cache_lock::{LockError, cache_lock};
+
+type Reply = Pin<Box<dyn Future<Output = Result<u8, LockError>>>>;
+
+fn refuse(error: LockError) -> Reply {
+    Box::pin(async { Err(error) })
+}
+
+#[cache_lock(prefix = "stock", on_lost = "finish", or_else = refuse)]
+fn boxes() -> Reply {
+    Box::pin(async { Ok(1) })
+}
+
+#[cache_lock(prefix = "stock", on_lost = "finish")]
+fn wraps() -> Result<Reply, LockError> {
+    let reply: Reply = Box::pin(async { Ok(1) });
+    Ok(reply)
+}
+
+// This one has no warning.
+#[cache_lock(prefix = "stock", on_lost = "finish")]
+fn blocks(runtime: &tokio::runtime::Runtime) -> Result<u8, LockError> {
+    Ok(runtime.block_on(Box::pin(async { 1 })))
+}
+
+fn main() {}
