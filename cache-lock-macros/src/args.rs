@@ -6,6 +6,7 @@ use syn::{Expr, ExprClosure, ExprPath, Ident, LitBool, LitStr, Path, spanned::Sp
 use crate::key::Segment;
 
 mod combine;
+mod consistency;
 mod exact_key;
 mod kind;
 mod on_drop;
@@ -107,6 +108,18 @@ impl Args {
     /// Whether the function is a reader or holds a permit.
     pub(crate) fn is_shared(&self) -> bool {
         self.has_seen("read") || self.has_seen("permits")
+    }
+
+    /// The written durations, each with the name of its argument.
+    pub(crate) fn times(&self) -> impl Iterator<Item = (&'static str, &Time)> {
+        let times = [
+            ("timeout", &self.timeout),
+            ("expire", &self.expire),
+            ("max_hold", &self.max_hold),
+            ("retain", &self.retain),
+            ("hold_at_least", &self.hold_at_least),
+        ];
+        times.into_iter().filter_map(|(name, time)| Some((name, time.as_ref()?)))
     }
 
     fn has_seen(&self, name: &str) -> bool {

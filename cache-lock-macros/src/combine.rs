@@ -13,6 +13,7 @@ pub(crate) fn check(args: &Args, function: &Function, key: &[Part], errors: &mut
     // After another error, the key may be incomplete.
     let Some(items) = args.combine.as_ref().filter(|_| errors.is_empty()) else { return };
     let name = items.unraw().to_string();
+
     if function.parameter(&name).is_none() {
         let names: Vec<_> = function.parameters().map(|name| name.unraw().to_string()).collect();
         let help = match suggest::nearest(&name, names.iter().map(String::as_str)) {
@@ -21,52 +22,62 @@ pub(crate) fn check(args: &Args, function: &Function, key: &[Part], errors: &mut
         };
         return errors.on(items, format!("this function has no parameter `{name}`; {help}"));
     }
+
     if function.type_of(&name).is_none() {
         return errors.on(
             items,
             format!("`combine` needs a whole parameter, but `{name}` is a part of a pattern"),
         );
     }
+
     if let Some(span) = key_values(key).find_map(|(root, _, span)| (root == name).then_some(span)) {
         return errors.at(span, format!("`{name}` holds the items of many callers, so it cannot be in the key; remove it from the key"));
     }
+
     for (input, is_shared) in &function.inputs {
-        let (names, pattern) = match input {
-            FnArg::Receiver(receiver) => {
-                (vec!["self".to_owned()], receiver.self_token.to_token_stream())
-            }
-            FnArg::Typed(typed) => {
-                let bindings = pattern::bindings(&typed.pat, &[]);
-                (
-                    bindings.iter().map(|binding| binding.name.unraw().to_string()).collect(),
-                    typed.pat.to_token_stream(),
-                )
-            }
-        };
-        let is_in_key =
-            |name: &String| key_values(key).any(|(root, is_whole, _)| is_whole && root == *name);
-        if !owned::check(input, "combine", "#[lock_shared] self: Arc<Self>", errors) {
-            continue;
-        }
-        if names == [name.clone()] {
-            if *is_shared {
-                errors.on(
-                    pattern,
-                    format!("`{name}` holds each caller's own items; remove its `#[lock_shared]`"),
-                );
-            }
-        } else if !is_shared && let Some(other) = names.iter().find(|name| !is_in_key(name)) {
-            let choices = match input {
-                FnArg::Receiver(_) => "mark `self` with `#[lock_shared]`, and add any field that differs between callers to the key".to_owned(),
-                FnArg::Typed(_) => format!(
-                    "put `{other}` into the key, move it into the elements of `{name}`, or mark it `#[lock_shared]` if any caller's value will do"
-                ),
-            };
-            let message =
-                format!("a group runs with the `{other}` of only one of its callers; {choices}");
-            errors.on(pattern, message);
+        if owned::check(input, "combine", "#[lock_shared] self: Arc<Self>", errors) {
+            check_input(input, *is_shared, &name, key, errors);
         }
     }
+}
+
+/// Reports a parameter other than `items` that may differ between the callers of a group.
+fn check_input(input: &FnArg, is_shared: bool, items: &str, key: &[Part], errors: &mut Errors) {
+    let names = names_of(input);
+    let pattern = match input {
+        FnArg::Receiver(receiver) => receiver.self_token.to_token_stream(),
+        FnArg::Typed(typed) => typed.pat.to_token_stream(),
+    };
+
+    let holds_items = names == [items];
+    if holds_items && is_shared {
+        let message =
+            format!("`{items}` holds each caller's own items; remove its `#[lock_shared]`");
+        errors.on(&pattern, message);
+    }
+    if holds_items || is_shared {
+        return;
+    }
+
+    let is_in_key =
+        |name: &str| key_values(key).any(|(root, is_whole, _)| is_whole && root == name);
+    let Some(other) = names.iter().find(|name| !is_in_key(name)) else { return };
+
+    let choices = match input {
+        FnArg::Receiver(_) => "mark `self` with `#[lock_shared]`, and add any field that differs between callers to the key".to_owned(),
+        FnArg::Typed(_) => format!(
+            "put `{other}` into the key, move it into the elements of `{items}`, or mark it `#[lock_shared]` if any caller's value will do"
+        ),
+    };
+    let message = format!("a group runs with the `{other}` of only one of its callers; {choices}");
+    errors.on(pattern, message);
+}
+
+fn names_of(input: &FnArg) -> Vec<String> {
+    let FnArg::Typed(typed) = input else { return vec!["self".to_owned()] };
+
+    let bindings = pattern::bindings(&typed.pat, &[]);
+    bindings.iter().map(|binding| binding.name.unraw().to_string()).collect()
 }
 
 /// Yields, for each value in the key, the name that it starts with, whether it is just that name

@@ -25,14 +25,12 @@ impl CratePath {
         if self.is_written {
             return self.path.clone();
         }
-        self.path
-            .clone()
-            .into_iter()
-            .map(|mut token| {
-                token.set_span(span.resolved_at(token.span()));
-                token
-            })
-            .collect()
+
+        let mut tokens = Vec::from_iter(self.path.clone());
+        for token in &mut tokens {
+            token.set_span(span.resolved_at(token.span()));
+        }
+        tokens.into_iter().collect()
     }
 
     /// Returns the path of the runtime's `private` module.

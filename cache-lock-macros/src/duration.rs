@@ -20,10 +20,12 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<u64, String> {
     if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
         return Err(format!("`M` in {text:?} may mean minutes or months; write `m` for minutes"));
     }
+
     // humantime overflows before `u64::MAX` milliseconds, so whole milliseconds are parsed here.
     if let Some(Ok(millis)) = trimmed.strip_suffix("ms").map(str::parse) {
         return Ok(millis);
     }
+
     match humantime::parse_duration(&trimmed.to_lowercase()) {
         Ok(time) if time.subsec_nanos() % 1_000_000 != 0 => {
             Err(format!("{text:?} is not a whole number of milliseconds"))
@@ -59,6 +61,7 @@ pub(crate) fn bare(name: &str, millis: u64) -> String {
 fn without_unit(name: &str, number: &str, problem: &str) -> String {
     let seconds = accepted(name, &format!("{number}s"));
     let millis = accepted(name, &format!("{number}ms"));
+
     match (seconds, millis) {
         (Ok(seconds), Ok(millis)) => {
             format!("{problem}; write {seconds} for seconds, or {millis} for milliseconds")
@@ -78,6 +81,7 @@ pub(crate) fn accepted(name: &str, text: &str) -> Result<String, String> {
 /// Checks the limits of an argument. Only `expire`, `retain` and `hold_at_least` have any.
 pub(crate) fn check(name: &str, millis: u64) -> Result<(), String> {
     let shown = display(millis);
+
     match millis {
         _ if name == "retain" && millis > RETAIN_MAX => Err(format!(
             "`retain` is {shown}; it must be at most 1s, since other processes may have to wait that long"

@@ -3,19 +3,22 @@
 use proc_macro2::{Ident, Span, TokenStream};
 use quote::{ToTokens as _, quote_spanned};
 use syn::{
-    Attribute, FnArg, ItemFn, Meta, Pat, PatIdent, ReceiverKind, Stmt, Token, Type,
-    ext::IdentExt as _, spanned::Spanned as _,
+    FnArg, ItemFn, Meta, Pat, PatType, ReceiverKind, Stmt, Token, Type, ext::IdentExt as _,
+    parse_quote, spanned::Spanned as _,
 };
 
 use crate::{
     args::Args,
     boxed::{self, Boxed},
     errors::Errors,
-    key::{self, Field},
     marks,
     pattern::{self, Binding},
     signature,
 };
+
+mod lock_key;
+
+use self::lock_key::{LockKeyParam, lock_keys};
 
 pub(crate) struct Function {
     /// The function to emit, with an empty body.
@@ -43,22 +46,17 @@ pub(crate) struct Function {
     pub(crate) inputs: Vec<(FnArg, bool)>,
 }
 
-/// `#[lock_key(fields)]` on the parameter `name`.
-pub(crate) struct LockKeyParam {
-    pub(crate) name: Ident,
-    pub(crate) fields: Vec<Field>,
-    pub(crate) span: Span,
-}
-
 impl Function {
     /// Checks the function and takes it apart. Returns `None` if locking its body would not protect
     /// the work, as in a plain `fn` that returns a future.
     pub(crate) fn new(mut item: ItemFn, args: &Args, errors: &mut Errors) -> Option<Self> {
         let boxed = boxed::take(&mut item, args, errors);
         let returns = signature::check(&item, boxed.as_ref(), args, errors)?;
+
         let marked = marks::strip_lock_keys(&mut item);
         let lock_keys = lock_keys(&marked, boxed.as_ref(), args, errors);
         let inputs = inputs(&mut item, boxed.as_ref(), errors);
+
         let mut function = Self {
             type_hint: None,
             arguments: Vec::new(),
@@ -73,6 +71,7 @@ impl Function {
             inputs,
             item,
         };
+
         match boxed {
             Some(boxed) => function.take_boxed(boxed),
             None => function.take_written(),
@@ -80,54 +79,54 @@ impl Function {
         Some(function)
     }
 
-    /// Takes the body and the arguments of a function that is not boxed. A pattern that does not
-    /// bind the whole argument moves from the parameter into a statement.
+    /// Takes the body and the arguments of a function that is not boxed.
     fn take_written(&mut self) {
         self.body = std::mem::take(&mut self.item.block.stmts);
-        for (index, input) in self.item.sig.inputs.iter_mut().enumerate() {
+
+        let mut inputs = std::mem::take(&mut self.item.sig.inputs);
+        for (index, input) in inputs.iter_mut().enumerate() {
             match input {
+                FnArg::Typed(typed) => self.take_parameter(index, typed),
                 FnArg::Receiver(receiver) => {
                     if !matches!(receiver.kind, ReceiverKind::Reference(..)) {
                         self.owned_receiver = Some(receiver.self_token);
                     }
                 }
-                FnArg::Typed(typed) => {
-                    self.bindings.extend(pattern::bindings(&typed.pat, &typed.attrs));
-                    // An `#[expect]` would be unfulfilled on the parameter. It applies to the
-                    // statement that moves the name into the body.
-                    typed.attrs.retain(|attr| !attr.path().is_ident("expect"));
-                    let mut pat = (*typed.pat).clone();
-                    pattern::strip_mut(&mut pat);
-                    if pattern::binds_everything(&pat) {
-                        *typed.pat = pat;
-                    } else {
-                        let site = pat.span().resolved_at(Span::mixed_site());
-                        let name = Ident::new(&format!("arg{index}"), site);
-                        *typed.pat = Pat::Ident(PatIdent {
-                            attrs: Vec::new(),
-                            by_ref: None,
-                            mutability: None,
-                            ident: name.clone(),
-                            subpat: None,
-                        });
-                        let attrs = &typed.attrs;
-                        let mutability =
-                            pattern::borrows_mutably(&pat).then_some(Token![mut](name.span()));
-                        // With two statements, the parts that `_` skips live as long as the rest.
-                        self.arguments.push(quote_spanned! {Span::mixed_site()=>
-                            #(#attrs)* let #mutability #name = #name;
-                            #(#attrs)* let #pat = #name;
-                        });
-                    }
-                }
             }
         }
+        self.item.sig.inputs = inputs;
+    }
+
+    /// A pattern that does not bind the whole argument moves from the parameter into a statement.
+    fn take_parameter(&mut self, index: usize, typed: &mut PatType) {
+        self.bindings.extend(pattern::bindings(&typed.pat, &typed.attrs));
+
+        // An `#[expect]` would be unfulfilled on the parameter. It applies to the statement that
+        // moves the name into the body.
+        typed.attrs.retain(|attr| !attr.path().is_ident("expect"));
+        pattern::strip_mut(&mut typed.pat);
+        if pattern::binds_everything(&typed.pat) {
+            return;
+        }
+
+        let site = typed.pat.span().resolved_at(Span::mixed_site());
+        let name = Ident::new(&format!("arg{index}"), site);
+        let pat = std::mem::replace(&mut *typed.pat, parse_quote!(#name));
+
+        // With two statements, the parts that `_` skips live as long as the rest.
+        let attrs = &typed.attrs;
+        let mutability = pattern::borrows_mutably(&pat).then_some(Token![mut](site));
+        self.arguments.push(quote_spanned! {Span::mixed_site()=>
+            #(#attrs)* let #mutability #name = #name;
+            #(#attrs)* let #pat = #name;
+        });
     }
 
     /// Takes the arguments from the statements that async_trait has inserted before the body.
     fn take_boxed(&mut self, boxed: Boxed) {
         self.type_hint = boxed.type_hint;
         self.body = boxed.body;
+
         for boxed::MovedArgument { parameter, mut local } in boxed.arguments {
             let bindings = pattern::bindings(&local.pat, &local.attrs);
             if let [binding] = &bindings[..]
@@ -135,10 +134,12 @@ impl Function {
             {
                 self.receiver = Some(binding.name.clone());
             }
+
             pattern::strip_mut(&mut local.pat);
             self.arguments.push(local.to_token_stream());
             self.bindings.extend(bindings);
         }
+
         for input in &self.item.sig.inputs {
             if let FnArg::Typed(typed) = input
                 && let Pat::Ident(pat) = &*typed.pat
@@ -206,6 +207,7 @@ fn inputs(item: &mut ItemFn, boxed: Option<&Boxed>, errors: &mut Errors) -> Vec<
     for mark in marks.iter().flatten().filter(|mark| !matches!(mark.meta, Meta::Path(_))) {
         errors.on(mark, "`#[lock_shared]` takes no arguments; it marks the whole parameter");
     }
+
     let mut inputs: Vec<_> =
         item.sig.inputs.iter().cloned().zip(marks.iter().map(|marks| !marks.is_empty())).collect();
     for (input, _) in &mut inputs {
@@ -216,59 +218,4 @@ fn inputs(item: &mut ItemFn, boxed: Option<&Boxed>, errors: &mut Errors) -> Vec<
         }
     }
     inputs
-}
-
-fn lock_keys(
-    marked: &[(FnArg, Attribute)],
-    boxed: Option<&Boxed>,
-    args: &Args,
-    errors: &mut Errors,
-) -> Vec<LockKeyParam> {
-    if (args.has_key() || args.has_exact_key())
-        && let Some((_, attr)) = marked.first()
-    {
-        let key = if args.has_key() { "key" } else { "exact_key" };
-        errors.on(attr, format!("`#[lock_key]` and `{key}` both define the key; keep one of them"));
-        return Vec::new();
-    }
-    marked.iter().filter_map(|(input, attr)| errors.ok(lock_key(input, attr, boxed))).collect()
-}
-
-fn lock_key(input: &FnArg, attr: &Attribute, boxed: Option<&Boxed>) -> syn::Result<LockKeyParam> {
-    let FnArg::Typed(typed) = input else {
-        return Err(syn::Error::new_spanned(
-            attr,
-            "`#[lock_key]` cannot be on `self`; use a field, as in `key = \"{self.id}\"`",
-        ));
-    };
-    let fields = match &attr.meta {
-        Meta::Path(_) => Vec::new(),
-        Meta::List(list) if list.tokens.is_empty() => {
-            return Err(syn::Error::new_spanned(attr, key::EXPECTED_FIELD));
-        }
-        Meta::List(list) => key::parse_fields(list.tokens.clone())?,
-        Meta::NameValue(_) => {
-            return Err(syn::Error::new_spanned(
-                attr,
-                "`#[lock_key]` takes no value; write `#[lock_key]` or `#[lock_key(field)]`",
-            ));
-        }
-    };
-    let pat = boxed.and_then(|boxed| boxed.pattern_of(&typed.pat)).unwrap_or(&typed.pat);
-    let names = pattern::bindings(pat, &[]);
-    let [Binding { name, .. }] = &names[..] else {
-        let count = if names.is_empty() { "none".to_owned() } else { names.len().to_string() };
-        return Err(syn::Error::new_spanned(
-            pat,
-            format!(
-                "`#[lock_key]` needs a pattern with exactly one name, and this pattern has {count}; use `key = \"{{..}}\"`"
-            ),
-        ));
-    };
-    // Errors point to the field if there is one, since it may not exist.
-    let span = match &attr.meta {
-        Meta::List(list) => list.tokens.span().resolved_at(name.span()),
-        _ => name.span(),
-    };
-    Ok(LockKeyParam { name: name.clone(), fields, span })
 }

@@ -49,47 +49,55 @@ pub(crate) fn parse_template(template: &str) -> (Vec<Segment>, Vec<String>) {
     let mut errors = Vec::new();
     let mut text = String::new();
     let mut rest = template;
+
     while let Some(at) = rest.find(['{', '}']) {
         let brace = &rest[at..=at];
         text.push_str(&rest[..at]);
         rest = &rest[at + 1..];
+
         if let Some(after) = rest.strip_prefix(brace) {
             text.push_str(brace);
             rest = after;
-        } else if brace == "}" {
+            continue;
+        }
+        if brace == "}" {
             errors.push("unmatched `}`; write `}}` for a literal brace".to_owned());
-        } else {
-            // A brace inside a placeholder means that the placeholder is unclosed.
-            let Some(close) = rest.find(['{', '}']).filter(|&i| rest[i..].starts_with('}')) else {
-                errors.push(format!(
-                    "unclosed `{{` before `{}`; close the placeholder with `}}`, or write `{{{{` for a literal brace",
-                    rest.split(['{', '}']).next().unwrap_or_default()
-                ));
-                continue;
-            };
-            let inner = &rest[..close];
-            rest = &rest[close + 1..];
-            match parse_placeholder(inner) {
-                Ok(path) => {
-                    if text.is_empty()
-                        && let Some(Segment::Value(before)) = segments.last()
-                    {
-                        errors.push(adjacent(before, &path));
-                    }
-                    if !text.is_empty() {
-                        segments.push(Segment::Text(std::mem::take(&mut text)));
-                    }
-                    segments.push(Segment::Value(path));
+            continue;
+        }
+
+        match take_placeholder(&mut rest) {
+            Ok(path) => {
+                if !text.is_empty() {
+                    segments.push(Segment::Text(std::mem::take(&mut text)));
+                } else if let Some(Segment::Value(before)) = segments.last() {
+                    errors.push(adjacent(before, &path));
                 }
-                Err(error) => errors.push(error),
+                segments.push(Segment::Value(path));
             }
+            Err(error) => errors.push(error),
         }
     }
+
     text.push_str(rest);
     if !text.is_empty() {
         segments.push(Segment::Text(text));
     }
     (segments, errors)
+}
+
+/// Parses the text after an opening brace, and moves `rest` past the closing brace if there is one.
+fn take_placeholder(rest: &mut &str) -> Result<FieldPath, String> {
+    let end = rest.find(['{', '}']).unwrap_or(rest.len());
+    let (inner, after) = rest.split_at(end);
+
+    let Some(after) = after.strip_prefix('}') else {
+        return Err(format!(
+            "unclosed `{{` before `{inner}`; close the placeholder with `}}`, or write `{{{{` for a literal brace"
+        ));
+    };
+
+    *rest = after;
+    parse_placeholder(inner)
 }
 
 fn adjacent(a: &FieldPath, b: &FieldPath) -> String {
@@ -105,6 +113,7 @@ fn parse_placeholder(inner: &str) -> Result<FieldPath, String> {
                 .to_owned(),
         );
     }
+
     // `a::b` is a path, not a format specifier.
     let without_paths = inner.replace("::", "");
     if let Some((name, _)) = inner.split_once(':').filter(|_| without_paths.contains(':')) {
@@ -113,6 +122,7 @@ fn parse_placeholder(inner: &str) -> Result<FieldPath, String> {
             name.trim()
         ));
     }
+
     parse_field_path(inner).ok_or_else(|| {
         let decorated = inner.trim_matches(|c: char| c.is_whitespace() || c == '&' || c == '*');
         match parse_field_path(decorated) {
@@ -147,9 +157,11 @@ pub(crate) fn check_braces(prefix: &str, template: &[Segment]) -> Result<(), Str
             Segment::Value(_) => key.push('_'),
         }
     }
+
     if !key.contains(['{', '}']) {
         return Ok(());
     }
+
     let tag = key.split_once('{').and_then(|(_, rest)| rest.split_once('}'));
     if tag.is_none_or(|(tag, _)| tag.is_empty()) {
         return Err(
@@ -157,6 +169,7 @@ pub(crate) fn check_braces(prefix: &str, template: &[Segment]) -> Result<(), Str
                 .to_owned(),
         );
     }
+
     match RECORD_SUFFIXES.iter().find(|suffix| key.ends_with(**suffix)) {
         Some(suffix) => Err(format!(
             "a key with a hash tag must not end in `{suffix}`, which is reserved for a lock's auxiliary keys; choose another suffix"
@@ -200,6 +213,7 @@ fn parse_field(text: &str) -> Option<Field> {
         let index: u32 = text.parse().ok()?;
         return (index.to_string() == text).then_some(Field::Index(index));
     }
+
     // No field can have these names, not even as `r#super`.
     let is_path = |name: &str| matches!(name, "self" | "Self" | "super" | "crate");
     parse_name(text).filter(|name| !is_path(name)).map(Field::Named)
@@ -213,6 +227,7 @@ fn parse_name(text: &str) -> Option<String> {
     if name == "_" || !has_valid_start || !chars.all(|c| c == '_' || c.is_alphanumeric()) {
         return None;
     }
+
     // Keywords are allowed: `{type}` is the parameter `r#type`.
     let tokens = syn::parse_str::<Ident>(&format!("r#{name}"));
     (name == "self" || tokens.is_ok()).then(|| name.to_owned())

@@ -52,6 +52,7 @@ fn cache_lock_at(args: TokenStream, item: TokenStream, default_path: TokenStream
     let mut errors = Errors::default();
     let args = Args::parse(args, &mut errors);
     let crate_path = CratePath::new(&args, default_path);
+
     let Some(written) = errors.ok(signature::parse(item.clone())) else {
         let errors = errors.into_compile_errors();
         // An attribute on an expression must expand to a single expression.
@@ -59,16 +60,19 @@ fn cache_lock_at(args: TokenStream, item: TokenStream, default_path: TokenStream
             if syn::parse2::<Expr>(item.clone()).is_ok() { TokenStream::new() } else { item };
         return quote!(#errors #item);
     };
+
     if let Some(function) = Function::new(written.clone(), &args, &mut errors) {
         let key = scope::key(&args, &function, &mut errors);
         scope::check_bind(&args, &function, &mut errors);
         combine::check(&args, &function, &key, &mut errors);
         owned::check_on_drop(&args, &function, &mut errors);
         mistakes::check(&args, &function, &mut errors);
+
         if errors.is_empty() {
             return expand::expand(&args, function, &key, &crate_path, errors.into_warnings());
         }
     }
+
     let item = without_lock(written, &args, &crate_path);
     let errors = errors.into_compile_errors();
     quote!(#errors #item)
@@ -80,8 +84,10 @@ fn without_lock(mut item: ItemFn, args: &Args, crate_path: &CratePath) -> ItemFn
     marks::strip_lock_keys(&mut item);
     marks::strip_lock_shared(&mut item);
     item.attrs.retain(|attr| !signature::is_cache_lock(attr));
+
     // A parameter that only the attribute uses would now be reported as unused.
     item.attrs.push(parse_quote!(#[allow(unused_variables)]));
+
     if let Some(bind) = expand::bind_only(args, signature::is_plain(&item), crate_path) {
         item.block.stmts.insert(0, Stmt::Expr(Expr::Verbatim(bind), None));
     }

@@ -22,40 +22,36 @@ pub(crate) fn check(args: &Args, function: &Function, errors: &mut Errors) {
         check_missing_format(key, function, errors);
     }
     if let Some(template) = &args.key {
-        check_floats(template, function, errors);
-        if template.is_valid {
-            check_missing_braces(template, function, errors);
-        }
-        // If the prefix is a constant, its text is unknown here, so the runtime checks the braces.
-        if template.is_valid
-            && let Some(Prefix::Literal(prefix)) = &args.prefix
-            && let Err(message) = key::check_braces(&prefix.value(), &template.segments)
-        {
-            errors.at(template.span, message);
-        }
+        check_key(template, args, function, errors);
     }
-    for (name, time) in [
-        ("timeout", &args.timeout),
-        ("expire", &args.expire),
-        ("max_hold", &args.max_hold),
-        ("retain", &args.retain),
-        ("hold_at_least", &args.hold_at_least),
-    ] {
-        if let Some(Time::Const(path)) = time {
+
+    for (name, time) in args.times() {
+        if let Time::Const(path) = time {
             check_duration(name, &path.path, function, errors);
         }
     }
-    if let Some(with) = &args.with
-        && creates_a_manager(with)
-        && !function.runs_once()
-    {
-        errors.warn(
-            with.span(),
-            "each call would create a `LockManager` with its own connections or memory; create the manager when the program starts, and pass it here, as in `with = self.locks`",
-        );
+
+    if let Some(with) = &args.with {
+        check_manager(with, function, errors);
     }
     if let Some(bind) = &args.bind {
         guard::check(bind, args, &function.body, errors);
+    }
+}
+
+fn check_key(template: &Template, args: &Args, function: &Function, errors: &mut Errors) {
+    check_floats(template, function, errors);
+    if !template.is_valid {
+        return;
+    }
+
+    check_missing_braces(template, function, errors);
+
+    // If the prefix is a constant, its text is unknown here, so the runtime checks the braces.
+    if let Some(Prefix::Literal(prefix)) = &args.prefix
+        && let Err(message) = key::check_braces(&prefix.value(), &template.segments)
+    {
+        errors.at(template.span, message);
     }
 }
 
@@ -73,6 +69,7 @@ fn check_forgotten_key(args: &Args, function: &Function, errors: &mut Errors) {
     {
         return;
     }
+
     let rank = |name: &&Ident| {
         let ty = function.type_of(&name.unraw().to_string());
         ty.and_then(id_rank).filter(|_| !name.to_string().starts_with('_'))
@@ -109,6 +106,7 @@ fn check_keys(keys: &Expr, args: &Args, function: &Function, errors: &mut Errors
     } else if !function.is_async {
         errors.on(keys, "`keys` needs an `async fn`; make this function `async`");
     }
+
     match keys {
         Expr::Path(path) => {
             let name = path.path.get_ident().map(|name| name.unraw().to_string());
@@ -126,7 +124,11 @@ fn check_keys(keys: &Expr, args: &Args, function: &Function, errors: &mut Errors
             errors
                 .on(keys, format!("`keys` takes an array, not a tuple; write `keys = [{values}]`"));
         }
-        Expr::Array(array) => array.elems.iter().for_each(|value| check_template(value, errors)),
+        Expr::Array(array) => {
+            for value in &array.elems {
+                check_template(value, errors);
+            }
+        }
         _ => {}
     }
 }
@@ -163,6 +165,7 @@ const IDS: [&[&str]; 3] = [
 /// lock, which is probably a mistake.
 fn check_missing_braces(template: &Template, function: &Function, errors: &mut Errors) {
     let [Segment::Text(text)] = &template.segments[..] else { return };
+
     // Other frameworks mark a parameter in a string with one of these characters.
     let name = text.trim_start_matches(['#', '$', ':', '@']);
     let Some(path) = key::parse_field_path(name) else { return };
@@ -170,6 +173,7 @@ fn check_missing_braces(template: &Template, function: &Function, errors: &mut E
         "self" => function.receiver.is_some() && !path.fields.is_empty(),
         root => function.parameter(root).is_some(),
     };
+
     if is_parameter {
         errors.warn(
             template.span,
@@ -211,6 +215,7 @@ fn check_duration(name: &str, path: &Path, function: &Function, errors: &mut Err
     let advice = format!(
         "for a value that differs between calls, write `options = LockOptions::new().{name}({ident})`"
     );
+
     if function.parameter(&ident.to_string()).is_some() {
         errors.on(
             path,
@@ -219,6 +224,15 @@ fn check_duration(name: &str, path: &Path, function: &Function, errors: &mut Err
     } else if !key::is_constant_name(&ident.unraw().to_string()) {
         // This is only a warning, since a constant may have a lower-case name.
         errors.warn(path.span(), format!("`{name}` must be a constant; {advice}"));
+    }
+}
+
+fn check_manager(with: &Expr, function: &Function, errors: &mut Errors) {
+    if creates_a_manager(with) && !function.runs_once() {
+        errors.warn(
+            with.span(),
+            "each call would create a `LockManager` with its own connections or memory; create the manager when the program starts, and pass it here, as in `with = self.locks`",
+        );
     }
 }
 

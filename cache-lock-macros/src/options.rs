@@ -18,6 +18,7 @@ pub(crate) fn options(
 ) -> TokenStream {
     let written = written(args, crate_path);
     let Some(options) = options else { return written };
+
     let span = args.options.span().resolved_at(Span::mixed_site());
     let private = crate_path.private(span);
     quote_spanned!(span=> &#private::refined(&#options, #written))
@@ -27,58 +28,15 @@ pub(crate) fn options(
 fn written(args: &Args, crate_path: &CratePath) -> TokenStream {
     let site = Span::mixed_site();
     let cache_lock = crate_path.at(site);
-    let mut setters = TokenStream::new();
-    let mut set = |setter: &str, value: TokenStream| {
+
+    let mut options = quote_spanned!(site=> #cache_lock::LockOptions::new());
+    for (setter, value) in [durations(args, crate_path), switches(args, crate_path)].concat() {
         let setter = Ident::new(setter, site);
-        setters.extend(quote_spanned!(site=> .#setter(#value)));
-    };
-    match &args.timeout {
-        Some(timeout) => set("timeout", duration(timeout, crate_path)),
-        None if args.skip_if_locked.is_some() => {
-            set("timeout", duration(&Time::Millis(0, site), crate_path));
-        }
-        None => {}
+        options.extend(quote_spanned!(site=> .#setter(#value)));
     }
-    if let Some(expire) = &args.expire {
-        set("expire", checked("check_expire", expire, None, crate_path));
-    }
-    match (&args.max_hold, &args.expire) {
-        (Some(max_hold), Some(expire)) => {
-            set("max_hold", checked("check_max_hold", max_hold, Some(expire), crate_path));
-        }
-        (Some(max_hold), None) => set("max_hold", duration(max_hold, crate_path)),
-        (None, _) => {}
-    }
-    if let Some(retain) = &args.retain {
-        let check = if args.expire.is_some() { "check_retain_and_expire" } else { "check_retain" };
-        set("retain", checked(check, retain, args.expire.as_ref(), crate_path));
-    }
-    if let Some(hold_at_least) = &args.hold_at_least {
-        set("hold_at_least", checked("check_hold_at_least", hold_at_least, None, crate_path));
-    }
-    if let Some(renew) = &args.renew {
-        set("renew", renew.to_token_stream());
-    }
-    if args.fair.is_some() {
-        set("fair", LitBool::new(true, site).to_token_stream());
-    }
-    if args.reentrant.is_some() {
-        set("reentrant", LitBool::new(true, site).to_token_stream());
-    }
-    if let Some(on_lost) = args.on_lost {
-        let variant = match on_lost {
-            OnLostArg::Cancel => "Cancel",
-            OnLostArg::Finish => "Finish",
-        };
-        let variant = Ident::new(variant, site);
-        set("on_lost", quote_spanned!(site=> #cache_lock::OnLost::#variant));
-    }
-    if let Some(background) = args.background_release {
-        set("background_release", LitBool::new(background, site).to_token_stream());
-    }
-    let options = quote_spanned!(site=> #cache_lock::LockOptions::new() #setters);
-    let times = [&args.timeout, &args.expire, &args.max_hold, &args.retain, &args.hold_at_least];
-    let constants: Vec<_> = times.into_iter().flatten().filter_map(constant).collect();
+
+    let constants: Vec<_> = args.times().filter_map(|(_, time)| constant(time)).collect();
+
     // Both forms are constants, which take no space in the future. An item is better, since rustc
     // checks it even if the function is never compiled. But only a `const { .. }` block may depend
     // on generic parameters.
@@ -94,11 +52,80 @@ fn written(args: &Args, crate_path: &CratePath) -> TokenStream {
     }
 }
 
+/// The name of a method of `LockOptions`, and its argument.
+type Setter = (&'static str, TokenStream);
+
+fn durations(args: &Args, crate_path: &CratePath) -> Vec<Setter> {
+    let mut setters = Vec::new();
+    let expire = args.expire.as_ref();
+
+    if let Some(timeout) = &args.timeout {
+        setters.push(("timeout", duration(timeout, crate_path)));
+    } else if args.skip_if_locked.is_some() {
+        setters.push(("timeout", duration(&Time::Millis(0, Span::mixed_site()), crate_path)));
+    }
+
+    if let Some(expire) = expire {
+        setters.push(("expire", checked("check_expire", expire, None, crate_path)));
+    }
+
+    if let Some(max_hold) = &args.max_hold {
+        let value = match expire {
+            Some(_) => checked("check_max_hold", max_hold, expire, crate_path),
+            None => duration(max_hold, crate_path),
+        };
+        setters.push(("max_hold", value));
+    }
+
+    if let Some(retain) = &args.retain {
+        let check = if expire.is_some() { "check_retain_and_expire" } else { "check_retain" };
+        setters.push(("retain", checked(check, retain, expire, crate_path)));
+    }
+
+    if let Some(time) = &args.hold_at_least {
+        setters.push(("hold_at_least", checked("check_hold_at_least", time, None, crate_path)));
+    }
+
+    setters
+}
+
+fn switches(args: &Args, crate_path: &CratePath) -> Vec<Setter> {
+    let site = Span::mixed_site();
+    let boolean = |value| LitBool::new(value, site).to_token_stream();
+    let mut setters = Vec::new();
+
+    if let Some(renew) = &args.renew {
+        setters.push(("renew", renew.to_token_stream()));
+    }
+    if args.fair.is_some() {
+        setters.push(("fair", boolean(true)));
+    }
+    if args.reentrant.is_some() {
+        setters.push(("reentrant", boolean(true)));
+    }
+
+    if let Some(on_lost) = args.on_lost {
+        let cache_lock = crate_path.at(site);
+        let value = match on_lost {
+            OnLostArg::Cancel => quote_spanned!(site=> #cache_lock::OnLost::Cancel),
+            OnLostArg::Finish => quote_spanned!(site=> #cache_lock::OnLost::Finish),
+        };
+        setters.push(("on_lost", value));
+    }
+
+    if let Some(background) = args.background_release {
+        setters.push(("background_release", boolean(background)));
+    }
+
+    setters
+}
+
 /// Returns a duration as tokens. If `time` or `other` is a constant, they are wrapped in a call of
 /// the runtime's `check` function. Literals have already been checked.
 fn checked(check: &str, time: &Time, other: Option<&Time>, crate_path: &CratePath) -> TokenStream {
     let value = duration(time, crate_path);
     let Some(path) = other.into_iter().chain([time]).find_map(constant) else { return value };
+
     let span = path.span().resolved_at(Span::mixed_site());
     let other = other.into_iter().map(|other| duration(other, crate_path));
     let private = crate_path.private(span);
@@ -115,6 +142,7 @@ pub(crate) fn prefix(path: &ExprPath, crate_path: &CratePath) -> TokenStream {
     if may_be_generic(path) {
         return quote_spanned!(site=> const { #checked });
     }
+
     let private = crate_path.private(site);
     quote_spanned! {site=>
         {

@@ -22,6 +22,7 @@ pub(crate) fn check(
     errors: &mut Errors,
 ) -> bool {
     let reason = format!("with `{argument}`, the body runs in its own task, so it cannot borrow");
+
     match input {
         FnArg::Receiver(receiver) if matches!(&receiver.kind, ReceiverKind::Reference(_, lifetime, _) if is_non_static(lifetime.as_ref())) =>
         {
@@ -37,6 +38,7 @@ pub(crate) fn check(
         }
         _ => return true,
     }
+
     false
 }
 

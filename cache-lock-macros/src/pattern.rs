@@ -20,12 +20,14 @@ pub(crate) struct Binding {
 /// Returns every name in a pattern, including any that may be a unit struct.
 pub(crate) fn names(pat: &Pat) -> Vec<&PatIdent> {
     struct Collect<'a>(Vec<&'a PatIdent>);
+
     impl<'a> Visit<'a> for Collect<'a> {
         fn visit_pat_ident(&mut self, pat: &'a PatIdent) {
             self.0.push(pat);
             visit::visit_pat_ident(self, pat);
         }
     }
+
     let mut collect = Collect(Vec::new());
     collect.visit_pat(pat);
     collect.0
@@ -48,21 +50,26 @@ pub(crate) fn bindings(pat: &Pat, attrs: &[Attribute]) -> Vec<Binding> {
 /// stay in the argument.
 pub(crate) fn binds_everything(pat: &Pat) -> bool {
     struct Leftover(bool);
+
     impl<'a> Visit<'a> for Leftover {
         fn visit_pat(&mut self, pat: &'a Pat) {
             self.0 |= matches!(pat, Pat::Macro(_) | Pat::Verbatim(_));
             visit::visit_pat(self, pat);
         }
+
         fn visit_pat_wild(&mut self, _: &'a PatWild) {
             self.0 = true;
         }
+
         fn visit_pat_rest(&mut self, _: &'a PatRest) {
             self.0 = true;
         }
+
         fn visit_pat_ident(&mut self, pat: &'a PatIdent) {
             self.0 |= pat.by_ref.is_some() || pat.subpat.is_some() || is_unit_struct(pat);
         }
     }
+
     let mut leftover = Leftover(false);
     leftover.visit_pat(pat);
     !leftover.0
@@ -71,6 +78,7 @@ pub(crate) fn binds_everything(pat: &Pat) -> bool {
 /// Removes `mut` from the bindings, since they are mutable only after the move into the body.
 pub(crate) fn strip_mut(pat: &mut Pat) {
     struct Strip;
+
     impl VisitMut for Strip {
         fn visit_pat_ident_mut(&mut self, pat: &mut PatIdent) {
             if pat.by_ref.is_none() {
@@ -79,6 +87,7 @@ pub(crate) fn strip_mut(pat: &mut Pat) {
             visit_mut::visit_pat_ident_mut(self, pat);
         }
     }
+
     Strip.visit_pat_mut(pat);
 }
 

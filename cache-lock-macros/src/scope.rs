@@ -25,6 +25,7 @@ pub(crate) fn key(args: &Args, function: &Function, errors: &mut Errors) -> Vec<
         Some(template) => from_template(template, function, errors),
         None => from_parameters(function),
     };
+
     // A colon separates the prefix from the other parts, if any.
     match parts.first_mut() {
         Some(Part::Text(text)) => text.insert(0, ':'),
@@ -40,22 +41,26 @@ fn from_template(template: &Template, function: &Function, errors: &mut Errors) 
         match segment {
             Segment::Text(text) => parts.push(Part::Text(text.clone())),
             Segment::Value(path) => match root(path, template.span, function) {
-                Ok(mut name) => {
-                    // This combines the template's location with the name's hygiene, since the two
-                    // may come from different macro expansions.
-                    let span = template.span.resolved_at(name.span());
-                    name.set_span(span);
-                    // The fields get the macro's hygiene. With the user's, rustc would suggest
-                    // replacing the whole template with a similar field.
-                    let mixed = template.span.resolved_at(Span::mixed_site());
-                    let fields = path.fields.iter().map(|field| field.to_tokens(mixed));
-                    parts.push(Part::Value(quote_spanned!(span=> #name #(.#fields)*), span));
-                }
+                Ok(name) => parts.push(placeholder(name, path, template.span)),
                 Err(message) => errors.at(template.span, message),
             },
         }
     }
     parts
+}
+
+fn placeholder(mut root: Ident, path: &FieldPath, template: Span) -> Part {
+    // This combines the template's location with the name's hygiene, since the two may come from
+    // different macro expansions.
+    let span = template.resolved_at(root.span());
+    root.set_span(span);
+
+    // The fields get the macro's hygiene. With the user's, rustc would suggest replacing the whole
+    // template with a similar field.
+    let mixed = template.resolved_at(Span::mixed_site());
+    let fields = path.fields.iter().map(|field| field.to_tokens(mixed));
+
+    Part::Value(quote_spanned!(span=> #root #(.#fields)*), span)
 }
 
 /// Returns the values of the parameters with `#[lock_key]`, separated by colons.
@@ -65,8 +70,11 @@ fn from_parameters(function: &Function) -> Vec<Part> {
         if !parts.is_empty() {
             parts.push(Part::Text(":".to_owned()));
         }
-        let (mut name, span) = (param.name.clone(), param.span);
+
+        let span = param.span;
+        let mut name = param.name.clone();
         name.set_span(span);
+
         let fields = param.fields.iter().map(|field| field.to_tokens(span));
         parts.push(Part::Value(quote_spanned!(span=> #name #(.#fields)*), span));
     }
@@ -81,19 +89,23 @@ fn root(path: &FieldPath, template: Span, function: &Function) -> Result<Ident, 
             .clone()
             .ok_or_else(|| format!("`{{{path}}}` uses `self`, and this function has no `self`; use the name of a parameter"));
     }
+
     if let Some(name) = function.parameter(root).or_else(|| function.const_parameter(root)) {
         return Ok(name.clone());
     }
+
     if function.has_type_parameter(root) {
         return Err(format!(
             "`{root}` is a type, and a key is made of values; add a parameter whose value identifies the type"
         ));
     }
+
     // A macro cannot see the constants in scope or the const parameters of the `impl`, so rustc has
     // to resolve this name.
     if key::is_constant_name(root) {
         return Ok(Ident::new(root, template.resolved_at(Span::mixed_site())));
     }
+
     let names: Vec<_> = function.parameters().map(|name| name.unraw().to_string()).collect();
     let names = || names.iter().map(String::as_str);
     let help = match (suggest::nearest(root, names()), names().count()) {

@@ -23,6 +23,7 @@ pub(crate) fn parse(item: TokenStream) -> syn::Result<ItemFn> {
     if let Ok(function) = syn::parse2::<ItemFn>(item.clone()) {
         return Ok(function);
     }
+
     let misplaced = |span: Span| {
         syn::Error::new(span, "`#[cache_lock]` can only be applied to a function with a body")
     };
@@ -32,6 +33,7 @@ pub(crate) fn parse(item: TokenStream) -> syn::Result<ItemFn> {
             "this function has no body to run under the lock; put `#[cache_lock]` on the method of the `impl`, or give this function a body",
         ));
     }
+
     match syn::parse2::<Item>(item.clone()) {
         Ok(Item::Verbatim(_)) | Err(_) => {}
         Ok(Item::Impl(item)) => {
@@ -42,6 +44,7 @@ pub(crate) fn parse(item: TokenStream) -> syn::Result<ItemFn> {
         }
         Ok(item) => return Err(misplaced(item_span(&item))),
     }
+
     // A function with a syntax error keeps syn's error.
     let looks_like_a_function = item.clone().into_iter().any(|token| token.to_string() == "fn");
     match syn::parse2::<ImplItemFn>(item.clone()) {
@@ -78,6 +81,7 @@ pub(crate) fn check(
         }
         written_return_type(item)
     };
+
     check_duplicate(item, errors);
     check_qualifiers(item, errors);
 
@@ -86,6 +90,7 @@ pub(crate) fn check(
     if !has_key && args.permits.is_none() {
         check_generics(item, errors);
     }
+
     check_return_type(&written, args, errors);
     Some(without_impl_trait(written))
 }
@@ -100,6 +105,7 @@ fn check_plain(item: &ItemFn, args: &Args, errors: &mut Errors) -> bool {
         );
         return false;
     }
+
     if returns_future(item) {
         errors.at(
             item.sig.fn_token.span,
@@ -107,6 +113,7 @@ fn check_plain(item: &ItemFn, args: &Args, errors: &mut Errors) -> bool {
         );
         return false;
     }
+
     if args.combine.is_some() {
         errors.at(
             item.sig.fn_token.span,
@@ -120,6 +127,7 @@ fn check_plain(item: &ItemFn, args: &Args, errors: &mut Errors) -> bool {
             "a plain `fn` cannot be cancelled when its lock is lost; make it an `async fn`, or write `on_lost = \"finish\"` to let it run to its end",
         );
     }
+
     true
 }
 
@@ -131,12 +139,14 @@ pub(crate) fn is_plain(item: &ItemFn) -> bool {
 /// Whether the return type looks like a future: `impl Future`, `BoxFuture`, `Pin<Box<dyn Future>>`.
 fn returns_future(item: &ItemFn) -> bool {
     struct FindFuture(bool);
+
     impl<'a> Visit<'a> for FindFuture {
         fn visit_path_segment(&mut self, segment: &'a PathSegment) {
             self.0 |= segment.ident.to_string().ends_with("Future");
             visit::visit_path_segment(self, segment);
         }
     }
+
     let mut find = FindFuture(false);
     find.visit_return_type(&item.sig.output);
     find.0
@@ -173,6 +183,7 @@ fn check_qualifiers(item: &ItemFn, errors: &mut Errors) {
     let mut refuse = |span: Span, what: &str| {
         errors.at(span, format!("`#[cache_lock]` cannot be used on {what}"));
     };
+
     let sig = &item.sig;
     if let Some(token) = &sig.constness {
         refuse(token.span, "a `const fn`");
@@ -182,6 +193,7 @@ fn check_qualifiers(item: &ItemFn, errors: &mut Errors) {
         Safety::Safe(token) => refuse(token.span, "a `safe fn`"),
         Safety::Default => {}
     }
+
     if let Some(abi) = &sig.abi {
         refuse(abi.extern_token.span, "an `extern` fn");
     }
@@ -210,6 +222,7 @@ fn check_generics(item: &ItemFn, errors: &mut Errors) {
             FnArg::Receiver(_) => None,
         })
     });
+
     if let Some((generic, value)) = generic {
         errors.on(
             generic,
@@ -223,6 +236,7 @@ fn check_generics(item: &ItemFn, errors: &mut Errors) {
 fn check_return_type(ty: &Type, args: &Args, errors: &mut Errors) {
     let shown = show(ty);
     let skips = args.skip_if_locked.is_some();
+
     match ty {
         Type::ImplTrait(_) => errors.on(
             ty,
@@ -267,11 +281,13 @@ fn show(ty: &Type) -> String {
 
 fn impl_trait(ty: &Type) -> Option<&TypeImplTrait> {
     struct FindImplTrait<'a>(Option<&'a TypeImplTrait>);
+
     impl<'a> Visit<'a> for FindImplTrait<'a> {
         fn visit_type_impl_trait(&mut self, ty: &'a TypeImplTrait) {
             self.0.get_or_insert(ty);
         }
     }
+
     let mut find = FindImplTrait(None);
     find.visit_type(ty);
     find.0
@@ -293,6 +309,7 @@ fn written_return_type(item: &ItemFn) -> Type {
 /// where `impl Trait` is not allowed.
 fn without_impl_trait(mut ty: Type) -> Type {
     struct Infer;
+
     impl VisitMut for Infer {
         fn visit_type_mut(&mut self, ty: &mut Type) {
             if let Type::ImplTrait(opaque) = ty {
@@ -304,6 +321,7 @@ fn without_impl_trait(mut ty: Type) -> Type {
             visit_mut::visit_type_mut(self, ty);
         }
     }
+
     Infer.visit_type_mut(&mut ty);
     ty
 }

@@ -19,6 +19,7 @@ pub(super) fn parameter(input: ParseStream<'_>) -> syn::Result<Ident> {
 pub(super) fn at_most(input: ParseStream<'_>) -> syn::Result<Expr> {
     let expected = "`combine_at_most` must be a positive number or a constant, such as `combine_at_most = 100`";
     let most = values::expression("combine_at_most", input, expected)?;
+
     let is_valid = match &most {
         Expr::Lit(ExprLit { lit: Lit::Int(number), .. }) => {
             number.base10_parse().is_ok_and(|items: usize| items > 0)
@@ -45,9 +46,10 @@ impl Args {
     /// Reports the first argument that needs `combine` or conflicts with it. Returns true if there
     /// is none.
     pub(super) fn check_combine(&self, errors: &mut Errors) -> bool {
-        let conflict = self.combine_conflict();
-        conflict.iter().for_each(|(span, message)| errors.at(*span, message));
-        conflict.is_none()
+        let Some((span, message)) = self.combine_conflict() else { return true };
+
+        errors.at(span, message);
+        false
     }
 
     fn combine_conflict(&self) -> Option<(Span, String)> {
@@ -56,18 +58,22 @@ impl Args {
                 "a call with `fleet` cannot be cancelled once it is posted; remove `on_drop`";
             return Some((cancel, message.to_owned()));
         }
+
         if !self.has_seen("combine") {
             if let Some(name) = &self.fleet {
                 let message = "`fleet` lets the groups of `combine` span processes; add `combine = ..`, or remove it";
                 return Some((name.span(), message.to_owned()));
             }
+
             let message = "`combine_at_most` limits the groups of `combine`; add `combine = ..`, or remove it";
             return Some((self.combine_at_most.as_ref()?.span(), message.to_owned()));
         }
+
         if let Some(OrElse::Closure(closure)) = &self.or_else {
             let message = "with `combine`, the arguments move into the group, so `or_else` cannot be a closure; write the path of a function";
             return Some((closure.span(), message.to_owned()));
         }
+
         let conflicts = [
             ("keys", self.keys.as_ref().map(Expr::span), "a group holds a single lock"),
             ("read", self.read, "a group holds an exclusive lock"),
@@ -85,6 +91,7 @@ impl Args {
             ),
             ("when", self.when.as_ref().map(Expr::span), "every group holds the lock"),
         ];
+
         let (name, span, why) =
             conflicts.into_iter().find_map(|(name, span, why)| Some((name, span?, why)))?;
         Some((

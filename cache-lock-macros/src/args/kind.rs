@@ -10,6 +10,7 @@ use crate::errors::Errors;
 pub(super) fn permits(input: ParseStream<'_>) -> syn::Result<Expr> {
     let expected = "`permits` must be a number from 1 to 1000, such as `permits = 8`";
     let permits = values::expression("permits", input, expected)?;
+
     let is_valid = match &permits {
         Expr::Lit(ExprLit { lit: Lit::Int(number), .. }) => {
             number.base10_parse().is_ok_and(|number: usize| (1..=1000).contains(&number))
@@ -24,9 +25,10 @@ impl Args {
     /// Reports the first argument that conflicts with the kind of lock. Returns true if there is
     /// none.
     pub(super) fn check_kind(&self, errors: &mut Errors) -> bool {
-        let conflict = self.conflict();
-        conflict.iter().for_each(|(span, message)| errors.at(*span, message));
-        conflict.is_none()
+        let Some((span, message)) = self.conflict() else { return true };
+
+        errors.at(span, message);
+        false
     }
 
     fn conflict(&self) -> Option<(Span, String)> {
@@ -43,12 +45,14 @@ impl Args {
                 return Some((self.reentrant.filter(|_| self.keys.is_some())?, message.to_owned()));
             }
         };
+
         let exclusive = [
             ("keys", self.keys.as_ref().map(Expr::span)),
             ("fair", self.fair),
             ("retain", self.retain.as_ref().map(Time::span)),
             ("hold_at_least", self.hold_at_least.as_ref().map(Time::span)),
         ];
+
         let (name, span) = exclusive.into_iter().find_map(|(name, span)| Some((name, span?)))?;
         Some((
             span,

@@ -1,6 +1,6 @@
-//! Parses the arguments of the attribute, and checks that they are consistent.
+//! Parses the arguments of the attribute.
 
-use proc_macro2::{Span, TokenStream, TokenTree};
+use proc_macro2::{TokenStream, TokenTree};
 use syn::{
     Ident, Lit, Token,
     ext::IdentExt as _,
@@ -8,42 +8,48 @@ use syn::{
 };
 
 use super::{
-    Args, OnLostArg, Time, combine, kind,
+    Args, OnLostArg, combine, kind,
     table::{ARGUMENTS, Argument},
     values,
 };
-use crate::{duration, errors::Errors, suggest};
+use crate::{errors::Errors, suggest};
 
 impl Args {
     /// Parses all arguments. An invalid argument is reported and skipped.
     pub(crate) fn parse(tokens: TokenStream, errors: &mut Errors) -> Self {
         let mut args = Self::default();
-        let parser = |input: ParseStream<'_>| {
-            while !input.is_empty() {
-                if let Err(error) = args.argument(input, errors) {
-                    errors.push(error);
-                    skip_to_comma(input);
-                }
-                if !input.is_empty() && input.parse::<Option<Token![,]>>()?.is_none() {
-                    errors
-                        .at(input.span(), "expected `,` between the arguments of `#[cache_lock]`");
-                    skip_to_comma(input);
-                    input.parse::<Option<Token![,]>>()?;
-                }
-            }
-            Ok(())
-        };
+
+        let parser = |input: ParseStream<'_>| args.arguments(input, errors);
         if let Err(error) = parser.parse2(tokens) {
             errors.push(error);
         }
+
         args.check(errors);
         args
+    }
+
+    fn arguments(&mut self, input: ParseStream<'_>, errors: &mut Errors) -> syn::Result<()> {
+        while !input.is_empty() {
+            if let Err(error) = self.argument(input, errors) {
+                errors.push(error);
+                skip_to_comma(input);
+            }
+
+            if !input.is_empty() && !input.peek(Token![,]) {
+                errors.at(input.span(), "expected `,` between the arguments of `#[cache_lock]`");
+                skip_to_comma(input);
+            }
+            input.parse::<Option<Token![,]>>()?;
+        }
+
+        Ok(())
     }
 
     fn argument(&mut self, input: ParseStream<'_>, errors: &mut Errors) -> syn::Result<()> {
         if input.peek(Lit) {
             return Err(self.unnamed(&input.parse()?));
         }
+
         let name = input.call(Ident::parse_any).map_err(|error| {
             syn::Error::new(
                 error.span(),
@@ -54,6 +60,7 @@ impl Args {
         let Some(argument) = ARGUMENTS.iter().find(|argument| argument.name == text) else {
             return Err(self.unknown(&name, input));
         };
+
         let &Argument { name: known, example, .. } = argument;
         if self.has_seen(known) {
             return Err(syn::Error::new(
@@ -71,6 +78,7 @@ impl Args {
             "fair" => Some(&mut self.fair),
             _ => None,
         };
+
         if let Some(flag) = flag {
             *flag = Some(name.span());
             let Some(eq) = eq else { return Ok(()) };
@@ -79,6 +87,7 @@ impl Args {
                 format!("`{known}` takes no value; write `{example}`, or leave it out"),
             ));
         }
+
         if eq.is_none() || input.is_empty() {
             return Err(syn::Error::new(
                 name.span(),
@@ -107,14 +116,17 @@ impl Args {
                 let expected = "`keys` must be an expression that yields one value for each lock, such as `keys = items`";
                 self.keys = Some(values::expression(name, input, expected)?);
             }
+
             "permits" => self.permits = Some(kind::permits(input)?),
             "combine" => self.combine = Some(combine::parameter(input)?),
             "fleet" => self.fleet = Some(combine::fleet(input)?),
             "combine_at_most" => self.combine_at_most = Some(combine::at_most(input)?),
+
             "timeout" => self.timeout = Some(values::time(name, input, errors)?),
             "expire" => self.expire = Some(values::limited_time(name, input, errors)?),
             "renew" => self.renew = Some(values::boolean(input)?),
             "max_hold" => self.max_hold = Some(values::time(name, input, errors)?),
+
             "bind" => self.bind = Some(values::binding(input)?),
             "or_else" => self.or_else = Some(values::or_else(input)?),
             "on_lost" => {
@@ -122,10 +134,13 @@ impl Args {
                 self.on_lost = Some(values::choice(name, input, choices)?);
             }
             "on_drop" => {
-                let span = Some(input.span());
-                let choices = [("cancel", (span, None)), ("finish", (None, span))];
-                (self.cancel_on_drop, self.finish_on_drop) = values::choice(name, input, choices)?;
+                let span = input.span();
+                let choices =
+                    [("cancel", &mut self.cancel_on_drop), ("finish", &mut self.finish_on_drop)];
+                let chosen = values::choice(name, input, choices)?;
+                *chosen = Some(span);
             }
+
             "release" => {
                 let choices = [("background", true), ("wait", false)];
                 self.background_release = Some(values::choice(name, input, choices)?);
@@ -134,6 +149,7 @@ impl Args {
             "hold_at_least" => {
                 self.hold_at_least = Some(values::limited_time(name, input, errors)?);
             }
+
             "options" => {
                 let expected = "`options` must be an expression for the `LockOptions`, such as `options = REPORTS`";
                 self.options = Some(values::expression(name, input, expected)?);
@@ -153,26 +169,29 @@ impl Args {
     }
 
     fn unnamed(&mut self, value: &Lit) -> syn::Error {
-        let message = match value {
-            Lit::Str(text) if !text.value().is_empty() => {
-                let text = text.value();
-                // A string with a placeholder may contain both the prefix and the key.
-                let (prefix, key) = match text.find('{') {
-                    _ if self.has_seen("prefix") => ("", &*text),
-                    Some(at) => (text[..at].trim_end_matches(':'), &text[at..]),
-                    None => (&*text, ""),
-                };
-                let named = [("prefix", prefix), ("key", key)].into_iter();
-                let named = named.filter(|(_, value)| !value.is_empty()).map(|(name, value)| {
-                    self.seen.push(name.to_owned());
-                    format!("{name} = {value:?}")
-                });
-                let named = named.collect::<Vec<_>>().join(", ");
-                format!("this argument has no name; write `{named}`")
-            }
-            _ => "this argument has no name; write it as in `timeout = \"2s\"`".to_owned(),
+        let text = if let Lit::Str(text) = value { text.value() } else { String::new() };
+        if text.is_empty() {
+            let message = "this argument has no name; write it as in `timeout = \"2s\"`";
+            return syn::Error::new(value.span(), message);
+        }
+
+        // A string with a placeholder may contain both the prefix and the key.
+        let (prefix, key) = match text.find('{') {
+            _ if self.has_seen("prefix") => ("", &*text),
+            Some(at) => (text[..at].trim_end_matches(':'), &text[at..]),
+            None => (&*text, ""),
         };
-        syn::Error::new(value.span(), message)
+
+        let mut named = Vec::new();
+        for (name, value) in [("prefix", prefix), ("key", key)] {
+            if !value.is_empty() {
+                self.seen.push(name.to_owned());
+                named.push(format!("{name} = {value:?}"));
+            }
+        }
+
+        let named = named.join(", ");
+        syn::Error::new(value.span(), format!("this argument has no name; write `{named}`"))
     }
 
     fn unknown(&mut self, name: &Ident, input: ParseStream<'_>) -> syn::Error {
@@ -181,18 +200,21 @@ impl Args {
             let message = "a lock without `read` is the write lock; remove `write`";
             return syn::Error::new(name.span(), message);
         }
+
         if ["mode", "kind", "access", "exclusive"].contains(&&*text) {
             let message = format!(
                 "unknown argument `{text}`; a lock is exclusive by default, so write just `read` for a read lock, or `permits = 8` for a semaphore"
             );
             return syn::Error::new(name.span(), message);
         }
+
         let names = || ARGUMENTS.iter().map(|argument| argument.name);
         let known = ARGUMENTS
             .iter()
             .find(|argument| argument.aliases.contains(&&*text))
             .map(|argument| argument.name);
         let meant = known.or_else(|| suggest::nearest(&text, names()));
+
         // The user may have listed values after the template, as one does in `format!`.
         let stands_alone = input.is_empty() || input.peek(Token![,]);
         if stands_alone && self.has_key() && meant.is_none_or(|meant| meant == "key") {
@@ -203,6 +225,7 @@ impl Args {
                 ),
             );
         }
+
         let help = match meant {
             Some(meant) => {
                 // Without this, a misspelled argument is reported as missing too.
@@ -212,69 +235,6 @@ impl Args {
             None => format!("expected one of {}", suggest::list(names())),
         };
         syn::Error::new(name.span(), format!("unknown argument `{text}`; {help}"))
-    }
-
-    /// Runs the checks that need all arguments: that there is a prefix, and that no two arguments
-    /// conflict.
-    fn check(&self, errors: &mut Errors) {
-        if !self.has_seen("prefix") && !self.has_exact_key() {
-            errors.at(
-                Span::call_site(),
-                "missing required argument `prefix`, as in `#[cache_lock(prefix = \"orders\", ..)]`",
-            );
-        }
-        if self.check_exact_key(errors) && self.check_combine(errors) && self.check_kind(errors) {
-            self.check_retain(errors);
-            self.check_on_drop(errors);
-        }
-        let Some(max_hold) = &self.max_hold else { return };
-        if let Some(renew) = self.renew.as_ref().filter(|renew| !renew.value) {
-            errors.at(
-                renew.span,
-                "`max_hold` limits renewal, and `renew = false` turns it off; remove one of the two",
-            );
-        } else if let (&Time::Millis(max_hold, span), Some(&Time::Millis(expire, _))) =
-            (max_hold, self.expire.as_ref())
-            && max_hold < expire
-        {
-            errors.at(
-                span,
-                format!(
-                    "`max_hold` is {}; it must not be shorter than `expire`, which is {}",
-                    duration::display(max_hold),
-                    duration::display(expire)
-                ),
-            );
-        }
-    }
-}
-
-impl Args {
-    fn check_retain(&self, errors: &mut Errors) {
-        let Some(retain) = &self.retain else { return };
-        if self.hold_at_least.is_some() {
-            errors.at(
-                retain.span(),
-                "`retain` gives the lock to the next caller in this process, but `hold_at_least` blocks every caller; remove one of the two",
-            );
-        } else if self.skip_if_locked.is_some() {
-            errors.at(
-                retain.span(),
-                "`retain` keeps the lock after the body, so other processes that only try it need a second request; remove `retain` or `skip_if_locked`",
-            );
-        } else if let (&Time::Millis(retain, span), Some(&Time::Millis(expire, _))) =
-            (retain, self.expire.as_ref())
-            && retain > expire / 2
-        {
-            errors.at(
-                span,
-                format!(
-                    "`retain` is {}; it must be at most half of `expire`, which is {}",
-                    duration::display(retain),
-                    duration::display(expire)
-                ),
-            );
-        }
     }
 }
 

@@ -29,6 +29,7 @@ pub(super) fn prefix(input: ParseStream<'_>) -> syn::Result<Prefix> {
         }
         return Ok(Prefix::Literal(literal));
     }
+
     let expected = "expected string literal, or the path of a `const`, such as `ORDERS_PREFIX`";
     match expression("prefix", input, expected)? {
         Expr::Path(path) if is_constant(&path.path) => Ok(Prefix::Const(path)),
@@ -52,8 +53,9 @@ fn braces_in_prefix(prefix: &str, at: usize) -> String {
     let rest = prefix[at..].replace(['{', '}'], "");
     let (tag, end) = rest.split_once(':').unwrap_or((&rest, ""));
     let colon = if end.is_empty() { "" } else { ":" };
-    let (start, tag) =
-        (if start.is_empty() { "orders" } else { start }, if tag.is_empty() { "id" } else { tag });
+
+    let start = if start.is_empty() { "orders" } else { start };
+    let tag = if tag.is_empty() { "id" } else { tag };
     format!(
         "`prefix` is the same text in every call and takes no braces; write `prefix = \"{start}\"` and `key = \"{{{tag}}}{colon}{end}\"` for the value of a parameter, or `key = \"{{{{{tag}}}}}{colon}{end}\"` for a Redis hash tag"
     )
@@ -69,8 +71,10 @@ pub(super) fn template_literal(input: ParseStream<'_>) -> syn::Result<LitStr> {
     if input.peek(LitStr) {
         return input.parse();
     }
+
     let expected = "expected string literal, such as `key = \"{id}\"`";
     let written = expression("key", input, expected)?;
+
     let message = match field_path(&written) {
         _ if matches!(written, Expr::Array(_)) => {
             let values = unspaced(written.to_token_stream()).replace(',', ", ");
@@ -106,6 +110,7 @@ fn format_string(expr: &Expr) -> Option<proc_macro2::Literal> {
     if expr.mac.path.segments.last().is_none_or(|last| last.ident != "format") {
         return None;
     }
+
     let first = |input: ParseStream<'_>| {
         let literal = input.parse::<LitStr>()?;
         input.parse::<proc_macro2::TokenStream>()?;
@@ -133,11 +138,13 @@ pub(super) fn time(
             "expected a duration: a string such as \"2s\", an integer for milliseconds, or the path of a `const` of type `Duration`; write `{name} = \"2s\"`, or pass a value that is known only at run time in `options = ..`"
         )
     };
+
     // The minus sign is checked first, since syn parses `-1` as a literal.
     if let Some(minus) = input.parse::<Option<Token![-]>>()? {
         return Err(syn::Error::new(minus.span, duration::negative(name)));
     }
     let span = input.span();
+
     match input.parse() {
         Ok(Expr::Lit(literal)) => literal_time(name, &literal.lit, expected, errors),
         Ok(Expr::Path(path)) => Ok(Time::Const(path)),
@@ -185,6 +192,7 @@ fn literal_time(
                 if duration::check(name, millis).is_err() {
                     return Err(syn::Error::new(literal.span(), message));
                 }
+
                 errors.warn(literal.span(), message);
                 Ok(millis)
             }
@@ -199,6 +207,7 @@ fn literal_time(
         )),
         _ => Err(expected()),
     };
+
     match millis {
         Ok(millis) => Ok(Time::Millis(millis, literal.span())),
         Err(message) => Err(syn::Error::new(literal.span(), message)),
@@ -225,10 +234,12 @@ pub(super) fn choice<T>(
     let expected = format!("expected {:?} or {:?}", words[0], words[1]);
     let literal: LitStr =
         input.parse().map_err(|error| syn::Error::new(error.span(), &expected))?;
+
     let text = literal.value();
     if let Some((_, choice)) = choices.into_iter().find(|(word, _)| *word == text) {
         return Ok(choice);
     }
+
     let help = match suggest::nearest(&text, words) {
         Some(meant) => format!("did you mean `{meant}`?"),
         None => expected,
@@ -238,6 +249,7 @@ pub(super) fn choice<T>(
 
 pub(super) fn or_else(input: ParseStream<'_>) -> syn::Result<OrElse> {
     let expected = "`or_else` must be the path of a function `fn(LockError) -> ..`, or a closure with one parameter, as in `or_else = |error| ..`";
+
     match expression("or_else", input, expected)? {
         Expr::Path(path) => Ok(OrElse::Path(path)),
         Expr::Closure(closure) if closure.asyncness.is_some() => Err(syn::Error::new(
@@ -267,9 +279,11 @@ pub(super) fn expression(name: &str, input: ParseStream<'_>, expected: &str) -> 
         syn::Error::new(span, expected)
     })?;
     let Expr::Lit(ExprLit { lit: Lit::Str(text), .. }) = &expr else { return Ok(expr) };
+
     let value = text.value();
     // The user may also have added braces, as in a key template.
     let value = value.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).unwrap_or(&value);
+
     let message = match syn::parse_str::<Expr>(value) {
         Ok(_) => format!("`{name}` takes no quotes; write `{name} = {value}`"),
         Err(_) => format!("`{name}` takes an expression; write it without quotes"),

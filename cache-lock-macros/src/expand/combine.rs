@@ -6,32 +6,35 @@ use quote::quote_spanned;
 use syn::{Expr, ext::IdentExt as _, spanned::Spanned as _};
 
 use super::Expansion;
-use crate::options;
+use crate::{function::Function, options};
 
 impl Expansion<'_> {
     pub(super) fn combined(&self, items: &Ident) -> TokenStream {
         let site = Span::mixed_site();
-        let (private, cache_lock) = (self.private(), self.crate_path.at(site));
-        let (type_hint, arguments, returns) =
-            (&self.function.type_hint, &self.function.arguments, &self.function.returns);
-        // The parameter's own identifier is used, since the attribute's may have another hygiene.
-        let items = self.function.parameter(&items.unraw().to_string()).unwrap_or(items);
-        let options = self.args.options.as_ref().map(|options| self.expression(options));
-        let options = options::options(self.args, options, self.crate_path);
-        let (key, manager, most, failed) =
-            (self.lock_key(), self.manager(), self.most_items(), self.failed());
-        let ((pattern, future), finishes) =
-            (self.body_of_task(), self.args.finish_on_drop.is_some() || self.args.fleet.is_some());
-        let (function, fleet) = self.fleet();
+        let private = self.private();
+        let cache_lock = self.crate_path.at(site);
+        let Function { type_hint, arguments, returns, .. } = self.function;
+
+        let request = self.request();
+        let manager = self.manager();
+        let grouping = self.grouping();
+
+        let function =
+            Ident::new(if self.args.fleet.is_some() { "fleet" } else { "combine" }, site);
         let kind =
             Ident::new(if self.args.bind.is_some() { "LockGuard" } else { "UnfencedGuard" }, site);
+
+        // The parameter's own identifier is used, since the attribute's may have another hygiene.
+        let items = self.function.parameter(&items.unraw().to_string()).unwrap_or(items);
+        let (pattern, future) = self.body_of_task();
+        let failed = self.failed();
+
         quote_spanned! {site=>
             #type_hint
             #(#arguments)*
-            let key = #key;
-            let options = #options;
+            #request
             let manager = #manager;
-            let grouping = #private::combine::Grouping { most_items: #most, finishes: #finishes, fleet: #fleet };
+            let grouping = #grouping;
             let call = #private::combine::#function::<#returns, #cache_lock::#kind, _, _, _>(
                 manager, key, options, grouping, #items,
                 move |#items, #pattern| #future,
@@ -43,19 +46,27 @@ impl Expansion<'_> {
         }
     }
 
-    /// Returns the runtime function to call, and the name of the fleet.
-    fn fleet(&self) -> (Ident, TokenStream) {
-        let (site, private) = (Span::mixed_site(), self.private());
-        let Some(name) = &self.args.fleet else {
-            return (Ident::new("combine", site), quote_spanned!(site=> #private::None));
-        };
+    fn grouping(&self) -> TokenStream {
+        let private = self.private();
+        let most_items = self.most_items();
+        let finishes = self.args.finish_on_drop.is_some() || self.args.fleet.is_some();
+        let fleet = self.fleet_name();
+
+        quote_spanned! {Span::mixed_site()=>
+            #private::combine::Grouping { most_items: #most_items, finishes: #finishes, fleet: #fleet }
+        }
+    }
+
+    fn fleet_name(&self) -> TokenStream {
+        let site = Span::mixed_site();
+        let private = self.private();
+        let Some(name) = &self.args.fleet else { return quote_spanned!(site=> #private::None) };
+
         let span = name.span().resolved_at(site);
-        let checked = self.crate_path.private(span);
-        let checked = quote_spanned!(span=> #checked::combine::check_fleet(#name));
-        (
-            Ident::new("fleet", site),
-            quote_spanned!(site=> { const __FLEET: #private::combine::FleetName = #checked; __FLEET }),
-        )
+        let private_at_name = self.crate_path.private(span);
+        let checked = quote_spanned!(span=> #private_at_name::combine::check_fleet(#name));
+
+        quote_spanned!(site=> { const __FLEET: #private::combine::FleetName = #checked; __FLEET })
     }
 
     fn most_items(&self) -> TokenStream {
@@ -67,6 +78,7 @@ impl Expansion<'_> {
                 if options::may_be_generic(path) {
                     return quote_spanned!(span=> const { #checked });
                 }
+
                 // Unlike a `const` block, a `const` item is checked even if the function is never
                 // compiled.
                 quote_spanned!(span=> { const __MOST_ITEMS: #private::usize = #checked; __MOST_ITEMS })

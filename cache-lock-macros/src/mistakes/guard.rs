@@ -28,11 +28,15 @@ pub(super) fn check(bind: &Ident, args: &Args, body: &[Stmt], errors: &mut Error
         is_rebound: false,
         found: Vec::new(),
     };
+
     for statement in body {
         search.visit_stmt(statement);
     }
+
     if !search.is_rebound {
-        search.found.into_iter().for_each(|(span, message)| errors.warn(span, message));
+        for (span, message) in search.found {
+            errors.warn(span, message);
+        }
     }
 }
 
@@ -60,11 +64,13 @@ impl Search<'_> {
     fn report_if_spawned(&mut self, span: Span) {
         let Some(spawner) = self.spawner.as_ref().filter(|_| self.is_spawned) else { return };
         let bind = self.bind;
+
         let token = if self.is_option {
             format!("{bind}.map(|lock| lock.token())")
         } else {
             format!("{bind}.token()")
         };
+
         let fix = match self.is_shared {
             true => "copy what you need from it before the call".to_owned(),
             false => format!("write `let token = {token};` before the call, and use `token` here"),
@@ -94,6 +100,7 @@ impl Search<'_> {
     fn search_tokens(&mut self, tokens: TokenStream) {
         let mut tokens = tokens.into_iter().peekable();
         let mut is_part_of_path = false;
+
         while let Some(token) = tokens.next() {
             let is_dot = |token: &TokenTree| matches!(token, TokenTree::Punct(punct) if punct.as_char() == '.');
             match &token {
@@ -107,6 +114,7 @@ impl Search<'_> {
                 }
                 _ => {}
             }
+
             is_part_of_path =
                 matches!(&token, TokenTree::Punct(punct) if ['.', ':'].contains(&punct.as_char()));
         }
@@ -116,16 +124,21 @@ impl Search<'_> {
 impl<'ast> Visit<'ast> for Search<'_> {
     fn visit_expr_call(&mut self, call: &'ast ExprCall) {
         let Expr::Path(path) = &*call.func else { return visit::visit_expr_call(self, call) };
+
         let is_drop = path.path.segments.last().is_some_and(|name| name.ident == "drop");
         if is_drop && call.args.len() == 1 && self.may_release(&call.args[0]) {
             self.found.push((path.path.segments[0].ident.span(), only_borrows(self.bind)));
         }
+
         if !is_spawn(&path.path) {
             return visit::visit_expr_call(self, call);
         }
+
         let spawner = unspaced(path.path.to_token_stream());
         let before = self.spawner.replace(spawner);
-        call.args.iter().for_each(|arg| self.visit_expr(arg));
+        for arg in &call.args {
+            self.visit_expr(arg);
+        }
         self.spawner = before;
     }
 
@@ -149,6 +162,7 @@ impl<'ast> Visit<'ast> for Search<'_> {
         if self.may_release(&call.receiver) && call.method == "release" {
             self.found.push((call.method.span(), only_borrows(self.bind)));
         }
+
         if self.is_shared
             && self.may_release(&call.receiver)
             && FENCED_METHODS.iter().any(|name| call.method == name)
@@ -156,10 +170,14 @@ impl<'ast> Visit<'ast> for Search<'_> {
             let message = "readers and permits have no fencing token, since several of them hold the lock at once; to fence a write, use an exclusive lock, without `read` or `permits`";
             self.found.push((call.method.span(), message.to_owned()));
         }
+
         self.visit_expr(&call.receiver);
+
         // A closure that is passed to a method, such as `map`, usually runs before the task starts.
         let spawner = self.spawner.take_if(|_| !self.is_spawned);
-        call.args.iter().for_each(|arg| self.visit_expr(arg));
+        for arg in &call.args {
+            self.visit_expr(arg);
+        }
         self.spawner = spawner.or(self.spawner.take());
     }
 

@@ -1,0 +1,77 @@
+//! Checks the arguments against each other.
+
+use proc_macro2::Span;
+
+use super::{Args, Time};
+use crate::{duration, errors::Errors};
+
+impl Args {
+    /// Runs the checks that need all arguments: that there is a prefix, and that no two arguments
+    /// conflict.
+    pub(super) fn check(&self, errors: &mut Errors) {
+        if !self.has_seen("prefix") && !self.has_exact_key() {
+            errors.at(
+                Span::call_site(),
+                "missing required argument `prefix`, as in `#[cache_lock(prefix = \"orders\", ..)]`",
+            );
+        }
+
+        if self.check_exact_key(errors) && self.check_combine(errors) && self.check_kind(errors) {
+            self.check_retain(errors);
+            self.check_on_drop(errors);
+        }
+
+        self.check_max_hold(errors);
+    }
+
+    fn check_max_hold(&self, errors: &mut Errors) {
+        let Some(max_hold) = &self.max_hold else { return };
+
+        if let Some(renew) = self.renew.as_ref().filter(|renew| !renew.value) {
+            errors.at(
+                renew.span,
+                "`max_hold` limits renewal, and `renew = false` turns it off; remove one of the two",
+            );
+        } else if let (&Time::Millis(max_hold, span), Some(&Time::Millis(expire, _))) =
+            (max_hold, self.expire.as_ref())
+            && max_hold < expire
+        {
+            errors.at(
+                span,
+                format!(
+                    "`max_hold` is {}; it must not be shorter than `expire`, which is {}",
+                    duration::display(max_hold),
+                    duration::display(expire)
+                ),
+            );
+        }
+    }
+
+    fn check_retain(&self, errors: &mut Errors) {
+        let Some(retain) = &self.retain else { return };
+
+        if self.hold_at_least.is_some() {
+            errors.at(
+                retain.span(),
+                "`retain` gives the lock to the next caller in this process, but `hold_at_least` blocks every caller; remove one of the two",
+            );
+        } else if self.skip_if_locked.is_some() {
+            errors.at(
+                retain.span(),
+                "`retain` keeps the lock after the body, so other processes that only try it need a second request; remove `retain` or `skip_if_locked`",
+            );
+        } else if let (&Time::Millis(retain, span), Some(&Time::Millis(expire, _))) =
+            (retain, self.expire.as_ref())
+            && retain > expire / 2
+        {
+            errors.at(
+                span,
+                format!(
+                    "`retain` is {}; it must be at most half of `expire`, which is {}",
+                    duration::display(retain),
+                    duration::display(expire)
+                ),
+            );
+        }
+    }
+}

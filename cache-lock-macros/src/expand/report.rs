@@ -1,0 +1,61 @@
+//! The expressions that turn a lock's error into the function's return value.
+
+use proc_macro2::{Ident, Span, TokenStream};
+use quote::quote_spanned;
+use syn::{ExprPath, spanned::Spanned as _};
+
+use super::Expansion;
+use crate::args::OrElse;
+
+impl Expansion<'_> {
+    /// Turns `error` into the return value if the lock is not acquired.
+    pub(super) fn failed(&self) -> TokenStream {
+        match &self.args.or_else {
+            None => self.report("ReportLockError"),
+            Some(OrElse::Path(path)) => call(path),
+            Some(OrElse::Closure(closure)) => {
+                let closure = self.expression(closure);
+                let private = self.private();
+                let returns = &self.function.returns;
+                quote_spanned!(Span::mixed_site()=> #private::or_else::<#returns, _>(error, #closure))
+            }
+        }
+    }
+
+    /// Turns `error` into the return value if the lock was lost and the body cancelled.
+    pub(super) fn lost(&self) -> TokenStream {
+        match &self.args.or_else {
+            None => self.report("ReportLockError"),
+            // This uses `return` as `failed` does, so that rustc reports a wrong type only once.
+            Some(OrElse::Path(path)) => {
+                let call = call(path);
+                quote_spanned!(Span::mixed_site()=> return #call)
+            }
+            Some(OrElse::Closure(_)) => self.report("ReportLostLock"),
+        }
+    }
+
+    fn report(&self, report: &str) -> TokenStream {
+        let report = self.trait_method(report, "report");
+        quote_spanned!(Span::mixed_site()=> #report(error))
+    }
+
+    /// Returns `<Ret as Trait>::method` with the span of the return type, so that a missing impl is
+    /// reported there.
+    pub(super) fn trait_method(&self, name: &str, method: &str) -> TokenStream {
+        let returns = &self.function.returns;
+        let span = returns.span().resolved_at(Span::mixed_site());
+        let private = self.crate_path.private(span);
+        let name = Ident::new(name, span);
+        let method = Ident::new(method, span);
+
+        quote_spanned!(span=> <#returns as #private::#name>::#method)
+    }
+}
+
+/// Returns `path(error)` with the span of the path, so that a type error points to the path.
+fn call(path: &ExprPath) -> TokenStream {
+    let span = path.span().resolved_at(Span::mixed_site());
+    let error = Ident::new("error", span);
+    quote_spanned!(span=> #path(#error))
+}
