@@ -1,6 +1,6 @@
 //! Runs tests on simulated time. See `docs/internals/simulation.md`.
 
-use std::{env, time::Duration};
+use std::{env, pin::Pin, time::Duration};
 
 use test_support::{
     LONG_LEASE, leave_out,
@@ -15,6 +15,11 @@ pub(crate) const fn ms(milliseconds: u64) -> Duration {
 /// Runs a test in a simulation of its own. It fails if it takes so long that a [`LONG_LEASE`] could
 /// expire.
 pub(crate) fn simulate(test: impl Future<Output = ()>) {
+    simulate_boxed(Box::pin(test));
+}
+
+/// It is not generic, so that tokio's `block_on` is compiled once, and not for each test.
+fn simulate_boxed(test: Pin<Box<dyn Future<Output = ()> + '_>>) {
     if !simulation::IS_SUPPORTED {
         return leave_out("simulated time needs Linux");
     }
