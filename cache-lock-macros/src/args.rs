@@ -110,6 +110,11 @@ impl Args {
         self.has_seen("read") || self.has_seen("permits")
     }
 
+    /// Whether the body runs in a task of its own.
+    pub(crate) fn has_task(&self) -> bool {
+        self.combine.is_some() || self.finish_on_drop.is_some()
+    }
+
     /// The written durations, each with the name of its argument.
     pub(crate) fn times(&self) -> impl Iterator<Item = (&'static str, &Time)> {
         let times = [

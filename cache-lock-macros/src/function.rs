@@ -13,9 +13,10 @@ use crate::{
     errors::Errors,
     marks,
     pattern::{self, Binding},
-    signature,
+    signature, types,
 };
 
+mod instrument;
 mod lock_key;
 
 use self::lock_key::{LockKeyParam, lock_keys};
@@ -74,19 +75,19 @@ impl Function {
 
         match boxed {
             Some(boxed) => function.take_boxed(boxed),
-            None => function.take_written(),
+            None => function.take_written(args, errors),
         }
         Some(function)
     }
 
     /// Takes the body and the arguments of a function that is not boxed.
-    fn take_written(&mut self) {
+    fn take_written(&mut self, args: &Args, errors: &mut Errors) {
         self.body = std::mem::take(&mut self.item.block.stmts);
 
         let mut inputs = std::mem::take(&mut self.item.sig.inputs);
         for (index, input) in inputs.iter_mut().enumerate() {
             match input {
-                FnArg::Typed(typed) => self.take_parameter(index, typed),
+                FnArg::Typed(typed) => self.take_parameter(index, typed, args, errors),
                 FnArg::Receiver(receiver) => {
                     if !matches!(receiver.kind, ReceiverKind::Reference(..)) {
                         self.owned_receiver = Some(receiver.self_token);
@@ -98,7 +99,13 @@ impl Function {
     }
 
     /// A pattern that does not bind the whole argument moves from the parameter into a statement.
-    fn take_parameter(&mut self, index: usize, typed: &mut PatType) {
+    fn take_parameter(
+        &mut self,
+        index: usize,
+        typed: &mut PatType,
+        args: &Args,
+        errors: &mut Errors,
+    ) {
         self.bindings.extend(pattern::bindings(&typed.pat, &typed.attrs));
 
         // An `#[expect]` would be unfulfilled on the parameter. It applies to the statement that
@@ -112,6 +119,18 @@ impl Function {
         let site = typed.pat.span().resolved_at(Span::mixed_site());
         let name = Ident::new(&format!("arg{index}"), site);
         let pat = std::mem::replace(&mut *typed.pat, parse_quote!(#name));
+        instrument::skip(&mut self.item.attrs, &name, &pat);
+
+        let can_move = !args.has_task() || !types::may_borrow(&typed.ty, &self.item.sig.generics);
+        if matches!(pat, Pat::Wild(_)) && can_move {
+            let attrs = typed.attrs.clone();
+            self.bindings.push(Binding { name, mutability: None, attrs, is_generated: true });
+            return;
+        }
+
+        if args.has_task() {
+            check_left_behind(&pat, &typed.ty, errors);
+        }
 
         // With two statements, the parts that `_` skips live as long as the rest.
         let attrs = &typed.attrs;
@@ -141,12 +160,13 @@ impl Function {
         }
 
         for input in &self.item.sig.inputs {
-            if let FnArg::Typed(typed) = input
-                && let Pat::Ident(pat) = &*typed.pat
-                && !pat.ident.to_string().starts_with("__")
-                && !self.bindings.iter().any(|binding| binding.name == pat.ident)
-            {
-                self.borrowed.push(pat.ident.clone());
+            let FnArg::Typed(typed) = input else { continue };
+
+            for Binding { name, .. } in pattern::bindings(&typed.pat, &[]) {
+                let is_moved = self.bindings.iter().any(|binding| binding.name == name);
+                if !is_moved && !name.to_string().starts_with("__") {
+                    self.borrowed.push(name);
+                }
             }
         }
     }
@@ -158,7 +178,8 @@ impl Function {
 
     /// The names that a key may use, except `self`.
     pub(crate) fn parameters(&self) -> impl Iterator<Item = &Ident> {
-        let moved = self.bindings.iter().map(|binding| &binding.name);
+        let written = self.bindings.iter().filter(|binding| !binding.is_generated);
+        let moved = written.map(|binding| &binding.name);
         moved.filter(|name| self.receiver.as_ref() != Some(name)).chain(&self.borrowed)
     }
 
@@ -183,6 +204,17 @@ impl Function {
         })
     }
 
+    /// Like `type_of`, but also guesses the type of a name in a pattern.
+    pub(crate) fn likely_type_of(&self, name: &Ident) -> Option<&Type> {
+        let mut parts = self.inputs.iter().flat_map(|(input, _)| match input {
+            FnArg::Typed(typed) => types::parts(&typed.pat, &typed.ty),
+            FnArg::Receiver(_) => Vec::new(),
+        });
+
+        let part = parts.find(|part| matches!(part.pat, Pat::Ident(pat) if pat.ident == *name))?;
+        Some(part.ty)
+    }
+
     /// Whether the program calls the function only once: `main`, or a test.
     pub(crate) fn runs_once(&self) -> bool {
         self.item.sig.ident == "main"
@@ -199,6 +231,20 @@ impl Function {
     /// The braces of the body. Rustc underlines them if the body lacks a value.
     pub(crate) fn body_span(&self) -> Span {
         self.item.block.brace_token.span.join()
+    }
+}
+
+/// Warns about a part of an argument that does not move into the task, and may be a guard.
+fn check_left_behind(pat: &Pat, ty: &Type, errors: &mut Errors) {
+    let may_guard = |part: &types::Part<'_>| {
+        !pattern::binds_everything(part.pat) && !types::is_plain_data(part.ty)
+    };
+
+    if let Some(part) = types::parts(pat, ty).into_iter().find(may_guard) {
+        errors.warn(
+            part.pat.span(),
+            "what this pattern skips stays with the caller, so it may be dropped while the body still runs in its task; give the whole parameter a name, and take it apart in the body",
+        );
     }
 }
 

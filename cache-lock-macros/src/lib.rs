@@ -21,10 +21,25 @@ mod pattern;
 mod scope;
 mod signature;
 mod suggest;
+mod types;
 
 use crate::{args::Args, crate_path::CratePath, errors::Errors, function::Function};
 
+// An editor does not show an included file, so each attribute has its summary in `///` lines.
+
 /// Runs a function under a lock that is exclusive across processes.
+///
+/// ```ignore
+/// #[cache_lock(prefix = "stock", key = "{item}", timeout = "2s", expire = "10s")]
+/// async fn buy(item: u64) -> Result<Receipt, Error> { .. } // `Error: From<LockError>`
+/// ```
+///
+/// - `prefix` and `key` name the lock, here `stock:7` for item 7. `keys` takes several locks.
+/// - `timeout` is how long a call waits for the lock.
+/// - `expire` is how long a crashed holder blocks the key. A running body has its lease renewed.
+/// - `bind = lock` gives the body the guard, which has the fencing token.
+/// - `with` names the `LockManager`. The default is the installed one.
+/// - `on_drop = "finish"` lets the body complete if the call is dropped.
 ///
 #[cfg_attr(not(doctest), doc = include_str!("cache_lock.md"))]
 #[proc_macro_attribute]
@@ -36,6 +51,18 @@ pub fn cache_lock(
 }
 
 /// Runs a function under a lock that is exclusive across processes.
+///
+/// ```ignore
+/// #[cache_lock(prefix = "stock", key = "{item}", timeout = "2s", expire = "10s")]
+/// async fn buy(item: u64) -> Result<Receipt, Error> { .. } // `Error: From<LockError>`
+/// ```
+///
+/// - `prefix` and `key` name the lock, here `stock:7` for item 7. `keys` takes several locks.
+/// - `timeout` is how long a call waits for the lock.
+/// - `expire` is how long a crashed holder blocks the key. A running body has its lease renewed.
+/// - `bind = lock` gives the body the guard, which has the fencing token.
+/// - `with` names the `LockManager`. The default is the installed one.
+/// - `on_drop = "finish"` lets the body complete if the call is dropped.
 ///
 #[cfg_attr(not(doctest), doc = include_str!("cache_lock.md"))]
 #[proc_macro_attribute]

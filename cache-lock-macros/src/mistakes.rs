@@ -1,25 +1,26 @@
 //! Finds mistakes that rustc accepts, or reports without a helpful message.
 
 use proc_macro2::Ident;
-use quote::ToTokens as _;
-use syn::{Expr, ExprLit, Lit, Path, Type, ext::IdentExt as _, spanned::Spanned as _};
+use syn::{Expr, Path, Type, ext::IdentExt as _, spanned::Spanned as _};
 
 use crate::{
     args::{Args, Prefix, Template, Time},
     errors::Errors,
     function::Function,
-    key::{self, FieldPath, Segment, unspaced},
+    key::{self, FieldPath, Segment},
+    types::id_rank,
 };
 
 mod guard;
+mod key_expression;
 
 pub(crate) fn check(args: &Args, function: &Function, errors: &mut Errors) {
     check_forgotten_key(args, function, errors);
     if let Some(keys) = &args.keys {
-        check_keys(keys, args, function, errors);
+        key_expression::check_keys(keys, args, function, errors);
     }
     if let Some(key) = &args.exact_key {
-        check_missing_format(key, function, errors);
+        key_expression::check_exact_key(key, function, errors);
     }
     if let Some(template) = &args.key {
         check_key(template, args, function, errors);
@@ -71,8 +72,13 @@ fn check_forgotten_key(args: &Args, function: &Function, errors: &mut Errors) {
     }
 
     let rank = |name: &&Ident| {
-        let ty = function.type_of(&name.unraw().to_string());
-        ty.and_then(id_rank).filter(|_| !name.to_string().starts_with('_'))
+        let text = name.to_string();
+        match function.likely_type_of(name) {
+            _ if text.starts_with('_') => None,
+            Some(ty) => id_rank(ty),
+            // The type of a struct's field is not visible.
+            None => (text == "id" || text.ends_with("_id")).then_some(0),
+        }
     };
     if let Some(name) = function.parameters().filter(|name| rank(name).is_some()).min_by_key(rank) {
         errors.warn(
@@ -84,82 +90,6 @@ fn check_forgotten_key(args: &Args, function: &Function, errors: &mut Errors) {
         );
     }
 }
-
-/// `exact_key = "job:{id}"` is a valid key with a hash tag, but the same for every `id`.
-fn check_missing_format(key: &Expr, function: &Function, errors: &mut Errors) {
-    let Expr::Lit(ExprLit { lit: Lit::Str(text), .. }) = key else { return };
-
-    if key::names_in_braces(&text.value())
-        .any(|name| name == "self" || function.parameter(name).is_some())
-    {
-        let text = text.token();
-        errors.on(key, format!("`exact_key` is not a template; write `exact_key = format!({text})`, or use a `const` if the braces are a Redis hash tag"));
-    }
-}
-
-fn check_keys(keys: &Expr, args: &Args, function: &Function, errors: &mut Errors) {
-    if args.has_key() || !function.lock_keys.is_empty() {
-        errors.on(
-            keys,
-            "`keys` acquires one lock for each value, but `key` names a single lock; remove one of the two",
-        );
-    } else if !function.is_async {
-        errors.on(keys, "`keys` needs an `async fn`; make this function `async`");
-    }
-
-    match keys {
-        Expr::Path(path) => {
-            let name = path.path.get_ident().map(|name| name.unraw().to_string());
-            if let Some(name) = name
-                && function.type_of(&name).is_some_and(|ty| id_rank(ty).is_some())
-            {
-                errors.on(
-                    keys,
-                    format!("`keys` takes several values, but `{name}` is a single value; write `key = \"{{{name}}}\"`"),
-                );
-            }
-        }
-        Expr::Tuple(tuple) => {
-            let values = unspaced(tuple.elems.to_token_stream()).replace(',', ", ");
-            errors
-                .on(keys, format!("`keys` takes an array, not a tuple; write `keys = [{values}]`"));
-        }
-        Expr::Array(array) => {
-            for value in &array.elems {
-                check_template(value, errors);
-            }
-        }
-        _ => {}
-    }
-}
-
-/// Reports a value that is written as a template.
-fn check_template(value: &Expr, errors: &mut Errors) {
-    if let Expr::Lit(ExprLit { lit: Lit::Str(text), .. }) = value
-        && let Some(name) = text.value().strip_prefix('{').and_then(|rest| rest.strip_suffix('}'))
-    {
-        errors.on(value, format!("`keys` takes values, not templates; write `{name}`"));
-    }
-}
-
-/// Ranks how likely a type is to be an ID, judging by its name. A lower rank is more likely.
-fn id_rank(ty: &Type) -> Option<usize> {
-    match ty {
-        Type::Reference(reference) => id_rank(&reference.elem),
-        Type::Path(path) => {
-            let name = path.path.segments.last()?.ident.to_string();
-            let is_among = |names: &&[&str]| names.contains(&&*name);
-            if name.ends_with("Id") { Some(0) } else { Some(1 + IDS.iter().position(is_among)?) }
-        }
-        _ => None,
-    }
-}
-
-const IDS: [&[&str]; 3] = [
-    &["Uuid"],
-    &["str", "String"],
-    &["u8", "u16", "u32", "u64", "u128", "usize", "i8", "i16", "i32", "i64", "i128", "isize"],
-];
 
 /// Warns about a template that is a parameter's name without braces. All calls would share one
 /// lock, which is probably a mistake.

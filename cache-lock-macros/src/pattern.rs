@@ -15,6 +15,8 @@ pub(crate) struct Binding {
     /// The parameter's `#[cfg]` and lint attributes, which each generated statement for this name
     /// repeats.
     pub(crate) attrs: Vec<Attribute>,
+    /// Whether the attribute has given this name to a parameter `_`.
+    pub(crate) is_generated: bool,
 }
 
 /// Returns every name in a pattern, including any that may be a unit struct.
@@ -42,6 +44,7 @@ pub(crate) fn bindings(pat: &Pat, attrs: &[Attribute]) -> Vec<Binding> {
             // The `mut` of `ref mut x` belongs to the reference.
             mutability: pat.mutability.filter(|_| pat.by_ref.is_none()),
             attrs: attrs.to_vec(),
+            is_generated: false,
         })
         .collect()
 }

@@ -1,7 +1,7 @@
 //! Resolves the names in the attribute's arguments to the function's parameters.
 
 use proc_macro2::{Group, Ident, Span, TokenStream, TokenTree};
-use quote::{ToTokens as _, quote_spanned};
+use quote::quote_spanned;
 use syn::ext::IdentExt as _;
 
 use crate::{
@@ -144,21 +144,28 @@ pub(crate) fn mentions(tokens: TokenStream, ident: &Ident) -> bool {
 /// the body, but does not see the attribute's arguments.
 pub(crate) fn rename_self(tokens: TokenStream, receiver: Option<&Ident>) -> TokenStream {
     let Some(receiver) = receiver.filter(|receiver| *receiver != "self") else { return tokens };
-    tokens
-        .into_iter()
-        .map(|token| match token {
-            TokenTree::Ident(ident) if ident == "self" => {
-                let mut receiver = receiver.clone();
-                receiver.set_span(ident.span().resolved_at(receiver.span()));
-                receiver.into_token_stream()
-            }
-            TokenTree::Group(group) => {
-                let stream = rename_self(group.stream(), Some(receiver));
-                let mut renamed = Group::new(group.delimiter(), stream);
-                renamed.set_span(group.span());
-                TokenTree::Group(renamed).into()
-            }
-            other => other.into(),
-        })
-        .collect()
+    let tokens = Vec::from_iter(tokens);
+
+    let rename = |(index, token): (usize, &TokenTree)| match token {
+        TokenTree::Ident(ident) if ident == "self" && !continues_path(&tokens[index + 1..]) => {
+            let mut receiver = receiver.clone();
+            receiver.set_span(ident.span().resolved_at(receiver.span()));
+            TokenTree::Ident(receiver)
+        }
+        TokenTree::Group(group) => {
+            let stream = rename_self(group.stream(), Some(receiver));
+            let mut renamed = Group::new(group.delimiter(), stream);
+            renamed.set_span(group.span());
+            TokenTree::Group(renamed)
+        }
+        other => other.clone(),
+    };
+
+    tokens.iter().enumerate().map(rename).collect()
+}
+
+/// Whether the tokens begin with `::`, before which `self` is the module.
+fn continues_path(tokens: &[TokenTree]) -> bool {
+    let [TokenTree::Punct(first), TokenTree::Punct(second), ..] = tokens else { return false };
+    first.as_char() == ':' && second.as_char() == ':'
 }

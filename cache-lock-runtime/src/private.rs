@@ -23,8 +23,9 @@ mod names;
 #[cfg(feature = "redis")]
 pub mod records;
 mod report;
+mod unnamed;
 
-pub use self::{check::*, names::*, report::*};
+pub use self::{check::*, names::*, report::*, unnamed::unnamed};
 #[cfg(any(feature = "redis", feature = "serde"))]
 pub use crate::types::duration::parse_duration;
 pub use crate::{

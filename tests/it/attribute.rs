@@ -6,7 +6,10 @@ mod drop_order;
 mod exact_key;
 mod future;
 mod handlers;
+mod instrument;
 mod key;
+mod temporaries;
+mod unnamed;
 
 use std::{
     pin::{Pin, pin},

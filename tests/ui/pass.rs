@@ -49,6 +49,7 @@ cases! {
     async_trait: "pass/traits/async_trait.rs",
     hand_boxed: "pass/traits/hand_boxed.rs",
     instrument: "pass/traits/instrument.rs",
+    module_path: "pass/traits/module_path.rs",
     native_async_trait: "pass/traits/native_async_trait.rs",
     renamed_import: "pass/traits/renamed_import.rs",
     tokio_main: "pass/traits/tokio_main.rs",

@@ -33,15 +33,21 @@ impl Expansion<'_> {
         }
     }
 
-    /// Declares the variables that describe the lock.
+    /// Declares the variables that describe the lock. Each has a statement of its own, which ends
+    /// its temporaries, such as the guard of a mutex, before the call waits.
     pub(super) fn request(&self) -> TokenStream {
         let key = self.lock_key();
         let base = self.args.options.as_ref().map(|options| self.expression(options));
         let options = options::options(self.args, base, self.crate_path);
+        let manager = self.manager();
+        let permits = self.args.permits.iter().map(|permits| self.permits(permits));
 
+        // Hygiene does not keep a variable apart from a user's static named `manager`.
         quote_spanned! {Span::mixed_site()=>
             let key = #key;
             let options = #options;
+            let __manager = #manager;
+            #(let __permits = #permits;)*
         }
     }
 
@@ -50,9 +56,10 @@ impl Expansion<'_> {
         let site = Span::mixed_site();
         let private = self.private();
 
-        let manager = self.manager();
-        let permits = self.args.permits.iter().map(|permits| self.permits(permits));
-        let arguments = quote_spanned!(site=> #manager, key, #(#permits,)* options);
+        let arguments = match self.args.permits {
+            Some(_) => quote_spanned!(site=> __manager, key, __permits, options),
+            None => quote_spanned!(site=> __manager, key, options),
+        };
         let acquired = self.call_and_wait(self.acquiring_function(), arguments);
 
         let failed = self.failed();
@@ -98,7 +105,7 @@ impl Expansion<'_> {
         }
     }
 
-    pub(super) fn manager(&self) -> TokenStream {
+    fn manager(&self) -> TokenStream {
         let Some(with) = &self.args.with else {
             let private = self.private();
             return quote_spanned!(Span::mixed_site()=> #private::manager());

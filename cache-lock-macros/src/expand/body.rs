@@ -1,7 +1,7 @@
 //! The user's body, which owns the arguments.
 
 use proc_macro2::{Delimiter, Group, Ident, Span, TokenStream, TokenTree};
-use quote::quote_spanned;
+use quote::{ToTokens as _, quote_spanned};
 use syn::{Stmt, ext::IdentExt as _};
 
 use super::Expansion;
@@ -32,15 +32,15 @@ impl Expansion<'_> {
     pub(super) fn body(&self) -> TokenStream {
         let site = Span::mixed_site();
         let private = self.private();
-        let body = self.body_statements();
+        let body = self.body_block(None);
 
         if self.function.is_async {
             quote_spanned! {site=>
-                let body = async move { #body };
+                let body = async move #body;
                 let body = #private::pin!(body);
             }
         } else {
-            quote_spanned!(site=> let body = #private::blocking::once(move || { #body });)
+            quote_spanned!(site=> let body = #private::blocking::once(move || #body);)
         }
     }
 
@@ -48,19 +48,33 @@ impl Expansion<'_> {
     pub(super) fn body_of_task(&self) -> (TokenStream, TokenStream) {
         let site = Span::mixed_site();
         let guard = self.guard();
-        let body = self.body_statements();
 
-        match self.args.bind {
-            Some(_) => (
-                quote_spanned!(site=> #guard),
-                quote_spanned!(site=> async move { let lock = &*#guard; #body }),
-            ),
-            None => (quote_spanned!(site=> _), quote_spanned!(site=> async move { #body })),
-        }
+        let has_guard = self.args.bind.is_some();
+        let parameter = if has_guard { guard.to_token_stream() } else { quote_spanned!(site=> _) };
+        let lock = has_guard.then(|| quote_spanned!(site=> let lock = &*#guard;));
+
+        let body = self.body_block(lock);
+        (parameter, quote_spanned!(site=> async move #body))
     }
 
-    /// Returns the user's body, preceded by statements that move the arguments into it.
-    fn body_statements(&self) -> TokenStream {
+    /// Prepares each argument `_` for the move into a task. See `Unnamed` in the runtime.
+    pub(super) fn unnamed_arguments(&self) -> TokenStream {
+        let private = self.private();
+
+        let prepare = |Binding { name, attrs, .. }: &Binding| {
+            let take = Ident::new("cache_lock_take", name.span());
+            quote_spanned! {Span::mixed_site()=>
+                #(#attrs)* let #name = &mut #private::unnamed(#name);
+                #(#attrs)* let #name = #name.#take();
+            }
+        };
+
+        let unnamed = self.function.bindings.iter().filter(|binding| binding.is_generated);
+        unnamed.flat_map(prepare).collect()
+    }
+
+    /// Returns a block that runs `first`, takes the arguments, and runs the user's body.
+    fn body_block(&self, first: Option<TokenStream>) -> TokenStream {
         let site = Span::mixed_site();
 
         // This captures the whole receiver, even if the body uses only a field or nothing.
@@ -68,19 +82,28 @@ impl Expansion<'_> {
             self.function.owned_receiver.map(|own| quote_spanned!(site=> let _ = &#own;));
         let moves = self.function.bindings.iter().map(|binding| self.move_into_body(binding));
         let bind = self.bind_guard();
-        let block = self.written_block();
+        let type_hint = (!self.function.body.is_empty()).then(|| self.type_hint());
+        let written = self.written_block();
 
-        quote_spanned! {site=>
-            #receiver
-            #(#moves)*
-            #bind
-            #block
-        }
+        // This block has our edition, so the temporaries of the tail end before the arguments.
+        let block = quote_spanned! {site=>
+            {
+                #first
+                #receiver
+                #(#moves)*
+                #bind
+                #type_hint
+                #written
+            }
+        };
+
+        // Rustc measures the coverage of a closure or an async block only with the user's braces.
+        braces(block, self.function.body_span())
     }
 
     fn move_into_body(&self, binding: &Binding) -> TokenStream {
         let site = Span::mixed_site();
-        let Binding { name, mutability, attrs } = binding;
+        let Binding { name, mutability, attrs, .. } = binding;
 
         // Clippy lints these statements as if the user had written them.
         let mut allow = quote_spanned!(site=> clippy::shadow_same);
@@ -107,21 +130,20 @@ impl Expansion<'_> {
 
     fn written_block(&self) -> TokenStream {
         let body = &self.function.body;
-        let type_hint = (!body.is_empty()).then(|| self.type_hint());
 
         // Items stay first, or clippy would report `items_after_statements`.
         let items = body.iter().take_while(|statement| matches!(statement, Stmt::Item(_))).count();
         let (items, statements) = body.split_at(items);
 
         // The block gets the span of the user's braces, so that rustc drops temporaries by the
-        // rules of the user's edition, and reports a missing value at these braces.
-        let block = quote_spanned!(Span::mixed_site()=> #(#items)* #type_hint #(#statements)*);
+        // rules of the user's edition, and reports a missing value at these braces. The `let`
+        // keeps `unused_braces` from firing on a one-line body.
+        let block = quote_spanned!(Span::mixed_site()=> #(#items)* let () = (); #(#statements)*);
         braces(block, self.function.body_span())
     }
 
     /// Returns a statement that never runs, but determines the type of `return` and `?` in the
-    /// body. As a second statement in the body's block, it also keeps `unused_braces` from firing
-    /// on a one-line body.
+    /// body. It stands outside of the user's block, whose items may shadow a name in the type.
     fn type_hint(&self) -> TokenStream {
         let returns = &self.function.returns;
         quote_spanned! {Span::mixed_site()=>

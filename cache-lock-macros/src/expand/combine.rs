@@ -16,7 +16,7 @@ impl Expansion<'_> {
         let Function { type_hint, arguments, returns, .. } = self.function;
 
         let request = self.request();
-        let manager = self.manager();
+        let unnamed = self.unnamed_arguments();
         let grouping = self.grouping();
 
         let function =
@@ -32,11 +32,11 @@ impl Expansion<'_> {
         quote_spanned! {site=>
             #type_hint
             #(#arguments)*
+            #unnamed
             #request
-            let manager = #manager;
             let grouping = #grouping;
             let call = #private::combine::#function::<#returns, #cache_lock::#kind, _, _, _>(
-                manager, key, options, grouping, #items,
+                __manager, key, options, grouping, #items,
                 move |#items, #pattern| #future,
             );
             match call.await {

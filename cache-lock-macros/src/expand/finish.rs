@@ -12,23 +12,26 @@ impl Expansion<'_> {
         let Function { type_hint, arguments, returns, .. } = self.function;
         let private = self.private();
         let guard = self.guard();
+        let unnamed = self.unnamed_arguments();
         let acquire = self.acquire();
         let (pattern, future) = self.body_of_task();
         let lost = self.lost();
 
+        // The call waits inside the block, so that what stays with the caller is not dropped early.
         quote_spanned! {Span::mixed_site()=>
             #type_hint
             let #guard;
-            let call = {
+            let outcome = {
                 #(#arguments)*
+                #unnamed
                 #acquire
                 #private::finish::finish_on_drop::<#returns, _, _, _>(
                     #guard,
                     move |#pattern| #future,
                     |value| #private::finish::returned(value).cache_lock_error(),
-                )
+                ).await
             };
-            match call.await {
+            match outcome {
                 #private::Ok(value) => value,
                 #private::Err(error) => #lost,
             }

@@ -45,9 +45,11 @@ impl Expansion<'_> {
     pub(super) fn trait_method(&self, name: &str, method: &str) -> TokenStream {
         let returns = &self.function.returns;
         let span = returns.span().resolved_at(Span::mixed_site());
-        let private = self.crate_path.private(span);
-        let name = Ident::new(name, span);
-        let method = Ident::new(method, span);
+
+        // An editor takes each name with that span for a definition of the return type.
+        let private = self.private();
+        let name = Ident::new(name, Span::mixed_site());
+        let method = Ident::new(method, Span::mixed_site());
 
         quote_spanned!(span=> <#returns as #private::#name>::#method)
     }

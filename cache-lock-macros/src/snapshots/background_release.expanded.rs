@@ -12,11 +12,8 @@ async fn count(page: u64) -> Result<u64, Error> {
                 .on_lost(::cache_lock::OnLost::Finish)
                 .background_release(true)
         };
-        guard = match ::cache_lock::private::acquire_unfenced(
-                ::cache_lock::private::manager(),
-                key,
-                options,
-            )
+        let __manager = ::cache_lock::private::manager();
+        guard = match ::cache_lock::private::acquire_unfenced(__manager, key, options)
             .await
         {
             ::cache_lock::private::Ok(guard) => guard,
@@ -28,10 +25,10 @@ async fn count(page: u64) -> Result<u64, Error> {
             }
         };
         let body = async move {
-            #[allow(clippy::shadow_same)]
-            let page = page;
-            let _ = &page;
             {
+                #[allow(clippy::shadow_same)]
+                let page = page;
+                let _ = &page;
                 #[allow(
                     unreachable_code,
                     clippy::diverging_sub_expression,
@@ -41,7 +38,10 @@ async fn count(page: u64) -> Result<u64, Error> {
                     let returned: Result<u64, Error> = loop {};
                     return returned;
                 }
-                Ok(views(page).await? + 1)
+                {
+                    let () = ();
+                    Ok(views(page).await? + 1)
+                }
             }
         };
         let body = ::cache_lock::private::pin!(body);

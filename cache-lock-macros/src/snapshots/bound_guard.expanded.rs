@@ -12,8 +12,9 @@ async fn sell(item_id: u64) -> Result<(), SaleError> {
                 .renew(false)
                 .on_lost(::cache_lock::OnLost::Finish)
         };
+        let __manager = ::cache_lock::private::manager();
         lock_cannot_leave_the_body_but_its_token_can = match ::cache_lock::private::acquire(
-                ::cache_lock::private::manager(),
+                __manager,
                 key,
                 options,
             )
@@ -29,11 +30,11 @@ async fn sell(item_id: u64) -> Result<(), SaleError> {
         };
         let lock = &lock_cannot_leave_the_body_but_its_token_can;
         let body = async move {
-            #[allow(clippy::shadow_same)]
-            let item_id = item_id;
-            let _ = &item_id;
-            let lock = lock;
             {
+                #[allow(clippy::shadow_same)]
+                let item_id = item_id;
+                let _ = &item_id;
+                let lock = lock;
                 #[allow(
                     unreachable_code,
                     clippy::diverging_sub_expression,
@@ -43,7 +44,10 @@ async fn sell(item_id: u64) -> Result<(), SaleError> {
                     let returned: Result<(), SaleError> = loop {};
                     return returned;
                 }
-                write(item_id, lock.token()).await
+                {
+                    let () = ();
+                    write(item_id, lock.token()).await
+                }
             }
         };
         let body = ::cache_lock::private::pin!(body);

@@ -45,8 +45,9 @@ impl Store for Postgres {
                     ::cache_lock::private::KeyBuilder::finish(&key)
                 };
                 let options = &const { ::cache_lock::LockOptions::new() };
+                let __manager = ::cache_lock::private::manager();
                 guard = match ::cache_lock::private::acquire_unfenced(
-                        ::cache_lock::private::manager(),
+                        __manager,
                         key,
                         options,
                     )
@@ -61,19 +62,19 @@ impl Store for Postgres {
                     }
                 };
                 let body = async move {
-                    #[allow(
-                        clippy::shadow_same,
-                        clippy::used_underscore_binding,
-                        clippy::no_effect_underscore_binding
-                    )]
-                    let __self = __self;
-                    let _ = &__self;
-                    #[allow(clippy::shadow_same)]
-                    let id = id;
-                    let _ = &id;
-                    #[allow(clippy::shadow_same)]
-                    let mut amount = amount;
                     {
+                        #[allow(
+                            clippy::shadow_same,
+                            clippy::used_underscore_binding,
+                            clippy::no_effect_underscore_binding
+                        )]
+                        let __self = __self;
+                        let _ = &__self;
+                        #[allow(clippy::shadow_same)]
+                        let id = id;
+                        let _ = &id;
+                        #[allow(clippy::shadow_same)]
+                        let mut amount = amount;
                         #[allow(
                             unreachable_code,
                             clippy::diverging_sub_expression,
@@ -83,11 +84,14 @@ impl Store for Postgres {
                             let returned: Result<(), Error> = loop {};
                             return returned;
                         }
-                        let __ret: Result<(), Error> = {
-                            amount += 1;
-                            __self.write(id, key, amount).await
-                        };
-                        #[allow(unreachable_code)] __ret
+                        {
+                            let () = ();
+                            let __ret: Result<(), Error> = {
+                                amount += 1;
+                                __self.write(id, key, amount).await
+                            };
+                            #[allow(unreachable_code)] __ret
+                        }
                     }
                 };
                 let body = ::cache_lock::private::pin!(body);

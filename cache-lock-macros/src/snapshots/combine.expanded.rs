@@ -10,7 +10,7 @@ async fn sell(
         ::cache_lock::private::KeyBuilder::finish(&key)
     };
     let options = &const { ::cache_lock::LockOptions::new() };
-    let manager = ::cache_lock::private::manager();
+    let __manager = ::cache_lock::private::manager();
     let grouping = ::cache_lock::private::combine::Grouping {
         most_items: ::cache_lock::private::combine::MOST_ITEMS,
         finishes: false,
@@ -23,22 +23,22 @@ async fn sell(
         _,
         _,
     >(
-        manager,
+        __manager,
         key,
         options,
         grouping,
         buyers,
         move |buyers, lock_cannot_leave_the_body_but_its_token_can| async move {
-            let lock = &*lock_cannot_leave_the_body_but_its_token_can;
-            #[allow(clippy::shadow_same)]
-            let db = db;
-            #[allow(clippy::shadow_same)]
-            let item = item;
-            let _ = &item;
-            #[allow(clippy::shadow_same)]
-            let buyers = buyers;
-            let lock = lock;
             {
+                let lock = &*lock_cannot_leave_the_body_but_its_token_can;
+                #[allow(clippy::shadow_same)]
+                let db = db;
+                #[allow(clippy::shadow_same)]
+                let item = item;
+                let _ = &item;
+                #[allow(clippy::shadow_same)]
+                let buyers = buyers;
+                let lock = lock;
                 #[allow(
                     unreachable_code,
                     clippy::diverging_sub_expression,
@@ -48,7 +48,10 @@ async fn sell(
                     let returned: Result<Vec<bool>, Error> = loop {};
                     return returned;
                 }
-                db.sell(lock.token(), &item, &buyers).await
+                {
+                    let () = ();
+                    db.sell(lock.token(), &item, &buyers).await
+                }
             }
         },
     );

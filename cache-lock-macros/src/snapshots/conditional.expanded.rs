@@ -10,13 +10,8 @@ async fn restock(item_id: u64, amount: u32) -> Result<(), SaleError> {
                 ::cache_lock::private::KeyBuilder::finish(&key)
             };
             let options = &const { ::cache_lock::LockOptions::new() };
-            match ::cache_lock::private::acquire(
-                    ::cache_lock::private::manager(),
-                    key,
-                    options,
-                )
-                .await
-            {
+            let __manager = ::cache_lock::private::manager();
+            match ::cache_lock::private::acquire(__manager, key, options).await {
                 ::cache_lock::private::Ok(guard) => ::cache_lock::private::Some(guard),
                 ::cache_lock::private::Err(error) => {
                     return <Result<
@@ -32,14 +27,14 @@ async fn restock(item_id: u64, amount: u32) -> Result<(), SaleError> {
             &lock_cannot_leave_the_body_but_its_token_can,
         );
         let body = async move {
-            #[allow(clippy::shadow_same)]
-            let item_id = item_id;
-            let _ = &item_id;
-            #[allow(clippy::shadow_same)]
-            let amount = amount;
-            let _ = &amount;
-            let lock = lock;
             {
+                #[allow(clippy::shadow_same)]
+                let item_id = item_id;
+                let _ = &item_id;
+                #[allow(clippy::shadow_same)]
+                let amount = amount;
+                let _ = &amount;
+                let lock = lock;
                 #[allow(
                     unreachable_code,
                     clippy::diverging_sub_expression,
@@ -49,7 +44,10 @@ async fn restock(item_id: u64, amount: u32) -> Result<(), SaleError> {
                     let returned: Result<(), SaleError> = loop {};
                     return returned;
                 }
-                write(item_id, amount, lock.map(LockGuard::token)).await
+                {
+                    let () = ();
+                    write(item_id, amount, lock.map(LockGuard::token)).await
+                }
             }
         };
         let body = ::cache_lock::private::pin!(body);

@@ -17,11 +17,8 @@ async fn check<T: Check>(id: &T) -> Result<(), Error> {
                 .timeout(WAIT)
                 .expire(::cache_lock::private::check_expire(Self::LEASE))
         };
-        guard = match ::cache_lock::private::acquire_unfenced(
-                ::cache_lock::private::manager(),
-                key,
-                options,
-            )
+        let __manager = ::cache_lock::private::manager();
+        guard = match ::cache_lock::private::acquire_unfenced(__manager, key, options)
             .await
         {
             ::cache_lock::private::Ok(guard) => guard,
@@ -33,10 +30,10 @@ async fn check<T: Check>(id: &T) -> Result<(), Error> {
             }
         };
         let body = async move {
-            #[allow(clippy::shadow_same)]
-            let id = id;
-            let _ = &id;
             {
+                #[allow(clippy::shadow_same)]
+                let id = id;
+                let _ = &id;
                 #[allow(
                     unreachable_code,
                     clippy::diverging_sub_expression,
@@ -46,7 +43,10 @@ async fn check<T: Check>(id: &T) -> Result<(), Error> {
                     let returned: Result<(), Error> = loop {};
                     return returned;
                 }
-                id.check().await
+                {
+                    let () = ();
+                    id.check().await
+                }
             }
         };
         let body = ::cache_lock::private::pin!(body);

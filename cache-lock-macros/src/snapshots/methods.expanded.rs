@@ -11,8 +11,9 @@ impl Shop {
                 ::cache_lock::private::KeyBuilder::finish(&key)
             };
             let options = &const { ::cache_lock::LockOptions::new() };
+            let __manager = ::cache_lock::private::cloned(&self.locks);
             guard = match ::cache_lock::private::acquire_unfenced(
-                    ::cache_lock::private::cloned(&self.locks),
+                    __manager,
                     key,
                     options,
                 )
@@ -27,12 +28,12 @@ impl Shop {
                 }
             };
             let body = async move {
-                #[allow(clippy::shadow_same)]
-                let item = item;
-                let _ = &item;
-                #[allow(clippy::shadow_same)]
-                let mut amount = amount;
                 {
+                    #[allow(clippy::shadow_same)]
+                    let item = item;
+                    let _ = &item;
+                    #[allow(clippy::shadow_same)]
+                    let mut amount = amount;
                     #[allow(
                         unreachable_code,
                         clippy::diverging_sub_expression,
@@ -42,8 +43,11 @@ impl Shop {
                         let returned: Result<u32, Error> = loop {};
                         return returned;
                     }
-                    amount -= self.stock.take(item, amount).await?;
-                    Ok(amount)
+                    {
+                        let () = ();
+                        amount -= self.stock.take(item, amount).await?;
+                        Ok(amount)
+                    }
                 }
             };
             let body = ::cache_lock::private::pin!(body);
@@ -70,8 +74,9 @@ impl Shop {
                 ::cache_lock::private::KeyBuilder::finish(&key)
             };
             let options = &const { ::cache_lock::LockOptions::new() };
+            let __manager = ::cache_lock::private::manager();
             guard = match ::cache_lock::private::acquire_unfenced(
-                    ::cache_lock::private::manager(),
+                    __manager,
                     key,
                     options,
                 )
@@ -86,14 +91,14 @@ impl Shop {
                 }
             };
             let body = async move {
-                let _ = &self;
-                #[allow(
-                    clippy::shadow_same,
-                    clippy::used_underscore_binding,
-                    clippy::no_effect_underscore_binding
-                )]
-                let _reason = _reason;
                 {
+                    let _ = &self;
+                    #[allow(
+                        clippy::shadow_same,
+                        clippy::used_underscore_binding,
+                        clippy::no_effect_underscore_binding
+                    )]
+                    let _reason = _reason;
                     #[allow(
                         unreachable_code,
                         clippy::diverging_sub_expression,
@@ -103,7 +108,10 @@ impl Shop {
                         let returned: Result<(), Error> = loop {};
                         return returned;
                     }
-                    self.stock.clear().await
+                    {
+                        let () = ();
+                        self.stock.clear().await
+                    }
                 }
             };
             let body = ::cache_lock::private::pin!(body);

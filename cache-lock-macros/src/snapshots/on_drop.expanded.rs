@@ -1,6 +1,6 @@
 async fn pay(id: u64) -> Result<i64, Error> {
     let lock_cannot_leave_the_body_but_its_token_can;
-    let call = {
+    let outcome = {
         let key = {
             let mut key = ::cache_lock::private::KeyBuilder::new("order");
             ::cache_lock::private::KeyBuilder::text(&mut key, ":");
@@ -8,8 +8,9 @@ async fn pay(id: u64) -> Result<i64, Error> {
             ::cache_lock::private::KeyBuilder::finish(&key)
         };
         let options = &const { ::cache_lock::LockOptions::new() };
+        let __manager = ::cache_lock::private::manager();
         lock_cannot_leave_the_body_but_its_token_can = match ::cache_lock::private::acquire(
-                ::cache_lock::private::manager(),
+                __manager,
                 key,
                 options,
             )
@@ -29,30 +30,34 @@ async fn pay(id: u64) -> Result<i64, Error> {
             _,
             _,
         >(
-            lock_cannot_leave_the_body_but_its_token_can,
-            move |lock_cannot_leave_the_body_but_its_token_can| async move {
-                let lock = &*lock_cannot_leave_the_body_but_its_token_can;
-                #[allow(clippy::shadow_same)]
-                let id = id;
-                let _ = &id;
-                let lock = lock;
-                {
-                    #[allow(
-                        unreachable_code,
-                        clippy::diverging_sub_expression,
-                        clippy::empty_loop
-                    )]
-                    if false {
-                        let returned: Result<i64, Error> = loop {};
-                        return returned;
+                lock_cannot_leave_the_body_but_its_token_can,
+                move |lock_cannot_leave_the_body_but_its_token_can| async move {
+                    {
+                        let lock = &*lock_cannot_leave_the_body_but_its_token_can;
+                        #[allow(clippy::shadow_same)]
+                        let id = id;
+                        let _ = &id;
+                        let lock = lock;
+                        #[allow(
+                            unreachable_code,
+                            clippy::diverging_sub_expression,
+                            clippy::empty_loop
+                        )]
+                        if false {
+                            let returned: Result<i64, Error> = loop {};
+                            return returned;
+                        }
+                        {
+                            let () = ();
+                            charge(id, lock.token()).await
+                        }
                     }
-                    charge(id, lock.token()).await
-                }
-            },
-            |value| ::cache_lock::private::finish::returned(value).cache_lock_error(),
-        )
+                },
+                |value| ::cache_lock::private::finish::returned(value).cache_lock_error(),
+            )
+            .await
     };
-    match call.await {
+    match outcome {
         ::cache_lock::private::Ok(value) => value,
         ::cache_lock::private::Err(error) => {
             <Result<i64, Error> as ::cache_lock::private::ReportLockError>::report(error)

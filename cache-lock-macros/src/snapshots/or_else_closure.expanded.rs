@@ -11,11 +11,8 @@ async fn pay(account: u64, amount: Money) -> Result<Receipt, PayError> {
             ::cache_lock::LockOptions::new()
                 .max_hold(::cache_lock::private::millis(60000))
         };
-        guard = match ::cache_lock::private::acquire_unfenced(
-                ::cache_lock::private::manager(),
-                key,
-                options,
-            )
+        let __manager = ::cache_lock::private::manager();
+        guard = match ::cache_lock::private::acquire_unfenced(__manager, key, options)
             .await
         {
             ::cache_lock::private::Ok(guard) => guard,
@@ -27,12 +24,12 @@ async fn pay(account: u64, amount: Money) -> Result<Receipt, PayError> {
             }
         };
         let body = async move {
-            #[allow(clippy::shadow_same)]
-            let account = account;
-            let _ = &account;
-            #[allow(clippy::shadow_same)]
-            let amount = amount;
             {
+                #[allow(clippy::shadow_same)]
+                let account = account;
+                let _ = &account;
+                #[allow(clippy::shadow_same)]
+                let amount = amount;
                 #[allow(
                     unreachable_code,
                     clippy::diverging_sub_expression,
@@ -42,7 +39,10 @@ async fn pay(account: u64, amount: Money) -> Result<Receipt, PayError> {
                     let returned: Result<Receipt, PayError> = loop {};
                     return returned;
                 }
-                bank::pay(account, amount).await
+                {
+                    let () = ();
+                    bank::pay(account, amount).await
+                }
             }
         };
         let body = ::cache_lock::private::pin!(body);

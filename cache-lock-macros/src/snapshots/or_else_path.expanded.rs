@@ -6,11 +6,8 @@ async fn nightly() {
             ::cache_lock::private::KeyBuilder::finish(&key)
         };
         let options = &const { ::cache_lock::LockOptions::new() };
-        guard = match ::cache_lock::private::acquire_unfenced(
-                ::cache_lock::private::manager(),
-                key,
-                options,
-            )
+        let __manager = ::cache_lock::private::manager();
+        guard = match ::cache_lock::private::acquire_unfenced(__manager, key, options)
             .await
         {
             ::cache_lock::private::Ok(guard) => guard,
@@ -27,7 +24,10 @@ async fn nightly() {
                     let returned: () = loop {};
                     return returned;
                 }
-                tidy_up().await;
+                {
+                    let () = ();
+                    tidy_up().await;
+                }
             }
         };
         let body = ::cache_lock::private::pin!(body);

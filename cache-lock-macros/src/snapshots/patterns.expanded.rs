@@ -9,8 +9,6 @@ async fn cancel(
     let outcome = {
         let arg1 = arg1;
         let Query(Filter { r#type, .. }) = arg1;
-        let arg2 = arg2;
-        let _ = arg2;
         let key = {
             let mut key = ::cache_lock::private::KeyBuilder::new("order");
             ::cache_lock::private::KeyBuilder::text(&mut key, ":");
@@ -20,11 +18,8 @@ async fn cancel(
             ::cache_lock::private::KeyBuilder::finish(&key)
         };
         let options = &const { ::cache_lock::LockOptions::new() };
-        guard = match ::cache_lock::private::acquire_unfenced(
-                ::cache_lock::private::manager(),
-                key,
-                options,
-            )
+        let __manager = ::cache_lock::private::manager();
+        guard = match ::cache_lock::private::acquire_unfenced(__manager, key, options)
             .await
         {
             ::cache_lock::private::Ok(guard) => guard,
@@ -36,18 +31,20 @@ async fn cancel(
             }
         };
         let body = async move {
-            #[allow(clippy::shadow_same)]
-            let id = id;
-            let _ = &id;
-            #[allow(clippy::shadow_same)]
-            let mut attempts = attempts;
-            #[allow(clippy::shadow_same)]
-            let r#type = r#type;
-            let _ = &r#type;
-            #[cfg(feature = "audit")]
-            #[allow(clippy::shadow_same)]
-            let audit = audit;
             {
+                #[allow(clippy::shadow_same)]
+                let id = id;
+                let _ = &id;
+                #[allow(clippy::shadow_same)]
+                let mut attempts = attempts;
+                #[allow(clippy::shadow_same)]
+                let r#type = r#type;
+                let _ = &r#type;
+                #[allow(clippy::shadow_same)]
+                let arg2 = arg2;
+                #[cfg(feature = "audit")]
+                #[allow(clippy::shadow_same)]
+                let audit = audit;
                 #[allow(
                     unreachable_code,
                     clippy::diverging_sub_expression,
@@ -57,8 +54,11 @@ async fn cancel(
                     let returned: Result<_, AppError> = loop {};
                     return returned;
                 }
-                attempts += 1;
-                orders::cancel(id, attempts).await
+                {
+                    let () = ();
+                    attempts += 1;
+                    orders::cancel(id, attempts).await
+                }
             }
         };
         let body = ::cache_lock::private::pin!(body);

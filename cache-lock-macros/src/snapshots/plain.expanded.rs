@@ -19,11 +19,8 @@ pub async fn reserve(
                 .timeout(::cache_lock::private::millis(2000))
                 .expire(::cache_lock::private::millis(10000))
         };
-        guard = match ::cache_lock::private::acquire_unfenced(
-                ::cache_lock::private::manager(),
-                key,
-                options,
-            )
+        let __manager = ::cache_lock::private::manager();
+        guard = match ::cache_lock::private::acquire_unfenced(__manager, key, options)
             .await
         {
             ::cache_lock::private::Ok(guard) => guard,
@@ -35,15 +32,15 @@ pub async fn reserve(
             }
         };
         let body = async move {
-            #[allow(clippy::shadow_same)]
-            let db = db;
-            #[allow(clippy::shadow_same)]
-            let room_id = room_id;
-            let _ = &room_id;
-            #[allow(clippy::shadow_same)]
-            let student = student;
-            let _ = &student;
             {
+                #[allow(clippy::shadow_same)]
+                let db = db;
+                #[allow(clippy::shadow_same)]
+                let room_id = room_id;
+                let _ = &room_id;
+                #[allow(clippy::shadow_same)]
+                let student = student;
+                let _ = &student;
                 #[allow(
                     unreachable_code,
                     clippy::diverging_sub_expression,
@@ -53,11 +50,14 @@ pub async fn reserve(
                     let returned: Result<Receipt, ReserveError> = loop {};
                     return returned;
                 }
-                let room = db.room(room_id).await?;
-                if room.is_full() {
-                    return Err(ReserveError::Full);
+                {
+                    let () = ();
+                    let room = db.room(room_id).await?;
+                    if room.is_full() {
+                        return Err(ReserveError::Full);
+                    }
+                    db.put(room, student).await
                 }
-                db.put(room, student).await
             }
         };
         let body = ::cache_lock::private::pin!(body);

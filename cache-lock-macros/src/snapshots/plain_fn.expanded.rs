@@ -10,8 +10,9 @@ fn append(path: &str, line: String) -> Result<(), Error> {
         let options = &const {
             ::cache_lock::LockOptions::new().on_lost(::cache_lock::OnLost::Finish)
         };
+        let __manager = ::cache_lock::private::manager();
         guard = match ::cache_lock::private::blocking::acquire_unfenced(
-            ::cache_lock::private::manager(),
+            __manager,
             key,
             options,
         ) {
@@ -24,12 +25,12 @@ fn append(path: &str, line: String) -> Result<(), Error> {
             }
         };
         let body = ::cache_lock::private::blocking::once(move || {
-            #[allow(clippy::shadow_same)]
-            let path = path;
-            let _ = &path;
-            #[allow(clippy::shadow_same)]
-            let line = line;
             {
+                #[allow(clippy::shadow_same)]
+                let path = path;
+                let _ = &path;
+                #[allow(clippy::shadow_same)]
+                let line = line;
                 #[allow(
                     unreachable_code,
                     clippy::diverging_sub_expression,
@@ -39,8 +40,11 @@ fn append(path: &str, line: String) -> Result<(), Error> {
                     let returned: Result<(), Error> = loop {};
                     return returned;
                 }
-                File::options().append(true).open(path)?.write_all(line.as_bytes())?;
-                Ok(())
+                {
+                    let () = ();
+                    File::options().append(true).open(path)?.write_all(line.as_bytes())?;
+                    Ok(())
+                }
             }
         });
         ::cache_lock::private::blocking::hold_to_end(&guard, body)
@@ -62,11 +66,8 @@ fn sell(item_id: u64, amount: u32) -> Result<(), SaleError> {
             let options = &const {
                 ::cache_lock::LockOptions::new().on_lost(::cache_lock::OnLost::Finish)
             };
-            match ::cache_lock::private::blocking::acquire(
-                ::cache_lock::private::manager(),
-                key,
-                options,
-            ) {
+            let __manager = ::cache_lock::private::manager();
+            match ::cache_lock::private::blocking::acquire(__manager, key, options) {
                 ::cache_lock::private::Ok(guard) => ::cache_lock::private::Some(guard),
                 ::cache_lock::private::Err(error) => {
                     return <Result<
@@ -82,14 +83,14 @@ fn sell(item_id: u64, amount: u32) -> Result<(), SaleError> {
             &lock_cannot_leave_the_body_but_its_token_can,
         );
         let body = ::cache_lock::private::blocking::once(move || {
-            #[allow(clippy::shadow_same)]
-            let item_id = item_id;
-            let _ = &item_id;
-            #[allow(clippy::shadow_same)]
-            let amount = amount;
-            let _ = &amount;
-            let lock = lock;
             {
+                #[allow(clippy::shadow_same)]
+                let item_id = item_id;
+                let _ = &item_id;
+                #[allow(clippy::shadow_same)]
+                let amount = amount;
+                let _ = &amount;
+                let lock = lock;
                 #[allow(
                     unreachable_code,
                     clippy::diverging_sub_expression,
@@ -99,7 +100,10 @@ fn sell(item_id: u64, amount: u32) -> Result<(), SaleError> {
                     let returned: Result<(), SaleError> = loop {};
                     return returned;
                 }
-                write(item_id, amount, lock.map(|lock| lock.token()))
+                {
+                    let () = ();
+                    write(item_id, amount, lock.map(|lock| lock.token()))
+                }
             }
         });
         match &lock_cannot_leave_the_body_but_its_token_can {

@@ -12,11 +12,8 @@ async fn handle(id: u64) -> Result<(), Error> {
                 .expire(::cache_lock::private::millis(10000))
                 .retain(::cache_lock::private::millis(50))
         };
-        guard = match ::cache_lock::private::acquire_unfenced(
-                ::cache_lock::private::manager(),
-                key,
-                options,
-            )
+        let __manager = ::cache_lock::private::manager();
+        guard = match ::cache_lock::private::acquire_unfenced(__manager, key, options)
             .await
         {
             ::cache_lock::private::Ok(guard) => guard,
@@ -28,10 +25,10 @@ async fn handle(id: u64) -> Result<(), Error> {
             }
         };
         let body = async move {
-            #[allow(clippy::shadow_same)]
-            let id = id;
-            let _ = &id;
             {
+                #[allow(clippy::shadow_same)]
+                let id = id;
+                let _ = &id;
                 #[allow(
                     unreachable_code,
                     clippy::diverging_sub_expression,
@@ -41,7 +38,10 @@ async fn handle(id: u64) -> Result<(), Error> {
                     let returned: Result<(), Error> = loop {};
                     return returned;
                 }
-                update(id).await
+                {
+                    let () = ();
+                    update(id).await
+                }
             }
         };
         let body = ::cache_lock::private::pin!(body);

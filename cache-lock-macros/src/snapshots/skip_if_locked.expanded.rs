@@ -12,11 +12,8 @@ async fn refresh(day: Date, shop: &Shop) -> Result<Option<Report>, Error> {
         let options = &const {
             ::cache_lock::LockOptions::new().timeout(::cache_lock::private::millis(0))
         };
-        guard = match ::cache_lock::private::acquire_unfenced(
-                ::cache_lock::private::manager(),
-                key,
-                options,
-            )
+        let __manager = ::cache_lock::private::manager();
+        guard = match ::cache_lock::private::acquire_unfenced(__manager, key, options)
             .await
         {
             ::cache_lock::private::Ok(guard) => guard,
@@ -36,13 +33,13 @@ async fn refresh(day: Date, shop: &Shop) -> Result<Option<Report>, Error> {
             }
         };
         let body = async move {
-            #[allow(clippy::shadow_same)]
-            let day = day;
-            let _ = &day;
-            #[allow(clippy::shadow_same)]
-            let shop = shop;
-            let _ = &shop;
             {
+                #[allow(clippy::shadow_same)]
+                let day = day;
+                let _ = &day;
+                #[allow(clippy::shadow_same)]
+                let shop = shop;
+                let _ = &shop;
                 #[allow(
                     unreachable_code,
                     clippy::diverging_sub_expression,
@@ -52,7 +49,10 @@ async fn refresh(day: Date, shop: &Shop) -> Result<Option<Report>, Error> {
                     let returned: Result<Option<Report>, Error> = loop {};
                     return returned;
                 }
-                Ok(Some(build(day, shop).await?))
+                {
+                    let () = ();
+                    Ok(Some(build(day, shop).await?))
+                }
             }
         };
         let body = ::cache_lock::private::pin!(body);

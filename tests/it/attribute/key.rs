@@ -66,3 +66,15 @@ async fn of_template_equals_that_of_parts() {
         assert_eq!(key, LockKey::new("p").part(a).part(1_u8));
     }
 }
+
+const ACCOUNTS: &str = "{bank}:account";
+
+#[cache_lock(prefix = ACCOUNTS, keys = [7], with = locks)]
+async fn tagged_set(locks: &LockManager) -> Result<bool, LockError> {
+    Ok(is_held(locks, "{bank}:account:7").await)
+}
+
+#[tokio::test]
+async fn constant_prefix_gives_a_set_its_hash_tag() {
+    assert!(tagged_set(&LockManager::in_memory()).await.expect("free"));
+}

@@ -1,0 +1,143 @@
+//! Mistakes in the expressions of `exact_key` and `keys`.
+
+use proc_macro2::{Ident, TokenStream, TokenTree};
+use quote::ToTokens as _;
+use syn::{Expr, ExprLit, Lit, LitStr, ext::IdentExt as _};
+
+use crate::{
+    args::Args,
+    errors::Errors,
+    function::Function,
+    key::{self, unspaced},
+    types::{self, id_rank},
+};
+
+/// `exact_key = "job:{id}"` is a valid key with a hash tag, but the same for every `id`.
+pub(super) fn check_exact_key(key: &Expr, function: &Function, errors: &mut Errors) {
+    let is_parameter = |name: &str| name == "self" || function.parameter(name).is_some();
+
+    for literal in unformatted_strings(key.to_token_stream()) {
+        let text = literal.value();
+        let quoted = literal.token();
+        let has_parameter = key::names_in_braces(&text).any(is_parameter);
+
+        if has_parameter && matches!(key, Expr::Lit(_)) {
+            errors.on(key, format!("`exact_key` is not a template; write `exact_key = format!({quoted})`, or use a `const` if the braces are a Redis hash tag"));
+        } else if has_parameter || key::names_in_braces(&text).any(key::is_constant_name) {
+            errors.warn(literal.span(), format!("this text is not a template, so the lock's key has the braces as they are; write `format!({quoted})`, or move the text into a `const` if the braces are a Redis hash tag"));
+        }
+    }
+}
+
+pub(super) fn check_keys(keys: &Expr, args: &Args, function: &Function, errors: &mut Errors) {
+    if args.has_key() || !function.lock_keys.is_empty() {
+        errors.on(
+            keys,
+            "`keys` acquires one lock for each value, but `key` names a single lock; remove one of the two",
+        );
+    } else if !function.is_async {
+        errors.on(keys, "`keys` needs an `async fn`; make this function `async`");
+    }
+
+    check_collection(keys, function, errors);
+    check_map(keys, function, errors);
+
+    for literal in unformatted_strings(keys.to_token_stream()) {
+        if key::names_in_braces(&literal.value()).any(|name| !name.is_empty()) {
+            let quoted = literal.token();
+            errors.warn(literal.span(), format!("this text is not a template, so every call locks the same key; write `format!({quoted})`. Braces in `keys` are escaped, so a Redis hash tag belongs in a constant prefix, such as `const ACCOUNTS: &str = \"{{bank}}:account\";`"));
+        }
+    }
+}
+
+fn check_collection(keys: &Expr, function: &Function, errors: &mut Errors) {
+    match keys {
+        Expr::Path(path) => {
+            let name = path.path.get_ident().map(|name| name.unraw().to_string());
+            if let Some(name) = name
+                && function.type_of(&name).is_some_and(|ty| id_rank(ty).is_some())
+            {
+                errors.on(
+                    keys,
+                    format!("`keys` takes several values, but `{name}` is a single value; write `key = \"{{{name}}}\"`"),
+                );
+            }
+        }
+        Expr::Tuple(tuple) => {
+            let values = unspaced(tuple.elems.to_token_stream()).replace(',', ", ");
+            errors
+                .on(keys, format!("`keys` takes an array, not a tuple; write `keys = [{values}]`"));
+        }
+        Expr::Array(array) => {
+            for value in &array.elems {
+                check_template(value, errors);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Reports a value that is written as a template.
+fn check_template(value: &Expr, errors: &mut Errors) {
+    if let Expr::Lit(ExprLit { lit: Lit::Str(text), .. }) = value
+        && let Some(name) = text.value().strip_prefix('{').and_then(|rest| rest.strip_suffix('}'))
+    {
+        errors.on(value, format!("`keys` takes values, not templates; write `{name}`"));
+    }
+}
+
+/// Warns about a map, whose entries are valid key parts.
+fn check_map(keys: &Expr, function: &Function, errors: &mut Errors) {
+    if let Some(name) = iterated_name(keys)
+        && function.likely_type_of(name).is_some_and(types::is_map)
+    {
+        errors.warn(
+            name.span(),
+            format!("`{name}` is a map, so each value would be a part of its lock's key, and calls with different values would not exclude each other; write `keys = {name}.keys()`"),
+        );
+    }
+}
+
+/// Returns the variable whose own elements the expression yields.
+fn iterated_name(keys: &Expr) -> Option<&Ident> {
+    match keys {
+        Expr::Path(path) => path.path.get_ident(),
+        Expr::Group(group) => iterated_name(&group.expr),
+        Expr::Paren(paren) => iterated_name(&paren.expr),
+        Expr::Reference(reference) => iterated_name(&reference.expr),
+        Expr::Unary(dereference) => iterated_name(&dereference.expr),
+        Expr::MethodCall(call) if SAME_ELEMENTS.iter().any(|name| call.method == name) => {
+            iterated_name(&call.receiver)
+        }
+        _ => None,
+    }
+}
+
+const SAME_ELEMENTS: [&str; 5] = ["as_ref", "clone", "filter", "into_iter", "iter"];
+
+/// Returns the string literals whose braces reach the key as they are.
+fn unformatted_strings(tokens: TokenStream) -> Vec<LitStr> {
+    let tokens = Vec::from_iter(tokens);
+    let is_replace = |token: &_| matches!(token, TokenTree::Ident(name) if name == "replace");
+    if tokens.iter().any(is_replace) {
+        return Vec::new();
+    }
+
+    let mut strings = Vec::new();
+    for (index, token) in tokens.iter().enumerate() {
+        match token {
+            TokenTree::Literal(literal) => strings.extend(syn::parse2(literal.to_token_stream())),
+            TokenTree::Group(group) if !may_format(&tokens[..index]) => {
+                strings.extend(unformatted_strings(group.stream()));
+            }
+            _ => {}
+        }
+    }
+    strings
+}
+
+/// Whether the tokens end in the name of a macro that may take a format string.
+fn may_format(before: &[TokenTree]) -> bool {
+    let [.., TokenTree::Ident(name), TokenTree::Punct(bang)] = before else { return false };
+    bang.as_char() == '!' && name != "vec" && name != "concat"
+}

@@ -1,0 +1,117 @@
+//! Guesses about a type from its spelling, since a macro cannot resolve names.
+
+use syn::{
+    GenericArgument, Generics, Lifetime, Pat, PathArguments, PathSegment, Type,
+    visit::{self, Visit},
+};
+
+/// A piece of a pattern, and its type.
+pub(crate) struct Part<'a> {
+    pub(crate) pat: &'a Pat,
+    pub(crate) ty: &'a Type,
+}
+
+/// Splits a pattern along its type, through tuples and wrappers such as `Path(id): Path<u64>`.
+pub(crate) fn parts<'a>(pat: &'a Pat, ty: &'a Type) -> Vec<Part<'a>> {
+    match (pat, ty) {
+        (_, Type::Group(group)) => parts(pat, &group.elem),
+        (Pat::Tuple(pats), Type::Tuple(types)) if pats.elems.len() == types.elems.len() => {
+            pats.elems.iter().zip(&types.elems).flat_map(|(pat, ty)| parts(pat, ty)).collect()
+        }
+        (Pat::TupleStruct(wrapper), _) if wrapper.elems.len() == 1 => {
+            parts(&wrapper.elems[0], first_argument(ty).unwrap_or(ty))
+        }
+        _ => vec![Part { pat, ty }],
+    }
+}
+
+/// Ranks how likely a type is to be an ID, judging by its name. A lower rank is more likely.
+pub(crate) fn id_rank(ty: &Type) -> Option<usize> {
+    match ty {
+        Type::Reference(reference) => id_rank(&reference.elem),
+        Type::Path(path) => {
+            let name = path.path.segments.last()?.ident.to_string();
+            let is_among = |names: &&[&str]| names.contains(&&*name);
+            if name.ends_with("Id") { Some(0) } else { Some(1 + IDS.iter().position(is_among)?) }
+        }
+        _ => None,
+    }
+}
+
+const IDS: [&[&str]; 3] = [
+    &["Uuid"],
+    &["str", "String"],
+    &["u8", "u16", "u32", "u64", "u128", "usize", "i8", "i16", "i32", "i64", "i128", "isize"],
+];
+
+/// Whether dropping the value has no effect that a body could rely on.
+pub(crate) fn is_plain_data(ty: &Type) -> bool {
+    matches!(ty, Type::Reference(_))
+        || id_rank(ty).is_some()
+        || is_one_of(ty, &["bool", "char", "f32", "f64", "PhantomData"])
+}
+
+/// Recognises `HashMap`, `BTreeMap`, `IndexMap` and the like, also behind a pointer.
+pub(crate) fn is_map(ty: &Type) -> bool {
+    match ty {
+        Type::Reference(reference) => is_map(&reference.elem),
+        _ if is_one_of(ty, &["Arc", "Box", "Json", "Rc"]) => first_argument(ty).is_some_and(is_map),
+        _ => last_segment(ty).is_some_and(|last| last.ident.to_string().ends_with("Map")),
+    }
+}
+
+/// Whether the type may not be `'static`. The generics of the `impl` are not visible, so `Self` and
+/// any single letter count as type parameters.
+pub(crate) fn may_borrow(ty: &Type, generics: &Generics) -> bool {
+    let mut search = BorrowSearch { generics, is_found: false };
+    search.visit_type(ty);
+    search.is_found
+}
+
+struct BorrowSearch<'a> {
+    generics: &'a Generics,
+    is_found: bool,
+}
+
+impl Visit<'_> for BorrowSearch<'_> {
+    fn visit_lifetime(&mut self, lifetime: &Lifetime) {
+        self.is_found |= lifetime.ident != "static";
+    }
+
+    fn visit_type(&mut self, ty: &Type) {
+        self.is_found |= match ty {
+            Type::ImplTrait(_) | Type::Macro(_) => true,
+            Type::Reference(reference) => reference.lifetime.is_none(),
+            _ => false,
+        };
+        visit::visit_type(self, ty);
+    }
+
+    fn visit_path_segment(&mut self, segment: &PathSegment) {
+        let name = &segment.ident;
+        self.is_found |= name == "Self"
+            || name.to_string().len() == 1
+            || self.generics.type_params().any(|param| param.ident == *name);
+        visit::visit_path_segment(self, segment);
+    }
+}
+
+fn is_one_of(ty: &Type, names: &[&str]) -> bool {
+    last_segment(ty).is_some_and(|last| names.iter().any(|name| last.ident == name))
+}
+
+fn first_argument(ty: &Type) -> Option<&Type> {
+    let PathArguments::AngleBracketed(arguments) = &last_segment(ty)?.arguments else {
+        return None;
+    };
+
+    match arguments.args.first()? {
+        GenericArgument::Type(argument) => Some(argument),
+        _ => None,
+    }
+}
+
+fn last_segment(ty: &Type) -> Option<&PathSegment> {
+    let Type::Path(path) = ty else { return None };
+    path.path.segments.last()
+}

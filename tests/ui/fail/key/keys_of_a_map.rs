@@ -1,0 +1,31 @@
+#![deny(deprecated)]
+#![allow(unused)]
+use std::collections::{BTreeMap, HashMap};
+
+use cache_lock::{LockError, cache_lock};
+
+struct Json<T>(T);
+
+#[cache_lock(prefix = "item", keys = &basket)]
+async fn borrowed(basket: HashMap<u64, u32>) -> Result<(), LockError> {
+    Ok(())
+}
+
+#[cache_lock(prefix = "item", keys = basket.iter())]
+async fn extracted(Json(basket): Json<BTreeMap<u64, u32>>) -> Result<(), LockError> {
+    Ok(())
+}
+
+// The rest have no warning.
+
+#[cache_lock(prefix = "item", keys = basket.keys())]
+async fn items(basket: &HashMap<u64, u32>) -> Result<(), LockError> {
+    Ok(())
+}
+
+#[cache_lock(prefix = "seat", keys = &seats)]
+async fn pairs(seats: Vec<(u64, u32)>) -> Result<(), LockError> {
+    Ok(())
+}
+
+fn main() {}

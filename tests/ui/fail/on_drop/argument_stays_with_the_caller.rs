@@ -1,0 +1,45 @@
+#![deny(deprecated)]
+#![allow(unused)]
+use std::rc::Rc;
+
+use cache_lock::{LockError, cache_lock};
+use tokio::sync::{OwnedSemaphorePermit, SemaphorePermit};
+
+struct Job {
+    id: u64,
+    permit: OwnedSemaphorePermit,
+}
+
+#[cache_lock(prefix = "job", key = "", on_drop = "finish")]
+async fn rest(Job { id, .. }: Job) -> Result<(), LockError> {
+    Ok(())
+}
+
+#[cache_lock(prefix = "job", key = "", on_drop = "finish")]
+async fn part((id, _): (u64, OwnedSemaphorePermit)) -> Result<(), LockError> {
+    Ok(())
+}
+
+#[cache_lock(prefix = "job", key = "", on_drop = "finish")]
+async fn borrowed(_: SemaphorePermit<'_>) -> Result<(), LockError> {
+    Ok(())
+}
+
+#[cache_lock(prefix = "job", key = "", on_drop = "finish")]
+async fn not_send(_: Rc<Job>) -> Result<(), LockError> {
+    Ok(())
+}
+
+// The rest have no warning.
+
+#[cache_lock(prefix = "job", key = "", on_drop = "finish")]
+async fn moved(_: OwnedSemaphorePermit, _: SemaphorePermit<'static>) -> Result<(), LockError> {
+    Ok(())
+}
+
+#[cache_lock(prefix = "job", key = "", on_drop = "finish")]
+async fn plain_data((id, _): (u64, String)) -> Result<(), LockError> {
+    Ok(())
+}
+
+fn main() {}
