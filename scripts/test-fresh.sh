@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests with the latest dependencies, which a new project gets and our Cargo.lock hides. The tests
+# Tests with the latest dependencies, which a new project gets and our Cargo.lock hides. Most tests
 # share one project, target/fresh/sale, since the MongoDB driver takes minutes to build.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -50,3 +50,27 @@ cargo test --quiet --test fenced
 
 echo "a Redis client beside the feature tls"
 cargo test --quiet --test tls --features tls
+
+# The attribute recognises the code that async-trait generates. The workspace runs these cases in
+# edition 2024.
+echo "each body in each form of function"
+rm -rf ../shapes
+mkdir ../shapes
+cd ../shapes
+cat >Cargo.toml <<MANIFEST
+[workspace]
+
+[package]
+name = "shapes"
+edition = "2021"
+build = "$root/tests/ui/shapes/build/main.rs"
+
+[lib]
+path = "$root/tests/ui/shapes/src/lib.rs"
+
+[dependencies]
+cache-lock = { path = "$root", default-features = false }
+MANIFEST
+cargo add --quiet async-recursion async-trait tokio tracing --features tokio/rt
+cargo tree --quiet --depth 1 --edges normal
+cargo test --quiet --lib

@@ -32,7 +32,7 @@ benchmark=benches/comparison/suite/Cargo.toml
 # differ, and cargo would build them again.
 packages=(--workspace)
 if ! $all; then
-    packages=(cache-lock cache-lock-{cli,macros,runtime} pass-{2021,2024} {database,fork,ui}-tests seckill)
+    packages=(cache-lock cache-lock-{cli,macros,runtime} pass-{2021,2024} {database,fork,shape,ui}-tests seckill)
     packages=("${packages[@]/#/--package=}")
 fi
 
