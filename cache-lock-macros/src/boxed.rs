@@ -42,11 +42,8 @@ pub(crate) fn take(function: &mut ItemFn, args: &Args, errors: &mut Errors) -> O
         return None;
     }
 
-    let Some((block, output)) = async_block(&mut function.block).zip(output(&function.sig.output))
-    else {
-        unlocked::check_returned_future(&function.block, errors);
-        return None;
-    };
+    let block = async_block(&mut function.block)?;
+    let output = output(&function.sig.output)?;
 
     let mut body = std::mem::take(&mut block.block.stmts);
     unlocked::check_work_before_box(&function.block, errors);

@@ -74,7 +74,7 @@ impl Function {
         };
 
         match boxed {
-            Some(boxed) => function.take_boxed(boxed),
+            Some(boxed) => function.take_boxed(boxed, args, errors),
             None => function.take_written(args, errors),
         }
         Some(function)
@@ -142,7 +142,13 @@ impl Function {
     }
 
     /// Takes the arguments from the statements that async_trait has inserted before the body.
-    fn take_boxed(&mut self, boxed: Boxed) {
+    fn take_boxed(&mut self, boxed: Boxed, args: &Args, errors: &mut Errors) {
+        for (input, _) in self.inputs.iter().filter(|_| args.has_task()) {
+            if let FnArg::Typed(typed) = input {
+                check_left_behind(&typed.pat, &typed.ty, errors);
+            }
+        }
+
         self.type_hint = boxed.type_hint;
         self.body = boxed.body;
 
@@ -243,7 +249,7 @@ fn check_left_behind(pat: &Pat, ty: &Type, errors: &mut Errors) {
     if let Some(part) = types::parts(pat, ty).into_iter().find(may_guard) {
         errors.warn(
             part.pat.span(),
-            "what this pattern skips stays with the caller, so it may be dropped while the body still runs in its task; give the whole parameter a name, and take it apart in the body",
+            "what this pattern skips does not move into the body's task, so it may be dropped before the body ends; give the whole parameter a name, and use it in the body",
         );
     }
 }

@@ -1,7 +1,7 @@
 //! Guesses about a type from its spelling, since a macro cannot resolve names.
 
 use syn::{
-    GenericArgument, Generics, Lifetime, Pat, PathArguments, PathSegment, Type,
+    GenericArgument, Generics, Lifetime, Pat, PathArguments, PathSegment, Type, TypeInfer,
     visit::{self, Visit},
 };
 
@@ -47,6 +47,7 @@ const IDS: [&[&str]; 3] = [
 /// Whether dropping the value has no effect that a body could rely on.
 pub(crate) fn is_plain_data(ty: &Type) -> bool {
     matches!(ty, Type::Reference(_))
+        || matches!(ty, Type::Tuple(tuple) if tuple.elems.iter().all(is_plain_data))
         || id_rank(ty).is_some()
         || is_one_of(ty, &["bool", "char", "f32", "f64", "PhantomData"])
 }
@@ -58,6 +59,21 @@ pub(crate) fn is_map(ty: &Type) -> bool {
         _ if is_one_of(ty, &["Arc", "Box", "Json", "Rc"]) => first_argument(ty).is_some_and(is_map),
         _ => last_segment(ty).is_some_and(|last| last.ident.to_string().ends_with("Map")),
     }
+}
+
+/// Whether a part of the type is left to inference.
+pub(crate) fn has_placeholder(ty: &Type) -> bool {
+    struct Search(bool);
+
+    impl Visit<'_> for Search {
+        fn visit_type_infer(&mut self, _: &TypeInfer) {
+            self.0 = true;
+        }
+    }
+
+    let mut search = Search(false);
+    search.visit_type(ty);
+    search.0
 }
 
 /// Whether the type may not be `'static`. The generics of the `impl` are not visible, so `Self` and

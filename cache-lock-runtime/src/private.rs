@@ -23,9 +23,10 @@ mod names;
 #[cfg(feature = "redis")]
 pub mod records;
 mod report;
+mod returns;
 mod unnamed;
 
-pub use self::{check::*, names::*, report::*, unnamed::unnamed};
+pub use self::{check::*, names::*, report::*, returns::returns, unnamed::unnamed};
 #[cfg(any(feature = "redis", feature = "serde"))]
 pub use crate::types::duration::parse_duration;
 pub use crate::{

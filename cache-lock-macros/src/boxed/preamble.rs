@@ -42,9 +42,23 @@ pub(super) fn take_moves(
     let mut moves: Vec<_> = body.iter().map_while(|statement| parse(statement, sig)).collect();
 
     let generated = moves.iter().take_while(|moved| moved.is_generated()).count();
-    let last_needed = moves.iter().rposition(|moved| moved.new_names().any(&is_needed));
-    moves.truncate(generated.max(last_needed.map_or(0, |last| last + 1)));
+
+    // After `let id = other;`, the key `{id}` would have the wrong value.
+    let movable = moves.iter().take_while(|moved| !moved.shadows_another_parameter(sig)).count();
+    let last_needed = moves[..movable]
+        .iter()
+        .rposition(|moved| !moved.repeats_its_name() && moved.names().any(&is_needed));
+
+    let in_body = moves.split_off(generated.max(last_needed.map_or(0, |last| last + 1)));
     body.drain(..moves.len());
+
+    let shadowing = in_body.iter().filter(|moved| !moved.is_generated());
+    for name in shadowing.flat_map(MovedArgument::names).filter(|name| is_needed(name)) {
+        errors.warn(
+            name.span(),
+            format!("the attribute uses the parameter `{name}`, and not this value as it did up to version 0.1.5; compute the value in the caller, or choose another name"),
+        );
+    }
 
     for moved in &moves[generated..] {
         if !moved.only_moves() {
@@ -69,12 +83,6 @@ fn parse(statement: &Stmt, sig: &Signature) -> Option<MovedArgument> {
         value => value,
     };
     let parameter = name_of(value).filter(|name| is_parameter(name, sig))?;
-
-    // After `let id = other;`, the key `{id}` would have the wrong value.
-    let shadows_another = |pat: &PatIdent| pat.ident != *parameter && is_parameter(&pat.ident, sig);
-    if pattern::names(&local.pat).into_iter().any(shadows_another) {
-        return None;
-    }
 
     Some(MovedArgument { parameter: parameter.clone(), local: local.clone() })
 }
@@ -104,15 +112,22 @@ impl MovedArgument {
         Some(&init.expr)
     }
 
-    /// The names that the pattern defines, unless it only repeats the name of the parameter.
-    fn new_names(&self) -> impl Iterator<Item = &Ident> {
+    fn names(&self) -> impl Iterator<Item = &Ident> {
+        pattern::names(&self.local.pat).into_iter().map(|name| &name.ident)
+    }
+
+    /// Whether the pattern is the parameter's own name. The type of a plain move may coerce the
+    /// value, so that is a new name.
+    fn repeats_its_name(&self) -> bool {
         let pat = match &self.local.pat {
-            Pat::Type(typed) => &typed.pat,
+            Pat::Type(typed) if !self.only_moves() => &typed.pat,
             pat => pat,
         };
+        plain_name(pat) == Some(&self.parameter)
+    }
 
-        let is_new = plain_name(pat) != Some(&self.parameter);
-        pattern::names(pat).into_iter().map(|name| &name.ident).filter(move |_| is_new)
+    fn shadows_another_parameter(&self, sig: &Signature) -> bool {
+        self.names().any(|name| *name != self.parameter && is_parameter(name, sig))
     }
 }
 

@@ -1,14 +1,23 @@
-//! Warns about the work of a `fn` with a future that runs before or after its lock.
+//! Warns about work before the box, which runs without the lock.
 
-use proc_macro2::{Ident, Span};
+use proc_macro2::Ident;
 use syn::{Block, Expr, Local, Stmt, UnOp, spanned::Spanned as _};
 
-use super::is_box_pin;
-use crate::{errors::Errors, pattern};
+use crate::errors::Errors;
 
 /// The functions and methods that make an owned value for an `async move` block.
-const COPIES: [&str; 9] =
-    ["clone", "cloned", "copied", "from", "into", "to_owned", "to_path_buf", "to_string", "to_vec"];
+const COPIES: &[&str] = &[
+    "as_ref",
+    "as_str",
+    "clone",
+    "cloned",
+    "copied",
+    "into",
+    "to_owned",
+    "to_path_buf",
+    "to_string",
+    "to_vec",
+];
 
 /// Warns about the first statement before the final `Box::pin` that does more than copy a value.
 pub(super) fn check_work_before_box(function: &Block, errors: &mut Errors) {
@@ -37,6 +46,8 @@ fn is_copy(value: &Expr) -> bool {
 
     match value {
         Expr::Lit(_) | Expr::Path(_) => true,
+        Expr::Cast(cast) => is_copy(&cast.expr),
+        Expr::Index(element) => is_copy(&element.expr) && is_copy(&element.index),
         Expr::Field(field) => is_copy(&field.base),
         Expr::Group(group) => is_copy(&group.expr),
         Expr::Paren(paren) => is_copy(&paren.expr),
@@ -50,63 +61,6 @@ fn is_copy(value: &Expr) -> bool {
             last_name(&call.func).is_some_and(copies) && call.args.iter().all(is_copy)
         }
         _ => false,
-    }
-}
-
-/// Warns if a plain `fn` ends in a future, although its return type does not show that.
-pub(super) fn check_returned_future(function: &Block, errors: &mut Errors) {
-    if let Some(span) = future_at_end(&function.stmts) {
-        errors.warn(
-            span,
-            "this future runs after the lock is released; put the attribute on an `async fn`, and box a call of that function here",
-        );
-    }
-}
-
-fn future_at_end(statements: &[Stmt]) -> Option<Span> {
-    match statements.split_last()? {
-        (Stmt::Expr(value, None) | Stmt::Expr(value @ Expr::Return(_), _), before) => {
-            future_in(value, before)
-        }
-        _ => None,
-    }
-}
-
-/// Finds the future that a value is or wraps. A name is looked up in the statements `before`.
-fn future_in(value: &Expr, before: &[Stmt]) -> Option<Span> {
-    let search = |inner| future_in(inner, before);
-
-    match value {
-        Expr::Async(_) => Some(value.span()),
-        Expr::Call(call) if matches!(&*call.func, Expr::Path(func) if is_box_pin(&func.path)) => {
-            Some(value.span())
-        }
-        Expr::MethodCall(call) if call.method == "boxed" || call.method == "boxed_local" => {
-            Some(call.method.span())
-        }
-        // A capital letter marks a constructor, such as `Ok`. A function may be `block_on`.
-        Expr::Call(call) if last_name(&call.func)?.to_string().starts_with(char::is_uppercase) => {
-            call.args.iter().find_map(search)
-        }
-        Expr::Block(block) => future_at_end(&block.block.stmts),
-        Expr::Cast(cast) => search(&cast.expr),
-        Expr::If(choice) => future_at_end(&choice.then_branch.stmts)
-            .or_else(|| search(&choice.else_branch.as_ref()?.1)),
-        Expr::Match(choice) => choice.arms.iter().find_map(|arm| search(&arm.body)),
-        Expr::Path(path) => future_named(path.path.get_ident()?, before),
-        Expr::Return(exit) => search(exit.expr.as_ref()?),
-        _ => None,
-    }
-}
-
-fn future_named(name: &Ident, statements: &[Stmt]) -> Option<Span> {
-    match statements.split_last()? {
-        (Stmt::Local(local), before)
-            if pattern::names(&local.pat).iter().any(|pat| pat.ident == *name) =>
-        {
-            future_in(&local.init.as_ref()?.expr, before)
-        }
-        (_, before) => future_named(name, before),
     }
 }
 

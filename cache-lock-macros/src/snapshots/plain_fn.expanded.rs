@@ -1,4 +1,5 @@
 fn append(path: &str, line: String) -> Result<(), Error> {
+    ::cache_lock::private::returns::<Result<(), Error>>().cache_lock_check();
     let guard;
     let outcome = {
         let key = {
@@ -53,6 +54,7 @@ fn append(path: &str, line: String) -> Result<(), Error> {
     outcome
 }
 fn sell(item_id: u64, amount: u32) -> Result<(), SaleError> {
+    ::cache_lock::private::returns::<Result<(), SaleError>>().cache_lock_check();
     let lock_cannot_leave_the_body_but_its_token_can;
     let outcome = {
         let enabled: ::cache_lock::private::bool = amount > 0;

@@ -29,6 +29,14 @@ fn key_from_the_body(item: Option<u8>) -> Pin<Box<dyn Future<Output = Result<u8,
     })
 }
 
+#[cache_lock(prefix = "stock", key = "{item}")]
+fn shadowed_key(item: u8, other: u8) -> Pin<Box<dyn Future<Output = Result<u8, LockError>>>> {
+    Box::pin(async move {
+        let item = other;
+        Ok(item)
+    })
+}
+
 // This one has no warning.
 #[cache_lock(prefix = "stock", key = "{name}")]
 fn clones(name: &str, shop: &(Arc<u8>, u8)) -> Pin<Box<dyn Future<Output = Result<u8, LockError>>>> {

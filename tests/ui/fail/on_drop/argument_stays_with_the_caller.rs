@@ -30,6 +30,23 @@ async fn not_send(_: Rc<Job>) -> Result<(), LockError> {
     Ok(())
 }
 
+struct Shop<Db>(Db);
+
+impl<Db: Send> Shop<Db> {
+    #[cache_lock(prefix = "job", on_drop = "finish")]
+    async fn generic(_: Db) -> Result<(), LockError> {
+        Ok(())
+    }
+}
+
+#[async_trait::async_trait]
+trait Worker {
+    #[cache_lock(prefix = "job", key = "{id}", on_drop = "finish")]
+    async fn boxed(Job { id, .. }: Job) -> Result<(), LockError> {
+        Ok(())
+    }
+}
+
 // The rest have no warning.
 
 #[cache_lock(prefix = "job", key = "", on_drop = "finish")]

@@ -17,8 +17,7 @@ fn boxes() -> Reply {
 
 #[cache_lock(prefix = "stock", on_lost = "finish")]
 fn wraps() -> Result<Reply, LockError> {
-    let reply: Reply = Box::pin(async { Ok(1) });
-    Ok(reply)
+    Ok(boxes())
 }
 
 // This one has no warning.

@@ -30,12 +30,13 @@ const ARGUMENTS: &str = r#"
     "note", vec![4]"#;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo::rerun-if-changed=build");
-
     let mut source = String::new();
     for (name, body) in BODIES {
         let tests: String = FORMS.iter().map(|form| test(form, body)).collect();
-        source += &format!("mod {name} {{ {tests} }}\n");
+
+        // Only a body that shadows the key may get a warning from the attribute.
+        let lint = if name.ends_with("the_key") { "allow" } else { "deny" };
+        source += &format!("#[{lint}(deprecated)] mod {name} {{ {tests} }}\n");
     }
 
     fs::write(Path::new(&env::var("OUT_DIR")?).join("cases.rs"), source)?;
