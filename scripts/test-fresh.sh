@@ -37,7 +37,7 @@ MANIFEST
 cargo add --quiet anyhow axum mongodb rustls thiserror
 cargo add --quiet tokio --features macros,net,rt-multi-thread,signal
 cargo add --quiet redis --features tokio-rustls-comp
-cargo add --quiet --dev serde serde_json tracing tracing-subscriber --features serde/derive
+cargo add --quiet --dev fastrand serde serde_json tracing tracing-subscriber --features serde/derive
 cargo add --quiet --dev --path "$root/tests/support"
 cargo tree --quiet --depth 1 --edges normal
 

@@ -6,6 +6,8 @@ mod error;
 #[cfg(feature = "mongodb")]
 mod fence;
 #[cfg(feature = "mongodb")]
+mod filter;
+#[cfg(feature = "mongodb")]
 mod session;
 #[cfg(feature = "mongodb")]
 mod topology;

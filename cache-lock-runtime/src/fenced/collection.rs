@@ -55,8 +55,13 @@ impl LockGuard {
 /// # Rules
 /// - **Base decisions on what [`find_one_and_update`](Self::find_one_and_update) returns**, not on
 ///   an earlier read. An older holder may write after that read.
-/// - **Filter by `_id`**, or by another unique field that never changes. A filter that matches
-///   several documents skips the one that a newer holder has written, and updates another.
+/// - **Begin with a write by `_id` alone.** Outside a transaction, a write that matches nothing
+///   leaves the fence as it is, so an older holder can still write after it.
+/// - **A filter with conditions needs an equality on `_id`**, at its top or inside `$and`. With
+///   `{ sku, stock: { $gt: 0 } }`, a stale holder gets `false` instead of an error once a newer one
+///   has sold the last unit. The first filter that has an operator but no `_id` logs a warning.
+/// - **Without conditions, a unique field that never changes** can replace `_id`. A filter that
+///   matches several documents skips the one that a newer holder has written, and updates another.
 /// - **Protect each document with one lock.** Tokens of different keys are not ordered, so the
 ///   fence would reject the wrong holder.
 /// - **Fence every write.** Replacing the document by other means removes the fence field.
@@ -96,6 +101,10 @@ impl<'a, T: Send + Sync> FencedCollection<'a, T> {
     ///
     /// The field must be numeric, and nothing else may write it. If it has another type, every
     /// write is rejected as stale. Default: `fence`.
+    ///
+    /// It may be a path into a subdocument, or into an array whose elements never move, such as
+    /// `seats.1.fence`. With a positional operator, as in `seats.$.fence`, every write fails with
+    /// [`FenceError::Unfenceable`].
     #[must_use]
     pub fn field(self, name: &'a str) -> Self {
         Self { field: name, ..self }
@@ -162,7 +171,8 @@ impl<'a, T: Send + Sync> FencedCollection<'a, T> {
     ///
     /// # Errors
     /// The [collection's errors](Self#errors), and [`FenceError::Unfenceable`] if the document has
-    /// no `_id` or the fence field is nested.
+    /// no `_id` or the fence field is nested. An `_id` of `None` is stored as null, so a second
+    /// such document fails with the driver's duplicate key error.
     ///
     /// # Cancel safety
     /// See the [collection](Self#cancel-safety). Retrying an insert does not create a second

@@ -1,8 +1,11 @@
 //! The filters and updates that check and raise a document's fence.
 
-use mongodb::bson::{Bson, Document, doc};
+use mongodb::{
+    bson::{Bson, Document, doc},
+    options::UpdateModifications,
+};
 
-use super::FenceError;
+use super::{FenceError, filter};
 use crate::api::guard::LockGuard;
 
 #[derive(Clone, Copy, Debug)]
@@ -16,15 +19,41 @@ impl Fence<'_> {
         self.lock.token().as_i64()
     }
 
-    /// A document that no newer holder has written matches one of these filters.
-    fn not_newer(&self) -> Vec<Document> {
-        vec![doc! { self.field: { "$lte": self.token() } }, doc! { self.field: null }]
+    /// A filter takes a positional operator for a field's name, and so would find no fence.
+    pub(super) fn check_path(&self) -> Result<(), FenceError> {
+        if self.field.split('.').any(|name| name.is_empty() || name.starts_with('$')) {
+            return Err(FenceError::unfenceable(format!(
+                "the fence's path `{}` does not name one field; write it without `$`, as in \
+                 `fence` or `seats.1.fence`",
+                self.field
+            )));
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_nested(&self) -> bool {
+        self.field.contains('.')
+    }
+
+    /// Matches a document that no newer holder has written.
+    fn not_newer(&self) -> Document {
+        let not_greater = doc! { self.field: { "$lte": self.token() } };
+        if !self.is_nested() {
+            return doc! { "$or": [not_greater, { self.field: null }] };
+        }
+
+        // On a path through an array, `null` matches if any element lacks the field, and it does
+        // not match behind the array's end.
+        doc! {
+            "$or": [not_greater, { self.field: null }, { self.field: { "$exists": false } }],
+            self.field: { "$not": { "$gt": self.token() } },
+        }
     }
 
     pub(super) fn unless_stale(&self, filter: &Document) -> Document {
         // The conditions are not merged into the filter, which may itself use `$or` or the fence
         // field.
-        doc! { "$and": [filter.clone(), { "$or": self.not_newer() }] }
+        doc! { "$and": [filter.clone(), self.not_newer()] }
     }
 
     /// Matches the document of a filter if a write raises its fence.
@@ -37,11 +66,23 @@ impl Fence<'_> {
         doc! { "$and": [filter.clone(), { self.field: self.token() }] }
     }
 
-    pub(super) fn is_own(&self, document: &Document) -> bool {
-        let mut path = self.field.split('.');
-        let outermost = path.next().and_then(|name| document.get(name));
-        let fence = path.fold(outermost, |parent, name| parent?.as_document()?.get(name));
-        fence.and_then(Bson::as_i64) == Some(self.token())
+    /// Matches the document of a filter if its fence can be raised without extending an array.
+    pub(super) fn if_lockable(&self, filter: &Document) -> Document {
+        let mut conditions = vec![self.unless_stale(filter)];
+
+        let names: Vec<_> = self.field.split('.').collect();
+        for depth in (1..names.len()).filter(|depth| names[*depth].parse::<usize>().is_ok()) {
+            let is_no_array = doc! { names[..depth].join("."): { "$not": { "$type": "array" } } };
+            let has_element = doc! { names[..=depth].join("."): { "$exists": true } };
+            conditions.push(doc! { "$or": [is_no_array, has_element] });
+        }
+
+        doc! { "$and": conditions }
+    }
+
+    /// Whether [`change`](Self::change) has left the fence of its document at the token.
+    pub(super) fn is_raised(&self, changed: &Document) -> bool {
+        !self.is_nested() && changed.get(self.field).and_then(Bson::as_i64) == Some(self.token())
     }
 
     pub(super) fn raise(&self, update: Document) -> Result<Document, FenceError> {
@@ -73,12 +114,18 @@ impl Fence<'_> {
         self.with_fence(update, self.above_token())
     }
 
-    /// A pipeline that always changes the fence: it raises an older one, and overshoots this
-    /// holder's own.
-    pub(super) fn raise_or_overshoot(&self) -> Vec<Document> {
+    /// An update that always changes the fence: it raises an older one, and overshoots this holder's
+    /// own.
+    pub(super) fn change(&self) -> UpdateModifications {
+        // A pipeline would take an index for a field of each element, so a nested fence is always
+        // overshot.
+        if self.is_nested() {
+            return self.overshoot(doc! {}).into();
+        }
+
         let is_own = doc! { "$eq": [format!("${}", self.field), self.token()] };
         let fence = doc! { "$cond": [is_own, self.above_token(), self.token()] };
-        vec![doc! { "$set": { self.field: fence } }]
+        vec![doc! { "$set": { self.field: fence } }].into()
     }
 
     /// Matches the document that an overshooting update has returned.
@@ -100,13 +147,13 @@ impl Fence<'_> {
 
     /// Matches the document of a filter if a newer holder has written it.
     pub(super) fn if_stale(&self, filter: &Document) -> Document {
-        doc! { "$and": [self.identity(filter), { "$nor": self.not_newer() }] }
+        doc! { "$and": [self.identity(filter), { "$nor": [self.not_newer()] }] }
     }
 
     /// The part of a filter that identifies its document. Another holder may have changed every
     /// field except `_id`.
     pub(super) fn identity(&self, filter: &Document) -> Document {
-        let mut which = filter.get("_id").map_or_else(|| filter.clone(), |id| doc! { "_id": id });
+        let mut which = filter::only_id(filter).unwrap_or_else(|| filter.clone());
         which.remove(self.field);
         which
     }

@@ -7,7 +7,7 @@ use futures_util::future::join;
 use mongodb::{
     ClientSession, Collection,
     action::Action as _,
-    bson::{Document, doc},
+    bson::{Bson, Document, doc},
     error::{ErrorKind, WriteFailure},
     options::{ReadPreference, ReturnDocument},
 };
@@ -16,6 +16,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     FenceError,
     fence::Fence,
+    filter,
     topology::Topology,
     write_lock::{self, Transaction},
 };
@@ -30,11 +31,12 @@ const DUPLICATE_KEY: i32 = 11000;
 /// # Transactions
 /// Each write takes the write lock of its document and raises the fence, so it conflicts with the
 /// writes of other holders. That includes an update that changes nothing, an insert that finds its
-/// `_id`, and a filter whose `_id` matches but whose other conditions do not.
+/// `_id`, and a filter whose `_id` matches but whose other conditions do not. Only an equality on
+/// `_id` counts, also inside `$and`. **Any other filter that misses guards nothing.**
 ///
 /// A missing document cannot be locked. The write is stale if a newer holder has inserted the
 /// document by then, but a later insert does not conflict. To prevent that insert, make it
-/// yourself.
+/// yourself. The same holds if the fence belongs to a missing element of an array.
 ///
 /// | requests of | the holder's first write of the document | a later one |
 /// |---|---|---|
@@ -44,7 +46,8 @@ const DUPLICATE_KEY: i32 = 11000;
 /// | a write whose other conditions do not match | 2 | 3 |
 ///
 /// A write of a missing document takes 3 requests, of which two are concurrent, and one more if it
-/// upserts. A `find_one_and_update` that finds nothing takes one more than an `update_one`.
+/// upserts. A `find_one_and_update` that finds nothing takes one more than an `update_one`. With a
+/// nested fence, a write whose other conditions do not match always takes 3.
 ///
 /// A write that takes 3 requests sets the fence to the token plus 1 and back. Only the transaction
 /// and change streams see that value.
@@ -98,7 +101,7 @@ impl<T: Send + Sync> FencedSession<'_, T> {
     where
         T: DeserializeOwned,
     {
-        let unless_stale = self.fence.unless_stale(&filter);
+        let unless_stale = self.fenced_filter(&filter)?;
         let update = self.fence.raise(update)?;
 
         let mut stage = Stage::First;
@@ -131,7 +134,7 @@ impl<T: Send + Sync> FencedSession<'_, T> {
         filter: Document,
         update: Document,
     ) -> Result<bool, FenceError> {
-        let unless_stale = self.fence.unless_stale(&filter);
+        let unless_stale = self.fenced_filter(&filter)?;
         let update = self.fence.raise(update)?;
 
         let mut stage = Stage::First;
@@ -164,13 +167,14 @@ impl<T: Send + Sync> FencedSession<'_, T> {
     where
         T: Serialize,
     {
-        if self.fence.field.contains('.') {
+        self.fence.check_path()?;
+        if self.fence.is_nested() {
             let problem = "the fence field is nested in another field; use a top-level field";
             return Err(FenceError::unfenceable(problem));
         }
 
         let mut document = to_document(document)?;
-        let Some(which) = document.get("_id").map(|id| doc! { "_id": id }) else {
+        let Some(which) = document.get("_id").map(filter::by_id) else {
             let problem =
                 "the document has no `_id`; set an `_id` that is the same for every holder";
             return Err(FenceError::unfenceable(problem));
@@ -178,6 +182,13 @@ impl<T: Send + Sync> FencedSession<'_, T> {
         document.insert(self.fence.field, self.fence.token());
 
         let documents = self.collection.clone_with_type::<Document>();
+
+        // A null is an `_id` that was never set, so a duplicate of it is another document.
+        if document.get("_id") == Some(&Bson::Null) {
+            in_session!(self, documents.insert_one(document))?;
+            return Ok(true);
+        }
+
         // A duplicate would abort the transaction.
         if self.session.is_some() {
             let find = documents.find_one(which.clone()).projection(doc! { "_id": 1 });
@@ -202,14 +213,22 @@ impl<T: Send + Sync> FencedSession<'_, T> {
     /// # Errors
     /// See the [session](Self#errors).
     pub async fn delete_one(&mut self, filter: Document) -> Result<bool, FenceError> {
-        let deleted =
-            in_session!(self, self.collection.delete_one(self.fence.unless_stale(&filter)))?;
+        let unless_stale = self.fenced_filter(&filter)?;
+        let deleted = in_session!(self, self.collection.delete_one(unless_stale))?;
 
         if deleted.deleted_count == 0 {
             self.check_miss(&filter).await?;
         }
 
         Ok(deleted.deleted_count > 0)
+    }
+
+    /// Checks the user's path and filter, and adds the fence's condition.
+    fn fenced_filter(&self, filter: &Document) -> Result<Document, FenceError> {
+        self.fence.check_path()?;
+        filter::warn_of_conditions(&self.fence.identity(filter), self.collection);
+
+        Ok(self.fence.unless_stale(filter))
     }
 
     /// The open transaction of the session, if there is one.
@@ -282,7 +301,7 @@ impl<T: Send + Sync> FencedSession<'_, T> {
         };
 
         let which = fence.identity(filter);
-        if which != *filter {
+        if which != *filter && filter::is_key(&which) {
             let is_locked = transaction.lock(&which).await?;
             if is_locked {
                 return Ok(());

@@ -3,28 +3,27 @@
 //! The driver reveals its topology only in the client's `Debug` output. That output is scanned up
 //! to one field and never stored, since it also describes the client's options. In mongodb 3.11
 //! the output is empty, but that of a session shows whether its transaction has pinned a connection.
+//!
+//! A request to the server cannot replace the scan, since every connection of the pool may be pinned.
 
 use std::fmt::{self, Write as _};
 
-use mongodb::{Client, ClientSession};
+use mongodb::ClientSession;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Topology {
     /// The driver pins one connection to each transaction.
     LoadBalanced,
+    /// The session has no pinned connection.
     Direct,
-    /// The client has not connected yet, or its output lacks the field.
+    /// Neither output has a known value.
     Unknown,
 }
 
 impl Topology {
-    pub(super) fn of(client: &Client) -> Self {
-        Self::scan(client, "topology_type")
-    }
-
-    /// Also recognises a load balancer by the transaction, once that has sent a request.
+    /// Some drivers show a load balancer only once the transaction has sent a request.
     pub(super) fn of_session(session: &ClientSession) -> Self {
-        match Self::of(&session.client()) {
+        match Self::scan(&session.client(), "topology_type") {
             Self::Unknown => Self::scan(session, "pinned"),
             known => known,
         }
@@ -58,6 +57,8 @@ impl fmt::Write for Scanner {
             "Single" | "Sharded" | "ReplicaSetWithPrimary" | "ReplicaSetNoPrimary" => {
                 Topology::Direct
             }
+            // What a transaction has pinned without a load balancer.
+            "Mongos" | "None" => Topology::Direct,
             _ => Topology::Unknown,
         };
         Err(fmt::Error)

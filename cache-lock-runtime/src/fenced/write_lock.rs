@@ -108,12 +108,12 @@ impl<T: Send + Sync> Transaction<'_, T> {
     pub(super) async fn lock(&mut self, filter: &Document) -> Result<bool> {
         let documents = self.collection.clone_with_type::<Document>();
         let changed = documents
-            .find_one_and_update(self.fence.unless_stale(filter), self.fence.raise_or_overshoot())
+            .find_one_and_update(self.fence.if_lockable(filter), self.fence.change())
             .projection(doc! { self.fence.field: 1 })
             .return_document(ReturnDocument::After);
         let Some(changed) = changed.session(&mut *self.session).await? else { return Ok(false) };
 
-        if !self.fence.is_own(&changed) {
+        if !self.fence.is_raised(&changed) {
             let restore = documents.update_one(self.fence.if_overshot(&changed), self.fence.set());
             restore.session(&mut *self.session).await?;
         }

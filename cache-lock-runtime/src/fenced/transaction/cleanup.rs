@@ -94,7 +94,7 @@ struct Cleanup {
 
 impl Cleanup {
     async fn run(mut self) {
-        if Topology::of(self.db.client()) != Topology::Direct {
+        if Topology::of_session(&self.session) != Topology::Direct {
             load_balanced::unpin(&mut self.session).await;
         }
 

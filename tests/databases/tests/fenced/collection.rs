@@ -258,6 +258,13 @@ async fn write_that_no_fence_can_guard_is_refused() {
             }
         }
         assert_unfenceable(fenced.insert_one(&doc! { "stock": 2 }).await.err(), "`_id`");
+        for path in ["seats.$.fence", "seats.$[].fence", "seats..fence", ""] {
+            let seats = lock.fenced(&items).field(path);
+            let which = || doc! { "_id": 7 };
+            assert_unfenceable(seats.update_one(which(), set(1)).await.err(), "one field");
+            assert_unfenceable(seats.find_one_and_update(which(), set(1)).await.err(), "one field");
+            assert_unfenceable(seats.delete_one(which()).await.err(), "one field");
+        }
         let inside = fenced.field("about.fence").insert_one(&doc! { "_id": 8 }).await;
         assert_unfenceable(inside.err(), "use a top-level field");
         let found = items.find_one(doc! {}).await.expect("the server replies");

@@ -50,8 +50,12 @@ impl Shop {
     }
 
     async fn connect(uri: &str) -> Self {
-        let (countdown, sent) = (Arc::new(AtomicI32::new(0)), Arc::new(Notify::new()));
-        let mut options = ClientOptions::parse(uri).await.expect("the URI is valid");
+        Self::with_options(ClientOptions::parse(uri).await.expect("the URI is valid"))
+    }
+
+    fn with_options(mut options: ClientOptions) -> Self {
+        let countdown = Arc::new(AtomicI32::new(0));
+        let sent = Arc::new(Notify::new());
         options.command_event_handler = Some(EventHandler::callback({
             let (countdown, sent) = (Arc::clone(&countdown), Arc::clone(&sent));
             move |event| {
@@ -111,6 +115,20 @@ impl Shop {
         }
     }
 
+    async fn drop_sale_between_requests(&self) {
+        let lock = self.locks.lock("item").await.expect("the lock is free");
+        let halfway = Notify::new();
+        let stall = || {
+            halfway.notify_one();
+            pending()
+        };
+
+        tokio::select! {
+                () = halfway.notified() => {}
+                () = self.sell_with(&lock, stall) => {}
+        }
+    }
+
     /// Checks that stock and orders agree, and returns the number of orders.
     async fn audit(&self, deployment: &Deployment) -> u64 {
         self.locks.shutdown().await;
@@ -148,11 +166,21 @@ async fn dropped_and_failed_sales_end_on_two_shards() {
     run_cases!(
         failures::ignored_duplicate_ends_after_five_attempts(deployment.uri.clone()),
         failures::strict_client_shuts_down(deployment.uri.clone()),
+        strict_client_aborts_a_dropped_sale(deployment.uri.clone()),
         failures::missing_document_fails_if_all_connections_are_pinned(balanced_uri.clone()),
         dropped_sales_leave_no_unread_reply(balanced_uri),
     );
-    assert!((61..121).contains(&shop.audit(&deployment).await));
+    assert!((62..122).contains(&shop.audit(&deployment).await));
     assert_eq!(log.count(&["ERROR", "loadBalanced"]), 1);
+}
+
+/// It cannot kill the session, so only the abort reaches the item's shard.
+async fn strict_client_aborts_a_dropped_sale(uri: String) {
+    let shop = Shop::with_options(failures::strict_options(&uri).await);
+    shop.drop_sale_between_requests().await;
+
+    // A sale of the same client could reuse the session, and so end the dropped transaction.
+    Shop::connect(&uri).await.sell().await;
 }
 
 async fn dropped_sales_leave_no_unread_reply(balanced_uri: String) {
@@ -161,17 +189,7 @@ async fn dropped_sales_leave_no_unread_reply(balanced_uri: String) {
     shop.drop_sales().await;
 
     // A drop between two requests leaves the connection open, so mongos aborts nothing by itself.
-    let lock = shop.locks.lock("item").await.expect("the lock is free");
-    let halfway = Notify::new();
-    let stall = || {
-        halfway.notify_one();
-        pending()
-    };
-    tokio::select! {
-        () = halfway.notified() => {}
-        () = shop.sell_with(&lock, stall) => {}
-    }
-    drop(lock);
+    shop.drop_sale_between_requests().await;
     shop.sell().await;
     shop.locks.shutdown().await;
 

@@ -121,12 +121,15 @@ async fn linearizable_client_shuts_down(uri: String) {
     fail_and_shut_down(connect(&format!("{uri}/?readConcernLevel=linearizable")).await).await;
 }
 
-pub(crate) async fn strict_client_shuts_down(uri: String) {
+pub(crate) async fn strict_options(uri: &str) -> ClientOptions {
     let mut options = ClientOptions::parse(uri).await.expect("the URI is valid");
     options.server_api =
         Some(ServerApi::builder().version(ServerApiVersion::V1).strict(true).build());
+    options
+}
 
-    let client = Client::with_options(options).expect("the options are valid");
+pub(crate) async fn strict_client_shuts_down(uri: String) {
+    let client = Client::with_options(strict_options(&uri).await).expect("the options are valid");
     fail_and_shut_down(client.database("failures")).await;
 }
 

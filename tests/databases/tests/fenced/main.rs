@@ -8,6 +8,8 @@ mod dropped;
 mod failures;
 mod log;
 mod objects;
+mod property;
+mod property_inputs;
 mod recipe;
 mod replica_set;
 mod sql;

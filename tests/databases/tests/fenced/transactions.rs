@@ -375,3 +375,20 @@ async fn write_is_stale_after_newer_holder_in_the_same_transaction() {
     session.commit_transaction().await.expect("the transaction is still open");
     assert_eq!(hotel.room().await, Some(room(Some(&newer))));
 }
+
+#[tokio::test]
+async fn second_insert_with_a_null_id_is_the_drivers_error() {
+    let Some(hotel) = Hotel::open().await else { return };
+    let [lock, _] = holders().await;
+    let rooms = lock.fenced(&hotel.rooms);
+    let room = |number| doc! { "_id": None::<i32>, "number": number };
+    assert!(rooms.insert_one(&room(1)).await.expect("the first is new"));
+
+    let plain = rooms.insert_one(&room(2)).await;
+    let in_transaction = rooms.session(&mut hotel.transaction().await).insert_one(&room(3)).await;
+
+    for inserted in [plain, in_transaction] {
+        let error = inserted.expect_err("the room is not stored");
+        assert!(error.to_string().contains("E11000"), "{error}");
+    }
+}
