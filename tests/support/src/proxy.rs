@@ -96,6 +96,10 @@ struct Faults {
     trigger: Option<&'static str>,
     /// Both directions are held once a request contains this text.
     hold_from: Option<&'static str>,
+    /// This direction of one connection is held once a request on it contains the text.
+    hold_one_from: Option<(Direction, &'static str)>,
+    /// The number and the direction of that connection.
+    held_one: Option<(u64, Direction)>,
 }
 
 impl Proxy {
@@ -208,6 +212,13 @@ impl Proxy {
     pub fn hold_from(&self, text: &'static str) {
         assert!(!simulation::is_on(), "only a real proxy has this fault");
         self.shared.faults().hold_from = Some(text);
+    }
+
+    /// Like [`hold_from`](Self::hold_from), but only for one direction of that request's connection.
+    pub fn hold_one_from(&self, direction: Direction, text: &'static str) {
+        assert!(!simulation::is_on(), "only a real proxy has this fault");
+        self.shared.has_held.store(false, Ordering::SeqCst);
+        self.shared.faults().hold_one_from = Some((direction, text));
     }
 
     /// Closes every open connection and discards its held bytes. New connections are accepted.
@@ -340,7 +351,7 @@ impl Shared {
                 return;
             }
             let Ok(client) = client else { continue };
-            self.accepted.fetch_add(1, Ordering::SeqCst);
+            let id = self.accepted.fetch_add(1, Ordering::SeqCst);
             if matches!(&self.layer, Some(Layer::Rule(rule)) if !rule.admits(&client)) {
                 let _ = client.shutdown(Shutdown::Both);
                 continue;
@@ -350,7 +361,7 @@ impl Shared {
                 let _ = client.shutdown(Shutdown::Both);
                 continue;
             };
-            let connection = Arc::new(Connection::new(client, server));
+            let connection = Arc::new(Connection::new(id, client, server));
             {
                 // The flag is checked under the lock, so that no connection slips in after a
                 // `refuse`.

@@ -32,6 +32,24 @@ pub(crate) async fn while_up<F: Future>(work: F) -> Result<F::Output, CutOff> {
     }
 }
 
+/// Like [`while_up`], but starts `$work` again if it has no reply for 2 s, and then doubles that
+/// time. A single connection can go silent while the pings succeed, and the driver closes the
+/// connection of a cancelled request.
+macro_rules! repeat_if_silent {
+    ($work:expr) => {
+        crate::health::while_up(async {
+            let mut limit = std::time::Duration::from_secs(2);
+            loop {
+                match tokio::time::timeout(limit, $work).await {
+                    Ok(output) => return output,
+                    Err(_) => limit *= 2,
+                }
+            }
+        })
+    };
+}
+pub(crate) use repeat_if_silent;
+
 pub(crate) fn start(options: ClientOptions, sale_client: Client) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
 

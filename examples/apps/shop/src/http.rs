@@ -8,15 +8,12 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use serde::Deserialize;
-use tokio::sync::Semaphore;
 
-use crate::health;
+use crate::health::{self, repeat_if_silent};
 use crate::ledger::{Order, Outcome};
+use crate::places::Place;
 use crate::sale::{Error, sell};
 use crate::store::Store;
-
-/// The most orders that wait in this process.
-static PLACES: Semaphore = Semaphore::const_new(500);
 
 pub(crate) fn router(store: Store) -> Router {
     Router::new()
@@ -47,7 +44,7 @@ async fn order(
         return unavailable();
     }
 
-    let Ok(place) = PLACES.try_acquire() else { return unavailable() };
+    let Some(place) = Place::take(item) else { return unavailable() };
     let order = Order { id: format!("{item}/{id}"), item, buyer, quantity: quantity.get().into() };
 
     match sell(store, place, item, vec![order]).await.map(|outcomes| outcomes[0]) {
@@ -70,7 +67,7 @@ async fn order(
 }
 
 async fn show(State(store): State<Store>, Path(item): Path<u32>) -> Response {
-    let Ok(stock) = health::while_up(store.stock(item)).await else { return unavailable() };
+    let Ok(stock) = repeat_if_silent!(store.stock(item)).await else { return unavailable() };
 
     match stock {
         Ok(Some(stock)) => Json(serde_json::json!({ "stock": stock })).into_response(),

@@ -3,6 +3,7 @@
 mod health;
 mod http;
 mod ledger;
+mod places;
 mod sale;
 mod session;
 mod store;
@@ -31,7 +32,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let locks = LockManager::connect(&redis).await?;
     locks.install()?;
 
-    let store = Store::open(&connect(&mongo).await?).await?;
+    let store = open_store(&mongo).await?;
     let catch_up = tokio::spawn(sale::catch_up(store.clone()));
 
     let stop_signal = stop_signal()?;
@@ -61,10 +62,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Connects to MongoDB, and starts its health check.
-async fn connect(uri: &str) -> Result<Client, Box<dyn Error>> {
+async fn open_store(uri: &str) -> Result<Store, Box<dyn Error>> {
     // The driver's own error may quote the password.
     let options = ClientOptions::parse(uri).await;
-    let options = options.map_err(|_| "cannot parse or resolve MONGODB_URI")?;
+    let mut options = options.map_err(|_| "cannot parse or resolve MONGODB_URI")?;
+
+    // This numbers the writes of a session, so the server rejects one that arrives after its repeat.
+    options.retry_writes = Some(true);
+    let pool_size = *options.max_pool_size.get_or_insert(10);
+    let viewers = Client::with_options(options.clone())?;
     let client = Client::with_options(options.clone())?;
 
     let hello = client.database("shop").run_command(doc! { "isMaster": 1 }).await?;
@@ -73,7 +79,10 @@ async fn connect(uri: &str) -> Result<Client, Box<dyn Error>> {
     }
 
     health::start(options, client.clone())?;
-    Ok(client)
+
+    let store = Store::new(&client, &viewers, pool_size as usize);
+    store.set_up().await?;
+    Ok(store)
 }
 
 /// Listens from now on, so that an early signal does not kill the process.

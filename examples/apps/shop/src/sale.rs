@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use cache_lock::{FenceError, LockError, cache_lock};
-use tokio::{sync::SemaphorePermit, time::sleep};
+use tokio::time::sleep;
 
-use crate::health::{CutOff, while_up};
+use crate::health::{CutOff, repeat_if_silent};
 use crate::ledger::{Ledger, Order, Outcome};
+use crate::places::Place;
 use crate::store::{LockedItem, Store};
 
 const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,6 +22,8 @@ pub(crate) enum Error {
     Database(#[from] mongodb::error::Error),
     #[error(transparent)]
     CutOff(#[from] CutOff),
+    #[error("the outbox is gone; the item may have been deleted or replaced during the sale")]
+    OutboxGone,
 }
 
 /// Runs once for the orders of all waiting calls, in one of their processes. A dead holder stops
@@ -34,14 +37,14 @@ pub(crate) enum Error {
 )]
 pub(crate) async fn sell(
     #[lock_shared] store: Store,
-    #[lock_shared] _place: SemaphorePermit<'static>,
+    #[lock_shared] _place: Place,
     item: u32,
     orders: Vec<Order>,
 ) -> Result<Vec<Outcome>, Error> {
     let all = |outcome| Ok(vec![outcome; orders.len()]);
-    let mut item = store.locked(lock, item).await?;
+    let Some(mut item) = store.locked(lock, item).await? else { return all(Outcome::NotProcessed) };
 
-    let Ok(ledger) = while_up(read_ledger(&mut item, &orders)).await else {
+    let Ok(ledger) = repeat_if_silent!(read_ledger(&mut item, &orders)).await else {
         return all(Outcome::NotProcessed);
     };
     let Some(mut ledger) = ledger? else { return all(Outcome::UnknownItem) };
@@ -55,13 +58,13 @@ pub(crate) async fn sell(
     }
 
     // After an error from here on, the orders may have been placed.
-    let is_placed = while_up(item.place(&ledger.placed)).await??;
-    if !is_placed {
+    let may_be_placed = repeat_if_silent!(item.place(&ledger.placed)).await??;
+    if !may_be_placed {
         return all(Outcome::NotProcessed);
     }
 
-    while_up(item.empty_outbox()).await??;
-    Ok(outcomes)
+    let is_stored = repeat_if_silent!(item.empty_outbox(&ledger.placed)).await??;
+    if is_stored { Ok(outcomes) } else { Err(Error::OutboxGone) }
 }
 
 async fn read_ledger(item: &mut LockedItem<'_>, orders: &[Order]) -> Result<Option<Ledger>, Error> {
@@ -77,7 +80,7 @@ pub(crate) async fn catch_up(store: Store) {
         sleep(CATCH_UP_INTERVAL).await;
 
         // The health check and the orders report an outage.
-        let Ok(Ok(items)) = while_up(store.items_with_outbox()).await else { continue };
+        let Ok(Ok(items)) = repeat_if_silent!(store.items_with_outbox()).await else { continue };
         for item in items {
             if let Err(error) = complete(&store, item).await {
                 tracing::warn!(item, %error, "an outbox could not be emptied");
@@ -92,8 +95,8 @@ pub(crate) async fn catch_up(store: Store) {
     bind = lock
 )]
 async fn complete(store: &Store, item: u32) -> Result<Option<()>, Error> {
-    let mut item = store.locked(lock, item).await?;
-    while_up(item.take_over()).await??;
+    let Some(mut item) = store.locked(lock, item).await? else { return Ok(None) };
+    repeat_if_silent!(item.take_over()).await??;
 
     Ok(Some(()))
 }

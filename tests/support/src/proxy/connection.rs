@@ -12,18 +12,19 @@ use super::{Direction, Fault, Layer, Shared};
 /// A client's connection and the corresponding connection to the server.
 #[derive(Debug)]
 pub(super) struct Connection {
+    id: u64,
     client: TcpStream,
     server: TcpStream,
     closed: AtomicBool,
 }
 
 impl Connection {
-    pub(super) fn new(client: TcpStream, server: TcpStream) -> Self {
+    pub(super) fn new(id: u64, client: TcpStream, server: TcpStream) -> Self {
         for stream in [&client, &server] {
             // An error is ignored, since this option affects only speed.
             let _ = stream.set_nodelay(true);
         }
-        Self { client, server, closed: AtomicBool::new(false) }
+        Self { id, client, server, closed: AtomicBool::new(false) }
     }
 
     pub(super) fn close(&self) {
@@ -75,7 +76,7 @@ impl Shared {
             if direction == Direction::Requests
                 && let Some(request) = &chunk
             {
-                self.begin_hold(request);
+                self.begin_hold(connection, request);
             }
 
             dead |= !self.may_forward(connection, direction);
@@ -97,9 +98,16 @@ impl Shared {
         self.changed.notify_all();
     }
 
-    fn begin_hold(&self, request: &[u8]) {
+    fn begin_hold(&self, connection: &Connection, request: &[u8]) {
         let mut faults = self.faults();
-        if faults.hold_from.is_some_and(|text| String::from_utf8_lossy(request).contains(text)) {
+        let is_in_request = |text: &str| String::from_utf8_lossy(request).contains(text);
+
+        if let Some((direction, _)) = faults.hold_one_from.take_if(|(_, text)| is_in_request(text))
+        {
+            faults.held_one = Some((connection.id, direction));
+        }
+
+        if faults.hold_from.is_some_and(is_in_request) {
             faults.requests = Fault::Hold;
             faults.replies = Fault::Hold;
         }
@@ -113,7 +121,10 @@ impl Shared {
             if connection.closed.load(Ordering::SeqCst) {
                 return false;
             }
-            match *faults.of(direction) {
+
+            let is_held = faults.held_one == Some((connection.id, direction));
+            let fault = if is_held { Fault::Hold } else { *faults.of(direction) };
+            match fault {
                 Fault::Pass | Fault::Replace(_) => return true,
                 Fault::Swallow => return false,
                 Fault::Delay(delay) => {

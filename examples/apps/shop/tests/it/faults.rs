@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mongodb::bson::{Document, doc};
-use test_support::wait_until;
+use test_support::{Direction, wait_until};
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
@@ -76,6 +76,32 @@ async fn sale_goes_on_without_a_frozen_holder() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sale_goes_on_without_a_holder_that_has_lost_mongodb() {
     sale_goes_on(Fault::LosesMongoDb).await;
+}
+
+/// Without a repeat, the order would get 500 at `max_hold`.
+#[tokio::test(flavor = "multi_thread")]
+async fn request_on_a_silent_connection_is_repeated_and_takes_effect_once() {
+    let Some(servers) = Servers::start().await else { return };
+    let victim = servers.victim().await;
+
+    let silent = REQUESTS.map(|request| (Direction::Requests, request));
+    let silent = silent.into_iter().chain([(Direction::Replies, "$inc")]);
+
+    for (item, (direction, request)) in (2..).zip(silent) {
+        servers.stock(item, 10).await;
+        victim.mongo.hold_one_from(direction, request);
+        assert_eq!(buy(&victim.address, item, 0).await, Some(201), "{request}");
+        assert!(victim.mongo.has_held());
+
+        // The first request arrives late, while the fence still has its token.
+        let closed = || victim.mongo.accepted() - victim.mongo.open() as u64;
+        let closed_before = closed();
+        victim.mongo.pass();
+        if direction == Direction::Requests {
+            wait_until("the silent connection has ended", || closed() > closed_before);
+        }
+        assert_eq!(servers.books(item).await, (9, 1), "{request}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,6 +2,8 @@
 
 mod client;
 mod faults;
+mod load;
+mod operator;
 mod pauses;
 mod released;
 #[path = "../../../support/dumps/restore.rs"]

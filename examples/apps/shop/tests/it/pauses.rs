@@ -1,13 +1,13 @@
-//! Measures the README's table: for how long each fault stops the sale.
+//! Checks that the sale resumes after each fault, and measures the README's table of the pauses.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use test_support::ReplicatedRedis;
+use test_support::{Direction, ReplicatedRedis};
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep};
 
-use crate::client::buy;
+use crate::client::{buy, buy_until_confirmed, get};
 use crate::servers::{Fault, Servers, start_shop, stop};
 
 const STOCK: i64 = 1_000_000;
@@ -37,6 +37,11 @@ impl Crowd {
 
     async fn report(self, servers: &Servers, fault: &str) {
         sleep(MARGIN).await;
+
+        // The first process is never the one that has failed.
+        let survivor = self.addresses.lock().expect("no panic")[0].clone();
+        buy_until_confirmed(&survivor, self.item, usize::MAX).await;
+
         let end = Instant::now();
         self.addresses.lock().expect("no panic").clear();
 
@@ -50,6 +55,7 @@ impl Crowd {
         sales.sort_unstable();
         let pause = sales.windows(2).map(|pair| pair[1] - pair[0]).max().expect("there are sales");
         println!("| {fault} | {:.1} s |", pause.as_secs_f64());
+        assert!(pause < OUTAGE, "the sale has not resumed before the fault ended: {fault}");
     }
 }
 
@@ -87,6 +93,31 @@ async fn faults_of_a_holder(servers: &Servers) {
 
         victim.recover();
         crowd.report(servers, name).await;
+    }
+}
+
+async fn trouble_in_one_pool(servers: &Servers) {
+    let healthy = [(); 3].map(|()| servers.shop());
+    let victim = servers.victim().await;
+    let addresses = healthy.iter().map(|(_, address)| address).chain([&victim.address]);
+
+    let crowd = Crowd::arrive(servers, addresses.clone()).await;
+    victim.mongo.hold_one_from(Direction::Requests, "$inc");
+    sleep(OUTAGE).await;
+    assert!(victim.mongo.has_held());
+    victim.recover();
+    crowd.report(servers, "One of the holder's connections to MongoDB goes silent.").await;
+
+    let crowd = Crowd::arrive(servers, addresses).await;
+    let viewers: JoinSet<()> = (0..800).map(|_| keep_viewing(victim.address.clone())).collect();
+    sleep(OUTAGE).await;
+    drop(viewers);
+    crowd.report(servers, "800 clients poll an item on one process.").await;
+}
+
+async fn keep_viewing(address: String) {
+    loop {
+        get(&address, "/items/1").await;
     }
 }
 
@@ -129,12 +160,13 @@ async fn failovers(servers: &mut Servers) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes four minutes"]
-async fn books_agree_after_each_fault() {
+#[ignore = "takes five minutes"]
+async fn sale_resumes_and_books_agree_after_each_fault() {
     let Some(mut servers) = Servers::with_members(3).await else { return };
     println!("\n| fault | no sale for |\n|---|--:|");
 
     faults_of_a_holder(&servers).await;
+    trouble_in_one_pool(&servers).await;
     rolling_restart(&servers).await;
     failovers(&mut servers).await;
 }
