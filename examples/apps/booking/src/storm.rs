@@ -13,7 +13,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use example_support::until_signal;
+use example_support::{clean_up_or_warn, mongodb_for, until_signal};
 use hyper::Method;
 use serde_json::json;
 use time::format_description::well_known::Rfc3339;
@@ -30,7 +30,7 @@ use crate::clock::Clock;
 use crate::domain::{Role, UserId};
 use crate::replica::Replica;
 use crate::repository::MongoRepository;
-use crate::run::{self, Error};
+use crate::run::Error;
 
 /// How long the tokens of the clients last.
 const HOUR: Duration = Duration::from_secs(3600);
@@ -50,13 +50,16 @@ pub async fn run(options: &Options, storm: &StormOptions) -> Result<Report, Erro
     // Use a temporary database.
     let database = format!("booking_storm_{}", Uuid::new_v4().simple());
     let repository = match options.servers.mongodb() {
-        Some(url) => Some(run::mongodb(url, &database).await?),
+        Some(url) => {
+            let mongodb = mongodb_for(url, &database).await?;
+            Some(MongoRepository::open(mongodb.database(&database)).await?)
+        }
         None => None,
     };
     // On a signal, the running replicas are dropped, which kills them.
     let outcome = until_signal(run_storm(options, storm, &database, repository.as_ref())).await;
     if let Some(repository) = &repository {
-        repository.discard().await?;
+        clean_up_or_warn(&database, repository.discard()).await;
     }
     outcome
 }

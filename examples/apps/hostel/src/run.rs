@@ -4,7 +4,9 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use cache_lock::LockManager;
-use example_support::{Mongo, clean_up, mongodb_at, until_signal};
+use example_support::{
+    Mongo, clean_up_or_warn, drop_collections, mongodb_at, mongodb_for, until_signal,
+};
 use indicatif::{ProgressBar, ProgressStyle};
 use mongodb::Database;
 use mongodb::bson::oid::ObjectId;
@@ -43,11 +45,15 @@ impl Runs {
     /// [`Error::Unusable`] within five seconds.
     pub async fn prepare(options: Options) -> Result<Self, Error> {
         let locks = options.servers.locks().await?;
-        let mongodb = match options.servers.mongodb() {
-            Some(url) => Some(mongodb_at(url).await?),
-            None => None,
-        };
-        Ok(Self { options, locks, mongodb, id: ObjectId::new().to_hex() })
+        let mut runs = Self { options, locks, mongodb: None, id: ObjectId::new().to_hex() };
+
+        if let Some(url) = runs.options.servers.mongodb() {
+            runs.mongodb = Some(match runs.options.database {
+                Some(_) => mongodb_at(url).await?,
+                None => mongodb_for(url, &runs.database(1)).await?,
+            });
+        }
+        Ok(runs)
     }
 
     /// Describes the runs and their servers.
@@ -107,7 +113,8 @@ impl Runs {
             return report;
         }
         let is_finished = report.is_ok();
-        clean_up(report, drop_permanently(&database, is_finished)).await
+        clean_up_or_warn(database.name(), drop_permanently(&database, is_finished)).await;
+        report
     }
 
     /// Settles what a crash left in the database.
@@ -287,13 +294,12 @@ impl Runs {
 /// since a late write from a killed process would recreate it.
 async fn drop_permanently(database: &Database, is_finished: bool) -> mongodb::error::Result<()> {
     loop {
-        database.drop().await?;
+        drop_collections(database).await?;
         if is_finished {
             return Ok(());
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
-        let there = database.client().list_database_names().await?;
-        if !there.iter().any(|name| name == database.name()) {
+        if database.list_collection_names().await?.is_empty() {
             return Ok(());
         }
     }

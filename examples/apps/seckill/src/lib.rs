@@ -30,11 +30,11 @@ mod server {
     };
 
     #[cfg(not(feature = "mongodb"))]
-    pub(crate) use crate::without_mongodb::{Mongo, MongoInventory, mongodb_at};
+    pub(crate) use crate::without_mongodb::{Mongo, MongoInventory, mongodb_at, mongodb_for};
     #[cfg(feature = "mongodb")]
     pub(crate) use {
         crate::inventory::MongoInventory,
-        example_support::{Mongo, mongodb_at},
+        example_support::{Mongo, mongodb_at, mongodb_for},
     };
 }
 

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cache_lock::LockManager;
-use example_support::{RedisStats, SENT_FOR_LOCKS, clean_up, try_join_all, until_signal};
+use example_support::{RedisStats, SENT_FOR_LOCKS, clean_up_or_warn, try_join_all, until_signal};
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::sync::mpsc;
 
@@ -18,7 +18,7 @@ use crate::inventory::{Inventory, LocalInventory};
 use crate::model::Item;
 use crate::processes::{LockCounts, Process};
 use crate::report::{ModeReport, Report, Sale};
-use crate::server::{DATABASE_HINT, Mongo, MongoInventory, mongodb_at};
+use crate::server::{DATABASE_HINT, Mongo, MongoInventory, mongodb_for};
 use crate::shop::{self, Shop};
 use crate::worker::{self, Job};
 
@@ -40,11 +40,13 @@ impl Run {
     /// # Errors
     /// [`Error::Unusable`] within five seconds.
     pub async fn prepare(options: Options) -> Result<Self, Error> {
+        let id = unique();
         let locks = options.servers.locks().await?;
         let mongodb = match options.servers.mongodb() {
-            Some(url) => Some(mongodb_at(url).await?),
+            Some(url) => Some(mongodb_for(url, &database_of(&id)).await?),
             None => None,
         };
+
         let redis = match options.servers.redis() {
             Some(url) => RedisStats::connect(url, SENT_FOR_LOCKS).await,
             None => None,
@@ -53,8 +55,8 @@ impl Run {
             Some(redis) => redis.version().await,
             None => None,
         };
+
         locks.install()?;
-        let id = unique();
         Ok(Self { options, id, locks, redis, redis_version, mongodb })
     }
 
@@ -104,12 +106,17 @@ impl Run {
     }
 
     fn database(&self) -> String {
-        format!("seckill_{}", self.id)
+        database_of(&self.id)
     }
 
     async fn run_and_discard<I: Inventory>(&self, inventory: I) -> Result<Report, Error> {
         let report = until_signal(self.run_modes(&inventory)).await;
-        if self.options.keep { report } else { clean_up(report, inventory.discard()).await }
+
+        if !self.options.keep {
+            let discard = async { inventory.discard().await.map_err(|error| error.reason()) };
+            clean_up_or_warn(&self.database(), discard).await;
+        }
+        report
     }
 
     async fn run_modes<I: Inventory>(&self, inventory: &I) -> Result<Report, Error> {
@@ -243,6 +250,10 @@ fn share(buyers: &Range<u32>, index: u32, count: u32) -> Range<u32> {
         buyers.start + u32::try_from(number).unwrap_or(u32::MAX)
     };
     bound(index)..bound(index + 1)
+}
+
+fn database_of(run: &str) -> String {
+    format!("seckill_{run}")
 }
 
 /// Generates a run ID from the time and random digits, so that runs can share servers.

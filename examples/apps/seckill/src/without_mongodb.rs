@@ -42,6 +42,11 @@ pub(crate) async fn mongodb_at(url: &ServerUrl) -> Result<Mongo, Unusable> {
     ))
 }
 
+/// Fails like [`mongodb_at`].
+pub(crate) async fn mongodb_for(url: &ServerUrl, _database: &str) -> Result<Mongo, Unusable> {
+    mongodb_at(url).await
+}
+
 /// A stub for the MongoDB inventory.
 #[derive(Debug)]
 pub(crate) struct MongoInventory;

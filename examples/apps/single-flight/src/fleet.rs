@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use cache_lock::{LockManager, MemoryStore};
 use example_support::{
-    RedisStats, SCRIPTS, ServerUrl, clean_up, locks_on, mongodb_at, try_join_all, until_signal,
+    RedisStats, SCRIPTS, ServerUrl, clean_up_or_warn, locks_on, mongodb_for, try_join_all,
+    until_signal,
 };
 use mongodb::bson::oid::ObjectId;
 use tokio::sync::watch;
@@ -51,7 +52,7 @@ impl Fleet {
         let mut servers = None;
         if let (Some(redis), Some(mongodb)) = (options.servers.redis(), options.servers.mongodb()) {
             let name = format!("single_flight_{run}");
-            let (locks, mongo) = tokio::try_join!(locks_on(redis), mongodb_at(mongodb))?;
+            let (locks, mongo) = tokio::try_join!(locks_on(redis), mongodb_for(mongodb, &name))?;
             // This manager only checked that the server is usable.
             drop(locks);
             let stats = RedisStats::connect(redis, SCRIPTS).await;
@@ -123,7 +124,11 @@ impl Fleet {
             Ok(Report::new(&self.options, &served, wall, scripts, tally))
         };
         let report = until_signal(observed).await;
-        if self.options.keep { report } else { clean_up(report, database.discard()).await }
+
+        if let Some(servers) = self.servers.as_ref().filter(|_| !self.options.keep) {
+            clean_up_or_warn(servers.database.name(), database.discard()).await;
+        }
+        report
     }
 
     async fn scripts(&self) -> Option<u64> {

@@ -12,6 +12,8 @@ use mongodb::{Client, Database};
 use crate::services::{CONNECT_TIMEOUT, Unusable, timeout_message, unusable};
 use crate::url::ServerUrl;
 
+const UNAUTHORIZED: i32 = 13;
+
 /// A connected MongoDB server.
 #[derive(Debug, Clone)]
 pub struct Mongo {
@@ -81,6 +83,44 @@ pub async fn mongodb_at(url: &ServerUrl) -> Result<Mongo, Unusable> {
         Err(_) => timeout_message(),
     };
     Err(unusable("MongoDB", url, &why))
+}
+
+/// Like [`mongodb_at`], but also checks that the user may write to the run's `database`.
+///
+/// # Errors
+/// [`Unusable`] within ten seconds.
+pub async fn mongodb_for(url: &ServerUrl, database: &str) -> Result<Mongo, Unusable> {
+    let mongo = mongodb_at(url).await?;
+
+    // This needs the right to write, but creates nothing. Other failures are left to the run.
+    let probe = mongo.database(database).collection::<Document>("probe");
+    let deletion = probe.delete_one(doc! { "_id": { "$in": [] } });
+
+    if let Ok(Err(error)) = tokio::time::timeout(CONNECT_TIMEOUT, deletion).await
+        && matches!(&*error.kind, ErrorKind::Command(refusal) if refusal.code == UNAUTHORIZED)
+    {
+        let why = format!(
+            "the run creates the database {database}, to which this user may not write; log in as \
+             a user with the role `readWriteAnyDatabase`"
+        );
+        return Err(unusable("MongoDB", url, &why));
+    }
+
+    Ok(mongo)
+}
+
+/// Empties a database. Unlike `dropDatabase`, this needs no role beyond `readWrite`.
+///
+/// # Errors
+/// Those of the server.
+pub async fn drop_collections(database: &Database) -> mongodb::error::Result<()> {
+    for name in database.list_collection_names().await? {
+        database.collection::<Document>(&name).drop().await?;
+    }
+
+    // A sharded cluster keeps listing an empty database, which only an administrator may remove.
+    let _ = database.drop().await;
+    Ok(())
 }
 
 async fn connect(url: &str) -> mongodb::error::Result<Mongo> {

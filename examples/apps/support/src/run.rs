@@ -2,7 +2,8 @@
 //! cleaning up.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::fmt::Display;
+use std::io::{self, Write as _};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
@@ -42,10 +43,29 @@ pub async fn until_signal<T, E: From<Signal>>(
     }
 }
 
+/// Runs `cleanup` for at most ten seconds. A failure is only a warning, so that the run keeps its
+/// report.
+pub async fn clean_up_or_warn(
+    database: &str,
+    cleanup: impl Future<Output = Result<(), impl Display>>,
+) {
+    let reason = match tokio::time::timeout(CLEANUP_TIMEOUT, cleanup).await {
+        Ok(Ok(())) => return,
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("no response within {CLEANUP_TIMEOUT:?}"),
+    };
+
+    let _ = writeln!(
+        io::stderr(),
+        "warning: the database {database} is left; drop it yourself ({reason})"
+    );
+}
+
 /// Runs `cleanup` for at most ten seconds, and returns the run's `result`.
 ///
 /// # Errors
 /// The error of the run, or else the error of the cleanup. A timeout is not an error.
+#[deprecated = "use `clean_up_or_warn`, which keeps the result of the run"]
 pub async fn clean_up<T, E>(
     result: Result<T, E>,
     cleanup: impl Future<Output = Result<(), impl Into<E>>>,

@@ -105,7 +105,7 @@ impl MongoRepository {
     /// # Errors
     /// Those of the server.
     pub async fn discard(&self) -> Result<()> {
-        within(self.database.drop()).await?;
+        within(example_support::drop_collections(&self.database)).await?;
         Ok(())
     }
 

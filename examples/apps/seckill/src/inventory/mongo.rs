@@ -139,7 +139,11 @@ impl Inventory for MongoInventory {
     }
 
     async fn orders_of(&self, item: &str) -> Result<Vec<Order>> {
-        let mut cursor = self.orders.find(doc! { "item": item }).await?;
+        // The range lets MongoDB use the index of `_id`, instead of reading the orders of all items.
+        let first = Order::id_prefix(item);
+        let ids = doc! { "$gte": &first, "$lt": format!("{first}{}", char::MAX) };
+
+        let mut cursor = self.orders.find(doc! { "_id": ids, "item": item }).await?;
         let mut orders = Vec::new();
         while cursor.advance().await? {
             orders.push(cursor.deserialize_current()?);
@@ -148,7 +152,7 @@ impl Inventory for MongoInventory {
     }
 
     async fn discard(&self) -> Result<()> {
-        self.database.drop().await?;
+        example_support::drop_collections(&self.database).await?;
         Ok(())
     }
 }

@@ -14,6 +14,8 @@ mod report;
 #[path = "../../../support/dumps/restore.rs"]
 mod restore;
 #[cfg(feature = "mongodb")]
+mod rights;
+#[cfg(feature = "mongodb")]
 mod servers;
 #[cfg(all(unix, feature = "mongodb"))]
 mod signals;

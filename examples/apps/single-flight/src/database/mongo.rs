@@ -100,7 +100,7 @@ impl Database for MongoDatabase {
     }
 
     async fn discard(&self) -> Result<()> {
-        self.beside.drop().await?;
+        example_support::drop_collections(&self.beside).await?;
         Ok(())
     }
 }
