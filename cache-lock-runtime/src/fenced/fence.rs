@@ -44,10 +44,26 @@ impl Fence<'_> {
 
         // On a path through an array, `null` matches if any element lacks the field, and it does
         // not match behind the array's end.
-        doc! {
+        let mut condition = doc! {
             "$or": [not_greater, { self.field: null }, { self.field: { "$exists": false } }],
             self.field: { "$not": { "$gt": self.token() } },
+        };
+
+        // An update takes `01` for an index, but a filter does not, and so cannot see that fence.
+        for (parent, _) in
+            self.indexes().filter(|(_, index)| index.len() > 1 && index.starts_with('0'))
+        {
+            condition.extend(is_not(parent, "array"));
         }
+        condition
+    }
+
+    /// Each name in the path that may be an index, after the path of its parent.
+    fn indexes(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.field.match_indices('.').filter_map(|(dot, _)| {
+            let name = self.field[dot + 1..].split('.').next()?;
+            is_number(name).then_some((&self.field[..dot], name))
+        })
     }
 
     pub(super) fn unless_stale(&self, filter: &Document) -> Document {
@@ -66,15 +82,24 @@ impl Fence<'_> {
         doc! { "$and": [filter.clone(), { self.field: self.token() }] }
     }
 
-    /// Matches the document of a filter if its fence can be raised without extending an array.
+    /// Matches the document of a filter if its fence can be raised without inventing an element of
+    /// an array, or replacing a null.
     pub(super) fn if_lockable(&self, filter: &Document) -> Document {
         let mut conditions = vec![self.unless_stale(filter)];
 
-        let names: Vec<_> = self.field.split('.').collect();
-        for depth in (1..names.len()).filter(|depth| names[*depth].parse::<usize>().is_ok()) {
-            let is_no_array = doc! { names[..depth].join("."): { "$not": { "$type": "array" } } };
-            let has_element = doc! { names[..=depth].join("."): { "$exists": true } };
-            conditions.push(doc! { "$or": [is_no_array, has_element] });
+        for (parent, index) in self.indexes() {
+            let element = format!("{parent}.{index}");
+
+            // A missing `seats` of `seats.1.fence` would be created as a subdocument.
+            if element != self.field {
+                conditions.push(exists(parent));
+            }
+            conditions.push(doc! { "$or": [is_not(parent, "array"), exists(&element)] });
+        }
+
+        if let Some((parent, _)) = self.field.rsplit_once('.').filter(|(_, name)| !is_number(name))
+        {
+            conditions.push(is_not(parent, "null"));
         }
 
         doc! { "$and": conditions }
@@ -157,4 +182,16 @@ impl Fence<'_> {
         which.remove(self.field);
         which
     }
+}
+
+fn is_number(name: &str) -> bool {
+    name.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+fn exists(path: &str) -> Document {
+    doc! { path: { "$exists": true } }
+}
+
+fn is_not(path: &str, bson_type: &str) -> Document {
+    doc! { path: { "$not": { "$type": bson_type } } }
 }

@@ -45,6 +45,8 @@ fn required_value(condition: &Bson) -> Option<&Bson> {
 
 fn is_literal(condition: &Bson) -> bool {
     match condition {
+        // A DBRef is a value, although its fields look like operators.
+        Bson::Document(fields) if fields.contains_key("$ref") => true,
         Bson::Document(fields) => !fields.keys().any(|name| name.starts_with('$')),
         Bson::RegularExpression(_) => false,
         _ => true,

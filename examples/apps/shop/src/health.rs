@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
 const PING_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const FIRST_LIMIT: Duration = Duration::from_secs(2);
 
 static IS_UP: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(true));
 
@@ -32,17 +33,16 @@ pub(crate) async fn while_up<F: Future>(work: F) -> Result<F::Output, CutOff> {
     }
 }
 
-/// Like [`while_up`], but starts `$work` again if it has no reply for 2 s, and then doubles that
-/// time. A single connection can go silent while the pings succeed, and the driver closes the
+/// Like [`while_up`], but starts `$work` again if it has no reply within `$limit`, which it then
+/// doubles. A single connection can go silent while the pings succeed, and the driver closes the
 /// connection of a cancelled request.
 macro_rules! repeat_if_silent {
-    ($work:expr) => {
+    ($limit:ident, $work:expr) => {
         crate::health::while_up(async {
-            let mut limit = std::time::Duration::from_secs(2);
             loop {
-                match tokio::time::timeout(limit, $work).await {
+                match tokio::time::timeout($limit, $work).await {
                     Ok(output) => return output,
-                    Err(_) => limit *= 2,
+                    Err(_) => $limit *= 2,
                 }
             }
         })

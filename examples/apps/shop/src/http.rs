@@ -9,7 +9,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use serde::Deserialize;
 
-use crate::health::{self, repeat_if_silent};
+use crate::health;
 use crate::ledger::{Order, Outcome};
 use crate::places::Place;
 use crate::sale::{Error, sell};
@@ -67,7 +67,7 @@ async fn order(
 }
 
 async fn show(State(store): State<Store>, Path(item): Path<u32>) -> Response {
-    let Ok(stock) = repeat_if_silent!(store.stock(item)).await else { return unavailable() };
+    let Ok(stock) = store.stock(item).await else { return unavailable() };
 
     match stock {
         Ok(Some(stock)) => Json(serde_json::json!({ "stock": stock })).into_response(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cache_lock::{FenceError, LockError, cache_lock};
 use tokio::time::sleep;
 
-use crate::health::{CutOff, repeat_if_silent};
+use crate::health::{CutOff, FIRST_LIMIT, repeat_if_silent};
 use crate::ledger::{Ledger, Order, Outcome};
 use crate::places::Place;
 use crate::store::{LockedItem, Store};
@@ -22,7 +22,7 @@ pub(crate) enum Error {
     Database(#[from] mongodb::error::Error),
     #[error(transparent)]
     CutOff(#[from] CutOff),
-    #[error("the outbox is gone; the item may have been deleted or replaced during the sale")]
+    #[error("the outbox is gone; the item was deleted or replaced, or a reply was lost")]
     OutboxGone,
 }
 
@@ -44,7 +44,9 @@ pub(crate) async fn sell(
     let all = |outcome| Ok(vec![outcome; orders.len()]);
     let Some(mut item) = store.locked(lock, item).await? else { return all(Outcome::NotProcessed) };
 
-    let Ok(ledger) = repeat_if_silent!(read_ledger(&mut item, &orders)).await else {
+    // All steps share the limit, so that a slow database does not make each of them repeat.
+    let mut limit = FIRST_LIMIT;
+    let Ok(ledger) = repeat_if_silent!(limit, read_ledger(&mut item, &orders)).await else {
         return all(Outcome::NotProcessed);
     };
     let Some(mut ledger) = ledger? else { return all(Outcome::UnknownItem) };
@@ -58,12 +60,12 @@ pub(crate) async fn sell(
     }
 
     // After an error from here on, the orders may have been placed.
-    let may_be_placed = repeat_if_silent!(item.place(&ledger.placed)).await??;
+    let may_be_placed = repeat_if_silent!(limit, item.place(&ledger.placed)).await??;
     if !may_be_placed {
         return all(Outcome::NotProcessed);
     }
 
-    let is_stored = repeat_if_silent!(item.empty_outbox(&ledger.placed)).await??;
+    let is_stored = repeat_if_silent!(limit, item.empty_outbox(&ledger.placed)).await??;
     if is_stored { Ok(outcomes) } else { Err(Error::OutboxGone) }
 }
 
@@ -80,7 +82,7 @@ pub(crate) async fn catch_up(store: Store) {
         sleep(CATCH_UP_INTERVAL).await;
 
         // The health check and the orders report an outage.
-        let Ok(Ok(items)) = repeat_if_silent!(store.items_with_outbox()).await else { continue };
+        let Ok(Ok(items)) = store.items_with_outbox().await else { continue };
         for item in items {
             if let Err(error) = complete(&store, item).await {
                 tracing::warn!(item, %error, "an outbox could not be emptied");
@@ -96,7 +98,8 @@ pub(crate) async fn catch_up(store: Store) {
 )]
 async fn complete(store: &Store, item: u32) -> Result<Option<()>, Error> {
     let Some(mut item) = store.locked(lock, item).await? else { return Ok(None) };
-    repeat_if_silent!(item.take_over()).await??;
+    let mut limit = FIRST_LIMIT;
+    repeat_if_silent!(limit, item.take_over()).await??;
 
     Ok(Some(()))
 }

@@ -17,11 +17,12 @@ use serde::{Deserialize, Deserializer, de::IgnoredAny};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
+use crate::health::{CutOff, FIRST_LIMIT, repeat_if_silent};
 use crate::ledger::Order;
 use crate::session::Session;
 
-/// How long an item waits for one of the pool's connections.
-const TURN_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long an item waits for one of the pool's connections. It is about half of `max_hold`.
+const TURN_TIMEOUT: Duration = Duration::from_secs(7);
 
 #[derive(Deserialize)]
 struct Item {
@@ -49,6 +50,8 @@ pub(crate) struct Store {
     shown: Collection<Item>,
     /// One for each connection. More sections would slow each other down until all reach `max_hold`.
     turns: Arc<Semaphore>,
+    /// The same for that second pool, which can hang after many of its waiters were cancelled.
+    views: Arc<Semaphore>,
 }
 
 impl Store {
@@ -66,6 +69,7 @@ impl Store {
             orders: db.collection("orders"),
             shown: viewers.database_with_options("shop", durable).collection("items"),
             turns: Arc::new(Semaphore::new(pool_size)),
+            views: Arc::new(Semaphore::new(pool_size)),
             db,
         }
     }
@@ -92,15 +96,28 @@ impl Store {
         Ok(())
     }
 
-    pub(crate) async fn stock(&self, item: u32) -> Result<Option<i64>, Error> {
-        let found = self.shown.find_one(by_id(item)).projection(doc! { "stock": 1 }).await?;
-        Ok(found.map(|item| item.stock))
+    pub(crate) async fn stock(&self, item: u32) -> Result<Result<Option<i64>, Error>, CutOff> {
+        let read = || async {
+            let found = self.shown.find_one(by_id(item)).projection(doc! { "stock": 1 }).await?;
+            Ok(found.map(|item| item.stock))
+        };
+        self.view(read).await
     }
 
-    pub(crate) async fn items_with_outbox(&self) -> Result<Vec<u32>, Error> {
-        let has_outbox = doc! { "outbox.item": { "$exists": true } };
-        let items = self.items.distinct("outbox.item", has_outbox).await?;
-        Ok(from_bson(Bson::Array(items))?)
+    pub(crate) async fn items_with_outbox(&self) -> Result<Result<Vec<u32>, Error>, CutOff> {
+        let read = || async {
+            let has_outbox = doc! { "outbox.item": { "$exists": true } };
+            let items = self.shown.distinct("outbox.item", has_outbox).await?;
+            Ok(from_bson(Bson::Array(items))?)
+        };
+        self.view(read).await
+    }
+
+    async fn view<F: Future>(&self, read: impl Fn() -> F) -> Result<F::Output, CutOff> {
+        let _turn = self.views.acquire().await;
+
+        let mut limit = FIRST_LIMIT;
+        repeat_if_silent!(limit, read()).await
     }
 
     /// Returns `None` if other items keep the pool busy.

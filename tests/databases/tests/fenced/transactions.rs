@@ -392,3 +392,33 @@ async fn second_insert_with_a_null_id_is_the_drivers_error() {
         assert!(error.to_string().contains("E11000"), "{error}");
     }
 }
+
+#[tokio::test]
+async fn odd_paths_and_ids_leave_the_document_unchanged() {
+    let Some(hotel) = Hotel::open().await else { return };
+    let [older, newer] = holders().await;
+    let fenced = doc! { "fence": newer.token().as_i64() };
+
+    for (path, room, is_stale) in [
+        ("beds.01.fence", doc! { "_id": 7, "number": 1, "beds": [{}, &fenced] }, true),
+        ("beds.fence", doc! { "_id": { "$ref": "rooms", "$id": 7 }, "beds": &fenced }, true),
+        ("beds.1.fence", doc! { "_id": 7 }, false),
+        ("beds.1.fence", doc! { "_id": 7, "beds": [{}, null] }, false),
+        ("beds.fence", doc! { "_id": 7, "beds": null }, false),
+    ] {
+        hotel.reset(Some(room.clone())).await;
+        let rooms = older.fenced(&hotel.rooms).field(path);
+        let filter = doc! { "_id": room.get("_id"), "number": 1 };
+
+        let mut session = hotel.transaction().await;
+        let written = rooms.session(&mut session).update_one(filter, doc! {}).await;
+        if is_stale {
+            assert_stale(written, &older);
+        } else {
+            assert!(!written.expect(path));
+        }
+
+        session.commit_transaction().await.expect("nothing conflicts");
+        assert_eq!(hotel.rooms.find_one(doc! {}).await.expect("the server replies"), Some(room));
+    }
+}

@@ -201,7 +201,7 @@ pub(crate) fn start_shop(redis_url: &str, mongodb_uri: &str) -> (Running, String
     (shop, address)
 }
 
-fn direct(port: u16) -> String {
+pub(crate) fn direct(port: u16) -> String {
     format!("mongodb://127.0.0.1:{port}/?directConnection=true")
 }
 
