@@ -10,14 +10,14 @@ struct Shop(bool);
 
 #[async_trait::async_trait]
 trait Seller {
-    async fn is_locked(self) -> Result<bool, LockError>;
+    async fn has_lock(self) -> Result<bool, LockError>;
 }
 
 #[async_trait::async_trait]
 impl Seller for Shop {
     #[allow(unused_qualifications)]
     #[cache_lock(prefix = "shop", when = self::is_enabled(&self), bind = lock)]
-    async fn is_locked(self) -> Result<bool, LockError> {
+    async fn has_lock(self) -> Result<bool, LockError> {
         Ok(lock.is_some())
     }
 }
@@ -26,6 +26,6 @@ impl Seller for Shop {
 pub(crate) async fn main() {
     let locks = LockManager::in_memory();
 
-    assert!(locks.scope(Shop(true).is_locked()).await.unwrap());
-    assert!(!locks.scope(Shop(false).is_locked()).await.unwrap());
+    assert!(locks.scope(Shop(true).has_lock()).await.unwrap());
+    assert!(!locks.scope(Shop(false).has_lock()).await.unwrap());
 }
