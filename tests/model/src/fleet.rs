@@ -90,6 +90,8 @@ pub enum Fit {
     Fits,
     /// The group is full, was not renewed recently, or has too late a deadline.
     DoesNotFit,
+    /// The parcel does not fit, and its own group is too full to become the open one.
+    LeavesPointer,
 }
 
 /// How a leader's run of its group ends.
@@ -188,7 +190,12 @@ impl FleetModel {
             Crash, Join, JoinWithoutReply, Refuse, Run, RunLocally, Take, TakeWithoutReply, TimeOut,
         };
         let Call { phase, joins, .. } = &state.calls[call];
-        let join = [Join(call, Fit::Fits), Join(call, Fit::DoesNotFit), JoinWithoutReply(call)];
+        let join = [
+            Join(call, Fit::Fits),
+            Join(call, Fit::DoesNotFit),
+            Join(call, Fit::LeavesPointer),
+            JoinWithoutReply(call),
+        ];
         match phase {
             Phase::Unposted | Phase::Redirected(_) => {
                 actions.extend([RunLocally(call), Refuse(call)]);
@@ -285,6 +292,7 @@ impl Model for FleetModel {
             actions.push(ExecuteLate(position, Fit::Fits));
             if matches!(request, Request::Join { .. }) {
                 actions.push(ExecuteLate(position, Fit::DoesNotFit));
+                actions.push(ExecuteLate(position, Fit::LeavesPointer));
             }
         }
         actions.extend(state.server.pointer.map(|_| ExpirePointer));

@@ -69,6 +69,7 @@ impl Server {
         if is_taken_back || self.pointer.is_some() && self.pointer != named {
             return JoinReply::Try(self.pointer);
         }
+
         if let Some(open) = self.pointer
             && let Some(group) = self.groups.get_mut(&open)
             && fit == Fit::Fits
@@ -78,8 +79,11 @@ impl Server {
             group.fields.insert(new, Field::Item);
             return JoinReply::Joined(open);
         }
+
         self.groups.insert(new, Group::default());
-        self.pointer = Some(new);
+        if fit != Fit::LeavesPointer {
+            self.pointer = Some(new);
+        }
         JoinReply::Lead
     }
 
