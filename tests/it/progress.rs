@@ -3,5 +3,6 @@
 mod fair_order;
 mod late_callers;
 mod quorum;
+mod recovery;
 mod silent_waiters;
 mod starved;
