@@ -23,7 +23,7 @@ breaks=("$@")
 if [ $# = 0 ] && [ $package = simulation ]; then
     mapfile -t breaks < <(sed -n '/^## Deliberate breaks/,$ s/^| .\([a-z-]*\). | [0-9].*/\1/p' docs/internals/search.md)
 elif [ $# = 0 ]; then
-    breaks=(tests/fault-lab/breaks/*.patch)
+    mapfile -t breaks < <(grep --files-without-match '^For: the search' tests/fault-lab/breaks/*.patch)
     breaks=("${breaks[@]##*/}")
     breaks=("${breaks[@]%.patch}")
 fi

@@ -4,9 +4,23 @@
 records=$(mktemp -d)
 # Each test or step that this machine cannot run adds a line.
 export LEFT_OUT_TESTS=$records/left-out
-touch "$LEFT_OUT_TESTS" "$records/times"
+# The fault lab adds a line for each rule of each run: its status, its name and the store.
+LAB_RULES=$records/lab-rules
+touch "$LEFT_OUT_TESTS" "$LAB_RULES" "$records/times"
 title=
 background=
+
+unchecked_lab_rules() {
+    awk -F '\t' '
+        $1 == "Checked" { checked[$2]++ }
+        $1 == "NotChecked" { stores[$2] = stores[$2] " " $3 }
+        END { for (rule in stores) printf "%s, on%s (checked in %d other runs)\n", rule, stores[rule], checked[rule] }
+    ' "$LAB_RULES" | sort
+}
+
+each_lab_rule_is_checked() {
+    [ -s "$LAB_RULES" ] && ! unchecked_lab_rules | grep -F '(checked in 0 '
+}
 
 summary() {
     local status=$?
@@ -16,6 +30,7 @@ summary() {
     if [ $status = 0 ]; then
         printf '\n== All %d checks passed in %d min %d s\n' "$(wc -l <"$records/times")" $((SECONDS / 60)) $((SECONDS % 60))
         sort -u "$LEFT_OUT_TESTS" | sed 's/^/== Left out: /'
+        unchecked_lab_rules | sed 's/^/== NOT CHECKED by the fault lab: /'
     else
         printf '\n== FAILED: %s (exit code %d)\n' "$title" $status
     fi

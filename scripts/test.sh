@@ -126,7 +126,7 @@ applications_alone() {
 }
 
 faults() { # MINUTES
-    local lab=(embedded fault-lab --minutes "$1" --seed 1)
+    local lab=(embedded fault-lab --minutes "$1" --seed 1 --append-rules "$LAB_RULES")
     step "Fault lab on each store" "${lab[@]}"
     # The link lends its socket to a caller's runtime only while it has little to do.
     step "Fault lab with few callers" "${lab[@]}" --stores redis --callers 4 --sections guard,unfenced,body
@@ -152,8 +152,9 @@ public_api() {
 heavy_load() {
     local alone=(--test it -- --ignored --test-threads 1)
     # In a debug build, the manager's thread needs more CPU for this load than it gets on two cores.
-    step "Renewals beside bursts of callers" cargo test --release "${alone[@]}" bursts:: quorum::load::
-    step "Processes with a CPU limit" cargo test --release "${alone[@]}" starved::limited
+    step "Renewals beside bursts of callers" cargo test --release --features serde "${alone[@]}" bursts:: quorum::load::
+    step "Processes with a CPU limit" cargo test --release --features serde "${alone[@]}" starved::limited
+    step "Recovery from a pause or a burst" cargo test --release --features serde "${alone[@]}" recovery::
     step "A debug build with a CPU limit" tests "${alone[@]}" starved::unoptimised
 }
 
@@ -189,6 +190,7 @@ soak() {
     fresh_seeds
     step "Build the fault lab" cargo build --package fault-lab
     faults 2
+    step "The lab has checked each rule" each_lab_rule_is_checked
 
     # test-servers.sh selects the same packages, so the tests are built once.
     packages=(--package={cache-lock,cache-lock-cli,cache-lock-runtime,test-support})

@@ -60,6 +60,9 @@ pub(crate) struct Options {
     /// Writes a JSON report to this file.
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
+    /// Adds a line to this file for each rule of each run: its status, its name and the store.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) append_rules: Option<PathBuf>,
     #[command(subcommand)]
     pub(crate) role: Option<Role>,
 }

@@ -55,6 +55,7 @@ fn main() -> Result<ExitCode, Failure> {
 
 fn judge(options: &Options) -> Result<ExitCode, Failure> {
     fs::create_dir_all(&options.output)?;
+
     let mut runs = Vec::new();
     for (schedule, store) in schedules(options)? {
         let commit = schedule.beside.as_deref();
@@ -68,9 +69,11 @@ fn judge(options: &Options) -> Result<ExitCode, Failure> {
             schedule.length / 1_000
         );
         println!("{:?}", schedule.work.setup);
+
         let path = options.output.join(format!("{}.schedule.json", schedule.store));
         fs::write(&path, serde_json::to_vec_pretty(&schedule)?)?;
         println!("schedule: {}", path.display());
+
         let outcome = lab::run(&schedule, store, other);
         print_outcome(&options.output, &schedule, &outcome)?;
         if options.shrink && !outcome.violations.is_empty() {
@@ -78,9 +81,14 @@ fn judge(options: &Options) -> Result<ExitCode, Failure> {
         }
         runs.push((schedule, outcome));
     }
+
     if let Some(path) = &options.json {
         json::write(path, &runs)?;
     }
+    if let Some(path) = &options.append_rules {
+        report::rules::append(path, &runs)?;
+    }
+
     let broken = runs.iter().any(|(_, outcome)| !outcome.violations.is_empty());
     Ok(if broken { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }

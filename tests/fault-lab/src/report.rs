@@ -1,5 +1,6 @@
 //! The reports of a run.
 
 pub(crate) mod json;
+pub(crate) mod rules;
 pub(crate) mod svg;
 pub(crate) mod table;

@@ -1,6 +1,7 @@
 //! What happened in the run of the current thread. It contains no error texts.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 
 use cache_lock::{BackendErrorKind, LockError};
 
@@ -30,6 +31,8 @@ pub(crate) struct History {
     pub(crate) drains: Vec<(usize, Span)>,
     /// The fence that a majority of the servers has at the end.
     pub(crate) fences: Vec<(Key, i64)>,
+    /// The node of each key, on a cluster.
+    pub(crate) nodes: BTreeMap<Key, usize>,
     /// What the servers and the live managers still have long after the last call.
     pub(crate) leftovers: Vec<String>,
 }

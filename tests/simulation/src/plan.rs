@@ -2,6 +2,7 @@
 
 mod faults;
 mod shapes;
+mod topology;
 mod workload;
 
 use std::fmt;
@@ -9,6 +10,7 @@ use std::fmt;
 use fastrand::Rng;
 
 pub(crate) use self::faults::{Fault, FaultKind};
+pub(crate) use self::topology::{NODE_START, OldAddress, SENTINELS, Topology};
 pub(crate) use self::workload::{HOLD_AT_LEAST, Job, Key, Kind, Manner, RETAIN, Request, TTL};
 use crate::time::Millis;
 
@@ -29,6 +31,9 @@ impl Plan {
         match seed % 40 {
             38 if !plan.setup.is_quorum() => plan.make_crowd(&mut random),
             38 | 39 => plan.make_visit(&mut random),
+            _ if plan.setup.is_quorum() => {}
+            _ if seed % 7 == 2 => plan.put_behind_sentinels(&mut random),
+            _ if seed % 7 == 3 => plan.spread_over_cluster(&mut random),
             _ => {}
         }
         plan
@@ -36,6 +41,7 @@ impl Plan {
 }
 
 pub(crate) struct Setup {
+    pub(crate) topology: Topology,
     pub(crate) servers: usize,
     /// The one-way latency from each process to each server.
     pub(crate) latencies: Vec<Vec<Millis>>,
@@ -66,7 +72,8 @@ impl Setup {
         kinds.truncate(random.usize(1..=3));
 
         let lease = pick(random, if servers > 1 { &[2000, 3000] } else { &[1200, 3000, 10_000] });
-        Self { servers, latencies, kinds, lease, permits: pick(random, &[2, 3, 8]) }
+        let topology = if servers > 1 { Topology::Quorum } else { Topology::Single };
+        Self { topology, servers, latencies, kinds, lease, permits: pick(random, &[2, 3, 8]) }
     }
 
     pub(crate) fn processes(&self) -> usize {
@@ -74,7 +81,7 @@ impl Setup {
     }
 
     pub(crate) fn is_quorum(&self) -> bool {
-        self.servers > 1
+        self.topology == Topology::Quorum
     }
 
     /// The round trip of a process to its farthest server.
@@ -86,10 +93,10 @@ impl Setup {
 
 impl fmt::Display for Setup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { servers, latencies, kinds, lease, permits } = self;
+        let Self { topology, servers, latencies, kinds, lease, permits } = self;
         write!(
             f,
-            "{kinds:?}, servers {servers}, lease {lease}, permits {permits}, latencies {latencies:?}"
+            "{kinds:?}, {topology:?} of {servers}, lease {lease}, permits {permits}, latencies {latencies:?}"
         )
     }
 }

@@ -6,6 +6,7 @@ mod findings;
 mod occupancy;
 mod outcomes;
 mod progress;
+mod reach;
 mod safety;
 
 pub(crate) use self::findings::{Findings, Rule};
@@ -13,7 +14,7 @@ use crate::history::{Call, History, Section};
 use crate::plan::{Fault, Key, Kind, Plan, Setup};
 
 pub(crate) fn check(plan: &Plan, history: &History) -> Findings {
-    let run = Run { setup: &plan.setup, faults: &plan.faults, history };
+    let run = Run { setup: &plan.setup, faults: plan.faults.clone(), history };
     let mut findings = Findings::default();
 
     run.check_safety(&mut findings);
@@ -24,7 +25,7 @@ pub(crate) fn check(plan: &Plan, history: &History) -> Findings {
 
 struct Run<'a> {
     setup: &'a Setup,
-    faults: &'a [Fault],
+    faults: Vec<Fault>,
     history: &'a History,
 }
 

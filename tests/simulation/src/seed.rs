@@ -122,8 +122,9 @@ async fn execute(plan: &Plan) -> History {
     sleep(SETTLING).await;
 
     let mut history = history::record(|history| history.clone());
-    let keys: BTreeSet<_> = history.sections.iter().map(|section| section.key).collect();
-    history.fences = keys.into_iter().map(|key| (key, world.fence(key))).collect();
+    let keys: BTreeSet<_> = plan.jobs.iter().flat_map(|job| &job.request.keys).copied().collect();
+    history.fences = keys.iter().map(|&key| (key, world.fence(key))).collect();
+    history.nodes = keys.iter().filter_map(|&key| Some((key, world.node_of(key)?))).collect();
     history.leftovers = world.leftovers();
     history
 }

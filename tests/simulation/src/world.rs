@@ -1,5 +1,6 @@
 //! The servers, and the processes with their paths to them.
 
+mod directory;
 mod faults;
 mod inspection;
 
@@ -7,31 +8,54 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use cache_lock::LockManager;
-use test_support::{Proxy, RedisServer, quorum_url};
+use test_support::{Cluster, Proxy, RedisServer, quorum_url};
 use tokio::task::AbortHandle;
 
-use crate::plan::Setup;
+use self::directory::Directory;
+use crate::plan::{Setup, Topology};
 use crate::time::{ms, sleep};
 use crate::trace;
 
 pub(crate) struct World {
     pub(crate) processes: Vec<Process>,
     pub(crate) permits: usize,
+    topology: Topology,
     servers: Vec<RedisServer>,
+    /// The server behind the scripted sentinels.
+    sentinel: Option<RedisServer>,
 }
 
 impl World {
     pub(crate) async fn start(setup: &Setup) -> Self {
-        let servers: Vec<_> = (0..setup.servers).map(|_| RedisServer::start()).collect();
+        let topology = setup.topology;
+        let servers = match topology {
+            Topology::Cluster => Cluster::nodes_without_bus(setup.servers),
+            _ => (0..setup.servers).map(|_| RedisServer::start()).collect(),
+        };
+        let sentinel =
+            if topology == Topology::Sentinel { Some(RedisServer::start()) } else { None };
 
         // A new server takes no part in a quorum until `restart_wait` has passed.
         sleep(setup.lease + 2000).await;
 
-        let mut processes = Vec::new();
+        let mut world =
+            Self { processes: Vec::new(), permits: setup.permits, topology, servers, sentinel };
         for number in 0..setup.processes() {
-            processes.push(Process::start(number, setup, &servers).await);
+            world.processes.push(Process::start(number, setup, &world).await);
         }
-        Self { processes, permits: setup.permits, servers }
+        world
+    }
+
+    fn directory(&self, paths: &[Proxy], setup: &Setup) -> Directory {
+        match (&self.sentinel, self.topology) {
+            (Some(sentinel), _) => Directory::of_sentinels(paths, sentinel),
+            (_, Topology::Cluster) => Directory::of_cluster(paths, &self.servers),
+            (_, Topology::Quorum) => {
+                let restart_wait = format!("{}ms", setup.lease);
+                Directory::fixed(quorum_url(paths.iter().map(Proxy::port), &restart_wait))
+            }
+            _ => Directory::fixed(self.servers[0].url_through(paths[0].port())),
+        }
     }
 }
 
@@ -39,28 +63,31 @@ pub(crate) struct Process {
     pub(crate) locks: LockManager,
     /// One for each server.
     proxies: Vec<Proxy>,
+    directory: Directory,
     callers: Mutex<Vec<AbortHandle>>,
     is_dead: AtomicBool,
 }
 
 impl Process {
-    async fn start(number: usize, setup: &Setup, servers: &[RedisServer]) -> Self {
+    async fn start(number: usize, setup: &Setup, world: &World) -> Self {
         let mut proxies = Vec::new();
         for (server, &latency) in setup.latencies[number].iter().enumerate() {
-            let proxy = Proxy::with_latency(servers[server].port(), ms(latency));
+            let proxy = Proxy::with_latency(world.servers[server].port(), ms(latency));
             trace::observe(&proxy, number, server);
             proxies.push(proxy);
         }
 
-        let url = if setup.is_quorum() {
-            quorum_url(proxies.iter().map(Proxy::port), &format!("{}ms", setup.lease))
-        } else {
-            servers[0].url_through(proxies[0].port())
-        };
+        let directory = world.directory(&proxies, setup);
         let builder = LockManager::builder().expire(ms(setup.lease)).label(format!("p{number}"));
-        let locks = builder.connect(&url).await.expect("no fault has begun");
+        let locks = builder.connect(&directory.url).await.expect("no fault has begun");
 
-        Self { locks, proxies, callers: Mutex::default(), is_dead: AtomicBool::new(false) }
+        Self {
+            locks,
+            proxies,
+            directory,
+            callers: Mutex::default(),
+            is_dead: AtomicBool::new(false),
+        }
     }
 
     /// Makes a task end when the process dies.

@@ -110,8 +110,10 @@ impl<'a> Running<'a> {
         self.valid_until = now() + lease;
 
         // A probe costs more than a request, so only a sample is taken.
-        if lease > 0 && fastrand::u8(..12) == 0 {
-            let record = self.caller.world.record_lifetime(self.key);
+        if lease > 0
+            && fastrand::u8(..12) == 0
+            && let Some(record) = self.caller.world.record_lifetime(self.key)
+        {
             let probe = Probe { section: self.id, at: now(), lease, record };
             history::record(|history| history.probes.push(probe));
         }

@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 
-use super::{Job, Setup, one_in, pick};
+use super::{Job, OldAddress, Setup, one_in, pick};
 use crate::time::{FOREVER, Span};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,6 +62,10 @@ impl FaultKind {
         self.loses_data() || matches!(self, Self::Freeze | Self::ScriptFlush | Self::Restart)
     }
 
+    pub(crate) fn restarts(self) -> bool {
+        matches!(self, Self::Restart | Self::EmptyRestart | Self::Rollback)
+    }
+
     pub(crate) fn kills(self) -> bool {
         matches!(self, Self::Crash | Self::PowerLoss)
     }
@@ -78,10 +82,18 @@ pub(crate) struct Fault {
     pub(crate) span: Span,
     pub(crate) processes: Vec<usize>,
     pub(crate) servers: Vec<usize>,
+    /// The paths to these sentinels fail too.
+    pub(crate) sentinels: Vec<usize>,
+    /// A restarted server comes back at another address, like a replica that was promoted.
+    pub(crate) failover: Option<OldAddress>,
 }
 
 impl Fault {
-    fn new(kind: FaultKind, setup: &Setup, job: &Job, random: &mut Rng) -> Self {
+    pub(super) fn on_first_server(kind: FaultKind, span: Span, processes: Vec<usize>) -> Self {
+        Self { kind, span, processes, servers: vec![0], sentinels: Vec::new(), failover: None }
+    }
+
+    pub(super) fn new(kind: FaultKind, setup: &Setup, job: &Job, random: &mut Rng) -> Self {
         let process = job.request.process;
 
         // Most mistakes need a fault at a certain step of a call.
@@ -100,17 +112,22 @@ impl Fault {
             .filter(|&other| kind.is_of_server() || other == process || is_of_zone && random.bool())
             .collect();
 
-        let mut servers: Vec<_> = (0..setup.servers).collect();
-        if !kind.ends_process() {
-            random.shuffle(&mut servers);
-            servers.truncate(random.usize(1..=setup.servers));
-        }
+        let mut fault = Self::on_first_server(kind, Span::new(from, from + length), processes);
+        fault.pick_servers(setup, random);
+        fault
+    }
 
-        Self { kind, span: Span::new(from, from + length), processes, servers }
+    pub(super) fn pick_servers(&mut self, setup: &Setup, random: &mut Rng) {
+        self.servers = (0..setup.servers).collect();
+
+        if !self.kind.ends_process() {
+            random.shuffle(&mut self.servers);
+            self.servers.truncate(random.usize(1..=setup.servers));
+        }
     }
 
     /// Whether the end of one fault would also end the other, or a process would end twice.
-    fn conflicts_with(&self, other: &Self) -> bool {
+    pub(super) fn conflicts_with(&self, other: &Self) -> bool {
         let shares_process = self.processes.iter().any(|process| other.processes.contains(process));
         let both_end = self.kind.ends_process() && other.kind.ends_process();
         let same_layer = self.kind.is_of_server() == other.kind.is_of_server();

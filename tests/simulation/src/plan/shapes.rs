@@ -18,12 +18,9 @@ impl Plan {
             })
             .collect();
 
-        self.faults = vec![Fault {
-            kind: pick(random, &[FaultKind::Silence, FaultKind::Stall]),
-            span: Span::at(random.u64(300..1000)).extended(15_000),
-            processes: (0..processes / 2).collect(),
-            servers: vec![0],
-        }];
+        let kind = pick(random, &[FaultKind::Silence, FaultKind::Stall]);
+        let span = Span::at(random.u64(300..1000)).extended(15_000);
+        self.faults = vec![Fault::on_first_server(kind, span, (0..processes / 2).collect())];
     }
 
     /// A process beside the servers is always busy, and a distant one calls now and then.

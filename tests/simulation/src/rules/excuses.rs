@@ -3,17 +3,10 @@
 use super::Run;
 use super::bounds::{ATTEMPT, BAR, HEAD_START, RECOVERY, RETRY, ROUNDING, SILENT_LEADER};
 use crate::history::{Call, Outcome, Section};
-use crate::plan::{Fault, FaultKind, Key, Kind, RETAIN};
+use crate::plan::{Fault, FaultKind, Key, Kind, NODE_START, RETAIN, Request, Topology};
 use crate::time::{Millis, Span};
 
 impl Run<'_> {
-    /// The faults that excuse anything.
-    pub(super) fn outages(&self) -> impl Iterator<Item = &Fault> {
-        self.faults
-            .iter()
-            .filter(|fault| !matches!(fault.kind, FaultKind::Drain | FaultKind::ScriptFlush))
-    }
-
     /// A fault, and the time that its processes have to recover.
     pub(super) fn aftermath(&self, fault: &Fault) -> Span {
         // Either `restart_wait` must pass, or the leases from before the loss must end.
@@ -21,7 +14,10 @@ impl Run<'_> {
             fault.kind.loses_data() || fault.kind == FaultKind::Restart && self.setup.is_quorum();
         let wait = if takes_lease || self.hides_restart(fault) { self.setup.lease } else { 0 };
 
-        fault.span.extended(RECOVERY + wait)
+        let restarts_node = self.setup.topology == Topology::Cluster && fault.kind.restarts();
+        let refusal = if restarts_node { NODE_START } else { 0 };
+
+        fault.span.extended(RECOVERY + wait.max(refusal))
     }
 
     /// The time for which a fault excuses a call of a process that it hits.
@@ -122,37 +118,41 @@ impl Run<'_> {
 
     /// The periods in which a fault of other processes may keep a caller from a key.
     pub(super) fn blocked_by(&self, fault: &Fault, key: Key, kind: Kind) -> Vec<Span> {
-        let recovered = self.aftermath(fault).to;
-        let mut spans = Vec::new();
-
-        let last_request = self.last_request(fault);
-        if self.may_hold(fault, key) {
-            let freed = recovered.min(last_request + self.setup.lease);
-            spans.push(Span::new(fault.span.from, freed + RETRY));
-        }
+        let mut spans = Vec::from_iter(self.abandoned_lease(fault, key));
 
         for victim in self.victims(fault, key) {
-            // The requests that were held up arrive now, and have to be taken back.
-            spans.push(Span::new(fault.span.to, recovered));
-
-            // A request that arrives after its last take-back leaves an orphan.
-            if self.separates_take_back(fault, victim.request.process)
-                && fault.span.length() > victim.request.expire
-            {
-                spans.push(Span::at(fault.span.to).extended(victim.request.expire));
-            }
-
-            match (kind, victim.request.kind) {
-                (Kind::Fleet, Kind::Fleet) => {
-                    spans.push(Span::new(fault.span.from, last_request + SILENT_LEADER))
-                }
-                (Kind::Read, other) if other != Kind::Read => {
-                    spans.push(Span::new(fault.span.from, last_request + BAR))
-                }
-                _ => {}
-            }
+            spans.push(self.take_backs(fault));
+            spans.extend(self.orphan(fault, victim));
+            spans.extend(self.abandoned_group_or_bar(fault, victim, kind));
         }
         spans
+    }
+
+    fn abandoned_lease(&self, fault: &Fault, key: Key) -> Option<Span> {
+        let freed = self.aftermath(fault).to.min(self.last_request(fault) + self.setup.lease);
+        self.may_hold(fault, key).then(|| Span::new(fault.span.from, freed + RETRY))
+    }
+
+    /// The requests that were held up arrive when the fault ends, and have to be taken back.
+    fn take_backs(&self, fault: &Fault) -> Span {
+        Span::new(fault.span.to, self.aftermath(fault).to)
+    }
+
+    /// A request that arrives after its last take-back leaves a lock without a holder.
+    fn orphan(&self, fault: &Fault, victim: &Call) -> Option<Span> {
+        let Request { process, expire, .. } = victim.request;
+
+        let is_possible = self.separates_take_back(fault, process) && fault.span.length() > expire;
+        is_possible.then(|| Span::at(fault.span.to).extended(expire))
+    }
+
+    fn abandoned_group_or_bar(&self, fault: &Fault, victim: &Call, kind: Kind) -> Option<Span> {
+        let lasts = match (kind, victim.request.kind) {
+            (Kind::Fleet, Kind::Fleet) => SILENT_LEADER,
+            (Kind::Read, other) if other != Kind::Read => BAR,
+            _ => return None,
+        };
+        Some(Span::new(fault.span.from, self.last_request(fault) + lasts))
     }
 
     /// Whether a request may be held up without its take-back behind it. On one server, that needs a

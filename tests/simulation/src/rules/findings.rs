@@ -20,12 +20,13 @@ pub(crate) enum Rule {
     Waiting,
     Resumption,
     Turns,
+    FairOrder,
     Leaks,
     Completion,
 }
 
 impl Rule {
-    pub(crate) const ALL: [Self; 18] = [
+    pub(crate) const ALL: [Self; 19] = [
         Self::Exclusion,
         Self::Record,
         Self::Tokens,
@@ -42,6 +43,7 @@ impl Rule {
         Self::Waiting,
         Self::Resumption,
         Self::Turns,
+        Self::FairOrder,
         Self::Leaks,
         Self::Completion,
     ];
@@ -66,6 +68,7 @@ impl fmt::Display for Rule {
             Self::Waiting => "no caller waits for a free lock",
             Self::Resumption => "the others resume after a fault of one process",
             Self::Turns => "processes take turns",
+            Self::FairOrder => "fair callers keep their order",
             Self::Leaks => "nothing is left behind",
             Self::Completion => "nothing panics or hangs",
         })

@@ -10,14 +10,15 @@ use crate::time::{Millis, Span};
 impl Run<'_> {
     pub(super) fn check_outcomes(&self, findings: &mut Findings) {
         for call in &self.history.calls {
-            self.check_deadline(call, findings);
-            self.check_error(call, findings);
+            let run = self.on(call.request.keys[0]);
+            run.check_deadline(call, findings);
+            run.check_error(call, findings);
 
             if call.request.kind.is_grouped() {
                 check_item(call, findings);
             }
             if call.request.kind.is_flight() {
-                self.check_flight(call, findings);
+                run.check_flight(call, findings);
             }
         }
 

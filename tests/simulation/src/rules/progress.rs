@@ -16,13 +16,15 @@ impl Run<'_> {
     pub(super) fn check_progress(&self, findings: &mut Findings) {
         let mut stalls = BTreeMap::new();
         for call in &self.history.calls {
-            self.check_refusal(call, findings);
-            self.check_waiting(call, &mut stalls, findings);
-            self.check_turns(call, findings);
+            let run = self.on(call.request.keys[0]);
+            run.check_refusal(call, findings);
+            run.check_waiting(call, &mut stalls, findings);
+            run.check_turns(call, findings);
+            run.check_fair_order(call, findings);
         }
 
         for (key, stalls) in stalls {
-            self.check_stalls(key, &stalls, findings);
+            self.on(key).check_stalls(key, &stalls, findings);
         }
     }
 
@@ -81,6 +83,32 @@ impl Run<'_> {
         findings.check(Rule::Resumption, stalled <= bound, || {
             format!("{key:?} stalled for {stalled} ms of {whole:?}, more than {bound} ms")
         });
+    }
+
+    /// Checks the later calls that were admitted while this one waited.
+    fn check_fair_order(&self, call: &Call, findings: &mut Findings) {
+        let key = call.request.keys[0];
+        let wait = call.wait();
+
+        // The order needs all users of the key to be fair and to be polled.
+        let is_orderly =
+            |other: &Call| other.request.kind == Kind::Fair && other.parked().is_none();
+        let mut rivals =
+            self.calls(key).filter(|other| self.activity(other).extended(RETRY).overlaps(wait));
+        let is_draining = self.history.drains.iter().any(|(_, drain)| drain.from <= wait.to);
+        if !is_orderly(call) || !rivals.all(is_orderly) || !self.is_calm(wait) || is_draining {
+            return;
+        }
+
+        // A call needs up to a hand-off to join the waiting list.
+        let listed = wait.from + self.hand_off();
+        for later in self.calls(key).filter(|later| (listed..wait.to).contains(&later.span.from)) {
+            let has_overtaken = later
+                .admitted
+                .is_some_and(|admitted| admitted < wait.to.min(wait.from + call.request.timeout));
+            findings
+                .check(Rule::FairOrder, !has_overtaken, || format!("{later:?} overtook {call:?}"));
+        }
     }
 
     fn check_turns(&self, call: &Call, findings: &mut Findings) {

@@ -13,10 +13,11 @@ impl Run<'_> {
             let earlier = self.history.sections[..position].iter();
             let earlier: Vec<_> = earlier.filter(|other| other.key == section.key).collect();
 
-            self.check_exclusion(section, &earlier, findings);
-            self.check_token(section, &earlier, findings);
-            self.check_hold_at_least(section, &earlier, findings);
-            self.check_lease(section, findings);
+            let run = self.on(section.key);
+            run.check_exclusion(section, &earlier, findings);
+            run.check_token(section, &earlier, findings);
+            run.check_hold_at_least(section, &earlier, findings);
+            run.check_lease(section, findings);
         }
 
         self.check_records(findings);

@@ -1,10 +1,11 @@
 //! Injects a fault.
 
+use futures_util::future::join_all;
 use test_support::{Data, Direction, Fault as Traffic, Proxy, RedisServer};
 use tokio::task::JoinSet;
 
-use super::World;
-use crate::plan::{Fault, FaultKind};
+use super::{World, directory::SERVICE};
+use crate::plan::{Fault, FaultKind, Topology};
 use crate::time::{Millis, Span, ms, now, sleep, sleep_until};
 use crate::{history, trace};
 
@@ -20,16 +21,7 @@ impl World {
             return self.drain(fault).await;
         }
 
-        let mut parts = Vec::new();
-        for &server in &fault.servers {
-            if fault.kind.is_of_server() {
-                parts.push(Part::Server(&self.servers[server]));
-            } else {
-                let processes = fault.processes.iter().map(|&process| &self.processes[process]);
-                parts.extend(processes.map(|process| Part::Path(&process.proxies[server])));
-            }
-        }
-
+        let parts = self.parts(fault);
         for part in &parts {
             part.begin(fault);
         }
@@ -44,8 +36,43 @@ impl World {
         sleep(if is_late { BEFORE_HANG_UP } else { fault.span.length() }).await;
 
         trace::event(format_args!("{:?} ends", fault.kind));
-        for part in &parts {
-            part.end(fault.kind);
+        self.fail_over(fault);
+        join_all(parts.iter().map(|part| part.end(fault.kind, self.topology))).await;
+    }
+
+    fn parts(&self, fault: &Fault) -> Vec<Part<'_>> {
+        if fault.kind.is_of_server() {
+            return fault
+                .servers
+                .iter()
+                .map(|&server| Part::Server(&self.servers[server]))
+                .collect();
+        }
+
+        let processes = || fault.processes.iter().map(|&process| &self.processes[process]);
+        let mut paths = Vec::new();
+        for &server in &fault.servers {
+            paths.extend(processes().map(|process| &process.proxies[server]));
+        }
+        for &sentinel in &fault.sentinels {
+            paths.extend(processes().map(|process| &process.directory.scripted[sentinel]));
+        }
+
+        paths.into_iter().map(Part::Path).collect()
+    }
+
+    fn fail_over(&self, fault: &Fault) {
+        let Some(old) = fault.failover else { return };
+
+        for process in &self.processes {
+            for &number in &fault.servers {
+                let path = &process.proxies[number];
+                process.directory.fail_over(number, &self.servers[number], path, old);
+            }
+        }
+
+        if let Some(sentinel) = &self.sentinel {
+            sentinel.cli(&["PUBLISH", "+switch-master", SERVICE]);
         }
     }
 
@@ -95,7 +122,7 @@ impl Part<'_> {
         }
     }
 
-    fn end(&self, kind: FaultKind) {
+    async fn end(&self, kind: FaultKind, topology: Topology) {
         match self {
             Self::Path(proxy) => match kind {
                 FaultKind::LateRequests => proxy.hang_up(),
@@ -106,15 +133,21 @@ impl Part<'_> {
                 }
                 _ => proxy.pass(),
             },
-            Self::Server(server) => match kind {
-                FaultKind::Restart => server.restart(Data::Keep),
-                FaultKind::EmptyRestart => server.restart(Data::Lose),
-                FaultKind::Rollback => {
-                    server.kill();
-                    server.restart(Data::Keep);
-                }
-                _ => server.cont(),
-            },
+            Self::Server(server) if kind.restarts() => restart(server, kind, topology).await,
+            Self::Server(server) => server.cont(),
         }
+    }
+}
+
+async fn restart(server: &RedisServer, kind: FaultKind, topology: Topology) {
+    if kind == FaultKind::Rollback {
+        server.kill();
+    }
+
+    let data = if kind == FaultKind::EmptyRestart { Data::Lose } else { Data::Keep };
+    if topology == Topology::Cluster {
+        server.restart_node(data).await;
+    } else {
+        server.restart(data);
     }
 }

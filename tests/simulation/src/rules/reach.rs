@@ -1,0 +1,48 @@
+//! How far a fault reaches. A quorum tolerates a minority's fault, and the fault of a cluster's node
+//! concerns only that node's keys.
+
+use std::collections::BTreeSet;
+
+use super::Run;
+use crate::plan::{Fault, FaultKind, Key, Kind};
+
+impl Run<'_> {
+    /// The faults that excuse anything.
+    pub(super) fn outages(&self) -> impl Iterator<Item = &Fault> {
+        self.disruptions().filter(|fault| !self.hits_only_minority(fault))
+    }
+
+    /// The run with only the faults that concern a key.
+    pub(super) fn on(&self, key: Key) -> Self {
+        let mut faults = self.faults.clone();
+
+        // A set holds one node's key while it waits for another node. After a failover, a process
+        // needs the other nodes for the new slot map.
+        if let Some(node) = self.history.nodes.get(&key)
+            && !self.setup.kinds.contains(&Kind::Set)
+            && !faults.iter().any(|fault| fault.failover.is_some() && fault.servers.contains(node))
+        {
+            faults.retain(|fault| fault.servers.contains(node));
+        }
+
+        Self { faults, ..*self }
+    }
+
+    fn disruptions(&self) -> impl Iterator<Item = &Fault> {
+        let is_harmless = |kind| matches!(kind, FaultKind::Drain | FaultKind::ScriptFlush);
+        self.faults.iter().filter(move |fault| !is_harmless(fault.kind))
+    }
+
+    /// Whether a quorum's majority is spared by this fault, and by all that overlap it.
+    fn hits_only_minority(&self, fault: &Fault) -> bool {
+        if !self.setup.is_quorum() {
+            return false;
+        }
+
+        let span = self.aftermath(fault);
+        let overlapping = self.disruptions().filter(|other| self.aftermath(other).overlaps(span));
+        let servers: BTreeSet<_> = overlapping.flat_map(|other| &other.servers).collect();
+
+        servers.len() <= self.setup.servers / 2
+    }
+}
