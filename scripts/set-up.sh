@@ -37,6 +37,8 @@ if [ $# != 0 ]; then
 fi
 if [ "${1:-}" = --soak ]; then
     has haproxy || packages+=(haproxy)
+    has ip || packages+=(iproute2)
+    has nft || packages+=(nftables)
     has nutcracker || packages+=(nutcracker)
 fi
 # Debian has no MongoDB package, so it comes from conda-forge.

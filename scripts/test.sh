@@ -175,6 +175,7 @@ untimed_checks() {
 }
 
 other_servers() {
+    step "Name servers and dropped packets" tests --test it -- --ignored servers::network::
     step "HAProxy and twemproxy" tests --test it -- --ignored deployed:: --skip kvrocks
 
     if command -v micromamba >/dev/null; then

@@ -121,8 +121,9 @@ impl Driver {
             let mut builder = runtime::Builder::new_current_thread();
             // By default, a renewal's timer and its reply would each wait for 61 polls of busy tasks.
             builder.event_interval(1);
-            // Only DNS lookups and pauses of less than a millisecond use blocking threads.
-            match builder.enable_all().max_blocking_threads(4).build() {
+            // Only DNS lookups, reads of certificates and pauses of less than a millisecond use
+            // blocking threads.
+            match builder.enable_all().max_blocking_threads(16).build() {
                 Ok(runtime) => {
                     let _ = sender.send(Ok(runtime.handle().clone()));
                     runtime.block_on(shared.run());

@@ -7,6 +7,8 @@ mod isolation;
 mod long_outages;
 mod lost_replies;
 mod outages;
+mod script_text;
+mod silent_connections;
 mod wakers;
 
 use std::time::Duration;

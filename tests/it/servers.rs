@@ -11,6 +11,8 @@ mod foreign_records;
 mod imitated;
 mod interop;
 mod memory_store;
+#[cfg(target_os = "linux")]
+mod network;
 mod quorum;
 mod secrets;
 mod sentinel;

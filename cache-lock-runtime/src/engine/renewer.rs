@@ -145,13 +145,23 @@ impl Renewer {
     /// Checks all leases, since the server may have been restarted without its data.
     pub(crate) fn check_all(self: &Arc<Self>) {
         let mut leases = self.timers.take_all();
-        leases.retain(|lease| {
-            lease.renewal.lock().needs_check = true;
-            // The lease keeps a timer for its deadline.
-            self.enter_for(lease, lease.deadline());
-            lease.state_at(Instant::now()).is_active()
-        });
+        leases.retain(|lease| self.begin_check(lease));
         self.send(&leases);
+    }
+
+    /// Returns true if the lease needs a request. Each node of a cluster reports its reconnect, so
+    /// a check is often under way already.
+    fn begin_check(&self, lease: &Arc<Lease>) -> bool {
+        // The lease keeps a timer for its deadline.
+        self.enter_for(lease, lease.deadline());
+
+        let now = Instant::now();
+        let mut renewal = lease.renewal.lock();
+        renewal.unchecked_since = Some(now);
+        let is_under_way = mem::replace(&mut renewal.is_being_checked, true);
+        drop(renewal);
+
+        !is_under_way && lease.state_at(now).is_active()
     }
 
     /// Handles a lease's timer. Returns true if the lease must be extended.
@@ -167,7 +177,12 @@ impl Renewer {
             return false;
         }
 
-        if Instant::now() < next_due(lease) && !lease.renewal.lock().needs_check {
+        let mut renewal = lease.renewal.lock();
+        let needs_check = renewal.unchecked_since.is_some();
+        renewal.is_being_checked = needs_check;
+        drop(renewal);
+
+        if Instant::now() < next_due(lease) && !needs_check {
             // The holder has extended the lease.
             self.enter(lease);
             return false;
@@ -311,12 +326,16 @@ impl Renewer {
 
                 let mut renewal = lease.renewal.lock();
                 renewal.is_failing = false;
-                renewal.needs_check = false;
+                renewal.is_being_checked = false;
+                // An earlier request may have gone to another server.
+                renewal.unchecked_since.take_if(|since| *since <= sent_at);
+                let needs_check = renewal.unchecked_since.is_some();
                 drop(renewal);
 
                 warn_of_long_hold(lease, sent_at);
                 if lease.state().is_active() {
-                    self.enter(lease);
+                    let due = if needs_check { Instant::now() } else { next_due(lease) };
+                    self.enter_for(lease, due);
                 }
             }
             Extended::Unconfirmed => {
@@ -340,6 +359,7 @@ impl Renewer {
                 // end the refusal.
                 false => (expire / 6).min(Duration::from_secs(2)),
             };
+            lease.renewal.lock().is_being_checked = false;
             self.enter_for(lease, (now + pause).min(lease.deadline()));
 
             if !lease.settings.renew {

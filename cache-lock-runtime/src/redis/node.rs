@@ -11,12 +11,14 @@ mod greeting;
 pub(super) mod handshake;
 mod inbox;
 pub(super) mod link;
+mod lookups;
 mod ping;
 mod renewal;
 mod replicas;
 pub(super) mod server;
 pub(super) mod settings;
 mod socket;
+mod subscription;
 #[cfg(feature = "tls-no-provider")]
 mod tls;
 #[cfg(feature = "tls-no-provider")]

@@ -228,7 +228,7 @@ impl ReplayServer {
     pub(crate) fn execute(&mut self, call: &Call) -> Result<(Value, Vec<Vec<Push>>), String> {
         let lock = self.key.as_str().to_owned();
         let waiting = self.key.waiting_key().to_string();
-        let call = call.in_full().unwrap_or_else(|| call.command.clone());
+        let call = call.in_full();
 
         let mut transaction = redis::pipe();
         transaction.atomic();

@@ -1,7 +1,7 @@
 //! What the renewer remembers about a lease. The lease stores it, so that a release finds its timer
 //! without a lookup.
 
-use crate::util::timer_queue::TimerId;
+use crate::util::{clock::Instant, timer_queue::TimerId};
 
 #[derive(Debug, Default)]
 pub(crate) struct RenewalState {
@@ -13,8 +13,11 @@ pub(crate) struct RenewalState {
     pub(crate) is_listed_as_lost: bool,
     /// A shutdown has added the lease to those that it waits for.
     pub(crate) is_awaited: bool,
-    /// The connection has broken since the last renewal, so the server may have lost the record.
-    pub(crate) needs_check: bool,
+    /// When a connection last changed, unless a request that was sent since then has found the
+    /// record. The server may have lost it.
+    pub(crate) unchecked_since: Option<Instant>,
+    /// A request that checks the record is under way, and not overdue.
+    pub(crate) is_being_checked: bool,
     /// The last renewal has failed, which was logged.
     pub(crate) is_failing: bool,
     /// How many warnings about a long hold were due so far.

@@ -343,7 +343,7 @@ async fn failed_sets_and_adoptions_count() {
 
     locks.adopt(&ticket, &soon).await.expect_err("the server is silent");
     assert_eq!(failed(), 2.0);
-    assert_eq!(start.elapsed(), 2 * ATTEMPT);
+    assert_eq!(start.elapsed(), ATTEMPT + ATTEMPT * 9 / 10, "it gets no new connection");
 
     server.cont();
 }

@@ -61,7 +61,7 @@ async fn releases_share_a_script_under_a_namespace() {
     drop(held);
     server.cont();
     assert_released(&locks, &server).await;
-    assert_eq!(server.calls("evalsha") - before, 11);
+    assert_eq!(server.calls("evalsha") - before, 11 + 3, "three are repeated after NOSCRIPT");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -72,7 +72,8 @@ async fn replicas_of_a_cluster_confirm_the_permits_of_a_key_together() {
     let locks = builder.replicas(1).connect(&cluster.url()).await.expect("the cluster runs");
     let primary = cluster.primary(cluster.slot(KEY));
     let held = acquire(&locks, primary, 1000).await;
-    assert!(primary.calls("eval") < 50, "{}", primary.calls("eval"));
+    let scripts = primary.calls("eval") + primary.calls("evalsha");
+    assert!(scripts < 50, "{scripts}");
     assert!(held.iter().all(|permit| !permit.is_lost()));
     join_all(held.into_iter().map(SharedGuard::release)).await;
 }

@@ -30,7 +30,7 @@ pub use crate::namespace::unshare;
 pub use crate::port::free_port;
 pub use crate::process::{Process, signal};
 pub use crate::prometheus::Prometheus;
-pub use crate::proxy::{Direction, Fault, Proxy, Verdict};
+pub use crate::proxy::{Direction, Fault, Flow, Proxy, Verdict};
 pub use crate::quorum::quorum_url;
 pub use crate::redis::{
     Cluster, Data, Migration, PatternSubscriber, RedisBuilder, RedisServer, ReplicatedRedis,

@@ -22,6 +22,7 @@ use self::connection::Connection;
 use self::path::Path;
 use self::rule::Rule;
 pub use self::rule::Verdict;
+pub use self::simulated::Flow;
 use self::simulated::Pipes;
 use crate::simulation;
 

@@ -2,9 +2,9 @@
 
 use redis::{ConnectionAddr, ConnectionInfo};
 
-use super::settings::RedisSettings;
 #[cfg(feature = "tls-no-provider")]
 use super::tls::Connector;
+use super::{lookups::Lookups, settings::RedisSettings};
 use crate::{redis::wire::cluster::Announced, types::error::BackendError};
 
 #[derive(Clone)]
@@ -12,6 +12,7 @@ pub(crate) struct Address {
     pub(crate) info: ConnectionInfo,
     /// The URL has a `%` in its user or password, which may not have been meant as an escape.
     pub(crate) has_escapes: bool,
+    pub(super) lookups: Lookups,
     #[cfg(feature = "tls-no-provider")]
     pub(super) tls: Option<Connector>,
 }
@@ -41,6 +42,7 @@ impl Address {
             },
             info,
             has_escapes: false,
+            lookups: Lookups::default(),
         })
     }
 
@@ -84,6 +86,11 @@ impl Address {
             ConnectionAddr::Tcp(host, _) | ConnectionAddr::TcpTls { host, .. } => Some(host),
             _ => None,
         }
+    }
+
+    /// The host, if connections are waiting for its lookup.
+    pub(super) fn pending_lookup(&self) -> Option<&str> {
+        self.host().filter(|host| self.lookups.is_pending(host))
     }
 
     /// Checks the certificate against the host, even if the TLS settings name another server.

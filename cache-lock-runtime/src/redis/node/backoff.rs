@@ -63,8 +63,16 @@ impl ReconnectBackoff {
     }
 
     /// How long the next attempt has to wait.
-    pub(super) fn pause(&self, now: Instant) -> Duration {
+    fn pause(&self, now: Instant) -> Duration {
         self.not_before - now
+    }
+
+    /// Waits until the next attempt may begin.
+    pub(super) async fn wait(&self) {
+        let pause = self.pause(Instant::now());
+        if !pause.is_zero() {
+            tokio::time::sleep(pause).await;
+        }
     }
 
     pub(super) fn note_failure(&mut self, now: Instant, error: &BackendError) {

@@ -36,7 +36,7 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects, and sends nothing.
     pub(super) async fn open(address: &Address, settings: &RedisSettings) -> io::Result<Self> {
-        let socket = Socket::connect(address.info.addr(), settings).await?;
+        let socket = Socket::connect(address.info.addr(), &address.lookups, settings).await?;
         let transport: Box<dyn Transport> = Box::new(socket.clone());
         #[cfg(feature = "tls-no-provider")]
         let transport = match &address.tls {

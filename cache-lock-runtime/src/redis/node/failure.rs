@@ -70,6 +70,11 @@ pub(crate) fn is_denied(error: &RedisError) -> bool {
     error.code() == Some("NOPERM") || is_unknown_command(error)
 }
 
+/// The server does not know the script's hash, or does not know EVALSHA.
+pub(super) fn names_no_script(error: &RedisError) -> bool {
+    error.code() == Some("NOSCRIPT") || is_unknown_command(error)
+}
+
 /// The TLS error behind a failure, if it is one that retrying does not fix.
 #[cfg(feature = "tls-no-provider")]
 pub(super) fn tls_refusal(error: &RedisError) -> Option<String> {
@@ -220,6 +225,8 @@ fn code_and_detail(error: &RedisError) -> (String, String) {
     }
 }
 
+pub(super) const FULL: &str = "the server has reached its connection limit, `maxclients`";
+
 /// Starts the part of an error that echoes the arguments, which for a script are pages of Lua.
 const ARGUMENTS: &str = ", with args beginning with";
 
@@ -275,9 +282,7 @@ fn explain(error: &RedisError) -> BackendError {
         (_, "NOREPLICAS" | "BUSY" | "MASTERDOWN" | "TRYAGAIN" | "CLUSTERDOWN" | "MISCONF") => {
             (Unavailable, explain("the server temporarily does not accept writes"))
         }
-        _ if detail.starts_with("max number of clients reached") => {
-            (Unavailable, "the server has reached its connection limit".to_owned())
-        }
+        _ if detail.starts_with("max number of clients reached") => (Unavailable, FULL.to_owned()),
         (_, "MOVED" | "ASK") if detail.contains(" ?:") => (Unavailable, NO_ADDRESS.to_owned()),
         (_, "MOVED" | "ASK") => (
             Unavailable,

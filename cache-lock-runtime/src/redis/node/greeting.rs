@@ -8,7 +8,12 @@ use tokio::{
     time::timeout,
 };
 
-use super::{address::Address, failure::describe, settings::RedisSettings, socket::Socket};
+use super::{
+    address::Address,
+    failure::{FULL, describe},
+    settings::RedisSettings,
+    socket::Socket,
+};
 use crate::{
     types::error::{BackendError, BackendErrorKind},
     util::clock::Instant,
@@ -41,10 +46,11 @@ pub(super) async fn read_reason(
     address: &Address,
     settings: &RedisSettings,
 ) -> Option<BackendError> {
-    let address @ ConnectionAddr::Tcp(..) = address.info.addr() else { return None };
+    let ConnectionAddr::Tcp(..) = address.info.addr() else { return None };
 
     let start = Instant::now();
-    let socket = timeout(CONNECTING, Socket::connect(address, settings)).await.ok()?.ok()?;
+    let connecting = Socket::connect(address.info.addr(), &address.lookups, settings);
+    let socket = timeout(CONNECTING, connecting).await.ok()?.ok()?;
     let network_delay = start.elapsed() * DELAY_FACTOR;
 
     let mut reader = BufReader::new(socket.take(LONGEST));
@@ -63,7 +69,7 @@ pub(super) async fn read_reason(
 
 fn read(code: &str, said: &str) -> Option<BackendError> {
     let (kind, what) = if said.starts_with("max number of clients") {
-        (BackendErrorKind::Unavailable, "the server has reached its connection limit")
+        (BackendErrorKind::Unavailable, FULL)
     } else if code == "DENIED" {
         (BackendErrorKind::Denied, "the server does not allow connections from this host")
     } else {

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use redis::{PushKind, RedisError, Value, cmd};
+use redis::{RedisError, cmd};
 use tokio::{
     sync::{Notify, mpsc},
     time::{sleep, timeout},
@@ -17,16 +17,15 @@ use tokio::{
 
 use super::{
     backoff::Doubling,
-    connection::Connection,
     failure::is_denied,
     handshake::Dialect,
     renewal::Renewal,
     server::{Server, Session},
+    subscription::Subscription,
 };
 use crate::{
     driver::race,
     protocol::messages::Push,
-    redis::wire::reply::read_push,
     store::{Event, Pushes},
     types::{
         key::LockKey,
@@ -164,7 +163,7 @@ impl Inbox {
         }
     }
 
-    /// Reports pushes until the connection breaks, or refuses new credentials.
+    /// Reports pushes until the connection breaks, goes silent, or refuses new credentials.
     async fn listen(
         &self,
         server: &Server,
@@ -178,30 +177,19 @@ impl Inbox {
         let _live = Live::new(self, server, listening);
 
         let mut renewal = Renewal::new(session.renewal);
+        let mut subscription =
+            Subscription::new(&mut session.connection, server.settings.keepalive);
         loop {
-            let reading = self.read(&mut session.connection, accepts);
+            let reading = self.read(&mut subscription, accepts);
             let renewing = renewal.next(&server.settings, server.name());
             let Some(credentials) = race(renewing, reading).await else { return };
-            session.connection.send(&credentials.command());
+            subscription.log_in(&credentials);
         }
     }
 
-    async fn read(&self, connection: &mut Connection, accepts: Accepts<'_>) {
-        loop {
-            let message = match connection.next().await {
-                Ok(Value::Push { kind: PushKind::Message, mut data }) => data.pop(),
-                // Kvrocks sends a message as an array, even under RESP3. No reply on this
-                // connection ends in a push's text.
-                Ok(Value::Array(mut data)) => data.pop(),
-                // Some servers accept no AUTH on a subscribed connection. A new connection logs in
-                // first.
-                Ok(Value::ServerError(_)) | Err(_) => return,
-                Ok(_) => None,
-            };
-
-            if let Some(push) = message.as_ref().and_then(read_push)
-                && push.key().is_none_or(accepts)
-            {
+    async fn read(&self, subscription: &mut Subscription<'_>, accepts: Accepts<'_>) {
+        while let Some(push) = subscription.next_push().await {
+            if push.key().is_none_or(accepts) {
                 self.report(Event::Push(push));
             }
         }

@@ -7,20 +7,17 @@
 
 use std::{
     iter,
-    sync::{Arc, OnceLock, Weak},
+    sync::{Arc, OnceLock, Weak, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
 use redis::{RedisError, Value, cmd};
-use tokio::{
-    sync::mpsc,
-    time::{sleep, timeout},
-};
+use tokio::{sync::mpsc, time::timeout};
 
 use super::{
     backoff::ReconnectBackoff,
     connection::Connection,
-    failure::{describe, is_unknown_command, unexpected},
+    failure::{describe, is_unknown_command, names_no_script, unexpected},
     server::{Server, Session},
 };
 use crate::{
@@ -189,11 +186,7 @@ impl Confirmer {
             }
         }
 
-        let pause = self.backoff.pause(Instant::now());
-        if !pause.is_zero() {
-            sleep(pause).await;
-        }
-
+        self.backoff.wait().await;
         let session = self.server.connect().await?;
         let until = session.renewal.map_or(Instant::FAR, |time| Instant::now() + time);
         self.confirm_over((session, until), leases).await
@@ -218,25 +211,62 @@ impl Confirmer {
     }
 }
 
+/// Which of the scripts before a `WAIT` carry their text.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Texts {
+    None,
+    First,
+    /// The first one may have been redirected, or have gone to another shard.
+    All,
+}
+
+/// After `NOSCRIPT`, the `WAIT` is repeated too. It covers only the writes before it, and without
+/// those some servers report a frozen replica as up to date.
 async fn extend_and_wait(
     server: &Server,
     connection: &mut Connection,
     leases: &Leases,
 ) -> Confirmed {
+    let rounds: &[_] = match server.capabilities.lacks_evalsha.load(Relaxed) {
+        true => &[Texts::All],
+        false => &[Texts::None, Texts::First, Texts::All],
+    };
+
+    for texts in rounds {
+        if let Some(kept) = try_round(server, connection, leases, *texts).await? {
+            return Ok(kept);
+        }
+    }
+    Err(BackendError::unconfirmed())
+}
+
+/// Returns `None` if the server did not know the script.
+async fn try_round(
+    server: &Server,
+    connection: &mut Connection,
+    leases: &Leases,
+    texts: Texts,
+) -> Result<Option<Vec<Extended>>, BackendError> {
     let sharding = &server.capabilities.sharding;
     let number = server.settings.replicas;
     let batches = leases.batches(sharding.leases_per_script());
 
-    for (batch, is_asking) in &batches {
+    for (index, (batch, is_asking)) in batches.iter().enumerate() {
         if *is_asking {
             connection.send(&cmd("ASKING"));
         }
-        connection.send(&Call::extend(batch).with_script().command);
+
+        let call = Call::extend(batch);
+        match (texts, index) {
+            (Texts::All, _) | (Texts::First, 0) => connection.send(&call.in_full()),
+            _ => connection.send(&call.command),
+        }
     }
     // Half an attempt, so that the reply arrives before the callers give up.
     connection.send(cmd("WAIT").arg(number).arg(milliseconds(server.settings.attempt / 2)));
 
     let mut kept = Vec::new();
+    let mut lacks_script = false;
     for (batch, is_asking) in batches {
         if is_asking {
             connection.reply().await.map_err(describe)?;
@@ -245,6 +275,10 @@ async fn extend_and_wait(
         let reply = connection.reply().await;
         if let Err(error) = &reply {
             sharding.note_error(error);
+            if names_no_script(error) && texts != Texts::All {
+                lacks_script = true;
+                continue;
+            }
             if matches!(error.code(), Some("MOVED" | "ASK")) {
                 kept.extend(iter::repeat_n(Extended::Unconfirmed, batch.len()));
                 continue;
@@ -257,7 +291,7 @@ async fn extend_and_wait(
     }
 
     match connection.reply().await.map_err(of_wait)? {
-        Value::Int(found) if found >= i64::from(number) => Ok(kept),
+        Value::Int(found) if found >= i64::from(number) => Ok((!lacks_script).then_some(kept)),
         Value::Int(found) => {
             let message =
                 format!("only {found} of {number} replicas acknowledged the lock in time");

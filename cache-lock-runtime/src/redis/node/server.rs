@@ -199,6 +199,13 @@ impl Server {
             return credentials::overdue();
         }
 
+        if let Some(host) = self.endpoint.address.pending_lookup() {
+            let message = format!(
+                "the lookup of `{host}` did not end in time; check the name servers, or raise `connect_timeout`"
+            );
+            return BackendError::new(BackendErrorKind::Timeout, message);
+        }
+
         let unknown = self.endpoint.failover.as_ref().and_then(|failover| failover.why_unknown());
         unknown.unwrap_or_else(|| {
             let message = "the server did not accept a connection in time";

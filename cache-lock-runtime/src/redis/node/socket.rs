@@ -16,10 +16,10 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::UnixStream;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::{TcpStream, lookup_host},
+    net::TcpStream,
 };
 
-use super::settings::RedisSettings;
+use super::{lookups::Lookups, settings::RedisSettings};
 use crate::util::mutex::Mutex;
 
 /// A byte stream: a socket, or TLS on top of one.
@@ -66,11 +66,12 @@ impl Duplicate {
 impl Socket {
     pub(super) async fn connect(
         address: &ConnectionAddr,
+        lookups: &Lookups,
         settings: &RedisSettings,
     ) -> io::Result<Self> {
         let stream = match address {
             ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } => {
-                connect_tcp(host, *port, settings).await?
+                connect_tcp(host, *port, lookups, settings).await?
             }
             #[cfg(unix)]
             ConnectionAddr::Unix(path) => Stream::Unix(UnixStream::connect(path).await?),
@@ -143,13 +144,18 @@ impl Socket {
 }
 
 /// Tries all addresses of the host at once, since one of them may be silent.
-async fn connect_tcp(host: &str, port: u16, settings: &RedisSettings) -> io::Result<Stream> {
+async fn connect_tcp(
+    host: &str,
+    port: u16,
+    lookups: &Lookups,
+    settings: &RedisSettings,
+) -> io::Result<Stream> {
     #[cfg(feature = "test-util")]
     if let Some(pipe) = crate::util::seams::connect(port) {
         return pipe.map(Stream::Simulated);
     }
 
-    let addresses = lookup_host((host, port)).await?;
+    let addresses = lookups.resolve(host, port, settings.attempt / 2).await?.into_iter();
     let attempts: Vec<_> = addresses.map(|address| Box::pin(TcpStream::connect(address))).collect();
     if attempts.is_empty() {
         return Err(io::Error::other("its host name does not resolve to an address"));

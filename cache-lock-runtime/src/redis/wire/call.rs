@@ -52,6 +52,8 @@ pub(crate) struct Call {
     pub(crate) command: Cmd,
     /// An error inside the response is that of one lock, and the script may have acquired others.
     pub(crate) may_fail_in_part: bool,
+    /// Its reply may be lost, so it must work without a `NOSCRIPT` reply first.
+    pub(crate) is_take_back: bool,
     /// The number of locks, as a measure of the server's work.
     pub(crate) weight: usize,
     /// The size of the value that it writes or reads, and otherwise 0.
@@ -75,6 +77,7 @@ impl Call {
             script: None,
             command,
             may_fail_in_part: false,
+            is_take_back: false,
             weight: 1,
             bulk_bytes: 0,
             first_key: None,
@@ -337,12 +340,6 @@ impl Call {
         call
     }
 
-    /// The same call with the script's text in place of its hash.
-    pub(crate) fn with_script(self) -> Self {
-        let command = self.in_full().unwrap_or(self.command);
-        Self { script: None, command, ..self }
-    }
-
     /// Releases one lock or several.
     pub(crate) fn release_any(ended: &[(LockKey, ReleaseRequest)], rights: Rights) -> Self {
         match ended {
@@ -424,15 +421,21 @@ impl Call {
         }
     }
 
-    /// Returns the `EVAL` form of the call, which also caches the script on the server. `None` for
-    /// a plain command.
-    pub(crate) fn in_full(&self) -> Option<Cmd> {
+    /// `None` for a plain command.
+    pub(crate) fn script_hash(&self) -> Option<&'static str> {
+        self.script.map(|script| script.hash.as_str())
+    }
+
+    /// Returns the `EVAL` form of a script's call, which also caches the script on the server.
+    pub(crate) fn in_full(&self) -> Cmd {
+        let Some(script) = self.script else { return self.command.clone() };
+
         let mut in_full = redis::cmd("EVAL");
-        in_full.arg(self.script?.source);
+        in_full.arg(&script.source);
         for argument in self.args().skip(2) {
             in_full.write_arg(argument);
         }
-        Some(in_full)
+        in_full
     }
 }
 

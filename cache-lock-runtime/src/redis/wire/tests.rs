@@ -42,7 +42,7 @@ impl Database {
     }
 
     fn call(&mut self, call: Call) -> Value {
-        let command = call.with_script().command.get_packed_command();
+        let command = call.in_full().get_packed_command();
         self.user.req_packed_command(&command).expect("it replies")
     }
 

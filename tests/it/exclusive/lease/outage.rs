@@ -106,7 +106,8 @@ async fn lease_is_lost_at_expiry_if_server_is_silent() {
         dropped.await.expect_err("the body is dropped");
         assert_eq!(start.elapsed(), validity(EXPIRE));
     });
-    assert_eq!(start.elapsed(), validity(EXPIRE) + ATTEMPT, "it waits for its release");
+    let connecting = ATTEMPT * 9 / 10;
+    assert_eq!(start.elapsed(), validity(EXPIRE) + connecting, "it waits for its release");
 
     let error = result.expect_err("the body has no end");
     assert_eq!(loss(&error), Some(LostReason::Expired));

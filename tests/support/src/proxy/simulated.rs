@@ -34,6 +34,18 @@ pub(super) struct Pipes {
 struct Pipe {
     client_side: JoinSet<()>,
     server_side: JoinSet<()>,
+    flow: Flow,
+    is_forgotten: bool,
+}
+
+/// What a connection is used for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Flow {
+    /// It has not sent `SUBSCRIBE`.
+    #[default]
+    Requests,
+    /// It has sent `SUBSCRIBE`.
+    Subscription,
 }
 
 struct Chunk {
@@ -59,11 +71,41 @@ impl Proxy {
         let result = self.shared.pipes.observer.set(Box::new(observer));
         assert!(result.is_ok(), "a proxy has one observer");
     }
+
+    /// Silently drops all further traffic of the open connections of this kind, as a firewall does
+    /// that has forgotten them. They no longer count as open, and new connections work.
+    ///
+    /// # Panics
+    /// Outside of a simulation.
+    pub fn forget(&self, flow: Flow) {
+        assert!(simulation::is_on(), "only a simulated proxy has this fault");
+
+        for pipe in self.shared.pipes.open().values_mut() {
+            pipe.is_forgotten |= pipe.flow == flow;
+        }
+    }
+
+    /// Closes the forgotten connections, as TCP's keepalive does in the end.
+    pub fn close_forgotten(&self) {
+        self.shared.pipes.open().retain(|_, pipe| !pipe.is_forgotten);
+    }
 }
 
 impl Pipes {
     pub(super) fn len(&self) -> usize {
-        self.open().len()
+        self.open().values().filter(|pipe| !pipe.is_forgotten).count()
+    }
+
+    fn is_forgotten(&self, id: u64) -> bool {
+        self.open().get(&id).is_some_and(|pipe| pipe.is_forgotten)
+    }
+
+    fn note_flow(&self, id: u64, chunk: &[u8]) {
+        if chunk.starts_with(b"*2\r\n$9\r\nSUBSCRIBE")
+            && let Some(pipe) = self.open().get_mut(&id)
+        {
+            pipe.flow = Flow::Subscription;
+        }
     }
 
     pub(super) fn close_all(&self) {
@@ -171,8 +213,12 @@ impl Shared {
                 sleep_until(chunk.arrives_at).await;
             }
             self.wait_out_fault(direction).await;
+            if self.pipes.is_forgotten(id) {
+                return std::future::pending().await;
+            }
 
             let Some(bytes) = chunk.bytes else { break };
+            self.pipes.note_flow(id, &bytes);
             let bytes = self.account(direction, &bytes, &mut counter);
             if let Some(observer) = self.pipes.observer.get() {
                 observer(id, direction, bytes);

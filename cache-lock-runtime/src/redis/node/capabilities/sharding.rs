@@ -70,7 +70,7 @@ impl Sharding {
         self.knows_mode.load(Ordering::Relaxed).then(|| self.is_cluster())
     }
 
-    fn may_be_proxy(&self) -> bool {
+    pub(crate) fn may_be_proxy(&self) -> bool {
         let is_unknown = self.speaks_resp2() && !self.knows_mode.load(Ordering::Relaxed);
         self.declared.unwrap_or(self.has_refused_hello() || is_unknown)
     }

@@ -9,19 +9,19 @@ use std::{
     time::Duration,
 };
 
-use redis::{ErrorKind, RedisError, ServerErrorKind, Value, cmd};
+use redis::{RedisError, Value, cmd};
 
 use super::{
     Link,
     limit::Limit,
     queue::Queued,
-    request::Priority,
-    request::{Detour, Exchange, Request},
+    request::{Detour, Exchange, Priority, Request},
+    script_texts::{ScriptTexts, Text},
 };
 use crate::{
     redis::{
         node::{
-            failure::{Failure, is_unknown_command, unexpected},
+            failure::{Failure, is_unknown_command, names_no_script, unexpected},
             handshake::with_tls_hint,
             server::{Server, Session},
         },
@@ -32,9 +32,8 @@ use crate::{
     util::clock::Instant,
 };
 
-/// A connection is retired after this many overdue requests in a row, if it has also been silent
-/// for a whole attempt. Nothing else ends a connection whose other side has silently gone.
-const OVERDUE_IN_A_ROW: u32 = 2;
+/// The minimum interval between searches for overdue requests, since each scans all requests.
+pub(super) const SEARCH_PAUSE: Duration = Duration::from_millis(2);
 
 /// The longest time for which a reply may wait for a caller's runtime. Short leases get a fifth of
 /// their timeout.
@@ -57,12 +56,14 @@ pub(super) struct Pipeline {
     /// The total weight of the requests in flight.
     load: usize,
     limit: Limit,
+    texts: ScriptTexts,
     /// The total size of the single-flight values in those requests.
     bulk_bytes: usize,
     has_replied: bool,
     /// The last read may have left replies in the connection's buffer.
     is_behind: bool,
-    overdue_in_a_row: u32,
+    /// A request has become overdue since the last reply.
+    is_suspect: bool,
     last_reply: Instant,
     /// Why the connection takes no further request.
     pub(super) end: Option<End>,
@@ -82,6 +83,8 @@ struct Sent {
     /// Kept for a server that does not know the script.
     call: Call,
     is_in_full: bool,
+    /// How often the server has not known the script's hash.
+    refusals: u8,
     weight: usize,
     sent_at: Instant,
     timeout: Duration,
@@ -101,10 +104,12 @@ impl Sent {
         }
     }
 
-    /// Whether the request may be sent again with its script's text.
-    fn may_resend_in_full(&self) -> bool {
+    /// Whether the request may be sent again if the server does not know its script.
+    fn may_be_resent(&self) -> bool {
         let Some(request) = &self.request else { return false };
-        !self.is_in_full && (!self.is_overdue || request.may_be_repeated_late())
+        let is_by_hash = self.call.script_hash().is_some() && !self.is_in_full;
+
+        is_by_hash && (!self.is_overdue || request.may_be_repeated_late())
     }
 }
 
@@ -135,10 +140,11 @@ impl Pipeline {
             in_flight: VecDeque::new(),
             load: 0,
             limit: Limit::new(),
+            texts: ScriptTexts::default(),
             bulk_bytes: 0,
             has_replied: false,
             is_behind: false,
-            overdue_in_a_row: 0,
+            is_suspect: false,
             last_reply: Instant::now(),
             end: None,
         }
@@ -184,6 +190,10 @@ impl Pipeline {
         self.in_flight.front().is_some_and(|oldest| oldest.sent_at.max(self.last_reply) < time)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.in_flight.is_empty()
+    }
+
     pub(super) fn awaits_reply(&self) -> bool {
         self.in_flight.iter().any(|sent| sent.request.is_some())
     }
@@ -218,18 +228,13 @@ impl Pipeline {
             self.send_asking(server, sent_at);
         }
 
-        // A restarted server knows no script, and a holder should learn of its loss in one round
-        // trip.
-        let may_be_unknown = !self.has_replied && request.priority() == Priority::Urgent;
-        // A refusal of the script's hash would use up the `ASKING`.
-        let needs_text =
-            may_be_unknown || detour.is_asking || server.capabilities.lacks_evalsha.load(Relaxed);
-        let in_full = if needs_text { call.in_full() } else { None };
-        self.session.connection.send(in_full.as_ref().unwrap_or(&call.command));
+        let text = self.first_text(&call, request.priority(), detour, server);
+        let is_in_full = self.texts.send(&mut self.session.connection, &call, text);
 
         let sent = Sent {
             call,
-            is_in_full: in_full.is_some(),
+            is_in_full,
+            refusals: 0,
             weight: request.weight(),
             sent_at,
             timeout: request.timeout(server.settings.attempt),
@@ -249,6 +254,35 @@ impl Pipeline {
         due
     }
 
+    fn first_text(&self, call: &Call, priority: Priority, detour: Detour, server: &Server) -> Text {
+        let capabilities = &server.capabilities;
+
+        // A refusal of the script's hash would use up the `ASKING`.
+        if detour.is_asking || capabilities.lacks_evalsha.load(Relaxed) {
+            return Text::Always;
+        }
+        // The text in flight may go to another shard.
+        if call.is_take_back && capabilities.sharding.may_be_proxy() {
+            return Text::Always;
+        }
+
+        // A restarted server knows no script, and a holder should learn of its loss in one round
+        // trip.
+        let may_be_unknown = !self.has_replied && priority == Priority::Urgent;
+        if may_be_unknown || call.is_take_back { Text::UnlessInFlight } else { Text::Never }
+    }
+
+    /// Repeats a request whose script the server does not know.
+    fn resend(&mut self, mut sent: Sent, refusal: &RedisError, server: &Server) {
+        let lacks_evalsha = is_unknown_command(refusal);
+        server.capabilities.lacks_evalsha.fetch_or(lacks_evalsha, Relaxed);
+
+        sent.refusals += 1;
+        let text = if lacks_evalsha { Text::Always } else { Text::after_refusals(sent.refusals) };
+        sent.is_in_full = self.texts.send(&mut self.session.connection, &sent.call, text);
+        self.in_flight.push_back(sent);
+    }
+
     /// Lets the next request use a slot that the node is importing. Nothing waits for the reply.
     fn send_asking(&mut self, server: &Server, sent_at: Instant) {
         let call = Call::plain(cmd("ASKING"));
@@ -258,6 +292,7 @@ impl Pipeline {
             request: None,
             call,
             is_in_full: true,
+            refusals: 0,
             weight: 0,
             sent_at,
             timeout: server.settings.attempt,
@@ -307,8 +342,11 @@ impl Pipeline {
         };
 
         let now = Instant::now();
-        self.overdue_in_a_row = 0;
+        self.is_suspect = false;
         self.last_reply = now;
+        if sent.is_in_full {
+            self.texts.note_reply(&sent.call);
+        }
 
         let was_first = mem::take(&mut sent.was_first);
         // The time to transfer a single flight's value says nothing about the round trip.
@@ -323,13 +361,9 @@ impl Pipeline {
 
         if let Err(error) = &reply
             && names_no_script(error)
-            && sent.may_resend_in_full()
-            && let Some(in_full) = sent.call.in_full()
+            && sent.may_be_resent()
         {
-            server.capabilities.lacks_evalsha.fetch_or(is_unknown_command(error), Relaxed);
-            self.session.connection.send(&in_full);
-            sent.is_in_full = true;
-            self.in_flight.push_back(sent);
+            self.resend(sent, error, server);
             return None;
         }
 
@@ -389,7 +423,7 @@ impl Pipeline {
         let mut finished = Vec::new();
         for sent in self.in_flight.iter_mut().filter(|sent| sent.due(false) <= now) {
             sent.is_overdue = true;
-            self.overdue_in_a_row += 1;
+            self.is_suspect = true;
             self.limit.note_overdue(sent.sent_at, now);
 
             let request = match &sent.request {
@@ -421,13 +455,12 @@ impl Pipeline {
         finished
     }
 
-    /// When the connection counts as dead unless a reply arrives.
+    /// When the connection counts as dead unless a reply arrives. Nothing else ends a connection
+    /// whose other side has silently gone.
     pub(super) fn dead_at(&self, attempt: Duration) -> Instant {
         let Some(oldest) = self.in_flight.front() else { return Instant::FAR };
 
-        // Without room no further request is sent, so none would become overdue.
-        let is_blocked = oldest.is_overdue && !self.has_room();
-        let is_suspect = self.overdue_in_a_row >= OVERDUE_IN_A_ROW || is_blocked;
+        let is_suspect = self.is_suspect || oldest.is_overdue;
         if is_suspect { oldest.sent_at.max(self.last_reply) + attempt } else { Instant::FAR }
     }
 
@@ -441,9 +474,4 @@ impl Pipeline {
 
         self.in_flight.into_iter().filter_map(finished).collect()
     }
-}
-
-/// The server does not know the script's hash, or does not know EVALSHA.
-fn names_no_script(error: &RedisError) -> bool {
-    error.kind() == ErrorKind::Server(ServerErrorKind::NoScript) || is_unknown_command(error)
 }

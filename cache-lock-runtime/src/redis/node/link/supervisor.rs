@@ -1,83 +1,32 @@
-//! The task that connects a link, and ends overdue requests and dead connections. It runs on the
-//! driver.
+//! The task that connects a link, and replaces a connection that has ended or gone silent. It runs
+//! on the driver.
 
-use std::{
-    convert::Infallible,
-    future::{pending, poll_fn},
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
-    task::Poll,
-    time::Duration,
-};
+use std::{convert::Infallible, future::pending, pin::pin, sync::Arc, time::Duration};
 
-use futures_util::future::{Either, select};
+use futures_util::future::select;
 use tokio::time::{sleep, timeout};
 
 use super::{
     Link, State, Urgency,
-    pipeline::{End, Pipeline},
+    connectivity::{Connectivity, Phase},
+    pipeline::{End, Pipeline, SEARCH_PAUSE},
     queue::Queued,
-    request::Priority,
+    retired::{CaughtUp, retire},
+    serving::{self, either, wait_for_alarm},
 };
 use crate::{
     driver::race,
-    redis::{
-        node::{backoff::ReconnectBackoff, failure::Failure, renewal::Renewal, server::Session},
-        wire::call::Call,
-    },
+    redis::node::{backoff::ReconnectBackoff, server::Session},
     store::Event,
-    types::{
-        error::{BackendError, BackendErrorKind},
-        key::LockKey,
-    },
-    util::{clock::Instant, mutex::MutexGuard},
+    types::error::{BackendError, BackendErrorKind},
+    util::{clock::Instant, log, mutex::MutexGuard},
 };
 
 /// A connection attempt or a first reply that takes this long is reported to the router.
 const SLOW: Duration = Duration::from_millis(150);
 
-/// The minimum interval between searches for overdue requests, since each scans all requests.
-const SEARCH_PAUSE: Duration = Duration::from_millis(2);
-
-pub(super) struct Connectivity {
-    phase: Phase,
-    /// The link keeps trying to connect until then, even without a request.
-    wanted_until: Instant,
-    /// The next connection attempt is made even without a request.
-    is_wanted_once: bool,
-    /// Why the last connection attempt failed.
-    failure: Option<BackendError>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Phase {
-    /// No supervisor runs yet.
-    New,
-    Disconnected,
-    Connected,
-    /// The manager has ended, or the link was retired.
-    Closed,
-}
-
-impl Connectivity {
-    pub(super) fn new() -> Self {
-        let wanted_until = Instant::from_nanos(0);
-        Self { phase: Phase::New, wanted_until, is_wanted_once: false, failure: None }
-    }
-
-    pub(super) fn is_connected(&self) -> bool {
-        self.phase == Phase::Connected
-    }
-
-    pub(super) fn disconnect(&mut self) {
-        if self.is_connected() {
-            self.phase = Phase::Disconnected;
-        }
-    }
-}
+/// No caller waits for these connection attempts.
+const PAUSE_BESIDE_STOPGAP: Duration = Duration::from_millis(500);
 
 impl Link {
     /// Waits until the link is connected, or until one connection attempt has failed.
@@ -201,11 +150,45 @@ impl Link {
 
 struct Supervisor(Arc<Link>);
 
+/// What earlier connection attempts mean for the next one.
+struct Attempts {
+    backoff: ReconnectBackoff,
+    /// An attempt has failed, or a connection has ended.
+    was_broken: bool,
+}
+
+/// The connection to use next.
+enum Next {
+    New(Session),
+    /// It was retired for its silence, and has caught up.
+    Stopgap(Session),
+    /// The link was retired.
+    Nothing,
+}
+
 impl Supervisor {
     async fn run(&self) {
+        let mut attempts = Attempts { backoff: ReconnectBackoff::new(), was_broken: false };
+        let mut retired = None;
+
+        loop {
+            let next = {
+                let new = pin!(self.connect_when_wanted(&mut attempts));
+                let old = pin!(self.stopgap(retired.take()));
+                select(new, old).await.factor_first().0
+            };
+
+            retired = match next {
+                Next::New(session) => self.serve(session, &mut attempts, pending()).await,
+                Next::Stopgap(session) => self.serve_as_stopgap(session, &mut attempts).await,
+                Next::Nothing => return,
+            };
+        }
+    }
+
+    /// Makes connection attempts while the link is wanted, until one succeeds.
+    async fn connect_when_wanted(&self, attempts: &mut Attempts) -> Next {
         let link = &self.0;
-        let mut backoff = ReconnectBackoff::new();
-        let mut was_broken = false;
         while !link.is_retired() {
             if !self.is_wanted() {
                 race(link.changed.notified(), link.retired()).await;
@@ -213,38 +196,76 @@ impl Supervisor {
             }
 
             let connecting = async {
-                let pause = backoff.pause(Instant::now());
-                if !pause.is_zero() {
-                    sleep(pause).await;
-                }
-                either(self.connect(was_broken), self.report_slowness()).await
+                attempts.backoff.wait().await;
+                either(self.connect(attempts.was_broken), self.report_slowness()).await
             };
-            match either(connecting, self.refuse_overdue()).await {
-                Ok(session) => {
-                    if let Some(error) = self.serve(session, was_broken).await {
-                        backoff.note_useless_server(Instant::now());
-                        link.state.lock().connectivity.failure = Some(error);
-                    }
+            let error = match either(connecting, self.refuse_overdue()).await {
+                Ok(session) => return Next::New(session),
+                Err(error) => error,
+            };
 
-                    if let Some(admission) = &link.server.admission {
-                        admission.closed();
-                        // Reconnect now, so that a restarted server's waiting period can pass
-                        // before a caller needs the server.
-                        link.state.lock().connectivity.is_wanted_once = true;
-                    }
+            attempts.was_broken = true;
+            attempts.backoff.note_failure(Instant::now(), &error);
+            self.refuse_all(error, Phase::Disconnected);
 
-                    link.inbox.report(Event::Reconnected);
-                    if let Some(router) = link.router() {
-                        router.closed();
-                    }
-                }
-                Err(error) => {
-                    backoff.note_failure(Instant::now(), &error);
-                    self.refuse_all(error, Phase::Disconnected);
-                }
+            // The lookup's result does not last until the next caller comes.
+            if link.server.endpoint.address.pending_lookup().is_some() {
+                link.state.lock().connectivity.is_wanted_once = true;
             }
+        }
 
-            was_broken = true;
+        Next::Nothing
+    }
+
+    /// Waits until the retired connection has caught up, which it may never do.
+    async fn stopgap(&self, retired: Option<CaughtUp>) -> Next {
+        let server = &self.0.server;
+        let Some(retired) = retired else { return pending().await };
+        let Ok(mut session) = retired.await else { return pending().await };
+
+        // After a mere stall, a new connection is ready in this time.
+        self.0.state.lock().connectivity.is_wanted_once = true;
+        self.0.changed.notify_one();
+        sleep(server.settings.attempt / 10).await;
+        if server.has_moved(&session.address) {
+            drop(session);
+            return pending().await;
+        }
+
+        // Its credentials may be about to expire.
+        session.renewal = session.renewal.and(Some(Duration::ZERO));
+        Next::Stopgap(session)
+    }
+
+    /// Uses an old connection only until a new one is ready, since the server's address may lead to
+    /// a new primary by now. Then it uses the new one.
+    async fn serve_as_stopgap(&self, old: Session, attempts: &mut Attempts) -> Option<CaughtUp> {
+        let mut new = None;
+        let replaced = async { new = Some(self.connect_beside_stopgap().await) };
+        let retired = self.serve(old, attempts, replaced).await;
+        let Some(new) = new else { return retired };
+
+        // Otherwise an acquisition could overtake the release before it.
+        if let Some(retired) = retired {
+            let _ = timeout(self.0.slow_after(), retired).await;
+        }
+        self.serve(new, attempts, pending()).await
+    }
+
+    async fn connect_beside_stopgap(&self) -> Session {
+        let mut has_warned = false;
+        loop {
+            let error = match self.connect(true).await {
+                Ok(session) => return session,
+                Err(error) => error,
+            };
+
+            if !has_warned {
+                has_warned = true;
+                let server = self.0.server.name();
+                log::warn!(server, %error, "no new connection yet; using the one that had stalled");
+            }
+            sleep(PAUSE_BESIDE_STOPGAP).await;
         }
     }
 
@@ -292,7 +313,7 @@ impl Supervisor {
 
             // However long the search took, the connection attempt in this task must be polled.
             sleep(SEARCH_PAUSE).await;
-            while !self.wait_for_alarm().await {}
+            while !wait_for_alarm(link).await {}
         }
     }
 
@@ -311,76 +332,71 @@ impl Supervisor {
         link.attempted.notify();
     }
 
-    /// Returns true at the alarm, and false if the supervisor is woken earlier.
-    async fn wait_for_alarm(&self) -> bool {
+    /// Uses a connection until it ends or is `replaced`. Returns it if it may serve again.
+    async fn serve(
+        &self,
+        session: Session,
+        attempts: &mut Attempts,
+        replaced: impl Future<Output = ()>,
+    ) -> Option<CaughtUp> {
         let link = &self.0;
-        let wait = link.state.lock().alarm - Instant::now();
-        if wait.is_zero() {
-            return true;
-        }
-
-        timeout(wait, link.changed.notified()).await.is_err()
-    }
-
-    /// Uses a connection until it ends. Returns an error if the server is of no use, so that the
-    /// next attempt should wait.
-    async fn serve(&self, session: Session, was_broken: bool) -> Option<BackendError> {
-        static NUMBERS: AtomicU64 = AtomicU64::new(1);
-
-        let link = &self.0;
-        let number = NUMBERS.fetch_add(1, Relaxed);
         let address = session.address.clone();
-        let dialect = session.dialect;
-        let renewal = session.renewal;
 
-        *link.pipeline.lock() = Some(Pipeline::new(session, number));
-        let reader = {
-            let mut state = link.state.lock();
-            state.connectivity = Connectivity { phase: Phase::Connected, ..Connectivity::new() };
-            state.load = 0;
-            state.has_room = true;
-            state.hosting.recall()
+        let serving = race(serving::run(link, session, attempts.was_broken), replaced);
+        let has_moved = race(serving, link.server.moved(&address)).await.is_none();
+        attempts.was_broken = true;
+
+        let mut retired = match self.put_away(has_moved) {
+            Ok(retired) => retired,
+            Err(error) => {
+                attempts.backoff.note_useless_server(Instant::now());
+                link.state.lock().connectivity.failure = Some(error);
+                None
+            }
         };
 
-        link.spawn_reader(reader);
-        link.attempted.notify();
-        link.connected.notify();
-        if was_broken {
-            link.inbox.report(Event::Reconnected);
+        if let Some(admission) = &link.server.admission {
+            // A quorum admits each connection only once.
+            retired = None;
+            admission.closed();
+            // Reconnect now, so that a restarted server's waiting period can pass before a caller
+            // needs the server.
+            link.state.lock().connectivity.is_wanted_once = true;
         }
 
-        // In a cluster, each push arrives once from each node on which the inbox is open.
-        let is_in_charge = |key: &LockKey| Arc::ptr_eq(&link.route(key.as_str()), link);
-        let upkeep = either(
-            link.inbox.run(&link.server, dialect, &is_in_charge),
-            self.renew_credentials(renewal),
-        );
-        let has_moved =
-            race(either(self.watch(), upkeep), link.server.moved(&address)).await.is_none();
+        link.inbox.report(Event::Reconnected);
+        if let Some(router) = link.router() {
+            router.closed();
+        }
+        retired
+    }
 
-        let mut pipeline = self.disconnect()?;
+    /// Closes or retires the connection. Returns an error if the server is of no use, so that the
+    /// next attempt should wait.
+    fn put_away(&self, has_moved: bool) -> Result<Option<CaughtUp>, BackendError> {
+        let link = &self.0;
+        let Some(pipeline) = self.disconnect() else { return Ok(None) };
+
         if has_moved {
             // The old primary may have been paused, and resume as if it were still the primary.
             let message = "the server is unreachable: the server is no longer the primary";
             let error = BackendError::new(BackendErrorKind::Unreachable, message);
             link.complete(pipeline.close(&error));
-            return None;
+            return Ok(None);
         }
 
-        let failure = match pipeline.end.clone() {
+        match pipeline.end.clone() {
             Some(End::Broken(error)) => {
-                let failure = (!pipeline.has_replied()).then(|| error.clone());
+                let has_replied = pipeline.has_replied();
                 link.complete(pipeline.close(&error));
-                return failure;
+                if has_replied { Ok(None) } else { Err(error) }
             }
-            Some(End::ReadOnly(error)) => Some(error),
-            None => None,
-        };
-
-        let _ = pipeline.session.connection.socket().move_here();
-        pipeline.end = None;
-        link.driver.spawn_background(drain(Arc::clone(link), pipeline));
-        failure
+            Some(End::ReadOnly(error)) => {
+                drop(retire(link, pipeline));
+                Err(error)
+            }
+            None => Ok(Some(retire(link, pipeline))),
+        }
     }
 
     fn disconnect(&self) -> Option<Pipeline> {
@@ -398,90 +414,6 @@ impl Supervisor {
         }
         taken
     }
-
-    /// Ends overdue requests, and returns when the connection has ended.
-    async fn watch(&self) {
-        let link = &self.0;
-        while link.state.lock().connectivity.is_connected() {
-            if !self.wait_for_alarm().await {
-                continue;
-            }
-
-            // After a pause of this process, a request may not even have been written.
-            let grace = link.server.settings.attempt / 10;
-            let was_paused = link.state.lock().alarm.elapsed() > grace;
-            if was_paused {
-                sleep(grace).await;
-            }
-
-            if self.check() {
-                return;
-            }
-        }
-    }
-
-    /// Returns true if the connection has gone silent.
-    fn check(&self) -> bool {
-        let link = &self.0;
-        let now = Instant::now();
-        let mut slot = link.pipeline.lock();
-        let Some(pipeline) = &mut *slot else { return true };
-
-        let mut state = link.state.lock();
-        if state.hosting.is_lent() && pipeline.next_due(true) <= now {
-            // The reply may be waiting in the socket, so nothing is overdue before the driver has
-            // looked.
-            let reader = state.hosting.recall();
-            state.alarm = now + SEARCH_PAUSE;
-            drop(state);
-            drop(slot);
-
-            link.spawn_reader(reader);
-            return false;
-        }
-
-        if pipeline.has_unread() {
-            // Replies are waiting to be read, so the delay may be in this process.
-            state.alarm = Instant::now() + SEARCH_PAUSE;
-            return false;
-        }
-
-        let mut overdue = pipeline.take_overdue(now);
-        let dead_at = pipeline.dead_at(link.server.settings.attempt);
-        let next_due = pipeline.next_due(state.hosting.is_lent()).min(dead_at);
-        state.alarm = next_due.max(now + SEARCH_PAUSE);
-
-        let is_silent = dead_at <= now;
-        if is_silent {
-            overdue.extend(pipeline.take_acquisitions());
-        }
-        drop(state);
-        drop(slot);
-
-        link.complete(overdue);
-        if is_silent {
-            // The take-backs are still sent behind their requests.
-            link.write_now();
-        }
-
-        is_silent
-    }
-
-    /// Logs the connection in again before its credentials expire.
-    async fn renew_credentials(&self, after: Option<Duration>) -> Infallible {
-        let link = &self.0;
-        let server = &*link.server;
-        let mut renewal = Renewal::new(after);
-        loop {
-            let credentials = renewal.next(&server.settings, server.name()).await;
-
-            let give_up = Instant::now() + server.settings.attempt;
-            match link.call(Call::plain(credentials.command()), Priority::Urgent, give_up).await {
-                Ok(_) => renewal.succeeded(),
-                Err(error) => renewal.failed(&error, server.name()),
-            }
-        }
-    }
 }
 
 impl Drop for Supervisor {
@@ -496,54 +428,4 @@ impl Drop for Supervisor {
             self.0.complete(pipeline.close(&error));
         }
     }
-}
-
-/// Reads the late replies of a retired connection, whose server may only be slow.
-async fn drain(link: Arc<Link>, mut pipeline: Pipeline) {
-    let address = pipeline.session.address.clone();
-    let end = Instant::now() + link.server.settings.longest_flight();
-
-    let draining = async {
-        while pipeline.awaits_reply()
-            && !matches!(pipeline.end, Some(End::Broken(_)))
-            && Instant::now() < end
-        {
-            let next_due = pipeline.next_due(false).min(end);
-            let wait = (next_due - Instant::now()).max(SEARCH_PAUSE);
-            let replies = poll_fn(|context| {
-                let finished = pipeline.read(&link.server, context);
-                let _ = pipeline.poll_flush(context);
-                let is_broken = matches!(pipeline.end, Some(End::Broken(_)));
-                if finished.is_empty() && !is_broken {
-                    Poll::Pending
-                } else {
-                    Poll::Ready(finished)
-                }
-            });
-
-            let finished = match timeout(wait, replies).await {
-                Ok(finished) => finished,
-                Err(_) => pipeline.take_overdue(Instant::now()),
-            };
-            link.complete(finished);
-        }
-    };
-
-    // Checked first, so that no reply of an old primary counts.
-    race(link.server.moved(&address), draining).await;
-
-    let error = match pipeline.end.take() {
-        Some(End::Broken(error)) => error,
-        _ => Failure::overdue().into_error(),
-    };
-    link.complete(pipeline.close(&error));
-}
-
-/// Runs `forever` beside `future`.
-async fn either<T>(
-    future: impl Future<Output = T>,
-    forever: impl Future<Output = Infallible>,
-) -> T {
-    let Either::Left((output, _)) = select(pin!(future), pin!(forever)).await;
-    output
 }

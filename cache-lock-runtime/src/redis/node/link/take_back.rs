@@ -67,9 +67,9 @@ impl Link {
             release.expires_by = release.expires_by.max(now) + settings.attempt;
         }
 
-        let call = Call::release_any(&tokens, self.server.capabilities.rights());
-        // Sends the full script, since a NOSCRIPT reply may be lost as well.
-        let first = self.submit_call(call.with_script(), Priority::Urgent, settings.attempt);
+        let mut call = Call::release_any(&tokens, self.server.capabilities.rights());
+        call.is_take_back = true;
+        let first = self.submit_call(call, Priority::Urgent, settings.attempt);
 
         let link = Arc::clone(self);
         self.driver.spawn(async move {

@@ -1,0 +1,234 @@
+//! A connection that is silent: either it is dead, or its server has only stalled.
+
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use cache_lock::{Credentials, LockGuard, LockManager, LockOptions};
+use test_support::{Direction, Fault, Flow, Proxy, RedisServer, Verdict, quorum_url};
+use tokio::time::{Instant, sleep};
+
+use crate::common::{
+    simulated::{ms, simulated},
+    store::{ONCE, PATIENT, release},
+};
+
+simulated! {
+    alone:
+        call_survives_a_dead_connection,
+        short_lease_survives_a_dead_connection,
+        stalled_connection_serves_until_a_new_one_is_accepted,
+        stalled_connection_still_renews_its_credentials,
+        quorum_never_returns_to_a_stalled_connection,
+        late_reply_of_the_old_connection_is_no_check,
+        dead_inbox_is_replaced,
+        inbox_stays_open_if_its_probe_is_refused;
+}
+
+async fn connect(server: &RedisServer, proxy: &Proxy) -> LockManager {
+    LockManager::connect(&server.url_through(proxy.port())).await.expect("the server runs")
+}
+
+async fn call_survives_a_dead_connection() {
+    let server = RedisServer::start();
+    let proxy = Proxy::start(server.port());
+    let locks = connect(&server, &proxy).await;
+
+    proxy.forget(Flow::Requests);
+    let start = Instant::now();
+    release(locks.lock("room").await.expect("a new connection works")).await;
+
+    assert!(start.elapsed() < ms(1200), "{:?}", start.elapsed());
+}
+
+async fn short_lease_survives_a_dead_connection() {
+    for expire in [ms(2000), ms(3000)] {
+        let server = RedisServer::start();
+        let proxy = Proxy::start(server.port());
+        let locks = connect(&server, &proxy).await;
+        let held = locks.acquire("room", &PATIENT.expire(expire)).await.expect("it is free");
+
+        proxy.forget(Flow::Requests);
+        sleep(3 * expire).await;
+
+        assert!(!held.is_lost(), "{expire:?}");
+    }
+}
+
+/// A server that can refuse new connections, as one does that has reached `maxclients`.
+struct Crowded {
+    server: RedisServer,
+    proxy: Proxy,
+    is_full: Arc<AtomicBool>,
+}
+
+impl Crowded {
+    fn start() -> Self {
+        let server = RedisServer::builder().user("app", "word", "~* &* +@all").start();
+        let is_full = Arc::new(AtomicBool::new(false));
+
+        let refuses = Arc::clone(&is_full);
+        let proxy = Proxy::with_rule(server.port(), move |command, _| match command {
+            [] if refuses.load(SeqCst) => Verdict::Close("-ERR max number of clients reached\r\n"),
+            _ => Verdict::Pass,
+        });
+        Self { server, proxy, is_full }
+    }
+
+    /// The stall begins just before the renewals of [`two_leases`].
+    async fn stall_and_fill(&self) {
+        sleep(ms(3200)).await;
+
+        self.is_full.store(true, SeqCst);
+        self.server.stop();
+        sleep(ms(1500)).await;
+        self.server.cont();
+    }
+}
+
+async fn two_leases(locks: &LockManager) -> [LockGuard; 2] {
+    let first = locks.lock("first").await.expect("it is free");
+    [first, locks.lock("second").await.expect("it is free")]
+}
+
+async fn stalled_connection_serves_until_a_new_one_is_accepted() {
+    let crowded = Crowded::start();
+    let locks = connect(&crowded.server, &crowded.proxy).await;
+    let held = two_leases(&locks).await;
+
+    crowded.stall_and_fill().await;
+    sleep(ms(150)).await;
+    release(locks.acquire("room", &ONCE).await.expect("the old connection works")).await;
+
+    let attempts = crowded.proxy.accepted();
+    sleep(ms(30_000)).await;
+    assert!(!held.iter().any(LockGuard::is_lost));
+    assert!(crowded.proxy.accepted() - attempts < 300, "fewer than ten attempts a second");
+
+    // The address may lead to a new primary by now.
+    let promoted = RedisServer::start();
+    crowded.proxy.lead_to(promoted.port());
+    crowded.is_full.store(false, SeqCst);
+    sleep(ms(600)).await;
+
+    assert!(held.iter().all(LockGuard::is_lost), "the manager has not switched");
+    assert_eq!(crowded.proxy.open(), 1);
+}
+
+async fn stalled_connection_still_renews_its_credentials() {
+    const VALID_FOR: Duration = ms(8000);
+
+    let crowded = Crowded::start();
+    let provider =
+        || async { Ok::<_, io::Error>(Credentials::new("app", "word").valid_for(VALID_FOR)) };
+    let url = crowded.server.url_through(crowded.proxy.port());
+    let expiry = Instant::now() + VALID_FOR;
+    let locks = LockManager::builder().credentials(provider).connect(&url).await.expect("it runs");
+    let _held = two_leases(&locks).await;
+
+    crowded.stall_and_fill().await;
+    sleep(ms(10)).await;
+    let logins = crowded.server.calls("auth");
+
+    sleep(expiry - Instant::now()).await;
+    assert!(crowded.server.calls("auth") > logins);
+}
+
+async fn quorum_never_returns_to_a_stalled_connection() {
+    let members = [(); 3].map(|()| Crowded::start());
+    let url = quorum_url(members.iter().map(|member| member.proxy.port()), "0s");
+    let locks = LockManager::connect(&url).await.expect("the servers run");
+    let held = two_leases(&locks).await;
+
+    members[0].stall_and_fill().await;
+    sleep(ms(1000)).await;
+
+    assert_eq!(members[0].proxy.open(), 0);
+    assert!(!held.iter().any(LockGuard::is_lost));
+}
+
+/// The old server confirms the lease late, while the new one is still loading.
+async fn late_reply_of_the_old_connection_is_no_check() {
+    let [old, new] = [(); 2].map(|()| RedisServer::start());
+    let to_old = Proxy::start(old.port());
+    let address = Proxy::start(to_old.port());
+    let locks = connect(&old, &address).await;
+    let options = LockOptions::new().expire(ms(30_000));
+    let held = locks.acquire("room", &options).await.expect("it is free");
+
+    // The second renewal is sent after 20 s, and is overdue a second later.
+    sleep(ms(19_000)).await;
+    let loaded_at = Instant::now() + ms(4000);
+    let to_new = Proxy::with_rule(new.port(), move |command, _| {
+        let is_refused = command.iter().any(|part| part == "room") && Instant::now() < loaded_at;
+        if is_refused { Verdict::Refuse("LOADING the data") } else { Verdict::Pass }
+    });
+    to_old.set(Direction::Replies, Fault::Hold);
+    address.lead_to(to_new.port());
+
+    sleep(ms(3700)).await;
+    to_old.pass();
+    sleep(ms(700)).await;
+    assert!(held.is_lost(), "the new server does not have the lock");
+}
+
+/// Returns the time from a holder's release until the waiter has the lock.
+async fn hand_off(server: &RedisServer, waiter: &LockManager) -> Duration {
+    let holder = LockManager::connect(&server.url()).await.expect("the server runs");
+    let held = holder.acquire("room", &PATIENT).await.expect("it is free");
+
+    let released = async {
+        sleep(ms(200)).await;
+        drop(held);
+        Instant::now()
+    };
+    let (acquired, released_at) = tokio::join!(biased; waiter.acquire("room", &PATIENT), released);
+
+    let took = released_at.elapsed();
+    release(acquired.expect("it was released")).await;
+    took
+}
+
+async fn dead_inbox_is_replaced() {
+    let server = RedisServer::start();
+    let proxy = Proxy::start(server.port());
+    let locks = connect(&server, &proxy).await;
+    assert!(hand_off(&server, &locks).await < ms(10));
+
+    proxy.forget(Flow::Subscription);
+    let recovered = Instant::now() + ms(20_100);
+    assert!(hand_off(&server, &locks).await > ms(100));
+
+    sleep(recovered - Instant::now()).await;
+    assert!(hand_off(&server, &locks).await < ms(10));
+}
+
+async fn inbox_stays_open_if_its_probe_is_refused() {
+    for verdict in [Verdict::Pass, Verdict::Refuse("ERR not allowed in this context")] {
+        let server = RedisServer::start();
+        let probes = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&probes);
+        let proxy = Proxy::with_rule(server.port(), move |command, is_subscribed| {
+            if !is_subscribed {
+                return Verdict::Pass;
+            }
+
+            assert_eq!(command, ["HELLO"]);
+            counted.fetch_add(1, SeqCst);
+            verdict.clone()
+        });
+
+        let locks = connect(&server, &proxy).await;
+        hand_off(&server, &locks).await;
+        sleep(ms(65_000)).await;
+
+        assert_eq!(probes.load(SeqCst), 6);
+        assert_eq!(proxy.accepted(), 2);
+        assert!(hand_off(&server, &locks).await < ms(10));
+    }
+}
