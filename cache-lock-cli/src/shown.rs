@@ -14,6 +14,11 @@ impl fmt::Display for Shown<'_> {
     }
 }
 
+/// Joins a host and a port, with an IPv6 address in brackets.
+pub(crate) fn address(host: &str, port: &str) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
 /// Escapes a usage error, which quotes the arguments, and removes the password of a misplaced URL.
 pub(crate) fn usage_error(message: &str) -> String {
     let mut message = message.trim().to_owned();

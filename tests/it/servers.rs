@@ -2,6 +2,8 @@
 //! clients on the same keys.
 
 mod access;
+#[cfg(feature = "tls")]
+mod certificates;
 mod cluster;
 mod cluster_slots;
 mod credentials;

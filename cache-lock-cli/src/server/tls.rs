@@ -40,11 +40,18 @@ impl Options {
                 "the TLS options need a URL that starts with `rediss://`".to_owned(),
             ));
         }
-        let mut config = TlsConfig::new();
-        if let Some(root) = &self.cacert {
-            config = config.root_certificate(read("--cacert", root)?);
-        }
+
+        // New connections read a file again, but a pipe can be read only once.
+        let mut config = match &self.cacert {
+            Some(root) if root.is_file() => TlsConfig::new().root_certificate_file(root),
+            Some(root) => TlsConfig::new().root_certificate(read("--cacert", root)?),
+            None => TlsConfig::new(),
+        };
+
         match (&self.cert, &self.private_key) {
+            (Some(cert), Some(key)) if cert.is_file() && key.is_file() => {
+                config = config.client_certificate_files(cert, key);
+            }
             (Some(cert), Some(key)) => {
                 config = config.client_certificate(read("--cert", cert)?, read("--key", key)?)
             }
@@ -55,6 +62,7 @@ impl Options {
                 ));
             }
         }
+
         if let Some(name) = &self.sni {
             config = config.server_name(name);
         }

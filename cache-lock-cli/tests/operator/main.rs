@@ -76,6 +76,31 @@ fn locks_are_read_over_tls() {
     let arguments = [&authority, program, "--redis", &url, "ls"];
     let output = Running::start("env", &arguments).finish();
     assert!(output.stdout.contains("app-7 (process 4242)"), "{output:?}");
+
+    let arguments = ["-i", "SSL_CERT_FILE=/dev/null", program, "--redis", &url, "ls"];
+    let output = Running::start("env", &arguments).finish();
+    assert!(output.stderr.contains("`ca-certificates`"), "{output:?}");
+}
+
+/// The job gives the server the certificates of another authority, and closes its connections.
+#[cfg(feature = "tls")]
+#[test]
+fn renewed_root_certificate_is_read_again() {
+    let [server, other] = [(); 2].map(|()| RedisServer::builder().tls().start());
+    let [dir, renewed] =
+        [&server, &other].map(|one| one.ca_certificate().with_file_name("").display().to_string());
+
+    let cli = format!("redis-cli -p {}", server.port());
+    let job = format!(
+        "cp {renewed}*.crt {renewed}*.key {dir} && \
+         {cli} CONFIG SET tls-session-cache-size 100 && {cli} CLIENT KILL TYPE normal"
+    );
+    let root = format!("--cacert={dir}ca.crt");
+    let arguments = [&root, "exec", "job", "--expire=10m", "--", "sh", "-c", &job];
+    let output = cache_lock(&server.tls_url(), &arguments);
+
+    assert_eq!(output.code, Some(0), "{output:?}");
+    assert_eq!(server.cli(&["EXISTS", "job"]), "0", "it was released over a new connection");
 }
 
 /// No output contains a password, whatever goes wrong.

@@ -135,6 +135,20 @@ async fn has_second_holder_behind_twemproxy(config: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "it needs nutcracker"]
+async fn each_shard_behind_twemproxy_gets_the_text_of_a_script() {
+    let servers = [(); 2].map(|()| RedisServer::start());
+    let proxy = Daemon::twemproxy(TWEMPROXY, &servers);
+    let locks = LockManager::connect(&proxy.url).await.expect("the proxy runs");
+
+    let calls = (0..200).map(|room| locks.acquire(format!("room:{room}"), &PATIENT));
+    let _held = try_join_all(calls).await.expect("they are free");
+
+    let texts = servers.each_ref().map(|server| server.calls("eval"));
+    assert!(texts.iter().all(|count| (1..10).contains(count)), "{texts:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "it needs nutcracker"]
 async fn twemproxy_keeps_a_key_on_its_paused_shard() {
     assert!(!has_second_holder_behind_twemproxy(TWEMPROXY).await);
     let ejecting = TWEMPROXY.replace("auto_eject_hosts: false", "auto_eject_hosts: true");

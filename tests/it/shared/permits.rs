@@ -415,7 +415,7 @@ async fn unanswered_request_for_several_permits_is_taken_back() {
 
     wait_until_listed(&server, 1).await;
     // The reply to that request still has to arrive.
-    tokio::time::sleep(ms(50)).await;
+    sleep(ms(50)).await;
 
     // The manager's timer sends the next request, since the push is held up too.
     proxy.set(Direction::Replies, Fault::Hold);

@@ -4,7 +4,10 @@ use cache_lock::private::records::ServerHandle;
 use redis::InfoDict;
 
 use super::{problem::Problem, report::Report};
-use crate::command::client::{command, query};
+use crate::{
+    command::client::{command, query},
+    shown,
+};
 
 /// The first version whose `SET` accepts `NX` and `GET` together, which the scripts need.
 const OLDEST: (u32, u32) = (6, 2);
@@ -132,9 +135,9 @@ fn replication(info: &InfoDict, report: &mut Report) {
         let count = |name| field(name).and_then(|count| count.parse::<u64>().ok()).unwrap_or(0);
         let (lag, behind) = (count("lag"), written.saturating_sub(count("offset")));
         if field("state") != Some("online") || lag >= LAG || behind >= BEHIND {
-            let (host, port) = (field("ip").unwrap_or("?"), field("port").unwrap_or("?"));
+            let address = shown::address(field("ip").unwrap_or("?"), field("port").unwrap_or("?"));
             let fact = format!(
-                "the replica {host}:{port} is {behind} bytes behind, and last responded {lag} s ago"
+                "the replica {address} is {behind} bytes behind, and last responded {lag} s ago"
             );
             report.find(Problem::ReplicaLag, fact);
         }

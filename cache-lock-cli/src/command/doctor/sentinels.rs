@@ -6,6 +6,7 @@ use cache_lock::LockManager;
 use redis::FromRedisValue as _;
 
 use super::{problem::Problem, report::Report};
+use crate::shown;
 
 /// Fewer sentinels cannot tolerate the failure of one.
 const ENOUGH: usize = 3;
@@ -22,7 +23,7 @@ pub(super) async fn check(locks: &LockManager, report: &mut Report) {
     }
     let Some(known) = known else { return };
     if let (Some(host), Some(port)) = (known.get("ip"), known.get("port")) {
-        report.figure("primary", format!("{host}:{port}"));
+        report.figure("primary", shown::address(host, port));
     }
     let count = |field| known.get(field).and_then(|count| count.parse::<usize>().ok());
     if let Some(others) = count("num-other-sentinels") {

@@ -225,6 +225,9 @@ impl LockManagerBuilder {
 
     /// Sets how long a connection is idle before TCP keepalive probes start.
     ///
+    /// The connection for notifications is also probed with a command, and is replaced if that gets
+    /// no reply within the same time.
+    ///
     /// Default: 10 s. Range: 1 s to 1 h.
     #[cfg(feature = "redis")]
     pub fn keepalive(mut self, keepalive: Duration) -> Self {

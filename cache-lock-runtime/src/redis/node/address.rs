@@ -1,5 +1,7 @@
 //! Where a server is, and how to log in to it.
 
+use std::net::IpAddr;
+
 use redis::{ConnectionAddr, ConnectionInfo};
 
 #[cfg(feature = "tls-no-provider")]
@@ -60,25 +62,40 @@ impl Address {
         other
     }
 
-    /// The same settings for a node of a cluster, which the server at `from` has announced.
-    /// Certificates seldom list IP addresses, so if the node has no host name, its certificate has
-    /// to match the name in the URL.
-    pub(crate) fn node(&self, from: &Self, announced: Announced) -> Option<Self> {
-        let host = announced.host.or_else(|| from.host().map(str::to_owned))?;
-        #[cfg_attr(not(feature = "tls-no-provider"), expect(unused_mut))]
-        let mut node = self.at(host, announced.port);
-
-        #[cfg(feature = "tls-no-provider")]
-        {
-            let is_name = |host: &&str| host.parse::<std::net::IpAddr>().is_err();
-            let name =
-                node.host().filter(is_name).or(self.host().filter(is_name)).map(str::to_owned);
-            if let Some(tls) = &mut node.tls {
-                tls.server_name = tls.server_name.take().or(name);
-            }
+    /// The same settings for a server that a sentinel or a node has announced. Its certificate may
+    /// be its own, or a shared one for the name in the URL.
+    pub(crate) fn announced(&self, host: &str, port: u16) -> Self {
+        let mut server = self.at(host.to_owned(), port);
+        if let Some(in_url) = self.host_name() {
+            server.accept_either(host, in_url);
         }
+        server
+    }
 
+    /// The same settings for a node of a cluster, which the server at `from` has announced.
+    pub(crate) fn node(&self, from: &Self, announced: Announced) -> Option<Self> {
+        let host = announced.host.as_deref().or(from.host())?;
+        let mut node = self.announced(host, announced.port);
+
+        // A hosted cluster may need SNI, which cannot carry an IP address.
+        if node.host_name().is_none()
+            && let Some(in_url) = self.host_name()
+        {
+            node.accept_either(in_url, host);
+        }
         Some(node)
+    }
+
+    #[cfg_attr(not(feature = "tls-no-provider"), expect(unused_variables))]
+    fn accept_either(&mut self, first: &str, second: &str) {
+        #[cfg(feature = "tls-no-provider")]
+        if let Some(tls) = &mut self.tls {
+            tls.accept_either(first, second);
+        }
+    }
+
+    fn host_name(&self) -> Option<&str> {
+        self.host().filter(|host| host.parse::<IpAddr>().is_err())
     }
 
     fn host(&self) -> Option<&str> {
@@ -113,6 +130,15 @@ impl Address {
             ConnectionAddr::Unix(_) => "unix",
             ConnectionAddr::TcpTls { .. } => "rediss",
             _ => "redis",
+        };
+
+        let address = match address {
+            ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. }
+                if host.contains(':') =>
+            {
+                format!("[{host}]:{port}")
+            }
+            _ => address.to_string(),
         };
 
         // A user without a password is not sent, and is probably a password whose colon was

@@ -80,13 +80,9 @@ pub(super) fn names_no_script(error: &RedisError) -> bool {
 pub(super) fn tls_refusal(error: &RedisError) -> Option<String> {
     use std::{error::Error, io, sync::Arc};
 
-    use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage};
     // redis-rs wraps an I/O error in an `Arc`.
     let shared = error.source()?.downcast_ref::<Arc<dyn Error + Send + Sync>>()?;
-    let error: &rustls::Error = shared.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref()?;
-
-    matches!(error, AlertReceived(_) | InvalidCertificate(_) | InvalidMessage(_))
-        .then(|| error.to_string())
+    super::tls::advice::refusal(shared.downcast_ref::<io::Error>()?)
 }
 
 #[cfg(not(feature = "tls-no-provider"))]

@@ -1,58 +1,69 @@
 //! TLS, through rustls.
 
-use std::{fmt, io, sync::Arc};
+pub(super) mod advice;
+mod certificates;
+mod verifier;
+
+use std::{
+    io::{
+        self,
+        ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof},
+    },
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use redis::ConnectionAddr;
-use rustls::{
-    ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
-    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::{
-        CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-    },
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject as _},
-};
+use rustls::pki_types::ServerName;
+use tokio::{task::spawn_blocking, time::sleep};
 use tokio_rustls::TlsConnector;
 
+use self::certificates::{Certificates, Texts, invalid};
 use super::{socket::Transport, tls_config::TlsConfig};
-use crate::types::error::{BackendError, BackendErrorKind};
+use crate::{
+    types::error::BackendError,
+    util::{log, mutex::Mutex},
+};
+
+/// A full server closes a TLS connection without a reason, and so does a proxy whose server is
+/// down. This pause spares the first, and still finds the second soon after its return.
+const PAUSE_AFTER_CLOSE: Duration = Duration::from_millis(110);
 
 /// Starts TLS on a connection.
 #[derive(Clone)]
 pub(super) struct Connector {
-    connector: TlsConnector,
+    source: Arc<Source>,
+    /// It is sent as SNI and checked, in place of the host.
     pub(super) server_name: Option<String>,
+    /// The certificate may be for this name instead.
+    second_name: Option<String>,
 }
 
 impl Connector {
     pub(super) fn new(config: Option<&TlsConfig>) -> Result<Self, BackendError> {
         let config = config.cloned().unwrap_or_default();
-        let provider = provider()?;
-        let verifier = AnyCertificate(provider.signature_verification_algorithms);
+        let certificates = Certificates::parse(Texts::read(&config)?, &config)?;
 
-        let builder = ClientConfig::builder_with_provider(provider);
-        let builder =
-            builder.with_safe_default_protocol_versions().map_err(invalid("crypto provider"))?;
-        let builder = if config.accepts_any {
-            builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
-        } else {
-            builder.with_root_certificates(roots(config.root.as_deref())?)
-        };
-
-        let client = match &config.client {
-            Some((chain, key)) => {
-                let chain = certificates(chain).map_err(invalid("client certificate"))?;
-                let key = PrivateKeyDer::from_pem_slice(key)
-                    .map_err(|_| invalid("client key")(NO_PEM))?;
-                builder.with_client_auth_cert(chain, key).map_err(invalid("client certificate"))?
-            }
-            None => builder.with_no_client_auth(),
-        };
-
-        if let Some(name) = &config.server_name {
-            ServerName::try_from(name.as_str()).map_err(invalid("server name"))?;
+        let server_name = config.server_name.clone();
+        if let Some(name) = &server_name {
+            ServerName::try_from(name.as_str()).map_err(|error| invalid("server name", error))?;
         }
 
-        Ok(Self { connector: Arc::new(client).into(), server_name: config.server_name })
+        let last_valid = Mutex::new(Arc::new(certificates));
+        let source = Source { config, last_valid, has_warned: AtomicBool::new(false) };
+        Ok(Self { source: Arc::new(source), server_name, second_name: None })
+    }
+
+    /// Accepts a certificate for either host, unless the user has set a name. Only the first is sent
+    /// as SNI.
+    pub(super) fn accept_either(&mut self, first: &str, second: &str) {
+        if self.source.config.server_name.is_none() && first != second {
+            self.server_name = Some(first.to_owned());
+            self.second_name = Some(second.to_owned());
+        }
     }
 
     pub(super) async fn connect(
@@ -64,95 +75,58 @@ impl Connector {
 
         let name = self.server_name.as_ref().unwrap_or(host).clone();
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
-        Ok(Box::new(self.connector.connect(name, transport).await?))
+        let client = self.source.current().await.client(self.second_name.as_deref())?;
+
+        match TlsConnector::from(client).connect(name, transport).await {
+            Ok(stream) => Ok(Box::new(stream)),
+            Err(error) if is_closed(&error) => {
+                sleep(PAUSE_AFTER_CLOSE).await;
+
+                let message = "it closed the connection during the TLS handshake, as a server \
+                               does that has reached `maxclients`";
+                Err(io::Error::new(error.kind(), message))
+            }
+            Err(error) => Err(error),
+        }
     }
 }
 
-/// The process's provider if it has one. None is installed here: that choice belongs to the
-/// program.
-fn provider() -> Result<Arc<CryptoProvider>, BackendError> {
-    let provider = CryptoProvider::get_default().cloned();
-    #[cfg(feature = "tls")]
-    #[allow(
-        deprecated,
-        reason = "ring lacks post-quantum key exchange, but it is the documented provider of `tls`"
-    )]
-    let provider = provider.or_else(|| Some(Arc::new(rustls::crypto::ring::default_provider())));
-
-    provider.ok_or_else(|| {
-        let message = "TLS needs a crypto provider; call `CryptoProvider::install_default` before you \
-                       create the manager, or build cache-lock with the feature `tls`";
-        BackendError::new(BackendErrorKind::Configuration, message)
-    })
+fn is_closed(error: &io::Error) -> bool {
+    matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
 }
 
-/// The given root certificates, or else the system's.
-fn roots(pem: Option<&[u8]>) -> Result<RootCertStore, BackendError> {
-    let mut roots = RootCertStore::empty();
-    let Some(pem) = pem else {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        return Ok(roots);
-    };
-
-    for certificate in certificates(pem).map_err(invalid("root certificate"))? {
-        roots.add(certificate).map_err(invalid("root certificate"))?;
-    }
-
-    Ok(roots)
+/// The certificates of all of a manager's connections.
+struct Source {
+    config: TlsConfig,
+    last_valid: Mutex<Arc<Certificates>>,
+    has_warned: AtomicBool,
 }
 
-/// The parser's own errors quote their input, which may be a key.
-const NO_PEM: &str = "it is not in PEM format";
+impl Source {
+    /// Reads the user's files again. They are ignored if they are invalid, as in the middle of a
+    /// renewal.
+    async fn current(self: &Arc<Self>) -> Arc<Certificates> {
+        if self.config.has_files() {
+            let source = Arc::clone(self);
+            let error = spawn_blocking(move || source.reload()).await.ok().and_then(Result::err);
 
-fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    certificates.ok().filter(|certificates| !certificates.is_empty()).ok_or(NO_PEM)
-}
+            let has_warned = self.has_warned.swap(error.is_some(), Relaxed);
+            if !has_warned && let Some(error) = error {
+                log::warn!(%error, "TLS files not reloaded; using the last valid certificates");
+            }
+        }
 
-fn invalid<E: fmt::Display>(what: &str) -> impl Fn(E) -> BackendError {
-    move |error| {
-        BackendError::new(
-            BackendErrorKind::Configuration,
-            format!("the TLS {what} is invalid: {error}"),
-        )
-    }
-}
-
-/// Accepts every certificate, but still checks that the server has its key.
-#[derive(Debug)]
-struct AnyCertificate(WebPkiSupportedAlgorithms);
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
+        Arc::clone(&self.last_valid.lock())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.0)
-    }
+    fn reload(&self) -> Result<(), BackendError> {
+        let texts = Texts::read(&self.config)?;
+        if texts == self.last_valid.lock().texts {
+            return Ok(());
+        }
 
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.0)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
+        let certificates = Certificates::parse(texts, &self.config)?;
+        *self.last_valid.lock() = Arc::new(certificates);
+        Ok(())
     }
 }

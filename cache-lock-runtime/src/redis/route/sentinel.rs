@@ -264,7 +264,10 @@ impl Sentinels {
 
         let (host, port) = address.map_err(|_| unreadable_reply())?;
         let epoch = fields.ok().and_then(|fields| fields.get("config-epoch")?.parse().ok());
-        Ok(NamedPrimary { epoch: epoch.unwrap_or(0), address: self.template.at(host, port) })
+        Ok(NamedPrimary {
+            epoch: epoch.unwrap_or(0),
+            address: self.template.announced(&host, port),
+        })
     }
 
     fn note(&self, number: usize, reply: Result<NamedPrimary, BackendError>) {

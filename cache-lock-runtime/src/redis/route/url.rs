@@ -409,6 +409,11 @@ mod tests {
     fn passwords_are_left_out() {
         for (url, server) in [
             ("redis://127.0.0.1/", "redis://127.0.0.1:6379"),
+            ("redis://:hunter2@[::1]", "redis://[::1]:6379"),
+            (
+                "redis-sentinel://[::1]?sentinelServiceName=main",
+                "redis-sentinel://[::1]:26379?sentinelServiceName=main",
+            ),
             ("redis://:hunter2@example.org:7000/3", "redis://example.org:7000/3"),
             ("redis://ann:hunter2@example.org", "redis://ann@example.org:6379"),
             ("redis://hunter2@example.org", "redis://example.org:6379"),

@@ -114,36 +114,3 @@ async fn mistakes_in_a_cluster_url_are_explained() {
         assert!(error.to_string().contains(advice), "{error}");
     }
 }
-
-/// The nodes announce IP addresses, and their certificate has only a name.
-#[cfg(feature = "tls")]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn certificate_of_a_node_is_checked_against_the_name_in_the_url() {
-    let authority = RedisServer::builder().tls().start();
-    let root = authority.ca_certificate();
-    let dir = root.parent().expect("a directory");
-    let generate = "echo 'subjectAltName = DNS:localhost' > named.ext && openssl x509 -req -in server.csr \
-                    -out named.crt -days 2 -extfile named.ext -CA ca.crt -CAkey ca.key -set_serial 3";
-    let generated =
-        std::process::Command::new("sh").args(["-c", generate]).current_dir(dir).output();
-    assert!(generated.expect("there is a shell").status.success());
-    let cluster = Cluster::with(3, 0, || {
-        let node = RedisServer::builder().tls().password("word").config("tls-cluster", "yes");
-        let files = [
-            ("tls-cert-file", "named.crt"),
-            ("tls-key-file", "server.key"),
-            ("tls-ca-cert-file", "ca.crt"),
-        ];
-        files.iter().fold(node, |node, (name, file)| {
-            node.config(name, &dir.join(file).display().to_string())
-        })
-    });
-    let tls =
-        cache_lock::TlsConfig::new().root_certificate(std::fs::read(&root).expect("it exists"));
-    let (builder, by_address) = (LockManager::builder().tls(tls), cluster.nodes()[0].tls_url());
-    let by_name = builder.clone().connect(&by_address.replace("127.0.0.1", "localhost")).await;
-    cycle(&by_name.expect("the name matches"), &cluster.key_on_each_primary("room")).await;
-    let error =
-        builder.connect(&by_address).await.expect_err("the address is not in the certificate");
-    assert!(error.to_string().contains("certificate"), "{error}");
-}
