@@ -36,6 +36,10 @@ impl Plan {
             _ if seed % 7 == 3 => plan.spread_over_cluster(&mut random),
             _ => {}
         }
+
+        if seed % 5 == 1 {
+            plan.kill_connection(&mut random);
+        }
         plan
     }
 }

@@ -2,8 +2,11 @@
 
 use fastrand::Rng;
 
-use super::{Job, OldAddress, Setup, one_in, pick};
-use crate::time::{FOREVER, Span};
+use super::{Job, OldAddress, Plan, Setup, one_in, pick};
+use crate::time::{FOREVER, Millis, Span};
+
+/// The default `keepalive`.
+const KEEPALIVE: Millis = 10_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FaultKind {
@@ -19,6 +22,10 @@ pub(crate) enum FaultKind {
     LostReplies,
     /// Requests arrive after their connection has closed, and after those of the next one.
     LateRequests,
+    /// The connection for requests dies silently, and new ones work. A keepalive ends it at the end.
+    DeadConnection,
+    /// The same for the inbox's connection, behind a proxy that replies to keepalives.
+    DeadInbox,
     /// The process dies, and the server sees its connections close.
     Crash,
     /// The process dies, and its connections stay open.
@@ -70,6 +77,10 @@ impl FaultKind {
         matches!(self, Self::Crash | Self::PowerLoss)
     }
 
+    pub(crate) fn is_of_one_connection(self) -> bool {
+        matches!(self, Self::DeadConnection | Self::DeadInbox)
+    }
+
     fn ends_process(self) -> bool {
         self.kills() || self == Self::Drain
     }
@@ -102,6 +113,8 @@ impl Fault {
         let length = match kind {
             FaultKind::Cut | FaultKind::ScriptFlush | FaultKind::Flush => 0,
             FaultKind::Crash | FaultKind::PowerLoss => FOREVER,
+            FaultKind::DeadConnection => pick(random, &[4000, 15_000]),
+            FaultKind::DeadInbox => 2 * KEEPALIVE,
             FaultKind::LateRequests => pick(random, &[300, 600]),
             FaultKind::Silence | FaultKind::Stall => pick(random, &[100, 1500, 4000, 15_000]),
             _ => pick(random, &[100, 700, 1500, 7000]),
@@ -155,4 +168,17 @@ pub(super) fn schedule(setup: &Setup, jobs: &[Job], random: &mut Rng) -> Vec<Fau
 
     faults.sort_by_key(|fault| fault.span);
     faults
+}
+
+impl Plan {
+    /// Adds a dead connection, in place of the faults that conflict with it.
+    pub(super) fn kill_connection(&mut self, random: &mut Rng) {
+        let kind = if one_in(random, 4) { FaultKind::DeadInbox } else { FaultKind::DeadConnection };
+        let job = &self.jobs[random.usize(..self.jobs.len())];
+        let fault = Fault::new(kind, &self.setup, job, random);
+
+        self.faults.retain(|other| !fault.conflicts_with(other));
+        self.faults.push(fault);
+        self.faults.sort_by_key(|fault| fault.span);
+    }
 }

@@ -41,7 +41,11 @@ impl Run<'_> {
         };
         let hides_close = matches!(
             fault.kind,
-            FaultKind::Stall | FaultKind::Silence | FaultKind::LateReplies | FaultKind::LostReplies
+            FaultKind::DeadConnection
+                | FaultKind::Stall
+                | FaultKind::Silence
+                | FaultKind::LateReplies
+                | FaultKind::LostReplies
         );
 
         self.setup.is_quorum() && hides_close && self.faults.iter().any(is_hidden)
@@ -51,6 +55,17 @@ impl Run<'_> {
         !self
             .outages()
             .any(|fault| fault.processes.contains(&process) && self.aftermath(fault).overlaps(span))
+    }
+
+    /// Whether a call has lost a lease that was long enough to outlast its only fault, a dead
+    /// connection.
+    pub(super) fn is_needless_loss(&self, call: &Call) -> bool {
+        let mut faults =
+            self.faults.iter().filter(|fault| self.aftermath(fault).overlaps(call.span));
+
+        call.outcome == Outcome::Lost
+            && call.request.expire >= 3 * ATTEMPT
+            && faults.all(|fault| fault.kind.is_of_one_connection())
     }
 
     pub(super) fn is_calm(&self, span: Span) -> bool {
@@ -213,7 +228,9 @@ impl Run<'_> {
             fault.kind,
             FaultKind::LateReplies | FaultKind::LostReplies | FaultKind::LateRequests
         );
-        !is_one_way && fault.servers.len() == self.setup.servers
+        !is_one_way
+            && !fault.kind.is_of_one_connection()
+            && fault.servers.len() == self.setup.servers
     }
 
     /// A process that has not recovered from an earlier fault may still have records from then.

@@ -1,7 +1,7 @@
 //! Injects a fault.
 
 use futures_util::future::join_all;
-use test_support::{Data, Direction, Fault as Traffic, Proxy, RedisServer};
+use test_support::{Data, Direction, Fault as Traffic, Flow, Proxy, RedisServer};
 use tokio::task::JoinSet;
 
 use super::{World, directory::SERVICE};
@@ -110,6 +110,8 @@ impl Part<'_> {
                     let delay = ms(fault.span.length() - BEFORE_HANG_UP);
                     proxy.set(Direction::Requests, Traffic::Delay(delay));
                 }
+                FaultKind::DeadConnection => proxy.forget(Flow::Requests),
+                FaultKind::DeadInbox => proxy.forget(Flow::Subscription),
                 _ => proxy.refuse(),
             },
             Self::Server(server) => match fault.kind {
@@ -126,6 +128,7 @@ impl Part<'_> {
         match self {
             Self::Path(proxy) => match kind {
                 FaultKind::LateRequests => proxy.hang_up(),
+                FaultKind::DeadConnection => proxy.close_forgotten(),
                 // A pipe has no keepalive that would end a connection which has lost bytes.
                 FaultKind::Silence | FaultKind::LostReplies => {
                     proxy.cut();
