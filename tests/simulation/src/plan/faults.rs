@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 
-use super::{Job, OldAddress, Plan, Setup, one_in, pick};
+use super::{Job, Key, Kind, Manner, OldAddress, Plan, Request, Setup, one_in, pick};
 use crate::time::{FOREVER, Millis, Span};
 
 /// The default `keepalive`.
@@ -171,11 +171,22 @@ pub(super) fn schedule(setup: &Setup, jobs: &[Job], random: &mut Rng) -> Vec<Fau
 }
 
 impl Plan {
-    /// Adds a dead connection, in place of the faults that conflict with it.
+    /// Adds a dead connection, in place of the faults that conflict with it. Its process holds a
+    /// lock meanwhile.
     pub(super) fn kill_connection(&mut self, random: &mut Rng) {
         let kind = if one_in(random, 4) { FaultKind::DeadInbox } else { FaultKind::DeadConnection };
         let job = &self.jobs[random.usize(..self.jobs.len())];
         let fault = Fault::new(kind, &self.setup, job, random);
+
+        let request = Request {
+            kind: Kind::Fenced,
+            keys: vec![Key::UNSHARED],
+            expire: self.setup.lease.min(3000),
+            hold: 4000,
+            manner: Manner::Awaits,
+            ..job.request.clone()
+        };
+        self.jobs.push(Job { at: fault.span.from.saturating_sub(500), times: 1, request });
 
         self.faults.retain(|other| !fault.conflicts_with(other));
         self.faults.push(fault);

@@ -65,6 +65,9 @@ pub(crate) struct Key {
 }
 
 impl Key {
+    /// No random call uses it.
+    pub(super) const UNSHARED: Self = Self { prefix: "held", number: 0 };
+
     pub(crate) fn name(self) -> String {
         format!("{self:?}")
     }

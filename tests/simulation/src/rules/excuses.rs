@@ -57,15 +57,15 @@ impl Run<'_> {
             .any(|fault| fault.processes.contains(&process) && self.aftermath(fault).overlaps(span))
     }
 
-    /// Whether a call has lost a lease that was long enough to outlast its only fault, a dead
-    /// connection.
-    pub(super) fn is_needless_loss(&self, call: &Call) -> bool {
+    /// Whether no fault excuses the loss of a section's lease. A lease of three attempts outlasts a
+    /// dead connection.
+    pub(super) fn must_keep_lease(&self, section: &Section) -> bool {
+        let is_long = self.history.calls[section.call].request.expire >= 3 * ATTEMPT;
         let mut faults =
-            self.faults.iter().filter(|fault| self.aftermath(fault).overlaps(call.span));
+            self.outages().filter(|fault| self.aftermath(fault).overlaps(section.held()));
 
-        call.outcome == Outcome::Lost
-            && call.request.expire >= 3 * ATTEMPT
-            && faults.all(|fault| fault.kind.is_of_one_connection())
+        self.is_healthy(section.process, section.held())
+            || is_long && faults.all(|fault| fault.kind.is_of_one_connection())
     }
 
     pub(super) fn is_calm(&self, span: Span) -> bool {

@@ -71,7 +71,7 @@ impl Run<'_> {
         }
 
         let is_healthy = processes.iter().all(|&process| self.is_healthy(process, call.span));
-        if !is_healthy && call.outcome != Outcome::Unexpected && !self.is_needless_loss(call) {
+        if !is_healthy && call.outcome != Outcome::Unexpected {
             return;
         }
 

@@ -100,7 +100,7 @@ impl Run<'_> {
         // A hand-over and an offer may each have used a tenth of a lease that is not renewed.
         let has_run_out = section.kind == Kind::Unrenewed
             && held.length() + self.hand_off() >= call.request.expire * 3 / 4;
-        if self.is_healthy(section.process, held)
+        if self.must_keep_lease(section)
             && !self.is_shut_down(section.process, held.to)
             && !has_run_out
         {
