@@ -24,6 +24,7 @@ simulated! {
         short_lease_survives_a_dead_connection,
         stalled_connection_serves_until_a_new_one_is_accepted,
         stalled_connection_still_renews_its_credentials,
+        connection_that_closes_at_once_replaces_no_stalled_one,
         quorum_never_returns_to_a_stalled_connection,
         late_reply_of_the_old_connection_is_no_check,
         dead_inbox_is_replaced,
@@ -137,6 +138,26 @@ async fn stalled_connection_still_renews_its_credentials() {
 
     sleep(expiry - Instant::now()).await;
     assert!(crowded.server.calls("auth") > logins);
+}
+
+/// Like twemproxy, the proxy accepts no handshake, so only a request shows that it is full.
+async fn connection_that_closes_at_once_replaces_no_stalled_one() {
+    let server = RedisServer::start();
+    let is_full = Arc::new(AtomicBool::new(false));
+    let refuses = Arc::clone(&is_full);
+    let proxy = Proxy::with_rule(server.port(), move |command, _| match command {
+        [] if !refuses.load(SeqCst) => Verdict::Pass,
+        [name, ..] if name.starts_with("EVAL") => Verdict::Pass,
+        _ => Verdict::Close(""),
+    });
+
+    let crowded = Crowded { server, proxy, is_full };
+    let locks = connect(&crowded.server, &crowded.proxy).await;
+    let held = two_leases(&locks).await;
+
+    crowded.stall_and_fill().await;
+    sleep(ms(30_000)).await;
+    assert!(!held.iter().any(LockGuard::is_lost));
 }
 
 async fn quorum_never_returns_to_a_stalled_connection() {

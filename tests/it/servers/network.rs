@@ -89,12 +89,14 @@ async fn manager_connects_when_a_slow_lookup_ends() {
     first.is_down.store(true, SeqCst);
 
     let builder = LockManager::builder().client_name("manager");
-    let impatient = builder.clone().connect_timeout(ms(2000)).connect(&url(&server)).await;
-    let error = impatient.expect_err("the lookup takes 5 s").to_string();
-    assert!(
-        error.contains("lookup of `redis.test`") && error.contains("`connect_timeout`"),
-        "{error}"
-    );
+    for url in [url(&server), url(&server).replace("redis:", "redis-cluster:")] {
+        let impatient = builder.clone().connect_timeout(ms(2000)).connect(&url).await;
+        let error = impatient.expect_err("the lookup takes 5 s").to_string();
+        assert!(
+            error.contains("lookup of `redis.test`") && error.contains("`connect_timeout`"),
+            "{error}"
+        );
+    }
 
     // No caller waits any more when the lookup ends.
     let lazy = builder.connect_lazy(&url(&server)).expect("the URL is valid");

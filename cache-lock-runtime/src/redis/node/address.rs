@@ -7,7 +7,10 @@ use redis::{ConnectionAddr, ConnectionInfo};
 #[cfg(feature = "tls-no-provider")]
 use super::tls::Connector;
 use super::{lookups::Lookups, settings::RedisSettings};
-use crate::{redis::wire::cluster::Announced, types::error::BackendError};
+use crate::{
+    redis::wire::cluster::Announced,
+    types::error::{BackendError, BackendErrorKind},
+};
 
 #[derive(Clone)]
 pub(crate) struct Address {
@@ -30,10 +33,7 @@ impl Address {
         #[cfg(not(feature = "tls-no-provider"))]
         if matches!(info.addr(), ConnectionAddr::TcpTls { .. }) {
             let message = "the URL asks for TLS; build cache-lock with the feature `tls`";
-            return Err(BackendError::new(
-                crate::types::error::BackendErrorKind::Configuration,
-                message,
-            ));
+            return Err(BackendError::new(BackendErrorKind::Configuration, message));
         }
 
         Ok(Self {
@@ -105,9 +105,14 @@ impl Address {
         }
     }
 
-    /// The host, if connections are waiting for its lookup.
-    pub(super) fn pending_lookup(&self) -> Option<&str> {
-        self.host().filter(|host| self.lookups.is_pending(host))
+    /// The error for a timeout, if connections are still waiting for the host's lookup.
+    pub(crate) fn pending_lookup(&self) -> Option<BackendError> {
+        let host = self.host().filter(|host| self.lookups.is_pending(host))?;
+
+        let message = format!(
+            "the lookup of `{host}` did not end in time; check the name servers, or raise `connect_timeout`"
+        );
+        Some(BackendError::new(BackendErrorKind::Timeout, message))
     }
 
     /// Checks the certificate against the host, even if the TLS settings name another server.

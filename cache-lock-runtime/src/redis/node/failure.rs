@@ -294,7 +294,7 @@ fn explain(error: &RedisError) -> BackendError {
         (_, "WRONGTYPE") => (
             ForeignRecord,
             "the value of this key, or of its fence key, is not a lock; the key may hold other \
-             data, and a namespace keeps locks apart from it"
+             data, or the lock of a library such as Redisson"
                 .to_owned(),
         ),
         (_, "WRONGPASS" | "NOPERM") => (Denied, explain("the server does not allow it")),

@@ -147,13 +147,13 @@ impl Inbox {
                 // A full Redis 8.8, for one, refuses SUBSCRIBE until it has memory again.
                 Err(SubscribeError::Temporary(error)) => {
                     self.is_refused.store(true, Ordering::Relaxed);
-                    log::debug!(server = server.name(), %error, "SUBSCRIBE or PUBLISH is temporarily refused; trying again");
+                    log::debug!(server = server.name(), %error, "not subscribed yet; trying again");
 
                     failures += 1;
                     if failures == FAILURES_BEFORE_WARNING {
-                        self.warn(
-                            server,
-                            "the server temporarily does not accept SUBSCRIBE and PUBLISH",
+                        log::warn!(
+                            warning = warning::POLLING, server = server.name(), %error,
+                            "no push notifications for now, so waiters poll the server; trying again"
                         );
                     }
                 }

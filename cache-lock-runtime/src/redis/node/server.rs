@@ -103,6 +103,23 @@ pub(crate) struct Session {
     _open: OpenConnection,
 }
 
+impl Session {
+    /// Fails if the connection closes within `wait`. One without a handshake has had no reply yet,
+    /// and a full proxy may accept it first.
+    pub(super) async fn check_open(&mut self, wait: Duration) -> Result<(), BackendError> {
+        if self.dialect != Dialect::Minimal {
+            return Ok(());
+        }
+
+        // It sends no request, since that could go to the shard that has stalled.
+        if timeout(wait, self.connection.next()).await.is_ok() {
+            let message = "the server closed the new connection at once";
+            return Err(BackendError::new(BackendErrorKind::Unavailable, message));
+        }
+        Ok(())
+    }
+}
+
 struct OpenConnection {
     count: Arc<AtomicUsize>,
     _gauge: Counted,
@@ -199,11 +216,8 @@ impl Server {
             return credentials::overdue();
         }
 
-        if let Some(host) = self.endpoint.address.pending_lookup() {
-            let message = format!(
-                "the lookup of `{host}` did not end in time; check the name servers, or raise `connect_timeout`"
-            );
-            return BackendError::new(BackendErrorKind::Timeout, message);
+        if let Some(error) = self.endpoint.address.pending_lookup() {
+            return error;
         }
 
         let unknown = self.endpoint.failover.as_ref().and_then(|failover| failover.why_unknown());

@@ -28,8 +28,8 @@ use crate::{
     util::{log, mutex::Mutex},
 };
 
-/// A full server closes a TLS connection without a reason, and so does a proxy whose server is
-/// down. This pause spares the first, and still finds the second soon after its return.
+/// A full server closes a TLS connection without a reason. This pause keeps the attempts below ten
+/// a second. It is no longer, since a proxy closes in the same way during a restart of its server.
 const PAUSE_AFTER_CLOSE: Duration = Duration::from_millis(110);
 
 /// Starts TLS on a connection.
@@ -82,8 +82,8 @@ impl Connector {
             Err(error) if is_closed(&error) => {
                 sleep(PAUSE_AFTER_CLOSE).await;
 
-                let message = "it closed the connection during the TLS handshake, as a server \
-                               does that has reached `maxclients`";
+                let message = "it closed the connection during the TLS handshake; it may have \
+                               reached `maxclients`, or be a proxy whose server is down";
                 Err(io::Error::new(error.kind(), message))
             }
             Err(error) => Err(error),

@@ -71,7 +71,7 @@ impl TlsConfig {
     /// names in the URL.
     ///
     /// Default: the host in the URL. A server that a sentinel or a cluster announces may have a
-    /// certificate for its announced address, or for the host name in the URL.
+    /// certificate for its announced address, or for the URL's first host name.
     #[must_use]
     pub fn server_name(mut self, name: impl Into<String>) -> Self {
         self.server_name = Some(name.into());

@@ -172,7 +172,11 @@ impl Nodes {
         }
 
         let Refresh { topology, failure, .. } = &*self.refresh.lock();
-        topology.clone().ok_or_else(|| failure.clone().unwrap_or_else(silent))
+        topology.clone().ok_or_else(|| {
+            failure.clone().unwrap_or_else(|| {
+                self.first.server.endpoint.address.pending_lookup().unwrap_or_else(silent)
+            })
+        })
     }
 
     /// Waits until a job has served the requests so far, or until a refresh has made that

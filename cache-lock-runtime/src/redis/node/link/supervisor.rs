@@ -11,8 +11,8 @@ use super::{
     connectivity::{Connectivity, Phase},
     pipeline::{End, Pipeline, SEARCH_PAUSE},
     queue::Queued,
-    retired::{CaughtUp, retire},
     serving::{self, either, wait_for_alarm},
+    stalled::{CaughtUp, set_aside},
 };
 use crate::{
     driver::race,
@@ -153,14 +153,22 @@ struct Supervisor(Arc<Link>);
 /// What earlier connection attempts mean for the next one.
 struct Attempts {
     backoff: ReconnectBackoff,
+    past: Past,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Past {
+    Nothing,
     /// An attempt has failed, or a connection has ended.
-    was_broken: bool,
+    Broken,
+    /// The last connection went silent, and may still work.
+    Stalled,
 }
 
 /// The connection to use next.
 enum Next {
     New(Session),
-    /// It was retired for its silence, and has caught up.
+    /// It was set aside for its silence, and has caught up.
     Stopgap(Session),
     /// The link was retired.
     Nothing,
@@ -168,17 +176,17 @@ enum Next {
 
 impl Supervisor {
     async fn run(&self) {
-        let mut attempts = Attempts { backoff: ReconnectBackoff::new(), was_broken: false };
-        let mut retired = None;
+        let mut attempts = Attempts { backoff: ReconnectBackoff::new(), past: Past::Nothing };
+        let mut stalled = None;
 
         loop {
             let next = {
                 let new = pin!(self.connect_when_wanted(&mut attempts));
-                let old = pin!(self.stopgap(retired.take()));
+                let old = pin!(self.stopgap(stalled.take()));
                 select(new, old).await.factor_first().0
             };
 
-            retired = match next {
+            stalled = match next {
                 Next::New(session) => self.serve(session, &mut attempts, pending()).await,
                 Next::Stopgap(session) => self.serve_as_stopgap(session, &mut attempts).await,
                 Next::Nothing => return,
@@ -197,14 +205,16 @@ impl Supervisor {
 
             let connecting = async {
                 attempts.backoff.wait().await;
-                either(self.connect(attempts.was_broken), self.report_slowness()).await
+                either(self.connect(attempts.past), self.report_slowness()).await
             };
             let error = match either(connecting, self.refuse_overdue()).await {
                 Ok(session) => return Next::New(session),
                 Err(error) => error,
             };
 
-            attempts.was_broken = true;
+            if attempts.past == Past::Nothing {
+                attempts.past = Past::Broken;
+            }
             attempts.backoff.note_failure(Instant::now(), &error);
             self.refuse_all(error, Phase::Disconnected);
 
@@ -217,11 +227,11 @@ impl Supervisor {
         Next::Nothing
     }
 
-    /// Waits until the retired connection has caught up, which it may never do.
-    async fn stopgap(&self, retired: Option<CaughtUp>) -> Next {
+    /// Waits until the stalled connection has caught up, which it may never do.
+    async fn stopgap(&self, stalled: Option<CaughtUp>) -> Next {
         let server = &self.0.server;
-        let Some(retired) = retired else { return pending().await };
-        let Ok(mut session) = retired.await else { return pending().await };
+        let Some(stalled) = stalled else { return pending().await };
+        let Ok(mut session) = stalled.await else { return pending().await };
 
         // After a mere stall, a new connection is ready in this time.
         self.0.state.lock().connectivity.is_wanted_once = true;
@@ -242,12 +252,12 @@ impl Supervisor {
     async fn serve_as_stopgap(&self, old: Session, attempts: &mut Attempts) -> Option<CaughtUp> {
         let mut new = None;
         let replaced = async { new = Some(self.connect_beside_stopgap().await) };
-        let retired = self.serve(old, attempts, replaced).await;
-        let Some(new) = new else { return retired };
+        let stalled = self.serve(old, attempts, replaced).await;
+        let Some(new) = new else { return stalled };
 
         // Otherwise an acquisition could overtake the release before it.
-        if let Some(retired) = retired {
-            let _ = timeout(self.0.slow_after(), retired).await;
+        if let Some(stalled) = stalled {
+            let _ = timeout(self.0.slow_after(), stalled).await;
         }
         self.serve(new, attempts, pending()).await
     }
@@ -255,7 +265,7 @@ impl Supervisor {
     async fn connect_beside_stopgap(&self) -> Session {
         let mut has_warned = false;
         loop {
-            let error = match self.connect(true).await {
+            let error = match self.connect(Past::Stalled).await {
                 Ok(session) => return session,
                 Err(error) => error,
             };
@@ -269,10 +279,15 @@ impl Supervisor {
         }
     }
 
-    async fn connect(&self, is_reconnect: bool) -> Result<Session, BackendError> {
+    async fn connect(&self, past: Past) -> Result<Session, BackendError> {
         let link = &self.0;
         let mut session = link.server.connect().await?;
+        if past == Past::Stalled {
+            session.check_open(link.slow_after()).await?;
+        }
+
         if let Some(router) = link.router() {
+            let is_reconnect = past != Past::Nothing;
             let admitted = race(router.admit(link, &mut session, is_reconnect), link.retired());
             admitted.await.unwrap_or_else(|| Err(link.why_closed()))?;
         }
@@ -342,12 +357,11 @@ impl Supervisor {
         let link = &self.0;
         let address = session.address.clone();
 
-        let serving = race(serving::run(link, session, attempts.was_broken), replaced);
+        let serving = race(serving::run(link, session, attempts.past != Past::Nothing), replaced);
         let has_moved = race(serving, link.server.moved(&address)).await.is_none();
-        attempts.was_broken = true;
 
-        let mut retired = match self.put_away(has_moved) {
-            Ok(retired) => retired,
+        let mut stalled = match self.put_away(has_moved) {
+            Ok(stalled) => stalled,
             Err(error) => {
                 attempts.backoff.note_useless_server(Instant::now());
                 link.state.lock().connectivity.failure = Some(error);
@@ -357,21 +371,22 @@ impl Supervisor {
 
         if let Some(admission) = &link.server.admission {
             // A quorum admits each connection only once.
-            retired = None;
+            stalled = None;
             admission.closed();
             // Reconnect now, so that a restarted server's waiting period can pass before a caller
             // needs the server.
             link.state.lock().connectivity.is_wanted_once = true;
         }
 
+        attempts.past = if stalled.is_some() { Past::Stalled } else { Past::Broken };
         link.inbox.report(Event::Reconnected);
         if let Some(router) = link.router() {
             router.closed();
         }
-        retired
+        stalled
     }
 
-    /// Closes or retires the connection. Returns an error if the server is of no use, so that the
+    /// Closes the connection, or sets it aside. Returns an error if the server is of no use, so that the
     /// next attempt should wait.
     fn put_away(&self, has_moved: bool) -> Result<Option<CaughtUp>, BackendError> {
         let link = &self.0;
@@ -392,10 +407,10 @@ impl Supervisor {
                 if has_replied { Ok(None) } else { Err(error) }
             }
             Some(End::ReadOnly(error)) => {
-                drop(retire(link, pipeline));
+                drop(set_aside(link, pipeline));
                 Err(error)
             }
-            None => Ok(Some(retire(link, pipeline))),
+            None => Ok(Some(set_aside(link, pipeline))),
         }
     }
 

@@ -25,22 +25,22 @@ use crate::{
 pub(super) type CaughtUp = oneshot::Receiver<Session>;
 
 /// Reads the late replies on the driver.
-pub(super) fn retire(link: &Arc<Link>, mut pipeline: Pipeline) -> CaughtUp {
+pub(super) fn set_aside(link: &Arc<Link>, mut pipeline: Pipeline) -> CaughtUp {
     let _ = pipeline.session.connection.socket().move_here();
     pipeline.end = None;
 
     let (offer, caught_up) = oneshot::channel();
-    link.driver.spawn_background(Retired { link: Arc::clone(link), pipeline, offer }.run());
+    link.driver.spawn_background(Stalled { link: Arc::clone(link), pipeline, offer }.run());
     caught_up
 }
 
-struct Retired {
+struct Stalled {
     link: Arc<Link>,
     pipeline: Pipeline,
     offer: oneshot::Sender<Session>,
 }
 
-impl Retired {
+impl Stalled {
     async fn run(mut self) {
         let link = Arc::clone(&self.link);
         let address = self.pipeline.session.address.clone();
