@@ -14,9 +14,11 @@ use crate::history::{Call, History, Section};
 use crate::plan::{Fault, Key, Kind, Plan, Setup};
 
 pub(crate) fn check(plan: &Plan, history: &History) -> Findings {
-    let run = Run { setup: &plan.setup, faults: plan.faults.clone(), history };
-    let mut findings = Findings::default();
+    let mut run = Run { setup: &plan.setup, faults: plan.faults.clone(), history };
+    run.faults.extend(run.late_discoveries());
+    run.faults.sort_by_key(|fault| fault.span);
 
+    let mut findings = Findings::default();
     run.check_safety(&mut findings);
     run.check_outcomes(&mut findings);
     run.check_progress(&mut findings);

@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::Run;
-use crate::plan::{Fault, FaultKind, Key, Kind};
+use crate::plan::{Fault, FaultKind, Key, Kind, OldAddress};
+use crate::time::Span;
 
 impl Run<'_> {
     /// The faults that excuse anything.
@@ -26,6 +27,33 @@ impl Run<'_> {
         }
 
         Self { faults, ..*self }
+    }
+
+    /// An idle process learns that a node's old address is silent only from its next call there. For
+    /// that process, it is like a connection that breaks then.
+    pub(super) fn late_discoveries(&self) -> Vec<Fault> {
+        let mut discoveries = Vec::new();
+
+        for fault in self.faults.iter().filter(|fault| fault.failover == Some(OldAddress::IsSilent))
+        {
+            for &process in &fault.processes {
+                discoveries.extend(self.discovery(fault, process));
+            }
+        }
+        discoveries
+    }
+
+    fn discovery(&self, failover: &Fault, process: usize) -> Option<Fault> {
+        let has_moved =
+            |key| self.history.nodes.get(key).is_some_and(|node| failover.servers.contains(node));
+        let first = self.history.calls.iter().find(|call| {
+            call.request.process == process
+                && call.span.from >= failover.span.to
+                && call.request.keys.iter().any(has_moved)
+        })?;
+
+        let span = Span::at(first.span.from);
+        Some(Fault { kind: FaultKind::Cut, span, processes: vec![process], ..failover.clone() })
     }
 
     fn disruptions(&self) -> impl Iterator<Item = &Fault> {
