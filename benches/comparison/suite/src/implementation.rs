@@ -37,6 +37,8 @@ pub(crate) const RETRY: u64 = 5;
 pub(crate) enum Kind {
     /// The baseline: `SET NX PX`, and a compare-and-delete script.
     Raw { retry_ms: u64 },
+    /// Like `Raw`, but with Nagle's algorithm on, which is the default of redis-rs.
+    RawNagle,
     /// Like `Raw`, but acquires with a script that also returns a fencing token.
     RawFenced,
     /// The baseline for a hand-off: the release pushes a grant to the next waiter. `raise` makes
@@ -182,6 +184,7 @@ impl Kind {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Raw { .. } => "raw SET + EVALSHA",
+            Self::RawNagle => "raw SET + EVALSHA, Nagle",
             Self::RawFenced => "raw, fenced",
             Self::LocalSemaphore => "tokio semaphore, one process",
             Self::DirectGrant { raise: true } => "raw direct grant",
@@ -214,7 +217,8 @@ impl Kind {
                 format!("retry {retry_ms} ms")
             }
             Self::Peer(_, Tuning::Defaults) => "defaults".to_owned(),
-            Self::RawFenced
+            Self::RawNagle
+            | Self::RawFenced
             | Self::DirectGrant { .. }
             | Self::CacheLock { .. }
             | Self::Unfenced
@@ -249,7 +253,7 @@ impl Kind {
     /// each group.
     pub(crate) fn sends_set(self) -> bool {
         match self {
-            Self::Raw { .. } | Self::Unfenced => true,
+            Self::Raw { .. } | Self::RawNagle | Self::Unfenced => true,
             Self::Peer(peer, _) => peer != Peer::AsyncRedisLock,
             Self::Sale(strategy) => {
                 matches!(strategy, Strategy::Locked | Strategy::Combined | Strategy::Fleet)
@@ -306,6 +310,7 @@ impl Implementation {
     pub(crate) async fn connect(kind: Kind, url: &str) -> Result<Self, Error> {
         Ok(match kind {
             Kind::Raw { retry_ms } => Self::Raw(raw::Raw::connect(url, retry_ms).await?),
+            Kind::RawNagle => Self::Raw(raw::Raw::over(&Client::open(url)?, RETRY).await?),
             Kind::RawFenced => Self::RawFenced(raw::Raw::connect(url, 1).await?),
             Kind::RawSet => Self::RawSet(raw::Raw::connect(url, 1).await?),
             Kind::Set => Self::Set(cache_lock::CacheLock::connect(url, false).await?),

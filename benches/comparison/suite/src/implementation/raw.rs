@@ -9,7 +9,7 @@ use std::{
 };
 
 use redis::{
-    Script,
+    Client, Script,
     aio::{ConnectionLike, MultiplexedConnection},
     cluster_async::ClusterConnection,
 };
@@ -68,8 +68,12 @@ impl Raw<ClusterConnection> {
 
 impl Raw {
     pub(super) async fn connect(url: &str, retry_ms: u64) -> Result<Self, Error> {
+        Self::over(&client(url)?, retry_ms).await
+    }
+
+    pub(super) async fn over(client: &Client, retry_ms: u64) -> Result<Self, Error> {
         let connection =
-            client(url)?.get_multiplexed_async_connection_with_config(&long_timeouts()).await?;
+            client.get_multiplexed_async_connection_with_config(&long_timeouts()).await?;
         Ok(Self { connection, retry: Duration::from_millis(retry_ms) })
     }
 

@@ -27,6 +27,9 @@ Key building, the attribute and hand-offs within a process have micro-benchmarks
 const RATIOS: &str = "
 Lower is better. Each time is the median of its rounds, and the *ratio* divides the two medians. *Rounds* is the range of
 the ratio within single rounds. A round trip on a shared machine varies severalfold between runs, so compare only within a row.
+
+Most sections are empty and measure only the lock, so the differences shrink when a section does real work. Readers hold their lock for
+1 ms. On the quorum, rslock's retries saturate the cores, and its time varies widely between rounds.
 ";
 
 const METHOD: &str = "\
@@ -38,6 +41,8 @@ const METHOD: &str = "\
 - *raw SET + EVALSHA* is the baseline: `SET NX PX` with a fixed pause between attempts, and a compare-and-delete script. It has
   no fencing token and no renewal. *raw, fenced* acquires with a script that also increments a counter. *raw, eight locks*
   acquires all or none with one script and releases with another.
+- The baselines have `TCP_NODELAY`, except for *Nagle*, which keeps the default of redis-rs. For callers on separate keys, the
+  results above use the faster of the two.
 - *raw direct grant* is the baseline for a hand-off: the releasing script pushes a grant to the next process on a waiting list,
   which then extends the lease and takes a fencing token. The *unsafe* variant starts at the push. Neither survives a lost message.
 - *cache-lock* is fenced and has default settings. *unfenced* uses `acquire_unfenced`, *retained* uses `retain(50 ms)`, and

@@ -1,43 +1,43 @@
 //! The generated passages of the README's section on speed. Each lies between two HTML comments.
 
-use super::{
-    format::{Table, markdown},
-    machine, sale, targets,
-};
+use super::{format::Table, sale, targets};
 use crate::run::Results;
 
-/// The cases of [`targets::table`] that the README shows, each with its label and its section.
-#[rustfmt::skip]
-const ROWS: [[&str; 3]; 6] = [
-    ["1,000 callers on two keys", "1,000 callers of one process on two keys", "empty"],
-    ["4 processes with 250 callers each on one key", "4 processes with 250 callers each on one key", "empty"],
-    ["4 processes with 250 callers each on a quorum", "the same on a quorum of three servers", "empty"],
-    ["one caller, free lock, unfenced", "one caller, free lock, no fencing token", "empty"],
-    ["256 callers on separate keys, 200 locks each", "256 callers on separate keys, 200 locks each", "empty"],
-    ["1,000 overlapping readers", "1,000 overlapping readers, 20 reads each", "1 ms"],
+/// The cases of [`targets::table`] that the README shows, each with the start of its sentence.
+const ROWS: [[&str; 2]; 3] = [
+    [
+        "4 processes with 250 callers each on one key",
+        "1,000 callers in 4 processes pass through one lock in",
+    ],
+    [
+        "64 callers on separate keys, 750 locks each, unfenced",
+        "64 callers take 48,000 free, unfenced locks in",
+    ],
+    ["one caller, free lock, unfenced", "A lone caller takes one in"],
 ];
 
 /// Replaces each passage for which the run has all figures.
 pub(super) fn updated(readme: &str, locks: &[Results<'_>], sale: Option<&Results<'_>>) -> String {
     let passages =
-        [("sale", sale.and_then(sale::headline)), ("locks", targets::table(locks).and_then(table))];
+        [("sale", sale.and_then(sale::headline)), ("locks", targets::table(locks).and_then(list))];
     passages.into_iter().fold(readme.to_owned(), |readme, (name, text)| {
         text.and_then(|text| replaced(&readme, name, &text)).unwrap_or(readme)
     })
 }
 
-fn table(targets: Table) -> Option<String> {
-    let heads = ["case", "section", "cache-lock", "compared with, in the same run"];
-    let mut table = vec![heads.map(str::to_owned).to_vec()];
-    for [what, label, section] in ROWS {
+fn list(targets: Table) -> Option<String> {
+    let mut list = String::new();
+    for [what, start] in ROWS {
         let [_, name, ours, other, ..] = &targets.iter().find(|line| line[0] == what)?[..] else {
             return None;
         };
-        // A crate's settings follow its name.
+
+        // The settings follow the name.
         let name = name.split(',').next()?;
-        table.push(vec![label.into(), section.into(), ours.clone(), format!("{name}: {other}")]);
+        list += &format!("- {start} {ours}, against {other} with {name}.\n");
     }
-    Some(format!("{}\nThe machine: {}.\n", markdown(&table), machine::description()))
+
+    Some(list)
 }
 
 /// Returns `None` if the README has no passage of this name.

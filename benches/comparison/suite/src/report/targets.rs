@@ -3,8 +3,9 @@
 use super::format::{Table, digits, time};
 use crate::{
     cli::Workload,
-    implementation::{Clustered, Kind, RETRY, Voter},
+    implementation::{Clustered, Kind, Peer, RETRY, Tuning, Voter},
     run::{Measured, Results, Sample, median},
+    workload::Case,
 };
 
 /// Compares the time of cache-lock with the time of another lock under the same conditions.
@@ -13,11 +14,11 @@ struct Target {
     measure: fn(&Sample) -> f64,
     what: &'static str,
     workload: Workload,
-    /// The conditions, as in [`Case::variant`](crate::workload::Case::variant).
+    /// The conditions, as in [`Case::variant`].
     variant: &'static str,
     ours: Kind,
-    /// `None` is the fastest of the other crates.
-    other: Option<Kind>,
+    /// The fastest of these counts.
+    other: &'static [Kind],
     /// The highest ratio that meets the target.
     limit: f64,
 }
@@ -27,41 +28,54 @@ const SERVER_CPU: fn(&Sample) -> f64 = Sample::server_cpu_us_per_acquisition;
 
 const FENCED: Kind = Kind::CacheLock { background: false };
 const ON_CLUSTER: Kind = Kind::OnCluster(Clustered::CacheLock);
-const RSLOCK_ON_QUORUM: Option<Kind> = Some(Kind::OnQuorum(Voter::Rslock));
-const RAW: Option<Kind> = Some(Kind::Raw { retry_ms: RETRY });
+
+const RAW: &[Kind] = &[Kind::Raw { retry_ms: RETRY }];
+const FASTER_RAW: &[Kind] = &[Kind::Raw { retry_ms: RETRY }, Kind::RawNagle];
+const RSLOCK: &[Kind] =
+    &[Kind::Peer(Peer::Rslock, Tuning::Retry(RETRY)), Kind::Peer(Peer::Rslock, Tuning::Defaults)];
+const RSLOCK_ON_QUORUM: &[Kind] = &[Kind::OnQuorum(Voter::Rslock)];
+/// Stands for all settings of all other crates.
+const ANY_PEER: &[Kind] = &[];
 
 #[rustfmt::skip]
-const TARGETS: [Target; 27] = {
+const TARGETS: [Target; 34] = {
     use {Kind::*, Workload::*};
     [
-        Target { measure: TIME, what: "1,000 callers on two keys", workload: Seckill, variant: "", ours: FENCED, other: None, limit: 0.05 },
-        Target { measure: TIME, what: "4 processes with 250 callers each on one key", workload: Processes, variant: "", ours: FENCED, other: None, limit: 0.1 },
-        Target { measure: TIME, what: "hand-off to another process", workload: HandOff, variant: "", ours: FENCED, other: Some(DirectGrant { raise: true }), limit: 1.3 },
-        Target { measure: TIME, what: "one caller, free lock", workload: Uncontended, variant: "multi_thread", ours: FENCED, other: Some(RawFenced), limit: 1.1 },
+        Target { measure: TIME, what: "1,000 callers on two keys", workload: Seckill, variant: "", ours: FENCED, other: ANY_PEER, limit: 0.05 },
+        Target { measure: TIME, what: "4 processes with 250 callers each on one key", workload: Processes, variant: "", ours: FENCED, other: ANY_PEER, limit: 0.1 },
+        Target { measure: TIME, what: "hand-off to another process", workload: HandOff, variant: "", ours: FENCED, other: &[DirectGrant { raise: true }], limit: 1.3 },
+        Target { measure: TIME, what: "one caller, free lock", workload: Uncontended, variant: "multi_thread", ours: FENCED, other: &[RawFenced], limit: 1.1 },
         Target { measure: TIME, what: "one caller, free lock, unfenced", workload: Uncontended, variant: "multi_thread", ours: Unfenced, other: RAW, limit: 1.05 },
         Target { measure: TIME, what: "one caller, retained lock", workload: OwnKeys, variant: "one process", ours: Retained, other: RAW, limit: 0.03 },
-        Target { measure: TIME, what: "one caller, eight locks at once", workload: Sets, variant: "", ours: Set, other: Some(RawSet), limit: 1.2 },
-        Target { measure: TIME, what: "8 callers on separate keys, 4,000 locks each, unfenced", workload: Burst, variant: "8 callers, 4000 times", ours: Unfenced, other: RAW, limit: 1.11 },
-        Target { measure: TIME, what: "256 callers on separate keys, 200 locks each", workload: Burst, variant: "256 callers, 200 times", ours: FENCED, other: RAW, limit: 1.0 },
-        Target { measure: SERVER_CPU, what: "the same, server CPU per lock", workload: Burst, variant: "256 callers, 200 times", ours: FENCED, other: RAW, limit: 1.2 },
-        Target { measure: TIME, what: "the same, unfenced", workload: Burst, variant: "256 callers, 200 times", ours: Unfenced, other: RAW, limit: 0.71 },
-        Target { measure: TIME, what: "2,048 callers on separate keys, 25 locks each", workload: Burst, variant: "2048 callers, 25 times", ours: FENCED, other: RAW, limit: 1.0 },
-        Target { measure: TIME, what: "50,000 callers at once on separate keys", workload: Burst, variant: "50000 callers, once", ours: FENCED, other: RAW, limit: 1.2 },
-        Target { measure: TIME, what: "20,000 callers at once, 50 ms each way to Redis", workload: Burst, variant: "20000 callers, once, over 50 ms each way", ours: FENCED, other: RAW, limit: 2.0 },
-        Target { measure: TIME, what: "one caller on a cluster", workload: Cluster, variant: "one caller", ours: ON_CLUSTER, other: Some(FENCED), limit: 1.05 },
-        Target { measure: TIME, what: "1,000 callers on two keys of a cluster", workload: Cluster, variant: "seckill", ours: ON_CLUSTER, other: Some(FENCED), limit: 1.3 },
-        Target { measure: TIME, what: "hand-off on a cluster", workload: Cluster, variant: "hand-off", ours: ON_CLUSTER, other: Some(FENCED), limit: 1.3 },
-        Target { measure: TIME, what: "256 callers on a cluster, unfenced", workload: Cluster, variant: "256 callers", ours: OnCluster(Clustered::Unfenced), other: Some(OnCluster(Clustered::Raw)), limit: 1.43 },
-        Target { measure: TIME, what: "1,000 overlapping readers", workload: Shared, variant: "1000 readers", ours: FENCED, other: None, limit: 0.1 },
-        Target { measure: TIME, what: "8 permits among 4 processes", workload: Shared, variant: "8 permits", ours: FENCED, other: Some(LocalSemaphore), limit: 1.18 },
-        Target { measure: TIME, what: "the same with sections of 1 ms", workload: Shared, variant: "8 permits, 1 ms", ours: FENCED, other: Some(LocalSemaphore), limit: 1.18 },
+        Target { measure: TIME, what: "one caller, eight locks at once", workload: Sets, variant: "", ours: Set, other: &[RawSet], limit: 1.2 },
+        Target { measure: TIME, what: "8 callers on separate keys, 4,000 locks each, unfenced", workload: Burst, variant: "8 callers, 4000 times", ours: Unfenced, other: FASTER_RAW, limit: 1.11 },
+        Target { measure: TIME, what: "the same, against rslock", workload: Burst, variant: "8 callers, 4000 times", ours: Unfenced, other: RSLOCK, limit: 1.11 },
+        Target { measure: TIME, what: "64 callers on separate keys, 750 locks each, unfenced", workload: Burst, variant: "64 callers, 750 times", ours: Unfenced, other: FASTER_RAW, limit: 0.83 },
+        Target { measure: TIME, what: "the same, against rslock", workload: Burst, variant: "64 callers, 750 times", ours: Unfenced, other: RSLOCK, limit: 0.83 },
+        Target { measure: SERVER_CPU, what: "the same, server CPU per lock", workload: Burst, variant: "64 callers, 750 times", ours: Unfenced, other: FASTER_RAW, limit: 1.0 },
+        Target { measure: TIME, what: "the same, fenced", workload: Burst, variant: "64 callers, 750 times", ours: FENCED, other: FASTER_RAW, limit: 1.11 },
+        Target { measure: TIME, what: "256 callers on separate keys, 200 locks each, unfenced", workload: Burst, variant: "256 callers, 200 times", ours: Unfenced, other: FASTER_RAW, limit: 0.83 },
+        Target { measure: TIME, what: "the same, against rslock", workload: Burst, variant: "256 callers, 200 times", ours: Unfenced, other: RSLOCK, limit: 0.83 },
+        Target { measure: SERVER_CPU, what: "the same, server CPU per lock", workload: Burst, variant: "256 callers, 200 times", ours: Unfenced, other: FASTER_RAW, limit: 1.0 },
+        Target { measure: TIME, what: "the same, fenced", workload: Burst, variant: "256 callers, 200 times", ours: FENCED, other: FASTER_RAW, limit: 1.11 },
+        Target { measure: SERVER_CPU, what: "the same, fenced, server CPU per lock", workload: Burst, variant: "256 callers, 200 times", ours: FENCED, other: FASTER_RAW, limit: 1.2 },
+        Target { measure: TIME, what: "2,048 callers on separate keys, 25 locks each", workload: Burst, variant: "2048 callers, 25 times", ours: FENCED, other: FASTER_RAW, limit: 1.0 },
+        Target { measure: TIME, what: "50,000 callers at once on separate keys", workload: Burst, variant: "50000 callers, once", ours: FENCED, other: FASTER_RAW, limit: 1.2 },
+        Target { measure: TIME, what: "20,000 callers at once, 50 ms each way to Redis", workload: Burst, variant: "20000 callers, once, over 50 ms each way", ours: FENCED, other: FASTER_RAW, limit: 2.0 },
+        Target { measure: TIME, what: "one caller on a cluster", workload: Cluster, variant: "one caller", ours: ON_CLUSTER, other: &[FENCED], limit: 1.05 },
+        Target { measure: TIME, what: "1,000 callers on two keys of a cluster", workload: Cluster, variant: "seckill", ours: ON_CLUSTER, other: &[FENCED], limit: 1.3 },
+        Target { measure: TIME, what: "hand-off on a cluster", workload: Cluster, variant: "hand-off", ours: ON_CLUSTER, other: &[FENCED], limit: 1.3 },
+        Target { measure: TIME, what: "256 callers on a cluster, unfenced", workload: Cluster, variant: "256 callers", ours: OnCluster(Clustered::Unfenced), other: &[OnCluster(Clustered::Raw)], limit: 1.43 },
+        Target { measure: TIME, what: "1,000 overlapping readers", workload: Shared, variant: "1000 readers", ours: FENCED, other: ANY_PEER, limit: 0.1 },
+        Target { measure: TIME, what: "8 permits among 4 processes", workload: Shared, variant: "8 permits", ours: FENCED, other: &[LocalSemaphore], limit: 1.18 },
+        Target { measure: TIME, what: "the same with sections of 1 ms", workload: Shared, variant: "8 permits, 1 ms", ours: FENCED, other: &[LocalSemaphore], limit: 1.18 },
         Target { measure: TIME, what: "one caller on a quorum of three, unfenced", workload: Quorum, variant: "one caller", ours: OnQuorum(Voter::Unfenced), other: RSLOCK_ON_QUORUM, limit: 1.2 },
         Target { measure: TIME, what: "the same, fenced", workload: Quorum, variant: "one caller", ours: OnQuorum(Voter::Fenced), other: RSLOCK_ON_QUORUM, limit: 2.0 },
-        Target { measure: TIME, what: "the same, with one server stopped", workload: Quorum, variant: "one caller", ours: OnQuorum(Voter::BesideStopped), other: Some(OnQuorum(Voter::Fenced)), limit: 1.5 },
+        Target { measure: TIME, what: "the same, with one server stopped", workload: Quorum, variant: "one caller", ours: OnQuorum(Voter::BesideStopped), other: &[OnQuorum(Voter::Fenced)], limit: 1.5 },
         Target { measure: TIME, what: "4 processes with 250 callers each on a quorum", workload: Quorum, variant: "4 processes", ours: OnQuorum(Voter::Fenced), other: RSLOCK_ON_QUORUM, limit: 0.1 },
         // 1.25 times the time per section is 0.8 of the throughput.
-        Target { measure: TIME, what: "fair lock among 6 processes, per section of 20 ms", workload: Fair, variant: "sections of 20 ms", ours: FairLock, other: Some(FENCED), limit: 1.25 },
-        Target { measure: TIME, what: "the same, per empty section", workload: Fair, variant: "empty sections", ours: FairLock, other: Some(FENCED), limit: 1.25 },
+        Target { measure: TIME, what: "fair lock among 6 processes, per section of 20 ms", workload: Fair, variant: "sections of 20 ms", ours: FairLock, other: &[FENCED], limit: 1.25 },
+        Target { measure: TIME, what: "the same, per empty section", workload: Fair, variant: "empty sections", ours: FairLock, other: &[FENCED], limit: 1.25 },
     ]
 };
 
@@ -88,9 +102,9 @@ pub(super) fn published(mut table: Table) -> Table {
 impl Target {
     fn line(&self, results: &[Results<'_>]) -> Option<Vec<String>> {
         let results = results.iter().find(|results| results.plan.workload == self.workload)?;
-        let find = |kind| results.find(kind, self.variant);
-        let (ours, other) =
-            (find(self.ours)?, self.other.map_or_else(|| best_peer(results), find)?);
+        let ours = results.find(self.ours, self.variant)?;
+        let other = self.fastest_other(results)?;
+
         let times = |case: &Measured| case.samples.iter().map(self.measure).collect::<Vec<_>>();
         let comparison = Comparison::new(&times(ours), &times(other))?;
         let has_errors = ours.samples.iter().any(|sample| sample.errors > 0);
@@ -109,6 +123,22 @@ impl Target {
             comparison.range(),
             format!("{}, {verdict}", digits(self.limit)),
         ])
+    }
+
+    /// A case with errors does not count.
+    fn fastest_other<'a>(&self, results: &'a Results<'_>) -> Option<&'a Measured> {
+        let is_compared = |case: &Case| match self.other {
+            ANY_PEER => case.kind.is_peer(),
+            kinds => kinds.contains(&case.kind) && case.variant == self.variant,
+        };
+        let time = |measured: &Measured| median(&Vec::from_iter(measured.samples.iter().map(TIME)));
+
+        results
+            .cases
+            .iter()
+            .filter(|measured| is_compared(&measured.case))
+            .filter(|measured| measured.samples.iter().all(|sample| sample.errors == 0))
+            .min_by(|left, right| time(left).total_cmp(&time(right)))
     }
 }
 
@@ -143,19 +173,6 @@ impl Comparison {
     }
 }
 
-/// The fastest peer setting that had no errors.
-fn best_peer<'a>(results: &'a Results<'_>) -> Option<&'a Measured> {
-    let figure = |measured: &Measured| {
-        median(&measured.samples.iter().map(|sample| sample.figure_us).collect::<Vec<_>>())
-    };
-    results
-        .cases
-        .iter()
-        .filter(|measured| measured.case.kind.is_peer())
-        .filter(|measured| measured.samples.iter().all(|sample| sample.errors == 0))
-        .min_by(|left, right| figure(left).total_cmp(&figure(right)))
-}
-
 #[cfg(test)]
 mod tests {
     use std::path::Path;
@@ -181,7 +198,7 @@ mod tests {
         for target in TARGETS {
             let plan = plans.iter().find(|plan| plan.workload == target.workload);
             let cases = &plan.expect("every workload is planned").cases;
-            for kind in [target.ours].into_iter().chain(target.other) {
+            for kind in [target.ours].into_iter().chain(target.other.iter().copied()) {
                 let is_planned =
                     cases.iter().any(|case| case.kind == kind && case.variant == target.variant);
                 assert!(is_planned, "{}: {kind:?}", target.what);

@@ -113,6 +113,23 @@ impl Breadth {
         }
     }
 
+    fn kinds(self, options: &Options) -> Vec<Kind> {
+        let mut kinds = vec![Kind::Raw { retry_ms: RETRY }, Kind::RawNagle, Kind::RawFenced];
+        kinds.extend(CACHE_LOCK);
+        kinds.push(Kind::Unfenced);
+
+        let peers: &[Peer] = match self.callers {
+            MANY => &Peer::ALL,
+            ..=50_000 if !options.quick => &[Peer::Rslock, Peer::RedisLock],
+            _ => return kinds,
+        };
+        kinds.extend(peers.iter().map(|&peer| Kind::Peer(peer, Tuning::Retry(RETRY))));
+
+        // Its defaults leave Nagle's algorithm on.
+        kinds.push(Kind::Peer(Peer::Rslock, Tuning::Defaults));
+        kinds
+    }
+
     fn tasks(self) -> Vec<Task> {
         let Self { processes, callers, sections, .. } = self;
         let keys = (0..processes).map(|process| process * callers..(process + 1) * callers);
@@ -132,7 +149,7 @@ pub(super) fn burst(options: &Options) -> Plan {
     const ALL: &[Breadth] = &[
         Breadth::new(1, 1, 8000),
         Breadth::new(1, 8, 4000),
-        Breadth::new(1, 48, 1000),
+        Breadth::new(1, 64, 750),
         Breadth::new(1, MANY, 200),
         Breadth::new(1, 2048, 25),
         Breadth::new(4, MANY / 4, 200),
@@ -140,21 +157,17 @@ pub(super) fn burst(options: &Options) -> Plan {
         Breadth::new(1, 200_000, 1),
         FAR,
     ];
+
     let mut cases = Vec::new();
     for &breadth in if options.quick { QUICK } else { ALL } {
-        let peers = Peer::ALL.map(|peer| Kind::Peer(peer, Tuning::Retry(RETRY)));
-        let peers = peers.into_iter().filter(|peer| {
-            let is_fast = matches!(peer, Kind::Peer(Peer::Rslock | Peer::RedisLock, _));
-            breadth.callers == MANY || is_fast && !options.quick && breadth.callers <= 50_000
-        });
-        let ours = [Kind::RawFenced].into_iter().chain(CACHE_LOCK).chain([Kind::Unfenced]);
-        for kind in [Kind::Raw { retry_ms: RETRY }].into_iter().chain(ours).chain(peers) {
+        for kind in breadth.kinds(options) {
             let mut case = crowd(kind, breadth.processes, 0, 0, breadth.variant());
             case.tasks = breadth.tasks();
             case.latency = Duration::from_millis(breadth.latency_ms);
             cases.push(case);
         }
     }
+
     Plan {
         workload: Workload::Burst,
         rounds: few_rounds(options),
