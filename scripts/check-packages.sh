@@ -22,7 +22,7 @@ for crate in "${crates[@]}"; do
     tar -xzmf "$target/package/$crate-$version.crate" -C "$unpacked/$crate" --strip-components 1
 done
 find "$unpacked" -name '*.md' | while read -r page; do
-    { grep -oP '\]\(\K[^)#:]+(?=[)#])' "$page" || true; } | while read -r link; do
+    { grep -oE '\]\([^)#:]+[)#]' "$page" || true; } | sed 's/^..//; s/.$//' | while read -r link; do
         # A link must not leave its own package either.
         if [[ $link = ../* ]] || ! [ -e "$(dirname "$page")/$link" ]; then
             echo "${page#"$unpacked"/} links to $link, which its package lacks" >&2

@@ -1,73 +1,115 @@
 #!/usr/bin/env bash
-# Installs what `scripts/test.sh` needs when it is run with the same arguments. That requires root
-# and apt. Without them, this script lists what is missing and fails.
+# Installs what `scripts/test.sh` uses when it is run with the same arguments. That requires root
+# and apt. Without them, this script lists what is missing. It fails only without Rust or Redis, or
+# if the variable CI is set.
 set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+# shellcheck source=scripts/programs.sh
+. scripts/programs.sh
+mode=${1:-}
 
-has() { command -v "$1" >/dev/null; }
+missing=
+apt=()
+dnf=
+brew=
+
+# An empty name means that the system has no such package.
+lacks() { # PROGRAM APT DNF BREW
+    missing+=" $1"
+    apt+=("$2")
+    dnf+=${3:+ $3}
+    brew+=${4:+ $4}
+}
+
+wants() { has "$1" || lacks "$@"; }
+
+from_conda() { # DIRECTORY PACKAGE PROGRAM
+    local prefix=$PWD/target/$1
+    has micromamba || return 0
+
+    echo "installing $2 into target/$1"
+    if ! micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$2" ||
+        ! "$prefix/bin/$3" --version >/dev/null; then
+        echo "$2 cannot be installed" >&2
+        rm -rf "$prefix"
+    fi
+}
+
+install() {
+    echo "installing ${apt[*]}"
+    export DEBIAN_FRONTEND=noninteractive
+    apt-get update -qq && apt-get install -y -qq --no-install-recommends "${apt[@]}" >/dev/null
+}
 
 if ! has cargo; then
     echo "missing: Rust; see https://rustup.rs" >&2
     exit 1
 fi
 
-target=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)/target
-packages=()
-has cc || packages+=(build-essential)
-has redis-server || packages+=(redis-server)
-has openssl || packages+=(openssl)
+wants cc build-essential gcc ""
+wants redis-server redis-server redis redis
+wants openssl openssl openssl openssl
+
 # The tests check that redis-py's lock and ours exclude each other. Only Debian's own interpreter
 # sees Debian's package.
 python3 -c 'import redis' 2>/dev/null || /usr/bin/python3 -c 'import redis' 2>/dev/null ||
-    packages+=(python3-redis)
-if [ "${1:-}" = --all ]; then
+    lacks redis-py python3-redis python3-redis ""
+
+# Debian has no MongoDB package. The stand-in for MongoDB needs Java and Maven.
+scripts/mongodb.sh --has-mongod || from_conda mongodb mongodb=8 mongod
+if ! has_mongodb; then
+    echo "mongod is missing; with micromamba this script installs it, and with Java and Maven most tests use a stand-in"
+    has_javac || lacks javac default-jdk-headless java-devel openjdk
+    wants mvn maven maven maven
+fi
+
+if [ "$mode" = --all ]; then
     if ! cargo fmt --version >/dev/null 2>&1 || ! cargo clippy --version >/dev/null 2>&1; then
         echo "missing: rustfmt and clippy; run: rustup component add rustfmt clippy" >&2
         exit 1
     fi
-    has shellcheck || packages+=(shellcheck)
-    if ! has actionlint && ! has "$target/actionlint/bin/actionlint" && has micromamba; then
-        micromamba create --quiet --yes --prefix "$target/actionlint" --override-channels --channel conda-forge actionlint
-    fi
-fi
-if [ $# != 0 ]; then
-    # The booking service's tests need a browser for its web page, and Prometheus for its metrics.
-    has chromium || has google-chrome || packages+=(chromium fonts-dejavu-core)
-    has chromedriver || packages+=(chromium-driver)
-    has prometheus || packages+=(prometheus)
-fi
-if [ "${1:-}" = --soak ]; then
-    has haproxy || packages+=(haproxy)
-    has ip || packages+=(iproute2)
-    has nft || packages+=(nftables)
-    has nutcracker || packages+=(nutcracker)
-fi
-# Debian has no MongoDB package, so it comes from conda-forge.
-mongodb=$target/mongodb
-PATH=$PATH:$mongodb/bin
-if ! has mongod && has micromamba; then
-    echo "installing MongoDB into target/mongodb"
-    if ! micromamba create --quiet --yes --prefix "$mongodb" --override-channels --channel conda-forge \
-        mongodb=8 || ! "$mongodb/bin/mongod" --version >/dev/null; then
-        echo "MongoDB cannot be installed; the tests use its stand-in" >&2
-        rm -rf "$mongodb"
-    fi
-fi
-# The MongoDB stand-in needs Java and Maven.
-if ! has mongod; then
-    has javac || packages+=(default-jdk-headless)
-    has mvn || packages+=(maven)
+
+    wants shellcheck shellcheck ShellCheck shellcheck
+    has actionlint || from_conda actionlint actionlint actionlint
 fi
 
-if [ ${#packages[@]} = 0 ]; then
+if [ -n "$mode" ]; then
+    # The booking service's tests need a browser for its web page, and Prometheus for its metrics.
+    if ! has chromium && ! has google-chrome; then
+        lacks chromium chromium chromium google-chrome
+        apt+=(fonts-dejavu-core)
+    fi
+    wants chromedriver chromium-driver chromedriver chromedriver
+    wants prometheus prometheus prometheus prometheus
+fi
+
+if [ "$mode" = --soak ]; then
+    wants haproxy haproxy haproxy haproxy
+    wants nutcracker nutcracker "" ""
+    wants ip iproute2 iproute ""
+    wants nft nftables nftables ""
+fi
+
+if [ -z "$missing" ]; then
     echo "nothing is missing"
     exit
 fi
-if [ "$(id -u)" != 0 ] || ! has apt-get; then
-    echo "missing Debian packages: ${packages[*]}" >&2
-    if has apt-get; then echo "install them: sudo apt-get install ${packages[*]}" >&2; fi
+if [ "$(id -u)" = 0 ] && has apt-get && install; then
+    exit
+fi
+
+echo "missing:$missing"
+echo "  Debian, Ubuntu: sudo apt-get install ${apt[*]}"
+[ -z "$dnf" ] || echo "  Fedora:         sudo dnf install$dnf"
+[ -z "$brew" ] || echo "  macOS:          brew install$brew"
+[[ $missing != *redis-py* ]] || echo "  redis-py is also on PyPI: python3 -m pip install redis"
+
+if ! has redis-server || ! has cc; then
+    echo "the tests cannot run without redis-server and a C compiler" >&2
     exit 1
 fi
-echo "installing ${packages[*]}"
-export DEBIAN_FRONTEND=noninteractive
-apt-get update -qq
-apt-get install -y -qq --no-install-recommends "${packages[@]}" >/dev/null
+if [ -n "${CI:-}" ]; then
+    echo "the variable CI is set, so nothing may be missing" >&2
+    exit 1
+fi
+echo "the tests that need these are left out"

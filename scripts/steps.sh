@@ -60,6 +60,10 @@ leave_out() { # TITLE REASON
     echo "$1 ($2)" >>"$LEFT_OUT_TESTS"
 }
 
+step_with() { # PROGRAM TITLE COMMAND...
+    if has "$1"; then step "${@:2}"; else leave_out "$2" "it needs $1"; fi
+}
+
 # Runs steps at the lowest priority, so that they get only the processor time that the other steps
 # leave.
 start_background() { # FUNCTION

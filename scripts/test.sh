@@ -16,8 +16,6 @@ case $mode in
 *) usage >&2 && exit 2 ;;
 esac
 
-# A shell that is not a login shell may lack rustup's directory.
-export PATH="$PATH:${CARGO_HOME:-${HOME:-/root}/.cargo}/bin:$PWD/target/actionlint/bin:/usr/sbin"
 # Incremental state and debug information each take gigabytes. Unlike a profile, the variables also
 # apply to builds that have their own manifest.
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-false}
@@ -25,16 +23,51 @@ target=${CARGO_TARGET_DIR:-target}
 last_release=4d596b92
 benchmark=benches/comparison/suite/Cargo.toml
 
+# shellcheck source=scripts/programs.sh
+. scripts/programs.sh
 # shellcheck source=scripts/steps.sh
 . scripts/steps.sh
 
 # All tests of a run select the same packages. Otherwise the features of the dependencies would
 # differ, and cargo would build them again.
-packages=(--workspace)
-if ! $all; then
-    packages=(cache-lock cache-lock-{cli,macros,runtime} pass-{2021,2024} {database,fork,shape,ui}-tests seckill)
-    packages=("${packages[@]/#/--package=}")
-fi
+select_packages() {
+    local with_mongodb=(database-tests seckill)
+
+    if $all; then
+        packages=(--workspace)
+        with_mongodb+=(booking hostel single-flight release-tests test-support)
+        has_mongodb || packages+=("${with_mongodb[@]/#/--exclude=}")
+    else
+        packages=(cache-lock cache-lock-{cli,macros,runtime} pass-{2021,2024} {fork,shape,ui}-tests)
+        if has_mongodb; then packages+=("${with_mongodb[@]}"); fi
+        packages=("${packages[@]/#/--package=}")
+    fi
+
+    has_mongodb || leave_out "The packages ${with_mongodb[*]}" "they need MongoDB"
+}
+
+select_tests() {
+    # It has a step of its own.
+    skips=(--skip=misuse_does_not_compile)
+
+    # Each of these tests needs its own cluster or quorum.
+    $all || skips+=(--skip=::{cluster,quorum}::)
+
+    if ! has openssl; then
+        leave_out "The tests of TLS" "they need openssl"
+        skips+=(--skip={tls,certificates::,crypto_provider})
+        # The frozen program of 07581bf has this name for its test with TLS.
+        if $all; then
+            leave_out "The tests of connections" "one of them needs openssl"
+            skips+=(--skip=connections)
+        fi
+    fi
+    if $all && ! has prometheus; then
+        leave_out "The tests of alerts and dashboards" "they need prometheus"
+        skips+=(--skip=operations::)
+    fi
+    [ "$(uname)" = Linux ] || leave_out "The tests of cache-lock exec" "they need Linux"
+}
 
 # Most tests wait for a lock, a lease or a server, so each core runs three.
 export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$((3 * $(getconf _NPROCESSORS_ONLN)))}
@@ -53,36 +86,36 @@ served() { # PROGRAM ARGUMENT...
 }
 
 build() {
+    select_packages
+    select_tests
     step "Build" cargo build "${packages[@]}" --all-features --bins --tests --example quickstart
 }
 
-product() { # TEST-ARGUMENT...
-    step "Unit and integration tests" tests --tests --no-fail-fast -- "$@"
+product() {
+    step "Unit and integration tests" tests --tests --no-fail-fast -- "${skips[@]}"
     step "Quickstart" embedded examples/quickstart
-    step "Seckill inside one process" embedded seckill
-    step "Seckill with Redis and MongoDB" served seckill
-    step "Seckill with four processes" served seckill --processes 4 --buyers 200 --stock 60
-    step "Seckill with a holder that outlives its lease" served seckill --mode fenced --stall
+    has_mongodb || step "Seckill without MongoDB" cargo test --package seckill --no-default-features
+}
+
+compile_errors() {
+    # Cargo locks the target directory while it builds, so the pause lets the other tests start first.
+    sleep 10
+    step "The attribute's compile errors" tests --test ui
 }
 
 quick_lints() {
     step "Format" cargo fmt --all --check
     # `cargo fmt` does not find modules that a macro declares.
     step "Format of the pass cases" rustfmt --check tests/ui/pass/*/*.rs
-    step "Shell scripts" shellcheck --external-sources .ci/run scripts/*.sh
-    if command -v actionlint >/dev/null; then
-        step "Workflow" actionlint .github/workflows/*.yml
-    else
-        leave_out "Workflow" "it needs actionlint"
-    fi
-    step "Imports" scripts/check-imports.py
+    step_with shellcheck "Shell scripts" shellcheck --external-sources .ci/run scripts/*.sh
+    step_with actionlint "Workflow" actionlint .github/workflows/*.yml
+    step_with python3 "Imports" scripts/check-imports.py
     step "Deliberate errors apply" breaks_apply
 }
 
 # These checks only compile, so they can run while the tests wait.
 compiled_checks() {
-    # Cargo locks the target directory while it builds, so the pause lets the tests start first.
-    sleep 10
+    compile_errors
     step "Clippy" clippy
     step "Benchmark, not run" benchmark
     # Including the examples gives the dependencies the same features as under clippy, so they are
@@ -92,7 +125,6 @@ compiled_checks() {
     public_api
     step "Packages" scripts/check-packages.sh
     step "The README's install lines" scripts/check-install.sh
-    step "Build with each choice of TLS" tls_choices --no-run
 }
 
 breaks_apply() {
@@ -112,10 +144,10 @@ benchmark() {
     cargo clippy --manifest-path $benchmark --target-dir "$target" --locked --all-targets -- -D warnings
 }
 
-tls_choices() { # ARGUMENT...
-    cargo test -p cache-lock --features tls --test tls_versions "$@"
-    cargo test -p cache-lock --features tls-no-provider --test tls_provider "$@"
-    cargo test -p cache-lock --test without_tls "$@"
+tls_choices() {
+    cargo test -p cache-lock --features tls --test tls_versions
+    cargo test -p cache-lock --features tls-no-provider --test tls_provider
+    cargo test -p cache-lock --test without_tls
 }
 
 # In a workspace build, an application could rely on features that another one enables.
@@ -166,24 +198,30 @@ fresh_seeds() {
 # These checks do not depend on the wall clock, so they can run while the tests wait.
 untimed_checks() {
     step "The larger models of fleet groups" cargo test --release --package lock-model --test fleet -- --ignored --nocapture
-
-    if command -v micromamba >/dev/null; then
-        step "Oldest Rust, macOS and Windows" scripts/check-platforms.sh
-    else
-        leave_out "Other toolchains and platforms" "they need micromamba"
-    fi
+    step_with micromamba "Oldest Rust, macOS and Windows" scripts/check-platforms.sh
 }
 
 other_servers() {
     step "Name servers and dropped packets" tests --test it -- --ignored servers::network::
-    step "HAProxy and twemproxy" tests --test it -- --ignored deployed:: --skip kvrocks
 
-    if command -v micromamba >/dev/null; then
+    if has haproxy && has nutcracker; then
+        step "HAProxy and twemproxy" tests --test it -- --ignored deployed:: --skip kvrocks
+    else
+        leave_out "HAProxy and twemproxy" "they need haproxy and nutcracker"
+    fi
+
+    if has micromamba; then
         KVROCKS=$(scripts/fetch-server.sh kvrocks=2.14) step "Kvrocks" tests --test it -- --ignored kvrocks
         step "Other servers" scripts/test-servers.sh
     else
         leave_out "Other servers" "they need micromamba"
     fi
+}
+
+soak_on_mongodb() {
+    step_with openssl "The latest dependencies" scripts/test-fresh.sh
+    step_with prometheus "Booking at unusual hours" scripts/test-hours.sh
+    step "The shop under each fault" cargo test --package shop pauses -- --ignored --nocapture
 }
 
 soak() {
@@ -197,17 +235,20 @@ soak() {
     packages=(--package={cache-lock,cache-lock-cli,cache-lock-runtime,test-support})
     heavy_load
     step "The benchmark's tests" cargo test --release --manifest-path $benchmark --target-dir "$target" --locked
-    step "The latest dependencies" scripts/test-fresh.sh
+    step_with openssl "Each choice of TLS" tls_choices
 
     start_background untimed_checks
     other_servers
-    step "Booking at unusual hours" scripts/test-hours.sh
-    step "The shop under each fault" cargo test --package shop pauses -- --ignored --nocapture
+    if has_mongodb; then soak_on_mongodb; else leave_out "The soak of the applications" "it needs MongoDB"; fi
     step "Applications, each alone" applications_alone
     join_background
 }
 
 applications() {
+    step "Seckill inside one process" embedded seckill
+    step "Seckill with Redis and MongoDB" served seckill
+    step "Seckill with four processes" served seckill --processes 4 --buyers 200 --stock 60
+    step "Seckill with a holder that outlives its lease" served seckill --mode fenced --stall
     step "Booking: a storm inside one process" embedded booking storm --replicas 1 --slots 50
     step "Booking: a storm on two replicas" served booking storm
     step "Booking: a storm on a cluster" scripts/with-services.sh --cluster "$target/debug/booking" storm
@@ -254,18 +295,18 @@ case $mode in
     build
     start_background compiled_checks
     product
-    applications
+    if has_mongodb; then applications; fi
     faults 0.2
     step "Seeded search" embedded simulation --seeds 0..300
     join_background
     step "Documentation's tests" tests --doc
-    step "Each choice of TLS" tls_choices
     dependencies
     ;;
 --soak) soak ;;
 *)
     build
-    # Each of these tests needs its own cluster or quorum.
-    product --skip ::cluster:: --skip ::quorum::
+    start_background compile_errors
+    REPLAY=${REPLAY:-0.1} product
+    join_background
     ;;
 esac

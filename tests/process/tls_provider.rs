@@ -1,5 +1,5 @@
 //! Tests the choice of the rustls provider. This is a separate binary because a process can install
-//! only one. `scripts/test.sh` also builds it with only the feature `tls-no-provider`.
+//! only one. The soak also builds it with only the feature `tls-no-provider`.
 
 use cache_lock::{BackendErrorKind, LockError, LockManager, TlsConfig};
 use rustls::crypto::{CryptoProvider, ring};

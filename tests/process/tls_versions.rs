@@ -1,5 +1,5 @@
 //! The feature `tls` alone supports TLS 1.2 and 1.3. This is a separate binary so that
-//! `scripts/test.sh` can also build it with only that feature, since `mongodb` enables features of
+//! the soak can also build it with only that feature, since `mongodb` enables features of
 //! rustls that would hide a missing one.
 
 use cache_lock::{LockManager, LockOptions, TlsConfig};

@@ -1,5 +1,5 @@
 //! A build without TLS refuses a TLS address. This is a separate binary so that
-//! `scripts/test.sh --all` can build it without the TLS features.
+//! `scripts/test.sh --soak` can build it without the TLS features.
 #![cfg(all(feature = "redis", not(feature = "tls-no-provider")))]
 
 use cache_lock::LockManager;

@@ -1,4 +1,6 @@
-//! `cache-lock exec` on real servers.
+//! `cache-lock exec` on real servers. The tests read `/proc` and use GNU's tools.
+
+#![cfg(target_os = "linux")]
 
 mod common;
 mod container;

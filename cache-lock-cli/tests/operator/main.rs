@@ -85,7 +85,7 @@ fn locks_are_read_over_tls() {
 /// The job gives the server the certificates of another authority, and closes its connections.
 #[cfg(feature = "tls")]
 #[test]
-fn renewed_root_certificate_is_read_again() {
+fn renewed_tls_certificate_is_read_again() {
     let [server, other] = [(); 2].map(|()| RedisServer::builder().tls().start());
     let [dir, renewed] =
         [&server, &other].map(|one| one.ca_certificate().with_file_name("").display().to_string());

@@ -475,7 +475,7 @@ fn walk(name: &str, config: Config, walks: u64) -> BTreeSet<String> {
     // So much time passes on a real server that it can always reserve as many fencing tokens as
     // requested.
     let config = Config { times: TIMES, block: waiters, pace: waiters, ..config };
-    let more = std::env::var("REPLAY").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
+    let walks = super::scaled(walks);
 
     let sources: Vec<_> = (0..config.managers).map(|_| Arc::new(TokenSource::new())).collect();
     let mut server = ReplayServer::start(&sources, config.push);
@@ -483,7 +483,7 @@ fn walk(name: &str, config: Config, walks: u64) -> BTreeSet<String> {
     let mut actions = BTreeSet::new();
     let mut steps = 0_u64;
     let mut requests = 0_u64;
-    for seed in 0..walks * more {
+    for seed in 0..walks {
         let manager = |tokens| ReplayedManager::new(&server.key, tokens, &config);
         let managers = sources.iter().map(manager).collect();
         server.begin(&config);
@@ -513,7 +513,7 @@ fn walk(name: &str, config: Config, walks: u64) -> BTreeSet<String> {
     }
 
     #[expect(clippy::print_stderr, reason = "how much was compared must be seen")]
-    let () = eprintln!("{name}: {} walks, {steps} steps, {requests} requests", walks * more);
+    let () = eprintln!("{name}: {walks} walks, {steps} steps, {requests} requests");
     assert!(steps > 10 * walks, "only {steps} steps in {walks} walks");
     actions
 }

@@ -51,7 +51,7 @@ const AFTER_YIELD: Duration = Duration::from_millis(7);
 fn machine_and_scripts_treat_permits_as_the_model_does() {
     let sources: Vec<_> = (0..3).map(|_| Arc::new(TokenSource::new())).collect();
     let mut server = ReplayServer::start(&sources, true);
-    let walks = 60 * std::env::var("REPLAY").map_or(1, |times| times.parse().expect("a number"));
+    let walks = super::scaled(60);
 
     let mut requests_for_several = 0;
     for seed in 0..walks {

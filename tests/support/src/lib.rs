@@ -28,7 +28,7 @@ pub use crate::left_out::leave_out;
 pub use crate::mongo::MongoServer;
 pub use crate::namespace::unshare;
 pub use crate::port::free_port;
-pub use crate::process::{Process, signal};
+pub use crate::process::{Process, freeze, signal};
 pub use crate::prometheus::Prometheus;
 pub use crate::proxy::{Direction, Fault, Flow, Proxy, Verdict};
 pub use crate::quorum::quorum_url;

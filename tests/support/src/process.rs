@@ -1,7 +1,9 @@
-use std::fs::File;
+use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
+
+use crate::wait::wait_until;
 
 /// A child process that does not outlive this process.
 ///
@@ -89,6 +91,18 @@ pub fn signal(process: u32, name: &str) {
         .arg(process.to_string())
         .status();
     assert!(kill.expect("there is a shell").success(), "cannot send {name} to process {process}");
+}
+
+/// Stops a process with SIGSTOP. On Linux, it also waits until the signal has been delivered.
+pub fn freeze(process: u32) {
+    signal(process, "STOP");
+
+    if cfg!(target_os = "linux") {
+        let stat = format!("/proc/{process}/stat");
+        wait_until("the process is stopped", || {
+            fs::read_to_string(&stat).is_ok_and(|text| text.contains(") T "))
+        });
+    }
 }
 
 impl Drop for Process {

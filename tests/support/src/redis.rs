@@ -15,7 +15,7 @@ pub use self::builder::RedisBuilder;
 pub use self::cluster::{Cluster, Migration};
 pub use self::patterns::PatternSubscriber;
 pub use self::replicated::ReplicatedRedis;
-use crate::process::Process;
+use crate::process::{Process, freeze};
 use crate::resp::{Connection, Reply, Session};
 use crate::simulation::Bridge;
 use crate::temp_dir::TempDir;
@@ -170,14 +170,7 @@ impl RedisServer {
 
         let process = self.process();
         let process = process.as_ref().expect("the server is running");
-        process.signal("STOP");
-        // The signal may not have been delivered yet when `kill` returns.
-        let stat = format!("/proc/{}/stat", process.id());
-        if fs::exists(&stat).unwrap_or(false) {
-            wait_until("redis-server is stopped", || {
-                fs::read_to_string(&stat).is_ok_and(|text| text.contains(") T "))
-            });
-        }
+        freeze(process.id());
     }
 
     /// Whether the server is neither down nor frozen.

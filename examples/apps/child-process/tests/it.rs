@@ -1,5 +1,7 @@
 //! Tests `Child`. The child processes are ignored tests of this same binary.
 
+#![cfg(target_os = "linux")]
+
 use std::{fs, thread};
 
 use child_process::{Child, accept, report};

@@ -124,11 +124,7 @@ impl Member {
 
     /// Freezes the process, and returns once it has stopped.
     pub(crate) fn stop(&self) {
-        self.signal("STOP");
-        let stat = format!("/proc/{}/stat", self.id());
-        test_support::wait_until("the child is stopped", || {
-            fs::read_to_string(&stat).is_ok_and(|text| text.contains(") T "))
-        });
+        test_support::freeze(self.id());
     }
 }
 
