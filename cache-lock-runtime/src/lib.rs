@@ -38,7 +38,7 @@ pub use crate::{
         blocking::{BlockingGuard, BlockingLockManager},
         guard::{LockGuard, UnfencedGuard},
         lock_set::LockSet,
-        manager::{Holder, InHand, LockManager, LockManagerBuilder},
+        manager::{Holder, InHand, LockManager, LockManagerBuilder, ManagerGuard},
         shared::SharedGuard,
         ticket::LockTicket,
     },

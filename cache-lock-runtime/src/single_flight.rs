@@ -69,6 +69,9 @@ impl LockManager {
     /// does so when the lease expires. An error goes only to the caller that computed, unless you
     /// set [`share_errors`](SingleFlight::share_errors).
     ///
+    /// The computation that a caller joins may have begun before that caller's own last write, so
+    /// the value may not reflect that write.
+    ///
     /// A caller that finds the value in its process sends no command. Reading a recorded value
     /// takes one `GET`, or one script if the value can be stale, for all concurrent callers in the
     /// process. The [module documentation](crate::single_flight) lists the round trips.

@@ -26,6 +26,9 @@ pub struct ClockGuard {
 /// guard until the test ends. Do not share a [`MemoryStore`](crate::MemoryStore) or a lock's guard
 /// with another thread, which would read the real clock.
 ///
+/// While a body waits for a real socket, tokio finds nothing to do, and its clock jumps from timer to
+/// timer. Waiters then time out at once, so test such a body in real time.
+///
 /// ```
 /// use std::time::Duration;
 ///

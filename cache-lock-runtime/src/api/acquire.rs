@@ -23,6 +23,7 @@ use crate::{
     util::{
         clock::Instant,
         log::{self, Span},
+        warning,
     },
 };
 
@@ -172,6 +173,7 @@ pub(crate) fn check_keys(
 ) -> Result<(), LockError> {
     for key in keys {
         key.validate().map_err(|problem| LockError::InvalidKey { key: key.clone(), problem })?;
+        warn_of_doubled_namespace(manager, key);
     }
 
     let held = scope::enclosing_keys(manager.id);
@@ -187,6 +189,22 @@ pub(crate) fn check_keys(
     }
 
     Ok(())
+}
+
+/// A key that is given as one string may have been copied from a program that has no namespace.
+fn warn_of_doubled_namespace(manager: &Core, key: &LockKey) {
+    let prefix = manager.namespace.prefix();
+    if prefix.is_empty() || !key.as_str().starts_with(prefix) || key.declared_prefix().is_some() {
+        return;
+    }
+
+    if !manager.has_warned_of_namespace.swap(true, Ordering::Relaxed) {
+        log::warn!(
+            warning = warning::SUSPICIOUS_INPUT, %key,
+            "the key already begins with the namespace, so it is stored as `{prefix}{key}`, and a \
+             program that locks `{key}` is not excluded; to exclude it, remove `{prefix}` from the key"
+        );
+    }
 }
 
 /// Waits for a lock. The timeout counts from `started`.

@@ -25,9 +25,10 @@ use crate::{
     util::clock::Instant,
 };
 
-pub use self::{builder::LockManagerBuilder, operator::Holder, stats::InHand};
+pub use self::{builder::LockManagerBuilder, enter::ManagerGuard, operator::Holder, stats::InHand};
 
 mod builder;
+mod enter;
 mod leadership;
 mod operator;
 mod shutdown;
@@ -123,10 +124,10 @@ impl LockManager {
     }
 
     /// Returns the manager that the attribute would use here: the manager of the innermost
-    /// [scope](Self::scope), or else the [installed](Self::install) one.
+    /// [scope](Self::scope) or [`enter`](Self::enter), or else the [installed](Self::install) one.
     ///
     /// # Errors
-    /// [`LockError::NoManager`] if there is neither.
+    /// [`LockError::NoManager`] if there is none.
     pub fn current() -> Result<Self, LockError> {
         scope::core().map(Self::from)
     }

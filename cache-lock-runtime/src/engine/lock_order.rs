@@ -5,6 +5,8 @@
 //! same two groups in opposite orders. Within a group, integers are compared by value, as programs
 //! sort them. A set takes its locks in text order, in which `account:10` comes before `account:9`.
 //! So once two prefixes have been locked as a set, their nestings are compared in text order too.
+//!
+//! An `exact_key` belongs to no group, since its text follows another program's scheme.
 
 use std::{
     cmp::Ordering,
@@ -131,7 +133,7 @@ impl LockOrder {
                 add(prefixes, nesting.pair(prefix), true, nesting);
             }
 
-            for (depth, outer) in held.iter().enumerate() {
+            for (depth, outer) in held.iter().enumerate().filter(|(_, key)| !key.is_exact()) {
                 let nesting = Nesting { outer, inner, around: &held[..depth] };
                 let pair = nesting.pair(prefix);
                 let has_set = prefixes.0.get(&pair).is_some_and(|seen| seen.ascending.is_some());
@@ -212,7 +214,7 @@ impl<'a> Nesting<'a> {
 fn samples(keys: &[LockKey]) -> Vec<&LockKey> {
     let runs = keys.chunk_by(|one, next| prefix(one) == prefix(next));
     let ends = runs.flat_map(|run| run.iter().take(1).chain(run.iter().skip(1).next_back()));
-    ends.take(MAX_SAMPLES).collect()
+    ends.filter(|key| !key.is_exact()).take(MAX_SAMPLES).collect()
 }
 
 /// A key built from a single string declares no prefix. Its prefix then ends before the first later

@@ -38,6 +38,7 @@ pub(crate) struct Core {
     pub(crate) servers: Option<Arc<dyn crate::redis::Deployment>>,
     pub(crate) has_warned_of_retain: AtomicBool,
     pub(crate) has_warned_of_fair: AtomicBool,
+    pub(crate) has_warned_of_namespace: AtomicBool,
     pub(crate) namespace: Namespace,
     pub(crate) driver: Arc<Driver>,
     pub(crate) queues: Arc<KeyQueues>,

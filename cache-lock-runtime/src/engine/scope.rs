@@ -1,12 +1,13 @@
 //! The context of the running code: its manager, and the bodies that enclose it.
 //!
 //! Both belong to the *task*, not the thread: they are set while a future is polled, and restored
-//! afterwards. They do not cross `spawn`.
+//! afterwards. They do not cross `spawn`. Only an *entered* manager belongs to its thread.
 
 use std::{
     cell::RefCell,
     mem,
     pin::{Pin, pin},
+    rc::{Rc, Weak},
     sync::{Arc, OnceLock},
     task::{Context, Poll},
 };
@@ -21,6 +22,8 @@ static INSTALLED: OnceLock<Arc<Core>> = OnceLock::new();
 
 thread_local! {
     static MANAGER: RefCell<Option<Arc<Core>>> = const { RefCell::new(None) };
+    /// The oldest comes first.
+    static ENTERED: RefCell<Vec<Weak<Entered>>> = const { RefCell::new(Vec::new()) };
     static FRAMES: TaskStack<Frame> = const { TaskStack::new() };
 }
 
@@ -78,10 +81,44 @@ pub(crate) fn core() -> Result<Arc<Core>, LockError> {
     scoped().or_else(|| INSTALLED.get().cloned()).ok_or(LockError::NoManager)
 }
 
-/// The manager of the innermost scope.
+/// The manager of the innermost scope, or the one that the thread has entered inside it.
 pub(crate) fn scoped() -> Option<Arc<Core>> {
+    let of_task = of_task();
+    let scope = of_task.as_ref().map(|manager| manager.id);
+
+    let entered = ENTERED.try_with(|all| {
+        let applies = |entered: &Rc<Entered>| scope.is_none() || scope == entered.inside;
+        all.borrow().iter().filter_map(Weak::upgrade).rfind(applies)
+    });
+
+    match entered {
+        Ok(Some(entered)) => Some(Arc::clone(&entered.manager)),
+        _ => of_task,
+    }
+}
+
+fn of_task() -> Option<Arc<Core>> {
     // A thread that is exiting has no thread-locals, and so no scope.
     MANAGER.try_with(|manager| manager.borrow().clone()).ok().flatten()
+}
+
+/// It applies to its thread for as long as it exists. Unlike a scope, it can last across an await,
+/// so these need not end in the reverse order of their start.
+pub(crate) struct Entered {
+    manager: Arc<Core>,
+    /// The manager of the scope in which it was entered. Any other scope overrides it.
+    inside: Option<u64>,
+}
+
+pub(crate) fn enter(manager: Arc<Core>) -> Rc<Entered> {
+    let entered = Rc::new(Entered { manager, inside: of_task().map(|scope| scope.id) });
+
+    let _ = ENTERED.try_with(|all| {
+        let mut all = all.borrow_mut();
+        all.retain(|earlier| earlier.strong_count() > 0);
+        all.push(Rc::downgrade(&entered));
+    });
+    entered
 }
 
 /// Runs a future in the scope of a manager, if there is one.

@@ -159,6 +159,7 @@ impl<P> SingleFlight<Locked, P> {
 
     /// Records the value in the store for `ttl`, for all processes.
     ///
+    /// This replaces an earlier [`keep`](Self::keep), so later callers read the store.
     /// Range: 1 ms to 365 days.
     #[cfg(feature = "serde")]
     pub const fn record(self, ttl: Duration) -> SingleFlight<Recorded, P> {

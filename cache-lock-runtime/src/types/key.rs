@@ -77,16 +77,16 @@ impl LockKey {
         self.declared_prefix().or(self.as_str().split(':').next()).unwrap_or_default()
     }
 
-    /// Marks the key for the metrics, since its start may be different in each call.
+    /// Marks the key for the metrics and the check of the lock order, since its start says nothing
+    /// about its kind.
     pub(crate) fn marked_exact(self) -> Self {
-        if !cfg!(feature = "metrics") || self.declared_prefix().is_some() {
+        if self.declared_prefix().is_some() {
             return self;
         }
 
         KeyBuilder::with_header(Header::EXACT, self.as_str()).finish()
     }
 
-    #[cfg(feature = "metrics")]
     pub(crate) fn is_exact(&self) -> bool {
         self.stored.as_bytes().starts_with(&Header::EXACT.bytes())
     }
@@ -276,23 +276,22 @@ impl From<&Self> for LockKey {
 /// A tuple of two to six values writes one part for each value: `(3, 7)` names the same lock as the
 /// template `{row}:{number}`.
 ///
-/// For your own type, write the fields that identify a value:
+/// For your own type, pass the fields that identify a value to a tuple. Do not join them yourself:
+/// with a `-` between them, `("acme", "eu-bob")` and `("acme-eu", "bob")` would share a key.
 ///
 /// ```
 /// use cache_lock::{LockKey, LockKeyPart, PartWriter};
 ///
-/// struct RoomId { house: u32, number: u32 }
+/// struct UserId { tenant: String, name: String }
 ///
-/// impl LockKeyPart for RoomId {
+/// impl LockKeyPart for UserId {
 ///     fn write_part(&self, part: &mut PartWriter<'_>) {
-///         self.house.write_part(part);
-///         part.push_str("-");
-///         self.number.write_part(part);
+///         (&self.tenant, &self.name).write_part(part);
 ///     }
 /// }
 ///
-/// let key = LockKey::new("room").part(RoomId { house: 3, number: 12 });
-/// assert_eq!(key.as_str(), "room:3-12");
+/// let user = UserId { tenant: "acme".into(), name: "eu:bob".into() };
+/// assert_eq!(LockKey::new("user").part(user).as_str(), "user:acme:eu%3Abob");
 /// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be used in a lock key",

@@ -4,7 +4,7 @@
 /// The name of the field.
 pub const FIELD: &str = "warning";
 
-/// A URL, a namespace or a filter is accepted, although it is probably a mistake.
+/// A URL, a namespace, a key or a filter is accepted, although it is probably a mistake.
 pub const SUSPICIOUS_INPUT: &str = "suspicious_input";
 /// One or more leases were lost.
 pub const LOCK_LOST: &str = "lock_lost";

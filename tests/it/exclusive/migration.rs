@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cache_lock::{LockError, LockManager, LockOptions, cache_lock};
+use cache_lock::{LockError, LockManager, LockOptions, MemoryStore, cache_lock};
 use test_support::RedisServer;
 use tokio::time::{Instant, sleep};
 
@@ -13,7 +13,11 @@ use crate::common::{
 };
 
 simulated! {
-    alone: exact_key_and_set_nx_exclude_each_other;
+    alone:
+        exact_key_and_set_nx_exclude_each_other,
+        key_that_repeats_the_namespace_is_reported_once,
+        old_holder_brings_no_advice_to_change_the_key,
+        exact_keys_are_left_out_of_the_lock_order;
     each_store:
         unfenced_try_does_not_wait_and_leaves_no_record,
         endless_max_hold_ends_the_advice_to_set_one;
@@ -114,4 +118,60 @@ fn serialized_options_read_back_equal() {
         let bytes = postcard::to_slice(&options, &mut buffer).expect("it fits");
         assert_eq!(postcard::from_bytes(bytes), Ok(options));
     }
+}
+
+#[cache_lock(exact_key = key)]
+async fn under<T>(key: &str, body: impl Future<Output = T>) -> Result<T, LockError> {
+    Ok(body.await)
+}
+
+async fn key_that_repeats_the_namespace_is_reported_once() {
+    let log = Log::record();
+    let warnings = || log.matching(|record| record.field("warning").contains("suspicious_input"));
+    let server = RedisServer::start();
+    let locks = LockManager::builder().namespace("lock").connect(&server.url()).await;
+    let _entered = locks.expect("the server runs").enter();
+
+    let old_code = async || old_code_gets_in(&server);
+    assert!(!under("shop_17_pay_9", old_code()).await.expect("it is free"));
+    under("locker:1", async {}).await.expect("it is free");
+    assert!(warnings().is_empty());
+
+    assert!(under(OLD_KEY, old_code()).await.expect("it is free"));
+    under("lock:other", async {}).await.expect("it is free");
+
+    let [warning] = &warnings()[..] else { panic!("there is not exactly one warning") };
+    assert!(warning.message().contains("`lock:lock:shop_17_pay_9`"));
+}
+
+async fn old_holder_brings_no_advice_to_change_the_key() {
+    let server = RedisServer::start();
+    let _entered = LockManager::connect(&server.url()).await.expect("the server runs").enter();
+    assert!(old_code_gets_in(&server));
+    server.cli(&["HSET", "of_redisson", "holder", "1"]);
+
+    for key in [OLD_KEY, "of_redisson"] {
+        let error = under(key, async {}).await.expect_err("it is held").to_string();
+        assert!(error.contains("library") && !error.contains("namespace"), "{error}");
+    }
+}
+
+async fn exact_keys_are_left_out_of_the_lock_order() {
+    let log = Log::record();
+    let locks = LockManager::builder().strict().in_memory(MemoryStore::new()).expect("it is valid");
+    let _entered = locks.enter();
+    let nest = async |outer: &str, inner: &str| {
+        under(outer, under(inner, async {})).await.expect("it is free").expect("it is free");
+    };
+
+    nest("lock:user_1", "lock:order_5").await;
+    nest("lock:order_5", "lock:payment_9").await;
+
+    for id in 0..1100 {
+        let user = format!("USER_{id}");
+        let inside = locks.run("cart", &PATIENT, async |_| under(&user, async {}).await).await;
+        inside.expect("it is free").expect("it is free");
+        drop(under(&user, locks.lock("stock")).await.expect("it is free").expect("it is free"));
+    }
+    assert!(log.matching(|record| record.message().contains("lock order")).is_empty());
 }

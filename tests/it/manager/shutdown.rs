@@ -176,7 +176,7 @@ async fn plain_fn_keeps_its_lock(store: TestStore) {
     thread.join().expect("no panic").expect("it finishes");
 }
 
-/// The shutdown cancels the body, but that takes effect only at its next await.
+/// The shutdown cancels the body, but that takes effect only when it next has to wait.
 async fn body_that_blocks_keeps_its_lock(store: TestStore) {
     let (locks, section) = (store.manager().await, Section::default());
     let thread = std::thread::spawn({

@@ -139,6 +139,8 @@ impl LockManagerBuilder {
     /// longest matching prefix applies; the options of shorter prefixes are not merged in. A value
     /// that is out of range causes an error when the manager is built.
     ///
+    /// A second call for the same prefix replaces all options of the first.
+    ///
     /// ```
     /// use std::{collections::HashMap, time::Duration};
     /// use cache_lock::{LockManager, LockOptions, MemoryStore};
@@ -207,6 +209,7 @@ impl LockManagerBuilder {
     /// Two bodies can deadlock if they nest locks of the same two groups in opposite orders. Keys
     /// that differ only in their last part form a group. If keys of a prefix are also locked as a
     /// set, bodies must nest them in string order, as sets do: `account:10` before `account:9`.
+    /// A string in `exact_key` is not checked.
     ///
     /// By default, the manager logs one warning for each pair of groups.
     pub fn strict(mut self) -> Self {
@@ -467,6 +470,7 @@ impl LockManagerBuilder {
             flights: Arc::default(),
             #[cfg(feature = "redis")]
             servers: None,
+            has_warned_of_namespace: AtomicBool::new(false),
             has_warned_of_fair: AtomicBool::new(false),
             has_warned_of_retain: AtomicBool::new(false),
             defaults: self.defaults(),

@@ -9,7 +9,7 @@ const NO_EXPIRY: &str =
     "; its key has no expiry, so it is either other data or a lock that was never released";
 
 const FOREIGN_VALUE: &str = " is held by another library, or the key holds other data such as a cached \
-                             value (a namespace keeps locks apart from other keys)";
+                             value";
 
 const NESTED: &str = "is already held by an enclosing body of this task, so waiting would \
                       deadlock; the inner call must be `reentrant`, and the outer body must hold the \
@@ -39,12 +39,13 @@ const INVALID_TICKET: &str = "invalid lock ticket; pass the whole string of the 
 const NO_MANAGER: &str = "no lock manager is installed or in scope; call \
                           `LockManager::connect(url).await?.install()?` when the program starts, \
                           or pass one with `with = ..`; in a test, use \
-                          `LockManager::in_memory().scope(..)`, which does not reach spawned \
-                          tasks, such as a server's request handlers";
+                          `let _guard = LockManager::in_memory().enter()`, which reaches only \
+                          its own thread; a `scope` does not reach spawned tasks, such as a \
+                          server's request handlers";
 
 const ALREADY_INSTALLED: &str = "a lock manager is already installed in this process and cannot be \
                                  replaced; for another manager, as in a test, use \
-                                 `LockManager::scope` or `with = ..`";
+                                 `LockManager::enter`, `LockManager::scope` or `with = ..`";
 
 const SHUT_DOWN: &str = "the lock manager was shut down or is draining, and cannot be restarted; retry \
                          in another process";
