@@ -1,5 +1,5 @@
-//! A flash sale: 1,000 buyers compete for a stock of 300 in MongoDB. Any number of copies may run
-//! at once. Remove the attribute and it oversells.
+//! A flash sale: 25 buyers each order three times, and MongoDB has a stock of 30. Any number of
+//! copies may run at once. Remove the attribute and it oversells.
 //!
 //! `scripts/with-services.sh cargo run --example flash_sale --features mongodb`
 
@@ -14,12 +14,23 @@ use tokio::task::JoinSet;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
+#[derive(Clone)]
+struct Shop {
+    items: Collection<Document>,
+    orders: Collection<Document>,
+}
+
+/// Sells one unit, but no more than two to the same buyer.
 #[cache_lock(prefix = "stock", key = "{item}", timeout = "60s", expire = "10s")]
-async fn buy(items: &Collection<Document>, item: &str) -> Result<bool, Error> {
-    if items.find_one(doc! { "_id": item, "stock": { "$gt": 0 } }).await?.is_none() {
+async fn buy(shop: &Shop, item: &str, buyer: u32) -> Result<bool, Error> {
+    let order = doc! { "item": item, "buyer": buyer };
+    let in_stock = shop.items.find_one(doc! { "_id": item, "stock": { "$gt": 0 } }).await?;
+    if in_stock.is_none() || shop.orders.count_documents(order.clone()).await? >= 2 {
         return Ok(false);
     }
-    items.update_one(doc! { "_id": item }, doc! { "$inc": { "stock": -1 } }).await?;
+
+    shop.items.update_one(doc! { "_id": item }, doc! { "$inc": { "stock": -1 } }).await?;
+    shop.orders.insert_one(order).await?;
     Ok(true)
 }
 
@@ -32,15 +43,20 @@ async fn main() -> Result<(), Error> {
     let locks = LockManager::connect(&redis).await?;
     locks.install()?;
 
+    let db = Client::with_uri_str(mongo).await?.database("flash_sale");
+    let shop = Shop { items: db.collection("items"), orders: db.collection("orders") };
+
     // Only the first copy creates the stock. To sell it again, drop the database `flash_sale`.
-    let items = Client::with_uri_str(mongo).await?.database("flash_sale").collection("items");
     let phone = doc! { "_id": "phone" };
-    items.update_one(phone.clone(), doc! { "$setOnInsert": { "stock": 300 } }).upsert(true).await?;
+    let stock = doc! { "$setOnInsert": { "stock": 30 } };
+    shop.items.update_one(phone.clone(), stock).upsert(true).await?;
 
     let mut buyers = JoinSet::new();
-    for _ in 0..1000 {
-        let items = items.clone();
-        buyers.spawn(async move { buy(&items, "phone").await });
+    for buyer in 0..25 {
+        for _ in 0..3 {
+            let shop = shop.clone();
+            buyers.spawn(async move { buy(&shop, "phone", buyer).await });
+        }
     }
 
     let mut sold = 0;
@@ -48,7 +64,7 @@ async fn main() -> Result<(), Error> {
         sold += u32::from(bought??);
     }
 
-    let item = items.find_one(phone).await?.ok_or("no such item")?;
+    let item = shop.items.find_one(phone).await?.ok_or("no such item")?;
     let left = item.get("stock").ok_or("the item has no stock")?;
     println!("sold {sold}, left {left}");
 

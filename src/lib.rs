@@ -4,10 +4,10 @@
 //! ```
 //! use cache_lock::{LockError, LockManager, cache_lock};
 //!
-//! #[cache_lock(prefix = "room", key = "{room}", timeout = "2s", expire = "10s", bind = lock)]
+//! #[cache_lock(prefix = "room", key = "{room}", timeout = "2s", expire = "10s")]
 //! async fn reserve(room: u32, student: &str) -> Result<String, LockError> {
-//!     // One call per room runs at a time, across all processes. The token fences writes.
-//!     Ok(format!("{student} has room {room}, with token {}", lock.token()))
+//!     // One call per room runs at a time, across all processes.
+//!     Ok(format!("{student} has room {room}"))
 //! }
 //!
 //! # #[tokio::main(flavor = "current_thread")]
@@ -24,8 +24,36 @@
 //! # }
 //! ```
 //!
-//! [`macro@cache_lock`] documents all arguments of the attribute. [`LockManager`] connects to
-//! Redis, and also acquires locks without the attribute. A program needs only one manager.
+//! A call of `reserve(42, ..)` acquires the lock `room:42`, runs the function's *body*, and
+//! releases the lock. Calls for other rooms run at the same time. The [`LockManager`] connects to
+//! Redis, and a program needs only one.
+//!
+//! # `timeout`: how long a call waits
+//!
+//! If the lock is still taken after `timeout`, the call returns [`LockError::Contended`], and the
+//! body does not run. Allow enough time for all callers that may be ahead of you. The default is
+//! 2 s, and it does not limit the body. Your error type must implement `From<LockError>`.
+//!
+//! # `expire`: how long a crashed holder blocks the others
+//!
+//! The lock is a *lease*, which Redis deletes after `expire` unless it is renewed. The manager
+//! renews it on its own thread, so a body may run for much longer than that. A short lease frees
+//! the lock sooner after a crash, and a long one survives a longer outage. The default is 10 s.
+//!
+//! # A lost lease cancels the body
+//!
+//! A lease is lost if it cannot be renewed in time, or if Redis loses its data. Another process may
+//! then get the lock. So the body is dropped when it next has to wait, and the call returns
+//! [`LockError::Lost`]. **The body may have done part of its work**, so make that work safe to
+//! repeat.
+//!
+//! A write that is already on its way can still arrive after those of the next holder. To let your
+//! database refuse it, add `bind = lock`, and send `lock.token()` with each write.
+//!
+//! # Where to go next
+//!
+//! [`macro@cache_lock`] documents all arguments of the attribute, and [`LockManager::lock`] works
+//! without it. The repository has the manual, whose guide begins with `docs/guide/first-lock.md`.
 //!
 //! | you want to | use |
 //! |---|---|
@@ -42,7 +70,9 @@
 //! | keep locks apart from other keys | [`LockManagerBuilder::namespace`] |
 //! | use Sentinel, a cluster or a quorum of servers (Redlock) | their URLs in `LockManager::connect` |
 //! | know whether to retry, and whether the body may have run | [`LockError`] |
-//! | test without a server | [`LockManager::in_memory`] |
+//! | test without a server | [`LockManager::in_memory`], [`LockManager::enter`] |
+//!
+//! # Features
 //!
 //! | feature | enables |
 //! |---|---|
@@ -55,8 +85,6 @@
 //! | `metrics` | metrics through the [`metrics`](https://docs.rs/metrics) facade |
 //! | `serde` | `fleet`, single-flight values that processes share, [`LockOptions`] from a file, and serializing [`FencingToken`] and [`LockTicket`] |
 //! | `test-util` | `testing::use_tokio_clock`, with which in-memory locks follow tokio's paused clock |
-//!
-//! The repository has the manual. Its guide begins with `docs/guide/first-lock.md`.
 
 #[doc(inline)]
 pub use cache_lock_macros::cache_lock_facade as cache_lock;

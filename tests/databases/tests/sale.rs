@@ -7,7 +7,7 @@ use test_support::{MongoServer, RedisServer, Running, wait_until};
 
 use self::common::start;
 
-const STOCK: i32 = 300;
+const STOCK: i32 = 30;
 
 /// Returns how many items a copy of the program sold, and the last stock that it saw.
 fn sold_and_left(copy: Running) -> (i32, i32) {
