@@ -9,10 +9,12 @@ const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Parses `500ms`, `1.5s`, `5m` or `1h`. A bare number means seconds, as with flock(1).
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let duration = parse_duration(text).or_else(|error| {
-        let is_bare = text.chars().all(|c| c.is_ascii_digit() || c == '.');
-        parse_duration(&format!("{text}s")).ok().filter(|_| is_bare).ok_or(error)
-    })?;
+    let is_bare = text.chars().all(|c| c.is_ascii_digit() || c == '.');
+    let duration = match parse_duration(text) {
+        Err(error) if is_bare => parse_duration(&format!("{text}s")).map_err(|_| error)?,
+        parsed => parsed?,
+    };
+
     if duration > LONGEST { Err("the maximum is 24h".to_owned()) } else { Ok(duration) }
 }
 

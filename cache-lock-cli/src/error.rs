@@ -79,18 +79,7 @@ impl Error {
             | Self::NoSuchCommand(_)
             | Self::NoForce
             | Self::NoTerminal => USAGE,
-            Self::Lock(error) => match error {
-                LockError::Contended { .. } => CONTENDED,
-                LockError::InvalidKey { .. }
-                | LockError::InvalidOption { .. }
-                | LockError::InvalidName { .. } => USAGE,
-                LockError::Connect { source, .. }
-                    if source.kind() == BackendErrorKind::Configuration =>
-                {
-                    USAGE
-                }
-                _ => UNAVAILABLE,
-            },
+            Self::Lock(error) => exit_code_of(error),
             Self::Command { error, .. } if error.kind() == io::ErrorKind::NotFound => NOT_FOUND,
             Self::Command { .. } => NOT_EXECUTABLE,
             Self::Lost { .. } => LOST,
@@ -116,6 +105,19 @@ impl Error {
         let error = self.to_string();
         report(&error, json.then(|| json!({ "error": error, "exit_code": exit_code })));
         ExitCode::from(exit_code)
+    }
+}
+
+fn exit_code_of(error: &LockError) -> u8 {
+    match error {
+        LockError::Contended { .. } => CONTENDED,
+        LockError::InvalidKey { .. }
+        | LockError::InvalidOption { .. }
+        | LockError::InvalidName { .. } => USAGE,
+        LockError::Connect { source, .. } if source.kind() == BackendErrorKind::Configuration => {
+            USAGE
+        }
+        _ => UNAVAILABLE,
     }
 }
 
@@ -146,8 +148,10 @@ impl Warning {
 }
 
 fn report(text: &str, json: Option<Value>) {
-    let line =
-        json.map_or_else(|| format!("cache-lock: {}\n", Shown(text)), |json| shown::json(&json));
+    let line = match json {
+        Some(json) => shown::json(&json),
+        None => format!("cache-lock: {}\n", Shown(text)),
+    };
     note(&line);
 }
 

@@ -45,6 +45,7 @@ pub(crate) fn collect() -> impl Fn() -> Vec<String> {
             warnings.push(text);
         }
     });
+
     move || collected.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
@@ -64,6 +65,7 @@ impl<S: Subscriber, F: Fn(&str, String) + 'static> Layer<S> for Listener<F> {
         if !text.fields.is_empty() {
             let _ = write!(text.message, " ({})", text.fields.join(", "));
         }
+
         self.0(&text.kind, text.message);
     }
 }

@@ -38,7 +38,16 @@ impl Server {
     pub(crate) fn builder(&self) -> Result<LockManagerBuilder, Error> {
         let builder = LockManager::builder().client_name("cache-lock").replicas(self.replicas);
         let builder = builder.namespace(self.namespace());
-        // It is not inherited, because the key would then differ from that of earlier releases.
+        self.warn_of_outer_namespace();
+
+        #[cfg(feature = "tls")]
+        let builder = builder.tls(self.tls.config(self.url()?)?);
+        Ok(builder)
+    }
+
+    /// The namespace of an enclosing `exec` is not inherited, because the key would then differ
+    /// from that of earlier releases.
+    fn warn_of_outer_namespace(&self) {
         if let Ok(outer) = std::env::var(OUTER_NAMESPACE)
             && self.namespace == std::env::var("CACHE_LOCK_NAMESPACE").ok()
             && self.namespace.as_ref() != Some(&outer)
@@ -48,9 +57,6 @@ impl Server {
                 "this command does not use the namespace of the `exec` around it; add `--namespace {outer}`, or pass another `--namespace` if that is intended"
             );
         }
-        #[cfg(feature = "tls")]
-        let builder = builder.tls(self.tls.config(self.url()?)?);
-        Ok(builder)
     }
 
     /// Empty if there is none.

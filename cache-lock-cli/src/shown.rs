@@ -7,10 +7,15 @@ pub(crate) struct Shown<'a>(pub(crate) &'a str);
 
 impl fmt::Display for Shown<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.chars().try_for_each(|character| match character {
-            control if is_control(control) => write!(f, "{}", control.escape_default()),
-            other => f.write_char(other),
-        })
+        for character in self.0.chars() {
+            if is_control(character) {
+                write!(f, "{}", character.escape_default())?;
+            } else {
+                f.write_char(character)?;
+            }
+        }
+
+        Ok(())
     }
 }
 
@@ -30,6 +35,7 @@ pub(crate) fn usage_error(message: &str) -> String {
             message = message.replace(rest, "..");
         }
     }
+
     message.lines().map(|line| Shown(line).to_string()).collect::<Vec<_>>().join("\n")
 }
 

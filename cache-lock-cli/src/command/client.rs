@@ -12,13 +12,19 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connects to the store given on the command line. A quorum need not have a majority now.
 pub(super) async fn connect(server: &Server) -> Result<LockManager, Error> {
-    let (builder, url) = (server.builder()?.attempt_timeout(RESPONSE_TIMEOUT), server.url()?);
+    let builder = server.builder()?.attempt_timeout(RESPONSE_TIMEOUT);
+    let url = server.url()?;
+
     let error = match builder.clone().connect(url).await {
         Ok(locks) => return Ok(locks),
         Err(error) => Error::from(error),
     };
-    let quorum = builder.connect_lazy(url).ok().filter(|locks| locks.restart_wait().is_some());
-    quorum.filter(|_| error.exit_code() != crate::error::USAGE).ok_or(error)
+
+    let is_usage_error = error.exit_code() == crate::error::USAGE;
+    match builder.connect_lazy(url) {
+        Ok(locks) if locks.restart_wait().is_some() && !is_usage_error => Ok(locks),
+        _ => Err(error),
+    }
 }
 
 /// The recipient of a command: one server, or a manager, which picks any primary of a cluster.

@@ -64,9 +64,16 @@ pub(crate) struct Options {
 
 pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Error> {
     let warnings = log::collect();
-    let report_all =
-        || warnings().into_iter().for_each(|text| Warning::Logged(text).report(server.json));
-    let locks = connect(server).await.inspect_err(|_| report_all())?;
+    let locks = match connect(server).await {
+        Ok(locks) => locks,
+        Err(error) => {
+            for text in warnings() {
+                Warning::Logged(text).report(server.json);
+            }
+            return Err(error);
+        }
+    };
+
     let mut report = Report::new(locks.server().unwrap_or_default(), &options.ignore);
     match locks.restart_wait() {
         Some(restart_wait) => {
@@ -74,7 +81,9 @@ pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Er
         }
         None => check_nodes(&locks, options, &mut report).await,
     }
-    warnings().into_iter().for_each(|text| report.find(Problem::Input, text));
+    for text in warnings() {
+        report.find(Problem::Input, text);
+    }
 
     let text = if server.json { json(&report) } else { report.text() };
     let counts = if options.strict { Severity::Warning } else { Severity::Error };
@@ -90,6 +99,7 @@ async fn check_nodes(locks: &LockManager, options: &Options, report: &mut Report
         report.find(Problem::Cluster, format!("not all nodes are checked: {error}"));
         cluster::check_redirects(locks, &options.prefix, report).await;
     }
+
     let mut clocks = Vec::new();
     for node in &nodes {
         report.node = (nodes.len() > 1).then(|| node.name().to_owned());
@@ -102,18 +112,21 @@ async fn check_nodes(locks: &LockManager, options: &Options, report: &mut Report
             report.find(problem, error.to_string());
             continue;
         }
+
         info::check(node, report).await;
         settings::check(node, report).await;
         clocks.extend(clock::check(node, report).await);
         if node.is_replica {
             continue;
         }
+
         if node.is_node() {
             cluster::check(node, report).await;
         }
         trial::check(locks, node, &options.prefix, report).await;
         keys::check(node, locks.namespace(), options.keys, report).await;
     }
+
     report.node = None;
     clock::compare(&clocks, report);
     sentinels::check(locks, report).await;

@@ -105,6 +105,41 @@ impl Options {
     pub(crate) fn waits(&self) -> bool {
         !self.nonblock && self.wait != Some(Duration::ZERO)
     }
+
+    /// The length of the lease. The default is at most a quorum's `restart_wait`.
+    fn lease(&self, restart_wait: Option<Duration>) -> Duration {
+        let longest = restart_wait.filter(|wait| !wait.is_zero()).unwrap_or(DEFAULT_EXPIRE);
+        self.expire.unwrap_or(DEFAULT_EXPIRE.min(longest))
+    }
+
+    fn lock_options(&self, lease: Duration) -> LockOptions {
+        let wait = if self.nonblock { Duration::ZERO } else { self.wait.unwrap_or(Duration::MAX) };
+
+        LockOptions::new()
+            .timeout(wait)
+            .expire(lease)
+            .hold_at_least(self.hold_at_least)
+            .fair(self.fair)
+    }
+
+    fn kind(&self) -> Kind {
+        match self.permits {
+            Some(permits) => Kind::Permit(permits.into()),
+            None if self.shared => Kind::Read,
+            None if self.no_token => Kind::Unfenced,
+            None => Kind::Fenced,
+        }
+    }
+
+    fn setup(&self, lease: Duration, namespace: &str) -> Setup {
+        Setup {
+            program: self.command[0].clone(),
+            arguments: self.command[1..].to_vec(),
+            timing: Timing { lease, grace: self.grace },
+            namespace: namespace.to_owned(),
+            needs_lock: self.on_lost == OnLost::Kill,
+        }
+    }
 }
 
 const DEFAULT_EXPIRE: Duration = Duration::from_secs(30);
@@ -150,24 +185,48 @@ async fn connect_and_hold(server: &Server, options: &Options) -> Result<Ended, E
         .label(options.label.as_deref().unwrap_or_default())
         .connect(server.url()?)
         .await?;
+
     let ended = hold(&locks, signals, server, options).await;
     locks.shutdown().await;
     ended
 }
 
+/// Acquires the lock, runs the command, and releases the lock.
 async fn hold(
     locks: &LockManager,
     mut signals: Signals,
     server: &Server,
     options: &Options,
 ) -> Result<Ended, Error> {
-    let json = server.json;
-    if locks.restart_wait().is_some() && (options.shared || options.permits.is_some()) {
+    if locks.restart_wait().is_some() {
+        check_quorum(locks, options, server.json).await?;
+    }
+
+    // From here on a signal must not leave a lock behind.
+    signals.listen(signals::fatal())?;
+
+    let lease = options.lease(locks.restart_wait());
+    let lock_options = options.lock_options(lease);
+    let guard = tokio::select! {
+        guard = Guard::acquire(locks, &options.key, &lock_options, options.kind()) => guard?,
+        signal = signals.next() => return Ok(Ended::Signal(signal as u8)),
+    };
+
+    let setup = options.setup(lease, server.namespace());
+    let ended = run_job(setup, &guard, signals, server.json).await;
+
+    release(guard, &ended, server.json).await;
+    ended
+}
+
+/// Rejects the options that a quorum does not support, and warns if the command must wait for it.
+async fn check_quorum(locks: &LockManager, options: &Options, json: bool) -> Result<(), Error> {
+    if options.shared || options.permits.is_some() {
         return Err(Error::Usage("a quorum supports neither --shared nor --permits".to_owned()));
     }
+
     // The error says how long fresh servers of a quorum still need.
-    if locks.restart_wait().is_some()
-        && !options.nonblock
+    if !options.nonblock
         && let Err(error) = locks.ping().await
     {
         if !error.is_retryable() {
@@ -175,46 +234,30 @@ async fn hold(
         }
         Warning::NoQuorum(error).report(json);
     }
-    // From here on a signal must not leave a lock behind.
-    signals.listen(signals::fatal())?;
-    let wait =
-        if options.nonblock { Duration::ZERO } else { options.wait.unwrap_or(Duration::MAX) };
-    let longest = locks.restart_wait().filter(|wait| !wait.is_zero()).unwrap_or(DEFAULT_EXPIRE);
-    let expire = options.expire.unwrap_or(DEFAULT_EXPIRE.min(longest));
-    let lock = LockOptions::new()
-        .timeout(wait)
-        .expire(expire)
-        .hold_at_least(options.hold_at_least)
-        .fair(options.fair);
-    let kind = match options.permits {
-        Some(permits) => Kind::Permit(permits.into()),
-        None if options.shared => Kind::Read,
-        None if options.no_token => Kind::Unfenced,
-        None => Kind::Fenced,
-    };
-    let guard = tokio::select! {
-        guard = Guard::acquire(locks, &options.key, &lock, kind) => guard?,
-        signal = signals.next() => return Ok(Ended::Signal(signal as u8)),
-    };
-    let setup = Setup {
-        program: options.command[0].clone(),
-        arguments: options.command[1..].to_vec(),
-        timing: Timing { lease: expire, grace: options.grace },
-        namespace: server.namespace().to_owned(),
-        needs_lock: options.on_lost == OnLost::Kill,
-    };
-    let ended = match Job::prepare(setup, &guard, signals, json) {
+
+    Ok(())
+}
+
+async fn run_job(
+    setup: Setup,
+    guard: &Guard,
+    signals: Signals,
+    json: bool,
+) -> Result<Ended, Error> {
+    match Job::prepare(setup, guard, signals, json) {
         Ok(job) => job.run().await,
         Err(error) => {
-            mark_unused(&guard);
+            mark_unused(guard);
             Err(error.into())
         }
-    };
+    }
+}
+
+async fn release(guard: Guard, ended: &Result<Ended, Error>, json: bool) {
     // A lost lock is released when its guard is dropped, which avoids a second message about the
     // same server.
     let is_lost = guard.is_lost() || matches!(ended, Err(Error::Lost { .. }));
     if !is_lost && let Err(error) = guard.release().await {
         Warning::NotReleased(error).report(json);
     }
-    ended
 }

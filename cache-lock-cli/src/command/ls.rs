@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use cache_lock::LockManager;
+
 use super::{
     client::connect,
     records::{Found, Lease, LockRecords, Search},
@@ -52,20 +54,8 @@ pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Er
         foreign: options.all,
         most: None,
     };
-    let (servers, unknown) = locks.servers().await;
-    let mut gaps: Vec<_> = unknown.into_iter().map(Error::UnknownNodes).collect();
-    let mut found = Found::default();
-    let is_quorum = locks.restart_wait().is_some();
-    if is_quorum {
-        found = search.run_on_quorum(&servers).await?;
-    }
-    for primary in servers.iter().filter(|server| !server.is_replica && !is_quorum) {
-        match search.run(primary).await {
-            Ok(more) => found.add(more),
-            Err(error) if !primary.is_node() => return Err(error),
-            Err(error) => gaps.push(Error::Node(Box::new(error))),
-        }
-    }
+    let (found, mut gaps) = search_all(&locks, &search).await?;
+
     // For a user who is limited to some keys, a list of those keys is complete.
     let is_limited = found.denied > 0 && found.why.contains("permissions to access");
     if is_limited {
@@ -83,23 +73,53 @@ pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Er
     } else if !found.locks.is_empty() {
         text = table(&found.locks);
     } else if gaps.is_empty() && !is_limited {
-        let (pattern, strings) = (Shown(options.pattern.trim_end_matches(':')), found.strings);
-        let is_glob = options.pattern.contains(['*', '?', '[']);
-        let hint =
-            if is_glob { String::new() } else { format!("; for a prefix, write `{pattern}:*`") };
-        note(&format!("no lock is held{} (keys checked: {strings}){hint}\n", server.place()));
+        note_no_lock(server, &options.pattern, found.strings);
     }
 
     let exit_code = gaps.last().map_or(SUCCESS, Error::exit_code);
     Ok(Output { text, gaps, exit_code })
 }
 
+/// Searches all servers. Also returns the errors that leave the result incomplete.
+async fn search_all(
+    locks: &LockManager,
+    search: &Search<'_>,
+) -> Result<(Found, Vec<Error>), Error> {
+    let (servers, unknown) = locks.servers().await;
+    let mut gaps: Vec<_> = unknown.into_iter().map(Error::UnknownNodes).collect();
+
+    if locks.restart_wait().is_some() {
+        let found = search.run_on_quorum(&servers).await?;
+        return Ok((found, gaps));
+    }
+
+    let mut found = Found::default();
+    for primary in servers.iter().filter(|server| !server.is_replica) {
+        match search.run(primary).await {
+            Ok(more) => found.add(more),
+            Err(error) if !primary.is_node() => return Err(error),
+            Err(error) => gaps.push(Error::Node(Box::new(error))),
+        }
+    }
+
+    Ok((found, gaps))
+}
+
+fn note_no_lock(server: &Server, pattern: &str, strings: u64) {
+    let prefix = Shown(pattern.trim_end_matches(':'));
+    let is_glob = pattern.contains(['*', '?', '[']);
+    let hint = if is_glob { String::new() } else { format!("; for a prefix, write `{prefix}:*`") };
+
+    note(&format!("no lock is held{} (keys checked: {strings}){hint}\n", server.place()));
+}
+
 /// Names a few labels of the readers or permits. `show` lists all holders.
 fn shared_by(lease: &Lease) -> String {
     const NAMED: usize = 3;
     let labels = lease.labels();
-    let named =
-        Vec::from_iter(labels.iter().take(NAMED).map(|label| Shown(label).to_string())).join(", ");
+    let named: Vec<_> = labels.iter().take(NAMED).map(|label| Shown(label).to_string()).collect();
+    let named = named.join(", ");
+
     match labels.len() {
         0 => lease.held_by(),
         1..=NAMED => format!("{} ({named})", lease.held_by()),
@@ -122,5 +142,6 @@ fn table(locks: &[LockRecords]) -> String {
         let fence = lock.fence.map_or("-".to_owned(), |fence| fence.to_string());
         let _ = writeln!(lines, "{}\t{holder}\t{left}\t{waiters}\t{fence}", Shown(&lock.key));
     }
+
     aligned(&lines)
 }

@@ -20,12 +20,14 @@ pub(crate) fn run(program: clap::Command, options: &Options) -> Result<Output, E
     let mut program = program.disable_help_subcommand(true);
     // Gives the subcommands their full names and the global options.
     program.build();
+
     let command = match &options.command {
         None => &program,
         Some(name) => {
             program.find_subcommand(name).ok_or_else(|| Error::NoSuchCommand(name.clone()))?
         }
     };
+
     let mut page = Vec::new();
     let version = concat!("cache-lock ", env!("CARGO_PKG_VERSION"));
     Man::new(command.clone()).source(version).render(&mut page)?;

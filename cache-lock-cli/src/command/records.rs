@@ -87,7 +87,9 @@ impl From<Owner<'_>> for Process {
 impl fmt::Display for Process {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (process {}", Shown(&self.host), self.process)?;
-        self.label.iter().try_for_each(|label| write!(f, ", {}", Shown(label)))?;
+        if let Some(label) = &self.label {
+            write!(f, ", {}", Shown(label))?;
+        }
         f.write_str(")")
     }
 }
@@ -142,25 +144,35 @@ impl Lease {
         if record.ends_with(b"+") {
             record.pop();
         }
+
         let text = str::from_utf8(&record).unwrap_or_default();
-        let (owner, remaining_ms) = (Owner::read(text), u64::try_from(remaining).ok());
-        let exclusive = Self {
+        let exclusive = Self::exclusive(Owner::read(text), record.clone(), remaining);
+
+        match Shares::read(text, exclusive.remaining().unwrap_or(Duration::MAX)) {
+            Some(shares) => exclusive.with_shares(shares),
+            None => Some(exclusive),
+        }
+    }
+
+    fn exclusive(owner: Option<Owner<'_>>, token: Vec<u8>, remaining: i64) -> Self {
+        Self {
             kept: owner.as_ref().is_some_and(|owner| owner.kept),
             retainable: owner.as_ref().is_some_and(|owner| owner.retainable),
             holder: owner.map(Process::from),
-            remaining_ms,
+            remaining_ms: u64::try_from(remaining).ok(),
             kind: LockKind::Exclusive,
             count: 1,
             shares: Vec::new(),
             limit: None,
             waiting_writer: None,
-            token: record.clone(),
-        };
-        let Some(Shares { kind, holders, limit, writer }) =
-            Shares::read(text, exclusive.remaining().unwrap_or(Duration::MAX))
-        else {
-            return Some(exclusive);
-        };
+            token,
+        }
+    }
+
+    /// `None` if no share has a holder.
+    fn with_shares(self, shares: Shares<'_>) -> Option<Self> {
+        let Shares { kind, holders, limit, writer } = shares;
+
         let share = |(token, left): (&str, Duration)| {
             Some(Share {
                 holder: Owner::read(token)?.into(),
@@ -169,6 +181,7 @@ impl Lease {
         };
         let shares: Vec<_> = holders.into_iter().filter_map(share).collect();
         let Share { holder, remaining_ms } = shares.last()?.clone();
+
         Some(Self {
             holder: Some(holder),
             remaining_ms: Some(remaining_ms),
@@ -177,7 +190,7 @@ impl Lease {
             shares,
             limit,
             waiting_writer: writer.and_then(Owner::read).map(Process::from),
-            ..exclusive
+            ..self
         })
     }
 }
@@ -186,14 +199,18 @@ impl Lease {
 pub(super) async fn read(locks: &LockManager, key: &LockKey) -> Result<LockRecords, Error> {
     let names = RecordNames::of(locks.namespace(), key)?;
     let (servers, unknown) = locks.servers().await;
+
     if locks.restart_wait().is_some() {
         let results = join_all(servers.iter().map(|server| read_one(server, &names))).await;
-        let lock = quorum::merge_one(quorum::of_majority(&servers, results)?, servers.len());
+        let replies = quorum::of_majority(&servers, results)?;
+        let lock = quorum::merge_one(replies, servers.len());
         return Ok(lock.unwrap_or(LockRecords::free(names.key)));
     }
+
     // Another node would redirect the request, but it may be down.
     let server = servers.iter().find(|server| server.has(&names.lock)).or(servers.first());
     let server = server.ok_or_else(|| unknown.map_or(Error::NoServer, Error::Server))?;
+
     let lock = read_one(server, &names).await?;
     if lock.lease.is_none() {
         // Returns the server's error if the record is not a string.
@@ -206,12 +223,20 @@ async fn read_one(server: &ServerHandle, names: &RecordNames) -> Result<LockReco
     let mut read = read_together(server, slice::from_ref(names)).await;
     if is_unavailable(&read) {
         // While its slot migrates, a lock can only be read without its fence and its waiting list.
-        let [lock, fence, waiting] = [(); 3].map(|()| names.lock.clone());
-        read =
-            read_together(server, &[RecordNames { key: names.key.clone(), lock, fence, waiting }])
-                .await;
-        read.iter_mut().flatten().for_each(|lock| (lock.fence, lock.waiters) = (None, None));
+        let lock_only = RecordNames {
+            key: names.key.clone(),
+            lock: names.lock.clone(),
+            fence: names.lock.clone(),
+            waiting: names.lock.clone(),
+        };
+        read = read_together(server, &[lock_only]).await;
+
+        for lock in read.iter_mut().flatten() {
+            lock.fence = None;
+            lock.waiters = None;
+        }
     }
+
     Ok(read?.pop().unwrap_or_else(|| LockRecords::free(names.key.clone())))
 }
 
@@ -228,6 +253,7 @@ async fn read_all(server: &ServerHandle, names: &[RecordNames]) -> Result<Vec<Lo
             return together;
         }
     }
+
     try_join_all(names.iter().map(|one| read_one(server, one))).await
 }
 
@@ -238,11 +264,13 @@ async fn read_together(
     if names.is_empty() {
         return Ok(Vec::new());
     }
+
     let mut read = command(&["EVAL", READ]);
     read.arg(names.len() * 3);
     for RecordNames { lock, fence, waiting, .. } in names {
         read.arg(lock).arg(fence).arg(waiting);
     }
+
     let replies: Vec<Reply> = query(server, read).await?;
     let keys = names.iter().map(|names| names.key.clone());
     Ok(keys.zip(replies).map(|(key, reply)| LockRecords::new(key, reply)).collect())

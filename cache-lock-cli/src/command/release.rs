@@ -60,17 +60,21 @@ struct Outcome<'a> {
 }
 
 pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Error> {
-    let (name, key) = (Shown(&options.key), LockKey::new(&*options.key));
+    let name = Shown(&options.key);
+    let key = LockKey::new(&*options.key);
     if !options.force {
         return Err(Error::NoForce);
     }
+
     let locks = connect(server).await?;
     let Some(lease) = read(&locks, &key).await?.lease else {
         return Ok(unchanged(server, options, &format!("is free{}", server.place())));
     };
+
     if !options.yes && !confirmed(&options.key, &lease)? {
         return Ok(unchanged(server, options, "was not released"));
     }
+
     // Another lease may have begun while the prompt was waiting.
     let Some(fencing_token) = locks.force_release_of(&key, &lease.token).await? else {
         return Ok(unchanged(server, options, "has a new holder, and was not released"));
@@ -110,8 +114,10 @@ fn confirmed(key: &str, lease: &Lease) -> Result<bool, Error> {
     if !io::stdin().is_terminal() {
         return Err(Error::NoTerminal);
     }
+
     let warning = lease.foreign_value_warning().unwrap_or_default();
     note(&format!("{warning}{} is held by {}. Take it away? [y/N] ", Shown(key), lease.held_by()));
+
     let mut answer = String::new();
     let read = io::stdin().read_line(&mut answer);
     Ok(read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes"))

@@ -56,22 +56,41 @@ pub(crate) async fn run(server: &Server, options: &Options) -> Result<Output, Er
 
 fn described(lock: &LockRecords, server: &Server) -> String {
     let key = Shown(&lock.key);
+    let state =
+        if lock.lease.is_some() { "held".to_owned() } else { format!("free{}", server.place()) };
+    let advice = lock.lease.as_ref().and_then(advice).unwrap_or_default();
+
+    format!("{key} is {state}\n{}{advice}", details(lock))
+}
+
+fn advice(lease: &Lease) -> Option<&'static str> {
+    let is_endless = lease.remaining_ms.is_none();
+    lease.foreign_value_warning().or(is_endless.then_some(ENDLESS))
+}
+
+/// The table of holders, lease, fence and waiting processes.
+fn details(lock: &LockRecords) -> String {
     let mut lines = String::new();
     let mut line = |name: &str, value: &str| {
         let _ = writeln!(lines, "  {name}\t{value}");
     };
+
     if let Some(lease) = &lock.lease {
         match lease.limit {
             Some(limit) => line("permits", &format!("{} of {limit} in use", lease.count)),
             None => line("holder", &lease.held_by()),
         }
-        by_process(lease).iter().for_each(|holder| line("", holder));
+        for holder in by_process(lease) {
+            line("", &holder);
+        }
         if let Some(writer) = &lease.waiting_writer {
             line("writer", &format!("{writer} is waiting, so no new reader or permit is admitted"));
         }
         line("lease", &left(lease));
     }
+
     line("fence", &lock.fence.map_or("none is known".to_owned(), |fence| fence.to_string()));
+
     match lock.waiters.as_deref() {
         None => line(WAITING, "unknown; the user may not read the list, or its slot is migrating"),
         Some([]) => line(WAITING, "none on the waiting list"),
@@ -82,15 +101,8 @@ fn described(lock: &LockRecords, server: &Server) -> String {
             }
         }
     }
-    let state =
-        if lock.lease.is_some() { "held".to_owned() } else { format!("free{}", server.place()) };
-    let endless = lock.lease.as_ref().is_some_and(|lease| lease.remaining_ms.is_none());
-    let advice = lock.lease.as_ref().and_then(Lease::foreign_value_warning).unwrap_or(if endless {
-        ENDLESS
-    } else {
-        ""
-    });
-    format!("{key} is {state}\n{}{advice}", aligned(&lines))
+
+    aligned(&lines)
 }
 
 /// One line for each process that has shares.
@@ -99,6 +111,7 @@ fn by_process(lease: &Lease) -> Vec<String> {
     for share in &lease.shares {
         processes.entry(share.holder.to_string()).or_default().push(share.remaining_ms);
     }
+
     let noun = if lease.kind == LockKind::Permit { "permits" } else { "managers" };
     let describe = |(process, left): (String, Vec<u64>)| {
         let longest = Duration::from_millis(left.iter().copied().max().unwrap_or_default());
@@ -119,5 +132,6 @@ fn left(lease: &Lease) -> String {
         Lease { retainable: true, .. } => "; the manager may retain it between critical sections",
         _ => "",
     };
+
     format!("{left:.1?} left, unless it is extended{more}")
 }

@@ -29,21 +29,15 @@ struct Reading {
 /// Returns the lower and upper bound of how far the server's clock is ahead of the local clock, in
 /// seconds.
 pub(super) async fn check(server: &ServerHandle, report: &mut Report) -> Option<(f64, f64)> {
-    let mut shortest: Option<Reading> = None;
-    for _ in 0..TRIPS {
-        match read(server).await {
-            Ok(reading) if shortest.as_ref().is_none_or(|least| reading.trip < least.trip) => {
-                shortest = Some(reading);
-            }
-            Ok(_) => {}
-            Err(error) => {
-                report.miss("the server's clock, by TIME", error);
-                return None;
-            }
+    let Reading { trip, server, here } = match fastest_reading(server).await {
+        Ok(reading) => reading,
+        Err(error) => {
+            report.miss("the server's clock, by TIME", error);
+            return None;
         }
-    }
-    let Reading { trip, server, here } = shortest?;
+    };
     report.figure("round_trip_microseconds", u64::try_from(trip.as_micros()).unwrap_or(u64::MAX));
+
     let apart = server.abs_diff(here);
     if apart > APART + trip / 2 {
         let side = if server > here { "ahead of" } else { "behind" };
@@ -53,8 +47,9 @@ pub(super) async fn check(server: &ServerHandle, report: &mut Report) -> Option<
         );
         report.find(Problem::Clock, fact);
     }
-    let (ahead, uncertainty) =
-        (server.as_secs_f64() - here.as_secs_f64(), trip.as_secs_f64() / 2.0);
+
+    let ahead = server.as_secs_f64() - here.as_secs_f64();
+    let uncertainty = trip.as_secs_f64() / 2.0;
     Some((ahead - uncertainty, ahead + uncertainty))
 }
 
@@ -76,10 +71,23 @@ pub(super) fn compare(clocks: &[(f64, f64)], report: &mut Report) {
     }
 }
 
+async fn fastest_reading(server: &ServerHandle) -> Result<Reading, Error> {
+    let mut fastest = read(server).await?;
+    for _ in 1..TRIPS {
+        let reading = read(server).await?;
+        if reading.trip < fastest.trip {
+            fastest = reading;
+        }
+    }
+
+    Ok(fastest)
+}
+
 async fn read(server: &ServerHandle) -> Result<Reading, Error> {
     let sent = Instant::now();
     let (seconds, microseconds): (u64, u64) = query(server, command(&["TIME"])).await?;
     let trip = sent.elapsed();
+
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let server = Duration::from_secs(seconds) + Duration::from_micros(microseconds);
     Ok(Reading { trip, server, here: now.saturating_sub(trip / 2) })

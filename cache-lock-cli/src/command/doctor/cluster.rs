@@ -16,8 +16,8 @@ const SAMPLED: u32 = 256;
 pub(super) async fn check_redirects(locks: &LockManager, prefix: &str, report: &mut Report) {
     let prefix = [locks.namespace().prefix(), prefix].concat();
     for number in 0..SAMPLED {
-        match query::<Value>(locks, command(&["PTTL", &format!("{prefix}:doctor-{number}")])).await
-        {
+        let key = format!("{prefix}:doctor-{number}");
+        match query::<Value>(locks, command(&["PTTL", &key])).await {
             Ok(_) => {}
             Err(Error::Server(error)) if error.is_transient() => {
                 return report.find(Problem::UnreachablePrimary, error.to_string());
@@ -33,40 +33,44 @@ pub(super) async fn check(node: &ServerHandle, report: &mut Report) {
         Ok(_) => report.find(Problem::Cluster, "the node reports that the cluster is down"),
         Err(error) => report.miss("the cluster's state, by CLUSTER INFO", error),
     }
+
     match query::<String>(node, command(&["CLUSTER", "NODES"])).await {
         Ok(nodes) => {
-            // The fields are the ID, `host:port@bus`, and the flags.
-            let failed = |line: &str| {
-                let [_, address, flags, ..] = line.split(' ').collect::<Vec<_>>()[..] else {
-                    return None;
-                };
-                flags
-                    .split(',')
-                    .any(|flag| flag == "fail")
-                    .then(|| address.split('@').next().unwrap_or(address).to_owned())
-            };
-            let failed: Vec<_> = nodes.lines().filter_map(failed).collect();
-            if !failed.is_empty() && !report.has(Problem::SilentNode) {
-                report.find(
-                    Problem::SilentNode,
-                    format!("these nodes have failed: {}", failed.join(", ")),
-                );
-            }
-            // A node lists its own open slots as `[42->-ID]` and `[42-<-ID]`.
-            let own = nodes
-                .lines()
-                .filter(|line| line.contains("myself"))
-                .flat_map(str::split_whitespace);
-            let open: Vec<_> =
-                own.filter_map(|word| Some(word.strip_prefix('[')?.split_once('-')?.0)).collect();
-            if !open.is_empty() {
-                let fact = format!(
-                    "no lock can be acquired in slots that are migrating: {}",
-                    open.join(", ")
-                );
-                report.find(Problem::OpenSlots, fact);
-            }
+            check_failed_nodes(&nodes, report);
+            check_open_slots(&nodes, report);
         }
         Err(error) => report.miss("open slots, by CLUSTER NODES", error),
+    }
+}
+
+fn check_failed_nodes(nodes: &str, report: &mut Report) {
+    let failed: Vec<_> = nodes.lines().filter_map(failed_address).collect();
+    if !failed.is_empty() && !report.has(Problem::SilentNode) {
+        report.find(Problem::SilentNode, format!("these nodes have failed: {}", failed.join(", ")));
+    }
+}
+
+/// The address in a line of `CLUSTER NODES`, if that node has failed.
+fn failed_address(line: &str) -> Option<&str> {
+    // The fields are the ID, `host:port@bus`, and the flags.
+    let [_, address, flags, ..] = line.split(' ').collect::<Vec<_>>()[..] else {
+        return None;
+    };
+
+    let has_failed = flags.split(',').any(|flag| flag == "fail");
+    let host_and_port = address.split('@').next().unwrap_or(address);
+    has_failed.then_some(host_and_port)
+}
+
+fn check_open_slots(nodes: &str, report: &mut Report) {
+    // A node lists its own open slots as `[42->-ID]` and `[42-<-ID]`.
+    let own = nodes.lines().filter(|line| line.contains("myself")).flat_map(str::split_whitespace);
+    let open: Vec<_> =
+        own.filter_map(|word| Some(word.strip_prefix('[')?.split_once('-')?.0)).collect();
+
+    if !open.is_empty() {
+        let fact =
+            format!("no lock can be acquired in slots that are migrating: {}", open.join(", "));
+        report.find(Problem::OpenSlots, fact);
     }
 }

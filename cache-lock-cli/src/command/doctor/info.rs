@@ -22,7 +22,9 @@ pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
     match query::<InfoDict>(server, command(&["INFO"])).await {
         Ok(info) => {
             version(&info, report);
+            activity(&info, report);
             memory(&info, report);
+            evictions(&info, report);
             persistence(&info, report);
             if !server.is_replica {
                 replication(&info, report);
@@ -36,19 +38,22 @@ pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
 }
 
 fn version(info: &InfoDict, report: &mut Report) {
-    if let Some(version) = info.get::<String>("redis_version") {
-        let numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
-        // Other servers may use another version format.
-        if let [major, minor, ..] = numbers.collect::<Vec<_>>()[..]
-            && (major, minor) < OLDEST
-        {
-            report.find(Problem::Version, format!("the server has version {version}"));
-        }
-        // Valkey also names the version of Redis that it is compatible with.
-        let valkey =
-            info.get::<String>("valkey_version").map(|version| format!("Valkey {version}"));
-        report.figure("version", valkey.unwrap_or_else(|| format!("Redis {version}")));
+    let Some(version) = info.get::<String>("redis_version") else { return };
+
+    let numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
+    // Other servers may use another version format.
+    if let [major, minor, ..] = numbers.collect::<Vec<_>>()[..]
+        && (major, minor) < OLDEST
+    {
+        report.find(Problem::Version, format!("the server has version {version}"));
     }
+
+    // Valkey also names the version of Redis that it is compatible with.
+    let valkey = info.get::<String>("valkey_version").map(|version| format!("Valkey {version}"));
+    report.figure("version", valkey.unwrap_or_else(|| format!("Redis {version}")));
+}
+
+fn activity(info: &InfoDict, report: &mut Report) {
     copy(
         info,
         report,
@@ -59,8 +64,9 @@ fn version(info: &InfoDict, report: &mut Report) {
             ("role", "role"),
         ],
     );
-    let lookups = (info.get::<f64>("keyspace_hits"), info.get::<f64>("keyspace_misses"));
-    if let (Some(hits), Some(misses)) = lookups
+
+    if let Some(hits) = info.get::<f64>("keyspace_hits")
+        && let Some(misses) = info.get::<f64>("keyspace_misses")
         && hits + misses > 0.0
     {
         report.figure("hit_ratio", rounded(hits / (hits + misses)));
@@ -68,25 +74,30 @@ fn version(info: &InfoDict, report: &mut Report) {
 }
 
 fn memory(info: &InfoDict, report: &mut Report) {
-    let number = |name: &str| info.get::<f64>(name);
-    let policy = info.get::<String>("maxmemory_policy");
-    if let (Some(used), Some(most)) = (number("used_memory"), number("maxmemory")) {
-        let mebibytes = |bytes: f64| rounded(bytes / f64::from(1 << 20));
-        report.figure("memory_mib", mebibytes(used));
-        if most == 0.0 {
-            report.find(Problem::NoMaxmemory, "the server has no memory limit");
-        } else {
-            report.figure("maxmemory_mib", mebibytes(most));
-            if let Some(policy) = policy.filter(|policy| policy != "noeviction") {
-                let fact = format!("the server may evict held locks (`maxmemory-policy {policy}`)");
-                report.find(Problem::Eviction, fact);
-            }
-            if used >= NEARLY * most {
-                let percent = (100.0 * used / most).round();
-                report.find(Problem::MemoryFull, format!("{percent} % of `maxmemory` is in use"));
-            }
-        }
+    let Some(used) = info.get::<f64>("used_memory") else { return };
+    let Some(most) = info.get::<f64>("maxmemory") else { return };
+
+    let mebibytes = |bytes: f64| rounded(bytes / f64::from(1 << 20));
+    report.figure("memory_mib", mebibytes(used));
+    if most == 0.0 {
+        report.find(Problem::NoMaxmemory, "the server has no memory limit");
+        return;
     }
+    report.figure("maxmemory_mib", mebibytes(most));
+
+    let policy = info.get::<String>("maxmemory_policy");
+    if let Some(policy) = policy.filter(|policy| policy != "noeviction") {
+        let fact = format!("the server may evict held locks (`maxmemory-policy {policy}`)");
+        report.find(Problem::Eviction, fact);
+    }
+
+    if used >= NEARLY * most {
+        let percent = (100.0 * used / most).round();
+        report.find(Problem::MemoryFull, format!("{percent} % of `maxmemory` is in use"));
+    }
+}
+
+fn evictions(info: &InfoDict, report: &mut Report) {
     if let Some(evicted) = info.get::<u64>("evicted_keys") {
         report.figure("evicted_keys", evicted);
         if evicted > 0 {
@@ -116,44 +127,57 @@ fn replication(info: &InfoDict, report: &mut Report) {
     if info.get::<String>("role").is_some_and(|role| role != "master") {
         report.find(Problem::ReadOnly, "the server is a replica, so it cannot grant locks");
     }
+
     let replicas = info.get::<u64>("connected_slaves").unwrap_or(0);
     report.figure("replicas", replicas);
     if replicas == 0 {
         return;
     }
+
     // The server reports this field only if it requires replicas.
     if info.get::<u64>("min_slaves_good_slaves").is_none() {
         let fact = "the server keeps granting locks when it has lost its replicas (`min-replicas-to-write 0`)";
         report.find(Problem::MinReplicas, fact);
     }
+
     let written = info.get::<u64>("master_repl_offset").unwrap_or(0);
     for number in 0..replicas {
-        let Some(replica) = info.get::<String>(&format!("slave{number}")) else { continue };
-        let field = |name: &str| {
-            replica.split(',').find_map(|field| field.strip_prefix(name)?.strip_prefix('='))
-        };
-        let count = |name| field(name).and_then(|count| count.parse::<u64>().ok()).unwrap_or(0);
-        let (lag, behind) = (count("lag"), written.saturating_sub(count("offset")));
-        if field("state") != Some("online") || lag >= LAG || behind >= BEHIND {
-            let address = shown::address(field("ip").unwrap_or("?"), field("port").unwrap_or("?"));
-            let fact = format!(
-                "the replica {address} is {behind} bytes behind, and last responded {lag} s ago"
-            );
-            report.find(Problem::ReplicaLag, fact);
+        if let Some(replica) = info.get::<String>(&format!("slave{number}")) {
+            replica_lag(&replica, written, report);
         }
     }
 }
 
+/// Compares a replica's line of `INFO` with the offset that the primary has `written`.
+fn replica_lag(replica: &str, written: u64, report: &mut Report) {
+    let field = |name: &str| {
+        replica.split(',').find_map(|field| field.strip_prefix(name)?.strip_prefix('='))
+    };
+    let count = |name| field(name).and_then(|count| count.parse::<u64>().ok()).unwrap_or(0);
+    let lag = count("lag");
+    let behind = written.saturating_sub(count("offset"));
+
+    if field("state") != Some("online") || lag >= LAG || behind >= BEHIND {
+        let address = shown::address(field("ip").unwrap_or("?"), field("port").unwrap_or("?"));
+        let fact = format!(
+            "the replica {address} is {behind} bytes behind, and last responded {lag} s ago"
+        );
+        report.find(Problem::ReplicaLag, fact);
+    }
+}
+
 fn connections(info: &InfoDict, report: &mut Report) {
-    let clients = (info.get::<u64>("connected_clients"), info.get::<u64>("maxclients"));
-    if let (Some(clients), Some(most)) = clients {
+    if let Some(clients) = info.get::<u64>("connected_clients")
+        && let Some(most) = info.get::<u64>("maxclients")
+    {
         report.figure("connections", clients);
         report.figure("maxclients", most);
         if clients as f64 >= NEARLY * most as f64 {
-            report
-                .find(Problem::Connections, format!("{clients} of {most} connections are in use"));
+            let fact = format!("{clients} of {most} connections are in use");
+            report.find(Problem::Connections, fact);
         }
     }
+
     if let Some(rejected) = info.get::<u64>("rejected_connections") {
         report.figure("rejected_connections", rejected);
         if rejected > 0 {

@@ -23,11 +23,13 @@ pub(super) async fn check(
     if most == 0 {
         return;
     }
+
     let search = Search { namespace, pattern: "*", foreign: true, most: Some(most) };
     let found = match search.run(server).await {
         Ok(found) => found,
         Err(error) => return report.miss("locks without expiry, by SCAN", error),
     };
+
     if found.denied > 0 {
         report.miss("some keys", format!("{} may not be read: {}", found.denied, found.why));
     }
@@ -39,10 +41,17 @@ pub(super) async fn check(
             ),
         );
     }
+
     fences(server, &found, report).await;
+    held_locks(&found, report);
+}
+
+/// Counts the held locks, and reports those without an expiry.
+fn held_locks(found: &Found, report: &mut Report) {
     let leases = found.locks.iter().filter_map(|lock| Some((&lock.key, lock.lease.as_ref()?)));
     let held = leases.clone().filter(|(_, lease)| lease.holder.is_some()).count();
     report.figure("held_locks", held);
+
     let endless = leases.filter(|(_, lease)| lease.remaining_ms.is_none());
     let endless: Vec<_> = endless.map(|(key, _)| format!("`{}`", Shown(key))).collect();
     if !endless.is_empty() {
@@ -63,7 +72,9 @@ async fn fences(server: &ServerHandle, found: &Found, report: &mut Report) {
             Err(error) => return report.miss("the memory of fences, by DBSIZE", error),
         }
     }
+
     let bytes = (found.fences * FENCE_BYTES + found.fence_name_bytes) as f64 * scale;
+    let mebibytes = bytes / f64::from(1 << 20);
     report.figure("estimated_fences", (found.fences as f64 * scale).round() as u64);
-    report.figure("estimated_fences_mib", (bytes / f64::from(1 << 20) * 100.0).round() / 100.0);
+    report.figure("estimated_fences_mib", (mebibytes * 100.0).round() / 100.0);
 }

@@ -111,6 +111,7 @@ impl Problem {
     /// Returns the severity and the advice.
     pub(super) fn row(self) -> (Severity, &'static str) {
         use Severity::{Error, Hint, Warning};
+
         match self {
             Self::Input => (
                 Error,

@@ -17,23 +17,19 @@ pub(super) async fn check(
 ) {
     // A server with replicas is an error of its own.
     report.ignore(&[Problem::MinReplicas]);
-    if restart_wait.is_zero() {
-        report.find(
-            Problem::RestartWait,
-            "`restart_wait` is 0, so a server that restarts without its data votes again at once",
-        );
-    } else {
-        // The wait makes up for lost data.
-        report.ignore(&[Problem::Persistence, Problem::Fsync, Problem::FsyncDelay]);
-    }
+    check_restart_wait(restart_wait, report);
+
     let (servers, _) = locks.servers().await;
-    let (mut clocks, mut reached, mut ready) = (Vec::new(), Vec::new(), 0);
+    let mut clocks = Vec::new();
+    let mut reached = Vec::new();
+    let mut ready = 0;
     let mut denying = Vec::new();
     for server in &servers {
         report.node = Some(server.name().to_owned());
         let Some(is_ready) = is_ready(server, restart_wait, report).await else { continue };
         ready += usize::from(is_ready);
         reached.push(server);
+
         info::check(server, report).await;
         settings::check(server, report).await;
         clocks.extend(clock::check(server, report).await);
@@ -42,8 +38,10 @@ pub(super) async fn check(
         }
         keys::check(server, locks.namespace(), most_keys, report).await;
     }
+
     report.node = None;
     compare_clocks(clock::spread(&clocks), restart_wait, report);
+
     // If all servers deny the test keys, the user may simply be limited to other keys.
     let may_try = denying.len() < reached.len();
     if may_try && !denying.is_empty() {
@@ -53,15 +51,24 @@ pub(super) async fn check(
             format!("the user's ACL differs between the servers: the keys are denied on {denying}"),
         );
     }
-    if ready > servers.len() / 2 {
-        if may_try {
-            trial::check_quorum(locks, &reached, prefix, report).await;
-        }
-    } else {
+
+    if ready <= servers.len() / 2 {
+        let fact = format!("only {ready} of {} servers take part in locks now", servers.len());
+        report.find(Problem::CannotLock, fact);
+    } else if may_try {
+        trial::check_quorum(locks, &reached, prefix, report).await;
+    }
+}
+
+fn check_restart_wait(restart_wait: Duration, report: &mut Report) {
+    if restart_wait.is_zero() {
         report.find(
-            Problem::CannotLock,
-            format!("only {ready} of {} servers take part in locks now", servers.len()),
+            Problem::RestartWait,
+            "`restart_wait` is 0, so a server that restarts without its data votes again at once",
         );
+    } else {
+        // The wait makes up for lost data.
+        report.ignore(&[Problem::Persistence, Problem::Fsync, Problem::FsyncDelay]);
     }
 }
 
@@ -71,8 +78,14 @@ async fn is_ready(
     restart_wait: Duration,
     report: &mut Report,
 ) -> Option<bool> {
-    let info = query::<InfoDict>(server, command(&["INFO"])).await;
-    let info = info.map_err(|error| report.find(Problem::QuorumServer, error.to_string())).ok()?;
+    let info = match query::<InfoDict>(server, command(&["INFO"])).await {
+        Ok(info) => info,
+        Err(error) => {
+            report.find(Problem::QuorumServer, error.to_string());
+            return None;
+        }
+    };
+
     if let Some(replicas @ 1..) = info.get::<u64>("connected_slaves") {
         report.find(
             Problem::QuorumReplicas,
@@ -86,14 +99,19 @@ async fn is_ready(
         );
         return None;
     }
+
     // The uptime is negative if the server's clock was set back.
     let uptime: i64 = info.get("uptime_in_seconds").unwrap_or(0);
-    let remaining =
-        Duration::from_secs_f64((restart_wait.as_secs_f64() + 1.0 - uptime as f64).max(0.0));
+    let seconds_left = restart_wait.as_secs_f64() + 1.0 - uptime as f64;
+    let remaining = Duration::from_secs_f64(seconds_left.max(0.0));
     let is_ready = restart_wait.is_zero() || remaining.is_zero();
     if !is_ready {
-        report.find(Problem::QuorumServer, format!("the server has just started, and takes part in locks in {remaining:?} (`restart_wait`)"));
+        let fact = format!(
+            "the server has just started, and takes part in locks in {remaining:?} (`restart_wait`)"
+        );
+        report.find(Problem::QuorumServer, fact);
     }
+
     Some(is_ready)
 }
 
@@ -102,7 +120,10 @@ fn compare_clocks(spread: f64, restart_wait: Duration, report: &mut Report) {
     // Without a wait, a restart takes about this long.
     let allowed = restart_wait.max(Duration::from_millis(100));
     if spread >= allowed.as_secs_f64() {
-        report.find(Problem::QuorumClocks, format!("the servers' clocks differ by {spread:.1} s, and `restart_wait` is {restart_wait:?}"));
+        let fact = format!(
+            "the servers' clocks differ by {spread:.1} s, and `restart_wait` is {restart_wait:?}"
+        );
+        report.find(Problem::QuorumClocks, fact);
     }
 }
 

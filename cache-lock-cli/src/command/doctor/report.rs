@@ -82,6 +82,7 @@ impl Report {
         if self.ignored.contains(&problem) {
             return;
         }
+
         let (severity, advice) = problem.row();
         let finding = Finding {
             severity,
@@ -89,6 +90,7 @@ impl Report {
             fact: self.about_node(fact.into()),
             advice,
         };
+
         // Findings are sorted by severity, the worst first.
         let place = self.findings.partition_point(|other| other.severity <= severity);
         self.findings.insert(place, finding);
@@ -121,6 +123,7 @@ impl Report {
 
     pub(super) fn text(&self) -> String {
         let mut text = format!("{}\n\n", self.server);
+
         for same in grouped(&self.findings, |finding| &finding.problem) {
             let Finding { severity, problem, advice, .. } = same[0];
             for fact in merged(same.iter().map(|finding| &finding.fact)) {
@@ -131,15 +134,18 @@ impl Report {
         if self.findings.is_empty() {
             text += "no problem was found\n";
         }
+
         for same in grouped(&self.unseen, |unseen| unseen.what) {
             for why in merged(same.iter().map(|unseen| &unseen.why)) {
                 let _ = writeln!(text, "not checked: {} ({})", same[0].what, Shown(&why));
             }
         }
+
         text += &listed(&self.figures);
         for (node, figures) in &self.nodes {
             let _ = writeln!(text, "{node}{}", listed(figures));
         }
+
         text
     }
 }
@@ -162,10 +168,10 @@ fn grouped<'a, T>(
 /// States each distinct fact once, followed by the nodes to which it applies.
 fn merged<'a>(facts: impl Iterator<Item = &'a Fact>) -> impl Iterator<Item = String> {
     grouped(facts, |fact| &fact.text).into_iter().map(|same| {
-        match Vec::from_iter(same.iter().filter_map(|fact| fact.node.as_deref())).join(", ") {
-            nodes if nodes.is_empty() => same[0].text.clone(),
-            nodes => format!("{}; on {nodes}", same[0].text),
-        }
+        let text = &same[0].text;
+        let nodes: Vec<_> = same.iter().filter_map(|fact| fact.node.as_deref()).collect();
+        let nodes = nodes.join(", ");
+        if nodes.is_empty() { text.clone() } else { format!("{text}; on {nodes}") }
     })
 }
 

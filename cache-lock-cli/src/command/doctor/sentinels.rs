@@ -21,20 +21,36 @@ pub(super) async fn check(locks: &LockManager, report: &mut Report) {
                 .find(Problem::SilentSentinel, format!("{sentinel} does not respond ({error})")),
         }
     }
-    let Some(known) = known else { return };
-    if let (Some(host), Some(port)) = (known.get("ip"), known.get("port")) {
+
+    if let Some(known) = known {
+        check_service(&known, report);
+        check_quorum(locks, report).await;
+    }
+}
+
+/// Checks the fields of a reply to `SENTINEL MASTER`.
+fn check_service(known: &HashMap<String, String>, report: &mut Report) {
+    if let Some(host) = known.get("ip")
+        && let Some(port) = known.get("port")
+    {
         report.figure("primary", shown::address(host, port));
     }
+
     let count = |field| known.get(field).and_then(|count| count.parse::<usize>().ok());
     if let Some(others) = count("num-other-sentinels") {
-        report.figure("sentinels", others + 1);
-        if others + 1 < ENOUGH {
-            report.find(Problem::FewSentinels, format!("the service has {} sentinels", others + 1));
+        let sentinels = others + 1;
+        report.figure("sentinels", sentinels);
+        if sentinels < ENOUGH {
+            report.find(Problem::FewSentinels, format!("the service has {sentinels} sentinels"));
         }
     }
+
     if count("num-slaves") == Some(0) {
         report.find(Problem::NoReplica, "the sentinels do not know of any replica");
     }
+}
+
+async fn check_quorum(locks: &LockManager, report: &mut Report) {
     for (sentinel, reply) in locks.ask_sentinels("CKQUORUM").await {
         // A sentinel that does not respond has already been reported.
         if let Err(error) = reply

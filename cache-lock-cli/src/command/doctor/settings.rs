@@ -27,8 +27,12 @@ pub(super) async fn check(server: &ServerHandle, report: &mut Report) {
     if let Err(error) = settings(server, report).await {
         report.miss("appendfsync and busy-reply-threshold, by CONFIG GET", error);
     }
+
     match query::<Vec<Value>>(server, command(&["SLOWLOG", "GET", LAST])).await {
-        Ok(slow) => slow_commands(&slow.iter().filter_map(read_slow).collect::<Vec<_>>(), report),
+        Ok(entries) => {
+            let slow: Vec<_> = entries.iter().filter_map(read_slow).collect();
+            slow_commands(&slow, report);
+        }
         Err(error) => report.miss("slow commands, by SLOWLOG", error),
     }
 }
@@ -46,6 +50,7 @@ async fn settings(server: &ServerHandle, report: &mut Report) -> Result<(), Erro
         }
         _ => {}
     }
+
     // All versions accept this name.
     let limit =
         setting(server, "lua-time-limit").await?.and_then(|limit| limit.parse::<u64>().ok());
@@ -57,6 +62,7 @@ async fn settings(server: &ServerHandle, report: &mut Report) -> Result<(), Erro
         };
         report.find(Problem::BusyReply, format!("a script that hangs can {when}"));
     }
+
     Ok(())
 }
 
@@ -66,8 +72,12 @@ async fn setting(server: &ServerHandle, name: &str) -> Result<Option<String>, Er
     Ok(found.remove(name))
 }
 
-/// A command's timestamp in seconds, its duration in microseconds, and its arguments.
-type SlowCommand<'a> = (u64, u64, &'a [Value]);
+struct SlowCommand<'a> {
+    /// In seconds since the Unix epoch.
+    timestamp: u64,
+    microseconds: u64,
+    arguments: &'a [Value],
+}
 
 /// Servers differ in the fields that follow the arguments.
 fn read_slow(entry: &Value) -> Option<SlowCommand<'_>> {
@@ -75,19 +85,25 @@ fn read_slow(entry: &Value) -> Option<SlowCommand<'_>> {
         return None;
     };
     let arguments = rest.iter().find_map(Value::as_sequence).unwrap_or_default();
-    Some((time.unsigned_abs(), microseconds.unsigned_abs(), arguments))
+
+    Some(SlowCommand {
+        timestamp: time.unsigned_abs(),
+        microseconds: microseconds.unsigned_abs(),
+        arguments,
+    })
 }
 
 fn slow_commands(slow: &[SlowCommand<'_>], report: &mut Report) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let yesterday = now.saturating_sub(DAY).as_secs();
-    let is_slow = |command: &&SlowCommand<'_>| command.0 >= yesterday && command.1 >= SLOW;
-    let slow: Vec<_> = slow.iter().filter(is_slow).collect();
-    let Some((_, microseconds, arguments)) = slow.iter().max_by_key(|command| command.1) else {
+    let recent = slow.iter().filter(|command| command.timestamp >= yesterday);
+    let slow: Vec<_> = recent.filter(|command| command.microseconds >= SLOW).collect();
+    let Some(slowest) = slow.iter().max_by_key(|command| command.microseconds) else {
         return;
     };
+
     // The other arguments may be secrets.
-    let name = match arguments.first() {
+    let name = match slowest.arguments.first() {
         Some(Value::BulkString(name)) => String::from_utf8_lossy(name).to_uppercase(),
         _ => "one".to_owned(),
     };
@@ -95,7 +111,7 @@ fn slow_commands(slow: &[SlowCommand<'_>], report: &mut Report) {
         "commands that took longer than {} ms in the last day: {}; {name} took {} ms",
         SLOW / 1000,
         slow.len(),
-        microseconds / 1000
+        slowest.microseconds / 1000
     );
     report.find(Problem::SlowCommands, fact);
 }

@@ -34,6 +34,7 @@ pub(super) async fn check(
     if lacks.to_lock.is_empty() {
         try_lock(locks, &[node], &key, report).await;
     }
+
     if lacks.to_count {
         report.find(
             Problem::SubscriberCount,
@@ -47,6 +48,7 @@ pub(super) async fn check(
             format!("without `{rules}`, calls with `fleet` form groups only within their process"),
         );
     }
+
     polling(locks, &lacks, report).await;
 }
 
@@ -71,26 +73,38 @@ pub(super) async fn check_rights(
     if report.has(Problem::ReadOnly) {
         return None;
     }
+
     // The nodes of a cluster may have different users. A prefix with a hash tag leads to only one
     // of them.
     let mut keys =
         (0..SEARCHED).map(|number| LockKey::new(prefix).part(format!("{}-{number}", unique())));
     let key = keys.find(|key| node.has(locks.namespace().qualify(key).as_str()))?;
-    let names =
-        RecordNames::of(locks.namespace(), &key).map_err(|error| report.miss(WHAT, error)).ok()?;
+    let names = match RecordNames::of(locks.namespace(), &key) {
+        Ok(names) => names,
+        Err(error) => {
+            report.miss(WHAT, error);
+            return None;
+        }
+    };
+
     let advice =
         "set --namespace to the namespace of your locks, or --prefix to one of their prefixes";
-    let lacks = lacking_rules(node, &names)
-        .await
-        .map_err(|error| report.miss(WHAT, format!("{error}; {advice}")))
-        .ok()?;
+    let lacks = match lacking_rules(node, &names).await {
+        Ok(lacks) => lacks,
+        Err(error) => {
+            report.miss(WHAT, format!("{error}; {advice}"));
+            return None;
+        }
+    };
     remove(node, &names).await;
+
     if !lacks.to_lock.is_empty() {
         report.find(
             Problem::Rights,
             format!("the user cannot lock without `{}`", lacks.to_lock.join(" ")),
         );
     }
+
     Some((key, lacks))
 }
 
@@ -103,6 +117,7 @@ async fn try_lock(
     if let Err(error) = cycle(locks, key).await {
         report.find(Problem::CannotLock, format!("a test lock failed: {error}"));
     }
+
     for server in servers {
         if let Ok(names) = RecordNames::of(locks.namespace(), key) {
             remove(server, &names).await;
@@ -130,6 +145,7 @@ async fn lacking_rules(node: &ServerHandle, names: &RecordNames) -> Result<Lacks
     let RecordNames { lock, waiting, .. } = names;
     let mut lacks = Lacks::default();
     let unknown = "0".repeat(40);
+
     for (rule, words) in [
         ("+set", &["SET", lock, "doctor", "PX", TTL_MILLIS][..]),
         ("+get", &["GET", lock]),
@@ -148,6 +164,7 @@ async fn lacking_rules(node: &ServerHandle, names: &RecordNames) -> Result<Lacks
     if node.is_node() && is_denied(node, &["ASKING"]).await? {
         lacks.to_lock.push("+asking");
     }
+
     for (rule, words) in [
         ("+zadd", &["ZADD", waiting, "1", "doctor"][..]),
         ("+zscore", &["ZSCORE", waiting, "doctor"]),
@@ -160,6 +177,7 @@ async fn lacking_rules(node: &ServerHandle, names: &RecordNames) -> Result<Lacks
             lacks.to_wait.push(rule);
         }
     }
+
     // The server checks permissions before the record's type.
     for (rule, words) in [
         ("+hset", &["HSET", waiting, "doctor", "1"][..]),
@@ -170,6 +188,7 @@ async fn lacking_rules(node: &ServerHandle, names: &RecordNames) -> Result<Lacks
             lacks.to_group.push(rule);
         }
     }
+
     lacks.to_count = is_denied(node, &["PUBSUB", "NUMSUB", CHANNEL]).await?;
     Ok(lacks)
 }
@@ -178,8 +197,8 @@ async fn lacking_rules(node: &ServerHandle, names: &RecordNames) -> Result<Lacks
 async fn is_denied(node: &ServerHandle, words: &[&str]) -> Result<bool, BackendError> {
     match query::<Value>(node, command(words)).await {
         Err(Error::Server(error)) if error.kind() == BackendErrorKind::Denied => {
-            let is_of_key =
-                error.to_string().contains("access") && error.to_string().contains("key");
+            let message = error.to_string();
+            let is_of_key = message.contains("access") && message.contains("key");
             if is_of_key { Err(error) } else { Ok(true) }
         }
         _ => Ok(false),
@@ -191,10 +210,13 @@ async fn cycle(locks: &LockManager, key: &LockKey) -> Result<(), LockError> {
     let guard = locks.acquire(key.clone(), &LockOptions::new().timeout(Duration::ZERO)).await?;
     guard.extend(guard.remaining().max(Duration::from_millis(100))).await?;
     guard.release().await?;
+
     // This one is a plain `SET`. Redis 6.2 may refuse it for a lack of replicas, and still let a
     // script write.
     let briefly = LockOptions::new().timeout(Duration::from_millis(500));
-    locks.acquire_unfenced(key.clone(), &briefly).await?.release().await.map(drop)
+    let guard = locks.acquire_unfenced(key.clone(), &briefly).await?;
+    guard.release().await?;
+    Ok(())
 }
 
 async fn polling(locks: &LockManager, lacks: &Lacks, report: &mut Report) {
@@ -206,6 +228,7 @@ async fn polling(locks: &LockManager, lacks: &Lacks, report: &mut Report) {
         }
         Err(error) => return report.miss("push notifications", error),
     };
+
     report.find(
         Problem::Polling,
         format!("waiters poll the server, and are not served in order: {why}"),

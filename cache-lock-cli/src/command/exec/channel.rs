@@ -98,7 +98,10 @@ impl Channel {
     /// `Pending`.
     pub(super) fn receive<T: DeserializeOwned>(&mut self) -> Poll<Option<T>> {
         match self.reader.read_until(b'\n', &mut self.partial_line) {
-            Ok(_) => Poll::Ready(serde_json::from_slice(&mem::take(&mut self.partial_line)).ok()),
+            Ok(_) => {
+                let line = mem::take(&mut self.partial_line);
+                Poll::Ready(serde_json::from_slice(&line).ok())
+            }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Poll::Pending,
             Err(_) => Poll::Ready(None),
         }
@@ -120,6 +123,7 @@ impl Channel {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = SendAncillaryBuffer::new(&mut space);
         control.push(SendAncillaryMessage::ScmRights(&descriptors));
+
         sendmsg(self.socket(), &[IoSlice::new(&[0])], &mut control, SendFlags::empty())?;
         Ok(())
     }
@@ -128,10 +132,12 @@ impl Channel {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
         recvmsg(self.socket(), &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::empty())?;
+
         let stdin = control.drain().find_map(|message| match message {
             RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
             _ => None,
         });
+
         // A clone has close-on-exec set, so the command does not get its input twice.
         stdin.ok_or(io::ErrorKind::UnexpectedEof)?.try_clone()
     }

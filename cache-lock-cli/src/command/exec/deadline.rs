@@ -73,7 +73,9 @@ mod tests {
 
     #[test]
     fn early_term_has_the_whole_grace_period_within_the_lease() {
-        let (lease_end, term) = (Duration::from_secs(30), Duration::from_secs(1));
+        let lease_end = Duration::from_secs(30);
+        let term = Duration::from_secs(1);
+
         assert_eq!(timing(30_000, 10_000).kill_at(lease_end, term), Duration::from_secs(11));
         assert!(timing(30_000, DAY).kill_at(lease_end, term) < lease_end);
     }

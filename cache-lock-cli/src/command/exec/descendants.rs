@@ -82,7 +82,8 @@ fn parent_of(process: Pid) -> Option<Pid> {
     let stat = fs::read(format!("/proc/{process}/stat")).ok()?;
     // The format is `PID (NAME) STATE PARENT ...`, and the name may contain any bytes.
     let stat = String::from_utf8_lossy(&stat);
-    parse_pid(stat.rsplit_once(')')?.1.split_whitespace().nth(1)?)
+    let (_, after_name) = stat.rsplit_once(')')?;
+    parse_pid(after_name.split_whitespace().nth(1)?)
 }
 
 /// The processes or threads in a directory of `/proc`.
@@ -111,6 +112,7 @@ mod tests {
         std::os::unix::fs::symlink("/bin/sh", &program).expect("the directory is writable");
         let mut shell = Command::new(program).stdin(Stdio::piped()).spawn().expect("it runs");
         let child = Pid::from_raw(shell.id().cast_signed());
+
         assert!(children().contains(&child));
         assert!(search_children(getpid()).contains(&child));
         shell.wait().expect("it ends with its input");

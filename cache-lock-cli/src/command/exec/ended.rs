@@ -23,6 +23,7 @@ impl Ended {
         if self == Self::by(Signal::SIGINT) {
             end_as_interrupted();
         }
+
         ExitCode::from(match self {
             Self::Code(code) => code,
             Self::Signal(signal) => signal.saturating_add(128),

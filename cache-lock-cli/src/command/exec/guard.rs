@@ -40,6 +40,7 @@ impl Guard {
                 locks.acquire_permit(key, permits, options).await.map(Self::Shared)
             }
         };
+
         guard.map_err(|error| match &error {
             // This error has no kind of its own, so match its message.
             LockError::Backend { source, .. }

@@ -46,11 +46,13 @@ impl<'a> Job<'a> {
         json: bool,
     ) -> io::Result<Self> {
         signals.listen(numbers(JOB_CONTROL).chain(numbers(harmless())))?;
+
         let terminal = Terminal::open();
         // With a terminal, these signals must stop this process together with the rest of its job.
         if terminal.is_none() {
             signals.listen(numbers(BACKGROUND))?;
         }
+
         let watchdog = WatchdogHandle::start(&setup, guard)?;
         Ok(Self { setup, guard, signals, watchdog, terminal, json, lost: None, is_ending: false })
     }
@@ -59,6 +61,7 @@ impl<'a> Job<'a> {
     pub(super) async fn run(mut self) -> Result<Ended, Error> {
         self.lend_terminal();
         let result = self.supervise().await;
+
         self.watchdog.dismiss();
         self.take_terminal_back(result.as_ref().ok().copied());
         if self.is_ending { Err(self.lost_error()) } else { result }
@@ -89,6 +92,7 @@ impl<'a> Job<'a> {
         let now = now();
         let lease_end = now + self.guard.remaining();
         self.watchdog.send(&Order::Lease(lease_end));
+
         // The closer TERM is, the sooner the watchdog must learn of a renewal.
         let until_term = self.setup.timing.term_at(lease_end).saturating_sub(now);
         let is_urgent = self.setup.needs_lock && !self.is_ending;
@@ -123,6 +127,7 @@ impl<'a> Job<'a> {
                 return Ok(Some(Ended::by(Signal::SIGKILL)));
             }
         }
+
         Ok(None)
     }
 
@@ -175,10 +180,12 @@ impl<'a> Job<'a> {
     fn stopped(&self, signal: Signal) {
         // Without a terminal there is no such shell, and the lease is renewed meanwhile.
         let Some(terminal) = &self.terminal else { return };
+
         let wants_terminal = BACKGROUND.contains(&signal);
         if wants_terminal && terminal.lend(self.watchdog.group()) {
             return self.signal(Signal::SIGCONT);
         }
+
         // Any other SIGSTOP comes from another process, which will also continue the command.
         let is_by_user = terminal.take_back(self.watchdog.group()) || signal == Signal::SIGTSTP;
         if terminal::has_job_control() {
@@ -209,6 +216,7 @@ impl<'a> Job<'a> {
             .terminal
             .as_ref()
             .is_some_and(|terminal| terminal.take_back(self.watchdog.group()));
+
         if had_terminal && ended == Some(Ended::by(Signal::SIGINT)) {
             // Ctrl-C has reached only the command, but is also meant for the script that runs
             // `exec`.

@@ -58,6 +58,7 @@ pub(super) fn fatal() -> impl Iterator<Item = i32> {
     let uncaught = [Signal::SIGKILL, Signal::SIGSTOP, Signal::SIGPIPE];
     let mut others = [&uncaught[..], &JOB_CONTROL, &BACKGROUND, &FAULTS].concat();
     others.extend(harmless());
+
     let named = Signal::iterator().filter(move |signal| !others.contains(signal));
     numbers(named).chain(real_time().map(rustix::process::Signal::as_raw))
 }
@@ -100,15 +101,18 @@ impl Signals {
     pub(super) fn new() -> io::Result<Self> {
         let blocked: SigSet = FAULTS.into_iter().collect();
         blocked.thread_block()?;
-        let (ignored, (sender, faults)) = (Ignored::read(), mpsc::channel(1));
+
+        let ignored = Ignored::read();
+        let (sender, faults) = mpsc::channel(1);
         thread::Builder::new().name("signals".into()).spawn(move || {
             while let Ok(signal) = blocked.wait() {
-                if !ignored.contains(signal as i32) && sender.blocking_send(signal as i32).is_err()
-                {
+                let signal = signal as i32;
+                if !ignored.contains(signal) && sender.blocking_send(signal).is_err() {
                     return;
                 }
             }
         })?;
+
         Ok(Self { handled: Vec::new(), faults })
     }
 
@@ -126,6 +130,7 @@ impl Signals {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -138,11 +143,14 @@ impl Signals {
         if let Poll::Ready(Some(signal)) = self.faults.poll_recv(context) {
             return Poll::Ready(signal);
         }
-        let mut received = self
-            .handled
-            .iter_mut()
-            .filter_map(|(signal, stream)| stream.poll_recv(context).is_ready().then_some(*signal));
-        received.next().map_or(Poll::Pending, Poll::Ready)
+
+        for (signal, stream) in &mut self.handled {
+            if stream.poll_recv(context).is_ready() {
+                return Poll::Ready(*signal);
+            }
+        }
+
+        Poll::Pending
     }
 }
 

@@ -37,10 +37,12 @@ impl Terminal {
         if !self.is_with(group) {
             return false;
         }
+
         // A background process that takes the terminal is stopped, unless it blocks the signal.
         let mut stop = SigSet::empty();
         stop.add(Signal::SIGTTOU);
         let Ok(before) = stop.thread_swap_mask(SigmaskHow::SIG_BLOCK) else { return false };
+
         let is_back = tcsetpgrp(&self.0, getpgrp()).is_ok();
         let _ = before.thread_set_mask();
         is_back

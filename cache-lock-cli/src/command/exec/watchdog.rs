@@ -62,6 +62,7 @@ fn serve() -> io::Result<()> {
     let mut channel = Channel::new(io::stdin().as_fd().try_clone_to_owned()?.into());
     let stdin = channel.receive_stdin()?;
     let setup: Setup = channel.wait_for()?;
+
     descendants::adopt_orphans()?;
     let signals = catch_all_signals()?;
     channel.send(&Report::Ready);
@@ -72,18 +73,22 @@ fn serve() -> io::Result<()> {
         return Ok(());
     }
     channel.socket().set_nonblocking(true)?;
+
     // `exec` blocks the fault signals, and the watchdog inherits that mask. The command must not.
     let faults: SigSet = FAULTS.into_iter().collect();
     faults.thread_unblock()?;
     let command = spawn(&setup.program, &setup.arguments, stdin);
     let _ = faults.thread_block();
+
     let family = match command {
         Ok(command) => Family::new(command),
         Err(error) => {
-            channel.send(&Report::CannotRun(error.raw_os_error().unwrap_or(Errno::EINVAL as i32)));
+            let errno = error.raw_os_error().unwrap_or(Errno::EINVAL as i32);
+            channel.send(&Report::CannotRun(errno));
             return Ok(());
         }
     };
+
     let watchdog = Watchdog {
         channel,
         signals,
@@ -104,6 +109,7 @@ fn serve() -> io::Result<()> {
 fn catch_all_signals() -> io::Result<Signals> {
     let (read, write) = UnixStream::pair()?;
     let signals = Signals::with_pipe(read, write, SignalOnly, [Signal::SIGCHLD as i32])?;
+
     let ignored = Ignored::read();
     for signal in 1..=LAST_SIGNAL {
         if !ignored.contains(signal) && !FORBIDDEN.contains(&signal) {
@@ -111,6 +117,7 @@ fn catch_all_signals() -> io::Result<Signals> {
             let _ = signals.handle().add_signal(signal);
         }
     }
+
     Ok(signals)
 }
 
@@ -152,16 +159,20 @@ impl Watchdog {
             let now = now();
             self.follow_orders(now);
             self.enforce_deadlines(now);
+
             if let Some(signal) = self.family.reap() {
                 self.channel.send(&Report::Stopped(signal));
             }
+
             // Handle signals after reaping, so that a Ctrl-C that has ended the command is seen.
             let was_signalled = self.handle_signals();
+
             if let Some(ended) = self.outcome(now) {
                 // This report must not be dropped, and nothing is left to guard.
                 let _ = self.channel.socket().set_nonblocking(false);
                 return self.channel.send(&Report::Ended(ended));
             }
+
             // A child may have exited since the reaping, and its signal is consumed.
             if !was_signalled {
                 self.sleep();
@@ -196,6 +207,7 @@ impl Watchdog {
         if now >= self.setup.timing.term_at(self.lease_end) {
             self.begin_ending(now);
         }
+
         match self.state {
             State::Ending { since } if now >= self.setup.timing.kill_at(self.lease_end, since) => {
                 self.family.kill_all();
@@ -216,8 +228,10 @@ impl Watchdog {
         if !self.setup.needs_lock || matches!(self.state, State::Ending { .. }) {
             return;
         }
+
         self.state = State::Ending { since: now };
         self.channel.send(&Report::Ending);
+
         // If KILL is due, a stopped process must not be continued first.
         if now < self.setup.timing.kill_at(self.lease_end, now) {
             self.signal_all(Signal::SIGTERM);
@@ -245,9 +259,12 @@ impl Watchdog {
             if named.is_ok_and(|named| self.echoes.contains(named)) {
                 continue;
             }
-            if !numbers(JOB_CONTROL).chain(numbers(BACKGROUND)).any(|other| other == signal) {
+
+            let mut job_control = numbers(JOB_CONTROL).chain(numbers(BACKGROUND));
+            if !job_control.any(|other| other == signal) {
                 self.family.relay(signal);
             }
+
             match named {
                 // These come from the terminal. TERM may be the `kill 0` of a script that exits
                 // normally.
@@ -259,6 +276,7 @@ impl Watchdog {
                 _ => {}
             }
         }
+
         self.echoes.clear();
         !pending.is_empty()
     }
@@ -266,6 +284,7 @@ impl Watchdog {
     /// How the command has ended, once the lock may be released.
     fn outcome(&mut self, now: Duration) -> Option<Ended> {
         let ended = self.family.ended()?;
+
         // A supervisor that signals all processes may reach the command before it reaches `exec`.
         if TERMINATING.map(Ended::by).contains(&ended) {
             self.interrupt();
@@ -273,6 +292,7 @@ impl Watchdog {
         if self.state == State::Interrupted {
             self.state = State::Draining { term_at: now + self.setup.timing.grace };
         }
+
         (self.state == State::Running || self.family.is_gone()).then_some(ended)
     }
 
@@ -284,9 +304,11 @@ impl Watchdog {
             _ if self.setup.needs_lock => timing.term_at(self.lease_end),
             _ => Duration::MAX,
         };
+
         // An overdue KILL is repeated, soon at first, but a process that cannot be killed must not
         // cause a busy loop.
         let timeout = deadline.abs_diff(now()).min(LONGEST_SLEEP);
+
         let mut sources = vec![PollFd::new(self.signals.get_read().as_fd(), PollFlags::POLLIN)];
         if self.is_exec_alive {
             sources.push(PollFd::new(self.channel.socket().as_fd(), PollFlags::POLLIN));

@@ -50,22 +50,15 @@ impl WatchdogHandle {
         // Adopt the command's processes if the watchdog is killed.
         descendants::adopt_orphans()?;
         let unrelated = descendants::children();
+
         let (ours, theirs) = UnixStream::pair()?;
-        let process = Command::new(PROGRAM.map_or_else(env::current_exe, |path| Ok(path.into()))?)
-            .arg0(NAME)
-            .env("CACHE_LOCK_KEY", guard.key().as_str())
-            // An enclosing `exec` may have set it to the token of another lock.
-            .env_remove("CACHE_LOCK_TOKEN")
-            .envs(guard.token().map(|token| ("CACHE_LOCK_TOKEN", token.to_string())))
-            .env_remove(OUTER_NAMESPACE)
-            .envs((!setup.namespace.is_empty()).then_some((OUTER_NAMESPACE, &setup.namespace)))
-            .process_group(0)
-            .stdin(OwnedFd::from(theirs))
-            .spawn()?;
+        let process = spawn_watchdog(setup, guard, theirs)?;
+
         let mut channel = Channel::new(ours);
         channel.send_stdin()?;
         channel.send(setup);
         let _ready: Report = channel.wait_for()?;
+
         channel.socket().set_nonblocking(true)?;
         let readiness = tokio::net::UnixStream::from_std(channel.socket().try_clone()?)?;
         Ok(Self { process, channel, readiness, unrelated })
@@ -107,6 +100,7 @@ impl WatchdogHandle {
         let _ = killpg(self.group(), Signal::SIGKILL);
         // This process adopts the watchdog's children only once the watchdog can be reaped.
         self.dismiss();
+
         let mut pause = Duration::from_millis(1);
         loop {
             let mut orphans = descendants::children();
@@ -114,12 +108,35 @@ impl WatchdogHandle {
             if orphans.is_empty() {
                 return;
             }
+
             descendants::kill_trees(orphans.clone());
             for orphan in orphans {
                 let _ = waitpid(orphan, Some(WaitPidFlag::WNOHANG));
             }
+
             sleep(pause).await;
             pause = (pause * 2).min(Duration::from_millis(100));
         }
     }
+}
+
+/// Starts this program as the watchdog, with the environment that the command inherits.
+fn spawn_watchdog(setup: &Setup, guard: &Guard, socket: UnixStream) -> io::Result<Child> {
+    let program = match PROGRAM {
+        Some(path) => path.into(),
+        None => env::current_exe()?,
+    };
+    let mut command = Command::new(program);
+    command.arg0(NAME).env("CACHE_LOCK_KEY", guard.key().as_str());
+
+    // An enclosing `exec` may have set these variables for another lock.
+    command.env_remove("CACHE_LOCK_TOKEN").env_remove(OUTER_NAMESPACE);
+    if let Some(token) = guard.token() {
+        command.env("CACHE_LOCK_TOKEN", token.to_string());
+    }
+    if !setup.namespace.is_empty() {
+        command.env(OUTER_NAMESPACE, &setup.namespace);
+    }
+
+    command.process_group(0).stdin(OwnedFd::from(socket)).spawn()
 }

@@ -13,13 +13,15 @@ pub(crate) fn of_majority<T>(
     servers: &[ServerHandle],
     results: Vec<Result<T, Error>>,
 ) -> Result<Vec<T>, Error> {
-    let (mut replies, mut failures) = (Vec::new(), Vec::new());
+    let mut replies = Vec::new();
+    let mut failures = Vec::new();
     for (server, result) in servers.iter().zip(results) {
         match result {
             Ok(reply) => replies.push(reply),
             Err(error) => failures.push(format!("{}: {error}", server.name())),
         }
     }
+
     let failures = failures.join("; ");
     if replies.len() <= servers.len() / 2 {
         return Err(Error::NoMajority(failures));
@@ -33,8 +35,9 @@ pub(crate) fn of_majority<T>(
 /// Merges the records of one lock. Warns of records that no majority shares, since they can keep
 /// callers from a free lock.
 pub(crate) fn merge_one(records: Vec<LockRecords>, servers: usize) -> Option<LockRecords> {
-    let (replied, occupied) =
-        (records.len(), records.iter().filter(|lock| lock.lease.is_some()).count());
+    let replied = records.len();
+    let occupied = records.iter().filter(|lock| lock.lease.is_some()).count();
+
     let lock = merge(records, replied, servers).pop()?;
     if lock.lease.is_none() && occupied > 0 {
         tracing::warn!(

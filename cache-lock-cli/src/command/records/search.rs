@@ -12,7 +12,7 @@ use cache_lock::{
 };
 use futures_util::future::join_all;
 
-use super::{LockRecords, read_all};
+use super::{LockRecords, quorum, read_all};
 use crate::{
     command::client::{command, query},
     error::Error,
@@ -62,6 +62,7 @@ impl Found {
         self.locks.sort_by(|left, right| left.key.cmp(&right.key));
         // A migration may move a lock between two searches.
         self.locks.dedup_by(|left, right| left.key == right.key);
+
         self.strings += other.strings;
         self.denied += other.denied;
         if other.denied > 0 {
@@ -75,40 +76,44 @@ impl Search<'_> {
         let mut found = Found::default();
         // A scan may return a key twice.
         let mut by_key = BTreeMap::new();
-        let (mut cursor, pattern) =
-            ("0".to_owned(), [self.namespace.prefix(), self.pattern].concat());
+        let mut cursor = "0".to_owned();
+        let pattern = [self.namespace.prefix(), self.pattern].concat();
+
         while !found.complete && self.most.is_none_or(|most| found.keys < most) {
             let mut scan = command(&["SCAN", &cursor, "MATCH", &pattern, "TYPE", "string"]);
             scan.arg("COUNT").arg(BATCH);
             let (next, strings): (String, Vec<Vec<u8>>) = query(server, scan).await?;
             found.strings += strings.len() as u64;
             found.keys += BATCH;
+
             let candidates = self.candidates(server, strings, &mut found).await?;
             for lock in read_all(server, &candidates).await? {
                 if is_lock(&lock, self.foreign) {
                     by_key.insert(lock.key.clone(), lock);
                 }
             }
+
             found.complete = next == "0";
             cursor = next;
         }
+
         found.locks = by_key.into_values().collect();
         Ok(found)
     }
 
     pub(crate) async fn run_on_quorum(&self, servers: &[ServerHandle]) -> Result<Found, Error> {
-        let mut each = super::quorum::of_majority(
-            servers,
-            join_all(servers.iter().map(|server| self.run(server))).await,
-        )?;
-        let replied = each.len();
-        let mut locks = super::quorum::merge(
-            each.iter_mut().flat_map(|found| found.locks.drain(..)),
-            replied,
-            servers.len(),
-        );
+        let results = join_all(servers.iter().map(|server| self.run(server))).await;
+        let mut replies = quorum::of_majority(servers, results)?;
+
+        let mut records = Vec::new();
+        for found in &mut replies {
+            records.append(&mut found.locks);
+        }
+        let mut locks = quorum::merge(records, replies.len(), servers.len());
         locks.retain(|lock| lock.lease.is_some());
-        Ok(Found { locks, ..each.into_iter().max_by_key(|found| found.denied).unwrap_or_default() })
+
+        let most_denied = replies.into_iter().max_by_key(|found| found.denied).unwrap_or_default();
+        Ok(Found { locks, ..most_denied })
     }
 
     /// Returns the strings that may be locks, and counts those that are fences or may not be read.
@@ -121,6 +126,7 @@ impl Search<'_> {
         let read =
             |name| query(server, command(&["GETRANGE"]).arg(name).arg(0).arg(LONGEST).take());
         let values: Vec<Result<Vec<u8>, _>> = join_all(strings.iter().map(read)).await;
+
         let mut candidates = Vec::new();
         for (name, value) in strings.into_iter().zip(values) {
             match value {
@@ -129,7 +135,8 @@ impl Search<'_> {
                     found.fence_name_bytes += name.len() as u64;
                 }
                 Ok(value) => {
-                    if is_ours(&value) || self.foreign && (1..=LONGEST).contains(&value.len()) {
+                    let may_be_foreign = self.foreign && (1..=LONGEST).contains(&value.len());
+                    if is_ours(&value) || may_be_foreign {
                         candidates.extend(key_names(self.namespace, &name));
                     }
                 }
@@ -142,6 +149,7 @@ impl Search<'_> {
                 Err(error) => return Err(error),
             }
         }
+
         Ok(candidates)
     }
 }
@@ -163,7 +171,9 @@ fn is_ours(value: &[u8]) -> bool {
 /// Returns the record names of the lock with this name, or `None` for the name of a fence or a
 /// recorded value.
 fn key_names(namespace: &Namespace, name: &[u8]) -> Option<RecordNames> {
-    RecordNames::of(namespace, &namespace.strip(str::from_utf8(name).ok()?)?).ok()
+    let name = str::from_utf8(name).ok()?;
+    let key = namespace.strip(name)?;
+    RecordNames::of(namespace, &key).ok()
 }
 
 /// Another library's string counts as a lock if it has an expiry, or if a manager has held a lock

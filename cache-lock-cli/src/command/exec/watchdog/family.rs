@@ -63,6 +63,7 @@ impl Family {
         let processes = descendants::trees_of(descendants::children());
         let own_group = getpgrp();
         let leaders: HashSet<_> = processes.iter().copied().chain([own_group]).collect();
+
         for signal in [signal, Signal::SIGCONT] {
             // Signal whole groups where possible, since that also reaches a child that is just
             // being forked.
@@ -99,9 +100,15 @@ impl Family {
 /// A process has to leave its group for a moment to see whether the group has other members. That
 /// may fail once `exec` is dead.
 fn is_alone_in_group() -> bool {
-    let (this, group) = (Pid::from_raw(0), getpgrp());
-    let has_left = getpgid(Some(getppid())).is_ok_and(|parents| setpgid(this, parents).is_ok());
+    let this = Pid::from_raw(0);
+    let group = getpgrp();
+
+    let has_left = match getpgid(Some(getppid())) {
+        Ok(parent_group) => setpgid(this, parent_group).is_ok(),
+        Err(_) => false,
+    };
     let is_alone = has_left && killpg(group, None).is_err();
+
     let _ = setpgid(this, group);
     is_alone
 }

@@ -23,6 +23,7 @@ pub(super) fn spawn(program: &OsStr, arguments: &[OsString], stdin: OwnedFd) -> 
         }
         child => child,
     };
+
     Ok(Pid::from_raw(child?.id().cast_signed()))
 }
 
@@ -30,6 +31,7 @@ fn find(program: &OsStr) -> Option<PathBuf> {
     if program.as_bytes().contains(&b'/') {
         return Some(program.into());
     }
+
     env::split_paths(&env::var_os("PATH")?)
         .map(|directory| directory.join(program))
         .find(|file| file.is_file() && access(file, AccessFlags::X_OK).is_ok())
@@ -38,7 +40,10 @@ fn find(program: &OsStr) -> Option<PathBuf> {
 /// The test that shells use. A binary for another machine fails with the same error as a script,
 /// and must not run as one.
 fn is_text(file: &Path) -> bool {
+    let Ok(file) = File::open(file) else { return false };
     let mut start = Vec::new();
-    let read = File::open(file).and_then(|file| file.take(128).read_to_end(&mut start));
-    read.is_ok() && !start.iter().take_while(|&&byte| byte != b'\n').any(|&byte| byte == 0)
+    let read = file.take(128).read_to_end(&mut start);
+
+    let mut first_line = start.iter().take_while(|&&byte| byte != b'\n');
+    read.is_ok() && !first_line.any(|&byte| byte == 0)
 }
