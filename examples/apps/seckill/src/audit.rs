@@ -32,21 +32,25 @@ impl Audit {
         stock: u32,
         responses: &[Response],
     ) -> Result<Self, InventoryError> {
-        let mut sum = Self::default();
         let mut promised: HashMap<&str, Vec<u32>> = HashMap::new();
         for response in responses.iter().filter(|response| response.outcome == Outcome::Bought) {
             promised.entry(crowd.item_for(response.buyer)).or_default().push(response.buyer);
         }
+
+        let mut sum = Self::default();
         for item in &crowd.items {
             let left = inventory.item(item).await?.stock;
             let orders: HashSet<String> =
                 inventory.orders_of(item).await?.into_iter().map(|order| order.id).collect();
+
             let promised = promised.get(&**item).into_iter().flatten();
             let broken_promises = promised
                 .filter(|&&buyer| !orders.contains(&Order::new(item, buyer, None).id))
                 .count();
+
             sum.add(Self::of_item(stock.into(), left, count(orders.len()), count(broken_promises)));
         }
+
         Ok(sum)
     }
 

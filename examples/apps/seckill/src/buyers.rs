@@ -107,9 +107,13 @@ pub async fn serve<I: Inventory>(
     let mut running = JoinSet::new();
 
     let mut join = |buyer: u32, pause: Pause, barrier: Option<Arc<Barrier>>| {
-        let (mode, item) = (crowd.mode, crowd.item_for(buyer).to_owned());
-        let (shop, start_time, responses) = (shop.clone(), start_time.clone(), responses.clone());
+        let mode = crowd.mode;
+        let item = crowd.item_for(buyer).to_owned();
         let arrival = crowd.arrival(buyer);
+        let shop = shop.clone();
+        let start_time = start_time.clone();
+        let responses = responses.clone();
+
         running.spawn(async move {
             if let Some(barrier) = barrier {
                 barrier.wait().await;
@@ -118,7 +122,9 @@ pub async fn serve<I: Inventory>(
             if !arrival.is_zero() {
                 tokio::time::sleep(arrival).await;
             }
+
             let outcome = shop.buy(mode, &item, buyer, pause).await.into();
+
             // The wait counts from the start of the sale, not from the first poll of this buyer.
             let started: &Instant = start_time.get_or_init(Instant::now);
             let wait_us = started.elapsed().as_micros().try_into().unwrap_or(u64::MAX);
@@ -130,12 +136,14 @@ pub async fn serve<I: Inventory>(
     for buyer in crowd.buyers.clone().filter(|&buyer| Some(buyer) != stalled) {
         join(buyer, Pause::Think, Some(barrier.clone()));
     }
+
     if let Some(buyer) = stalled {
         let (asleep, mut falls_asleep) = watch::channel(false);
         join(buyer, Pause::Freeze { asleep }, None);
         // An error means that the buyer finished without freezing. Its response shows why.
         let _ = falls_asleep.wait_for(|asleep| *asleep).await;
     }
+
     start_signal.await?;
     start_time.get_or_init(Instant::now);
     barrier.wait().await;

@@ -106,21 +106,26 @@ impl Options {
     /// # Errors
     /// [`Error::Usage`] with a sentence that says what to change.
     pub fn check(&self) -> Result<(), Error> {
-        if let Some(missing) = self.servers.missing().filter(|_| self.processes > 1) {
+        if self.processes > 1
+            && let Some(missing) = self.servers.missing()
+        {
             return Err(Error::Usage(format!(
                 "--processes {} needs servers that the processes share: also give {missing}",
                 self.processes
             )));
         }
+
         if self.stall && !self.modes().iter().any(|mode| mode.takes_lock()) {
             return Err(Error::Usage(
                 "--stall needs a mode that takes a lock: --mode lock, fenced, combined, fleet or all"
                     .to_owned(),
             ));
         }
+
         if self.keep && self.servers.mongodb().is_none() {
             return Err(Error::Usage("--keep needs a database: also give --mongodb".to_owned()));
         }
+
         if self.stall && (self.stock == 0 || self.buyers <= self.items) {
             return Err(Error::Usage(
                 "--stall needs a unit to sell and a second buyer of the first item: \
@@ -128,9 +133,11 @@ impl Options {
                     .to_owned(),
             ));
         }
+
         if self.crash_after.is_some() && self.processes == 1 {
             return Err(Error::Usage("--crash-after needs --processes 2 or more".to_owned()));
         }
+
         Ok(())
     }
 }

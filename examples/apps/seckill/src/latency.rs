@@ -22,6 +22,7 @@ impl Waits {
             histogram += wait;
             max_us = max_us.max(wait);
         }
+
         Self { histogram, max_us }
     }
 
@@ -60,6 +61,7 @@ impl Waits {
                 *count += recorded.count_since_last_iteration();
             }
         }
+
         counts
     }
 
@@ -70,19 +72,20 @@ impl Waits {
         if self.is_empty() {
             return String::new();
         }
+
         let bounds = round_bounds(self.min_us(), self.max_us());
         let counts = self.counts(&bounds);
         let most = counts.iter().copied().max().unwrap_or_default().max(1);
-        bounds
-            .windows(2)
-            .zip(&counts)
-            .map(|(range, &count)| {
-                // A range with a single buyer must not look empty.
-                let length = (count * WIDTH).div_ceil(most);
-                let bar = "█".repeat(usize::try_from(length).unwrap_or_default());
-                format!("  {:>7} to {:>7}  {bar} {count}\n", human(range[0]), human(range[1]))
-            })
-            .collect()
+
+        let mut text = String::new();
+        for (range, &count) in bounds.windows(2).zip(&counts) {
+            // A range with a single buyer must not look empty.
+            let length = (count * WIDTH).div_ceil(most);
+            let bar = "█".repeat(usize::try_from(length).unwrap_or_default());
+            text += &format!("  {:>7} to {:>7}  {bar} {count}\n", human(range[0]), human(range[1]));
+        }
+
+        text
     }
 }
 
@@ -90,6 +93,7 @@ impl Waits {
 fn round_bounds(min: u64, max: u64) -> Vec<u64> {
     let series = (0..).map_while(|power| 10_u64.checked_pow(power));
     let series = series.flat_map(|base| [1, 2, 5].map(|step: u64| base.saturating_mul(step)));
+
     let mut bounds = vec![0];
     for bound in series {
         if bound <= min {
@@ -113,6 +117,7 @@ pub fn human(us: u64) -> String {
     };
     let decimals = if value < 9.995 { 2 } else { usize::from(value < 99.95) };
     let number = format!("{value:.decimals$}");
+
     // Print 5.00 ms as 5 ms, so that round bounds look round.
     let number = match number.split_once('.') {
         Some((whole, zeros)) if zeros.bytes().all(|digit| digit == b'0') => whole,

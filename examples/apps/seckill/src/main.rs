@@ -24,7 +24,8 @@ async fn main() -> ExitCode {
 /// Returns whether every mode kept its guarantees.
 async fn run(options: Options) -> Result<bool, Error> {
     options.check()?;
-    let (json, histograms) = (options.json, options.histograms);
+    let Options { json, histograms, .. } = options;
+
     // Detect an unwritable path before the sale rather than after it.
     let picture = options.plot.clone();
     if let Some(path) = &picture {
@@ -36,10 +37,12 @@ async fn run(options: Options) -> Result<bool, Error> {
     if !json {
         print(&header);
     }
+
     let report = run.start().await?;
     if let Some(path) = picture {
         fs::write(&path, draw(&header, &report)).map_err(|error| plot_error(&path, error))?;
     }
+
     if histograms {
         print(&report.histograms());
     }
@@ -48,6 +51,7 @@ async fn run(options: Options) -> Result<bool, Error> {
     } else {
         print(&format!("\n{}", report.text()));
     }
+
     Ok(report.is_ok())
 }
 

@@ -42,12 +42,26 @@ pub fn svg(title: &str, modes: &[Strip<'_>]) -> String {
          <text x=\"{LEFT}\" y=\"26\" font-size=\"15\">{title}</text>\n",
         title = escaped(title),
     );
+    grid(&mut out, &axis, bottom);
+
+    let mut top = TOP;
+    for mode in modes {
+        strip(&mut out, &axis, mode, top);
+        top += STRIP;
+    }
+
+    out.push_str("</svg>\n");
+    out
+}
+
+/// Draws a labelled line at each power of ten, and the caption of the axis.
+fn grid(out: &mut String, axis: &Axis, bottom: f64) {
     for power in axis.low..=axis.high {
         let bound = 10_f64.powi(power);
         let x = axis.x(bound);
         let label = human(bound as u64);
         line(
-            &mut out,
+            out,
             &format!(
                 "<path d=\"M{x:.1} {TOP}V{bottom}\" stroke=\"#ddd\"/>\
                  <text x=\"{x:.1}\" y=\"{:.1}\" text-anchor=\"middle\">{label}</text>",
@@ -55,8 +69,9 @@ pub fn svg(title: &str, modes: &[Strip<'_>]) -> String {
             ),
         );
     }
+
     line(
-        &mut out,
+        out,
         &format!(
             "<text x=\"{:.1}\" y=\"{:.1}\" text-anchor=\"middle\">time from the start of the \
              sale to the response</text>",
@@ -64,18 +79,18 @@ pub fn svg(title: &str, modes: &[Strip<'_>]) -> String {
             bottom + 38.0
         ),
     );
-    let mut top = TOP;
-    for mode in modes {
-        strip(&mut out, &axis, mode, top);
-        top += STRIP;
-    }
-    out.push_str("</svg>\n");
-    out
 }
 
 fn strip(out: &mut String, axis: &Axis, mode: &Strip<'_>, top: f64) {
     let Strip { name, remarks, waits } = mode;
     let base = top + STRIP - 12.0;
+
+    labels(out, name, remarks, base);
+    bars(out, axis, waits, base);
+    marks(out, axis, waits, top, base);
+}
+
+fn labels(out: &mut String, name: &str, remarks: &[String], base: f64) {
     line(
         out,
         &format!(
@@ -85,6 +100,7 @@ fn strip(out: &mut String, axis: &Axis, mode: &Strip<'_>, top: f64) {
             escaped(name)
         ),
     );
+
     for (below, remark) in remarks.iter().rev().enumerate() {
         line(
             out,
@@ -97,12 +113,17 @@ fn strip(out: &mut String, axis: &Axis, mode: &Strip<'_>, top: f64) {
             ),
         );
     }
+}
+
+fn bars(out: &mut String, axis: &Axis, waits: &Waits, base: f64) {
     let bounds = axis.bins();
     let counts = waits.counts(&bounds);
     let most = counts.iter().copied().max().unwrap_or_default().max(1);
+
     for (range, &count) in bounds.windows(2).zip(&counts).filter(|(_, count)| **count > 0) {
-        let (from, to, share) =
-            (axis.x(range[0] as f64), axis.x(range[1] as f64), count as f64 / most as f64);
+        let from = axis.x(range[0] as f64);
+        let to = axis.x(range[1] as f64);
+        let share = count as f64 / most as f64;
         line(
             out,
             &format!(
@@ -116,13 +137,14 @@ fn strip(out: &mut String, axis: &Axis, mode: &Strip<'_>, top: f64) {
             ),
         );
     }
+
     line(out, &format!("<path d=\"M{LEFT} {base:.1}H{:.1}\" stroke=\"#222\"/>", WIDTH - RIGHT));
-    marks(out, axis, waits, top, base);
 }
 
 fn marks(out: &mut String, axis: &Axis, waits: &Waits, top: f64, base: f64) {
     let waits = [("p50", 0.5), ("p95", 0.95), ("p99", 0.99)]
         .map(|(label, quantile)| (label, waits.quantile_us(quantile)));
+
     // Keep the labels inside the plot, and stagger the heights of the markers so that none crosses
     // another's label.
     let to_the_left = axis.x(waits[2].1 as f64) > WIDTH / 2.0;
@@ -131,6 +153,7 @@ fn marks(out: &mut String, axis: &Axis, waits: &Waits, top: f64, base: f64) {
     } else {
         ("start", 3.0, [10.0, 20.0, 30.0])
     };
+
     for ((label, wait), height) in waits.into_iter().zip(heights) {
         let x = axis.x(wait as f64);
         line(
@@ -171,6 +194,7 @@ impl Axis {
             10_f64.powf(f64::from(self.low) + f64::from(bin) / f64::from(BINS_PER_DECADE))
         };
         let mut bins: Vec<u64> = (0..=count).map(|bin| bound(bin).round() as u64).collect();
+
         // The lowest bin includes waits of zero. Rounding to whole microseconds makes some bounds
         // equal.
         bins[0] = 0;

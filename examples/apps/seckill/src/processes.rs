@@ -73,12 +73,9 @@ impl Process {
         responses: &[Response],
         locks: Option<LockCounts>,
     ) -> Self {
-        let bought = responses
-            .iter()
-            .filter(|response| {
-                buyers.contains(&response.buyer) && response.outcome == Outcome::Bought
-            })
-            .count();
+        let own = responses.iter().filter(|response| buyers.contains(&response.buyer));
+        let bought = own.filter(|response| response.outcome == Outcome::Bought).count();
+
         Self { buyers: buyers.end - buyers.start, bought: bought as u64, locks }
     }
 }

@@ -64,6 +64,7 @@ impl Run {
     #[must_use]
     pub fn header(&self) -> String {
         let Options { buyers, items, stock, think, spread, processes, .. } = &self.options;
+
         let locks = match self.options.servers.redis() {
             Some(url) => match &self.redis_version {
                 Some(version) => format!("Redis {version} at {url}"),
@@ -71,17 +72,20 @@ impl Run {
             },
             None => "in memory; use --redis URL to share them between processes".to_owned(),
         };
+
         let inventory = match (self.options.servers.mongodb(), &self.mongodb) {
             (Some(url), Some(mongodb)) => {
                 format!("MongoDB {} at {url}, database {}", mongodb.version(), self.database())
             }
             _ => format!("in memory; {DATABASE_HINT}"),
         };
+
         let where_from = match processes {
             1 => "this process".to_owned(),
             number => format!("{number} processes"),
         };
         let when = if spread.is_zero() { String::new() } else { format!(" over {spread:?}") };
+
         format!(
             "Seckill: {buyers} buyers from {where_from}{when}, items: {items}, units of each: {stock}, \
              think time: {think:?}\n\
@@ -130,6 +134,7 @@ impl Run {
     async fn run_mode<I: Inventory>(&self, inventory: &I, mode: Mode) -> Result<ModeReport, Error> {
         let Options { buyers, items, stock, think, spread, stall, .. } = self.options;
         let shop = Shop { inventory: inventory.clone(), think, crash_after: None };
+
         let items: Vec<String> =
             (1..=items).map(|n| format!("{}-{}-item-{n}", self.id, mode.name())).collect();
         let documents: Vec<Item> =
@@ -150,7 +155,9 @@ impl Run {
                 shop::settle(&shop, item).await?;
             }
         }
+
         let audit = Audit::of(inventory, &crowd, stock, &responses).await?;
+
         let processes = locks
             .into_iter()
             .map(|(buyers, locks)| Process::new(&buyers, &responses, locks))
@@ -167,35 +174,38 @@ impl Run {
     async fn serve<I: Inventory>(&self, shop: &Shop<I>, crowd: &Crowd) -> Result<Served, Error> {
         let (sender, mut receiver) = mpsc::unbounded_channel();
         let started = OnceLock::new();
+
         let serving = async {
             if self.options.processes > 1 {
                 self.serve_by_workers(crowd, &started, sender).await
             } else {
-                let start_signal = async {
-                    started.get_or_init(Instant::now);
-                    Ok(())
-                };
-                let before = self.locks.stats();
-                buyers::serve(shop, crowd, start_signal, sender).await?;
-                let counts = LockCounts::between(before, self.locks.stats());
-                Ok(vec![(crowd.buyers.clone(), Some(counts))])
+                self.serve_in_process(shop, crowd, &started, sender).await
             }
         };
-        let collecting = async {
-            let bar = progress_bar(crowd);
-            let mut responses = Vec::with_capacity(crowd.buyers.len());
-            let mut last_response = None;
-            while let Some(response) = receiver.recv().await {
-                bar.inc(1);
-                last_response = Some(Instant::now());
-                responses.push(response);
-            }
-            bar.finish_and_clear();
-            Ok((responses, last_response))
-        };
+        let collecting = async { Ok(collect_responses(crowd, &mut receiver).await) };
         let (locks, (responses, last_response)) = tokio::try_join!(serving, collecting)?;
+
         let wall = started.get().zip(last_response).map(|(from, to)| to.duration_since(*from));
         Ok(Served { responses, wall: wall.unwrap_or_default(), locks })
+    }
+
+    async fn serve_in_process<I: Inventory>(
+        &self,
+        shop: &Shop<I>,
+        crowd: &Crowd,
+        started: &OnceLock<Instant>,
+        responses: mpsc::UnboundedSender<Response>,
+    ) -> Result<Vec<LocksOf>, Error> {
+        let start_signal = async {
+            started.get_or_init(Instant::now);
+            Ok(())
+        };
+
+        let before = self.locks.stats();
+        buyers::serve(shop, crowd, start_signal, responses).await?;
+        let counts = LockCounts::between(before, self.locks.stats());
+
+        Ok(vec![(crowd.buyers.clone(), Some(counts))])
     }
 
     async fn serve_by_workers(
@@ -205,9 +215,10 @@ impl Run {
         responses: mpsc::UnboundedSender<Response>,
     ) -> Result<Vec<LocksOf>, Error> {
         let Options { servers, processes, .. } = &self.options;
-        let (Some(redis), Some(mongodb)) = (servers.redis(), servers.mongodb()) else {
+        let Some((redis, mongodb)) = servers.redis().zip(servers.mongodb()) else {
             return Err(Error::Usage("several processes need --redis and --mongodb".to_owned()));
         };
+
         let shares = (0..*processes).map(|index| share(&crowd.buyers, index, *processes));
         let starting = shares.clone().enumerate().map(|(index, buyers)| {
             let job = Job {
@@ -221,13 +232,16 @@ impl Run {
             worker::start(job)
         });
         let workers = try_join_all(starting).await?;
+
         started.get_or_init(Instant::now);
         for worker in &workers {
             // If the worker has died, the report shows its buyers as not served.
             let _ = worker.send(&());
         }
+
         let running = workers.into_iter().map(|worker| worker::finish(worker, responses.clone()));
-        Ok(shares.zip(try_join_all(running).await?).collect())
+        let counts = try_join_all(running).await?;
+        Ok(shares.zip(counts).collect())
     }
 }
 
@@ -242,6 +256,25 @@ struct Served {
 
 /// The buyers of a process and its lock counts, which are `None` if the process died.
 type LocksOf = (Range<u32>, Option<LockCounts>);
+
+/// Shows the progress of the sale. Returns all responses, and when the last one arrived.
+async fn collect_responses(
+    crowd: &Crowd,
+    receiver: &mut mpsc::UnboundedReceiver<Response>,
+) -> (Vec<Response>, Option<Instant>) {
+    let bar = progress_bar(crowd);
+    let mut responses = Vec::with_capacity(crowd.buyers.len());
+    let mut last_response = None;
+
+    while let Some(response) = receiver.recv().await {
+        bar.inc(1);
+        last_response = Some(Instant::now());
+        responses.push(response);
+    }
+
+    bar.finish_and_clear();
+    (responses, last_response)
+}
 
 /// The part of `buyers` that worker `index` of `count` serves.
 fn share(buyers: &Range<u32>, index: u32, count: u32) -> Range<u32> {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 pub use self::purchases::settle;
-use self::purchases::{buy, buy_combined, buy_fenced, buy_in_fleet, buy_unfenced};
+use self::purchases::{buy, buy_combined, buy_fenced, buy_in_fleet, copy_of_buy_with_faults};
 use crate::cli::{Mode, Step};
 use crate::inventory::{Inventory, InventoryError};
 use crate::model::{Item, Order};
@@ -122,11 +122,16 @@ impl<I: Inventory> Shop<I> {
         buyer: u32,
         pause: Pause,
     ) -> Result<Purchase, PurchaseError> {
-        let has_fault = self.crash_after.is_some() || matches!(pause, Pause::Freeze { .. });
+        let is_stalled = matches!(pause, Pause::Freeze { .. });
+        let injects_fault = is_stalled || self.crash_after.is_some();
 
         Ok(match mode {
-            Mode::Lock if !has_fault => buy(self, item_id, buyer).await?,
-            Mode::Naive | Mode::Lock => buy_unfenced(self, mode, item_id, buyer, pause).await?,
+            // `buy` has no hooks for faults, so `--stall` and `--crash-after` run a copy that does.
+            Mode::Lock if injects_fault => {
+                copy_of_buy_with_faults(self, mode, item_id, buyer, pause).await?
+            }
+            Mode::Lock => buy(self, item_id, buyer).await?,
+            Mode::Naive => copy_of_buy_with_faults(self, mode, item_id, buyer, pause).await?,
             Mode::Fenced => buy_fenced(self, item_id, buyer, pause).await?,
             Mode::Atomic => self.update_if_available(item_id, buyer).await?,
             Mode::Combined => {
@@ -142,7 +147,8 @@ impl<I: Inventory> Shop<I> {
     /// first, or a stale holder could still write between this holder's read and its write.
     async fn claim_and_settle(&self, lock: &LockGuard, id: &str) -> Result<Item, InventoryError> {
         let item = self.inventory.claim(lock, id).await?;
-        self.reached(Step::Claim);
+        self.abort_if_crash_after(Step::Claim);
+
         if let Some(order) = &item.pending {
             self.complete(order).await?;
         }
@@ -155,7 +161,7 @@ impl<I: Inventory> Shop<I> {
     /// is cleared.
     async fn complete(&self, order: &Order) -> Result<(), InventoryError> {
         self.inventory.insert_order(order).await?;
-        self.reached(Step::OrderInsert);
+        self.abort_if_crash_after(Step::OrderInsert);
         // If the order is no longer pending, another holder has completed it.
         self.inventory.clear_pending(order).await?;
         Ok(())
@@ -166,7 +172,7 @@ impl<I: Inventory> Shop<I> {
     async fn complete_group(&self, orders: &[Order]) -> Result<(), InventoryError> {
         let Some(first) = orders.first() else { return Ok(()) };
         self.inventory.insert_orders(orders).await?;
-        self.reached(Step::OrderInsert);
+        self.abort_if_crash_after(Step::OrderInsert);
         self.inventory.clear_pending_group(first).await?;
         Ok(())
     }
@@ -212,17 +218,20 @@ impl<I: Inventory> Shop<I> {
         if !self.inventory.take_piece(item_id).await? {
             return Ok(Purchase::SoldOut);
         }
+
         self.inventory.insert_order(&Order::new(item_id, buyer, None)).await?;
         Ok(Purchase::Bought)
     }
 
-    async fn spend(&self, pause: Pause, read: &Item) -> Result<(), InventoryError> {
+    async fn think_or_freeze(&self, pause: Pause, read: &Item) -> Result<(), InventoryError> {
         let Pause::Freeze { asleep } = pause else {
             tokio::time::sleep(self.think).await;
             return Ok(());
         };
+
         asleep.send_replace(true);
         tokio::time::sleep(FREEZE).await;
+
         // The write is stale only after a write of a later holder. On a slow machine that may
         // take a while.
         let others_bought = async {
@@ -234,7 +243,7 @@ impl<I: Inventory> Shop<I> {
         tokio::time::timeout(LONGEST_FREEZE, others_bought).await.unwrap_or(Ok(()))
     }
 
-    fn reached(&self, step: Step) {
+    fn abort_if_crash_after(&self, step: Step) {
         if self.crash_after == Some(step) {
             // No destructor runs and nothing is flushed, as with kill -9.
             std::process::abort();

@@ -71,16 +71,19 @@ pub async fn work() -> Result<(), Error> {
     let (locks, mongodb) = tokio::try_join!(locks_on(&job.redis), mongodb_at(&job.mongodb))?;
     locks.install()?;
     let before = locks.stats();
+
     let shop = Shop {
         inventory: MongoInventory::new(mongodb.database(&job.database)),
         think: job.think,
         crash_after: job.crash_after,
     };
+
     let started = async {
         child_process::report(&Message::Ready)?;
         start_signal.recv().await;
         Ok(())
     };
+
     let (responses, mut receiver) = mpsc::unbounded_channel();
     let serving = buyers::serve(&shop, &job.crowd, started, responses);
     let reporting = async {
@@ -90,7 +93,9 @@ pub async fn work() -> Result<(), Error> {
         Ok(())
     };
     tokio::try_join!(serving, reporting)?;
+
     let counts = LockCounts::between(before, locks.stats());
+
     // In the mode `fleet`, other workers may still be waiting for the results of a group that this
     // one led.
     locks.drain(Duration::from_secs(140)).await;

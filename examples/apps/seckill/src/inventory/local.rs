@@ -49,8 +49,8 @@ impl LocalInventory {
 
 impl Inventory for LocalInventory {
     async fn add_items(&self, items: &[Item]) -> Result<()> {
-        self.request(|c| c.items.extend(items.iter().map(|item| (item.id.clone(), item.clone()))))
-            .await;
+        let by_id = items.iter().map(|item| (item.id.clone(), item.clone()));
+        self.request(|c| c.items.extend(by_id)).await;
         Ok(())
     }
 
@@ -59,7 +59,11 @@ impl Inventory for LocalInventory {
     }
 
     async fn write_stock(&self, id: &str, stock: i64) -> Result<()> {
-        self.request(|c| c.item(id).map(|item| item.stock = stock)).await
+        self.request(|c| {
+            c.item(id)?.stock = stock;
+            Ok(())
+        })
+        .await
     }
 
     async fn take_piece(&self, id: &str) -> Result<bool> {
@@ -150,12 +154,12 @@ impl Inventory for LocalInventory {
     async fn orders_of(&self, item: &str) -> Result<Vec<Order>> {
         // Scanning all orders for each item would take O(items * orders) time.
         let first = Order::id_prefix(item);
-        Ok(self
-            .request(|c| {
-                let from_first = c.orders.range(first.clone()..).map(|(_, order)| order);
-                from_first.take_while(|order| order.id.starts_with(&first)).cloned().collect()
-            })
-            .await)
+        let orders = self.request(|c| {
+            let from_first = c.orders.range(first.clone()..).map(|(_, order)| order);
+            from_first.take_while(|order| order.id.starts_with(&first)).cloned().collect()
+        });
+
+        Ok(orders.await)
     }
 
     async fn discard(&self) -> Result<()> {

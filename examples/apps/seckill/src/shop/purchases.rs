@@ -34,7 +34,7 @@ pub(super) async fn buy<I: Inventory>(
     prefix = "seckill", key = "{item_id}", timeout = "120s", options = pause.lease(),
     when = mode != Mode::Naive
 )]
-pub(super) async fn buy_unfenced<I: Inventory>(
+pub(super) async fn copy_of_buy_with_faults<I: Inventory>(
     shop: &Shop<I>,
     mode: Mode,
     item_id: &str,
@@ -46,12 +46,12 @@ pub(super) async fn buy_unfenced<I: Inventory>(
         return Ok(Purchase::SoldOut);
     }
 
-    shop.spend(pause, &item).await?;
+    shop.think_or_freeze(pause, &item).await?;
 
     shop.inventory.write_stock(item_id, item.stock - 1).await?;
-    shop.reached(Step::ItemUpdate);
+    shop.abort_if_crash_after(Step::ItemUpdate);
     shop.inventory.insert_order(&Order::new(item_id, buyer, None)).await?;
-    shop.reached(Step::OrderInsert);
+    shop.abort_if_crash_after(Step::OrderInsert);
     Ok(Purchase::Bought)
 }
 
@@ -78,10 +78,10 @@ pub(super) async fn buy_fenced<I: Inventory>(
         return Ok(Purchase::SoldOut);
     }
 
-    shop.spend(pause, &item).await?;
+    shop.think_or_freeze(pause, &item).await?;
 
     shop.inventory.sell(lock, item.stock - 1, &order).await?;
-    shop.reached(Step::ItemUpdate);
+    shop.abort_if_crash_after(Step::ItemUpdate);
     shop.complete(&order).await?;
     Ok(Purchase::Bought)
 }
@@ -125,9 +125,9 @@ async fn buy_as_group<I: Inventory>(
     let group = shop.allocate(lock, &item, buyers).await?;
 
     if !group.orders.is_empty() {
-        shop.spend(pause, &item).await?;
+        shop.think_or_freeze(pause, &item).await?;
         shop.inventory.sell_group(lock, item_id, group.stock_left, &group.orders).await?;
-        shop.reached(Step::ItemUpdate);
+        shop.abort_if_crash_after(Step::ItemUpdate);
         shop.complete_group(&group.orders).await?;
     }
 
