@@ -84,6 +84,7 @@ async fn stale_group_sells_nothing(inventory: impl Inventory) -> Result {
         sale.buy(&[4]).await
     };
     let (frozen, later) = join(frozen, later).await;
+
     assert_eq!(later?, [Bought]);
     let reasons: Vec<_> =
         frozen.into_iter().map(|late| late.expect_err("it is stale").reason()).collect();
@@ -93,7 +94,8 @@ async fn stale_group_sells_nothing(inventory: impl Inventory) -> Result {
 }
 
 async fn stale_holder_leaves_a_newer_pending_group_alone(inventory: impl Inventory) -> Result {
-    let (older, newer) = (holder().await, holder().await);
+    let older = holder().await;
+    let newer = holder().await;
     let [own, others @ ..] = [1, 2, 3].map(|buyer| Order::new(ITEM, buyer, None));
     let sale = Sale::open(inventory.clone(), 5).await?;
     inventory.sell_group(&newer, ITEM, 3, &others).await?;

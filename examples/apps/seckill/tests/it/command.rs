@@ -3,6 +3,9 @@
 use serde_json::Value;
 use test_support::{Output, Running};
 
+/// A fifth of the default sale, for the tests with faults: 120 units of two items.
+pub(crate) const SMALL_SALE: [&str; 4] = ["--buyers", "200", "--stock", "60"];
+
 /// Runs `seckill` with `arguments`, ignoring any servers set in the environment.
 pub(crate) fn seckill(arguments: &[&str]) -> Output {
     start(arguments).finish()

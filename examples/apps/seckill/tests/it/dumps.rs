@@ -29,12 +29,14 @@ async fn each_stored_document_is_read_with_all_of_its_fields() {
         let inventory = MongoInventory::new(restored.database.clone());
         let items = restored.documents("items").await;
         assert!(!items.is_empty(), "{release}: {dump}");
+
         let mut orders = Vec::new();
         for stored in &items {
             let item = inventory.item(id(stored)).await.expect("it reads");
             assert_eq!(&to_document(&item).expect("it is a document"), stored);
             orders.extend(inventory.orders_of(&item.id).await.expect("it reads"));
         }
+
         orders.sort_by(|a, b| a.id.cmp(&b.id));
         let orders: Result<Vec<_>, _> = orders.iter().map(to_document).collect();
         assert_eq!(orders.expect("they are documents"), restored.documents("orders").await);

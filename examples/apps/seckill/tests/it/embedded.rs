@@ -1,6 +1,6 @@
 //! Runs without any server.
 
-use crate::command::{json, number, seckill, sound_row};
+use crate::command::{SMALL_SALE, json, number, seckill, sound_row};
 use serde_json::Value;
 
 #[test]
@@ -62,9 +62,11 @@ fn the_json_object_has_exactly_these_keys() {
         value.as_object().expect("it is an object").keys().cloned().collect()
     };
     assert_eq!(keys(&report), ["modes", "ok"]);
+
     let modes = report["modes"].as_array().expect("it is an array");
     let names: Vec<_> = modes.iter().map(|mode| mode["mode"].as_str().unwrap_or("?")).collect();
     assert_eq!(names, ["naive", "lock", "fenced", "atomic", "combined"]);
+
     for mode in modes {
         assert_eq!(
             keys(mode),
@@ -90,6 +92,7 @@ fn the_json_object_has_exactly_these_keys() {
                 "buyers_per_group",
             ]
         );
+
         let times = ["p50_ms", "p95_ms", "p99_ms", "max_ms"].map(|name| mode[name].as_f64());
         assert!(times.is_sorted() && times[0] > Some(0.0), "{mode}");
         assert!(mode["wall_ms"].as_f64() > Some(0.0), "{mode}");
@@ -98,6 +101,7 @@ fn the_json_object_has_exactly_these_keys() {
         assert_eq!(mode["lost"], 0, "{mode}");
         assert_eq!(mode["stall"], Value::Null);
         assert_eq!(mode["reasons"], Value::Object(serde_json::Map::new()));
+
         let is_combined = mode["mode"] == "combined";
         assert_eq!(mode["buyers_per_group"].as_f64() >= Some(1.0), is_combined, "{mode}");
         // Ten buyers queue for each item, so nearly all get the lock by hand-over.
@@ -110,20 +114,22 @@ fn the_json_object_has_exactly_these_keys() {
 
 #[test]
 fn a_frozen_buyer_does_damage_under_the_lock_and_none_under_the_fence() {
-    let output = seckill(&["--stall", "--json"]);
+    let output = seckill(&[&SMALL_SALE[..], &["--stall", "--json"]].concat());
     let report = json(&output);
     let row = |mode: &str| {
         let rows = report["modes"].as_array().expect("it is an array");
         rows.iter().find(|row| row["mode"] == mode).expect("the mode has run").clone()
     };
+
     assert!(number(&row("lock"), "oversold") > 0, "{report}");
     for fenced in ["fenced", "combined"].map(row) {
         assert_eq!(number(&fenced, "oversold"), 0, "{report}");
-        assert_eq!(number(&fenced, "sold"), 600, "{report}");
+        assert_eq!(number(&fenced, "sold"), 120, "{report}");
         assert_eq!(number(&fenced, "errors"), 1, "the stale write is refused: {report}");
         let reasons = fenced["reasons"].as_object().expect("it is an object");
         assert_eq!(reasons.values().collect::<Vec<_>>(), [1], "{report}");
     }
+
     let modes = ["naive", "lock", "fenced", "atomic", "combined"];
     let outcomes = [None, Some("damage"), Some("refused"), None, Some("refused")];
     assert_eq!(modes.map(|mode| row(mode)["stall"].clone()), outcomes.map(Value::from));
@@ -146,6 +152,7 @@ fn the_report_names_the_stores_and_the_result() {
     let output = seckill(&["--stall", "--buyers", "100", "--stock", "30"]);
     assert_eq!(output.code, Some(0), "{output:?}");
     assert_eq!(output.stderr, "", "no progress bar away from a terminal");
+
     for part in [
         "Locks: in memory",
         "Inventory: in memory",
@@ -158,6 +165,7 @@ fn the_report_names_the_stores_and_the_result() {
     ] {
         assert!(output.stdout.contains(part), "{part:?} is missing in:\n{}", output.stdout);
     }
+
     assert_eq!(
         output.stdout.matches("refused").count(),
         2,
@@ -173,6 +181,7 @@ fn the_picture_is_drawn() {
     let output = seckill(&["--buyers", "50", "--plot", path.to_str().expect("it is UTF-8")]);
     let svg = std::fs::read_to_string(&path).expect("it is written");
     std::fs::remove_dir_all(&directory).expect("it is ours");
+
     assert_eq!(output.code, Some(0), "{output:?}");
     assert!(svg.starts_with("<svg") && svg.ends_with("</svg>\n"), "{svg}");
     for mode in ["naive", "lock", "fenced", "atomic", "combined"] {

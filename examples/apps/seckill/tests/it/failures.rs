@@ -127,6 +127,7 @@ fn wrong_arguments_exit_with_2() {
         assert_eq!(output.code, Some(2), "{arguments:?}: {output:?}");
         assert!(output.stderr.starts_with("error: "), "{arguments:?}: {output:?}");
     }
+
     for (option, value, hint) in [
         ("--buyers", "-1", "-1 is not in 1.."),
         ("--buyers", "4294967295", "4294967295 is not in 1..=100000"),

@@ -23,8 +23,10 @@ struct Sale {
 
 impl Sale {
     async fn open() -> Self {
-        let (redis, inventory) = (RedisServer::start(), crate::inventory::mongodb().await);
+        let redis = RedisServer::start();
+        let inventory = crate::inventory::mongodb().await;
         inventory.add_items(&[Item::new("item".to_owned(), 4)]).await.expect("the item is new");
+
         let connect = async || LockManager::connect(&redis.url()).await.expect("Redis runs");
         let processes = [connect().await, connect().await];
         let shop = Shop { inventory, think: Duration::ZERO, crash_after: None };
@@ -33,7 +35,9 @@ impl Sale {
 
     /// Buys in the first process if `buyer` is even, and in the second otherwise.
     fn buy(&self, mode: Mode, buyer: u32) -> impl Future<Output = Purchase> + use<> {
-        let (shop, locks) = (self.shop.clone(), self.processes[buyer as usize % 2].clone());
+        let shop = self.shop.clone();
+        let locks = self.processes[buyer as usize % 2].clone();
+
         async move {
             let purchase = locks.scope(shop.buy(mode, "item", buyer, Pause::Think));
             purchase.await.expect("the buyer is served")
@@ -55,11 +59,13 @@ async fn fleet_gives_the_last_units_to_the_first_buyers_of_any_process() {
     let sale = Sale::open().await;
     let other = LockManager::connect(&sale.redis.url()).await.expect("Redis runs");
     let held = other.lock("seckill:item").await.expect("the lock is free");
+
     let mut buyers = Vec::new();
     for buyer in 0..8 {
         buyers.push(tokio::spawn(sale.buy(Mode::Fleet, buyer)));
         wait_until("the buyer has joined a group", || sale.posted_buyers() == buyer + 1);
     }
+
     drop(held);
     let purchases: Vec<_> = join_all(buyers).await.into_iter().flatten().collect();
     assert_eq!(purchases, [[Bought; 4], [SoldOut; 4]].concat());

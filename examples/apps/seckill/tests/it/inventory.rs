@@ -45,7 +45,8 @@ async fn keeps_its_promises(inventory: impl Inventory) -> seckill::inventory::Re
     inventory.write_stock(ITEM, 3).await?;
 
     // A claim fences off older holders only.
-    let (older, newer) = (holder().await, holder().await);
+    let older = holder().await;
+    let newer = holder().await;
     let token = newer.token().as_i64();
     let claimed = inventory.claim(&newer, ITEM).await?;
     assert_eq!((claimed.stock, claimed.fence), (3, token));
@@ -104,7 +105,8 @@ async fn older_holders_are_shut_out_before_the_stock_is_read() {
     let locks = LockManager::in_memory();
     let inventory = LocalInventory::default();
     inventory.add_items(&[Item::new(ITEM.to_owned(), 3)]).await.expect("it cannot fail");
-    let (shop, older) = (shop(inventory.clone()), holder().await);
+    let shop = shop(inventory.clone());
+    let older = holder().await;
 
     let (asleep, mut has_read) = watch::channel(false);
     let buys = locks.scope(shop.buy(Mode::Fenced, ITEM, 1, Pause::Freeze { asleep }));

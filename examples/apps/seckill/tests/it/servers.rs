@@ -1,6 +1,6 @@
 //! Runs on a real Redis and MongoDB, in one process and in several.
 
-use crate::command::{json, number, seckill, sound_row, start};
+use crate::command::{SMALL_SALE, json, number, seckill, sound_row, start};
 use mongodb::Client;
 use mongodb::bson::doc;
 use seckill::model::{Item, Order};
@@ -29,6 +29,7 @@ fn all_modes_in_one_process() {
     let redis = RedisServer::start();
     let output = on(&redis, &["--json"]);
     assert_eq!(output.code, Some(0), "{output:?}");
+
     let report = json(&output);
     let rows = report["modes"].as_array().expect("it is an array");
     assert!(number(&rows[0], "oversold") > 0, "{report}");
@@ -37,6 +38,7 @@ fn all_modes_in_one_process() {
             ["sold", "left", "oversold", "turned_away", "errors"].map(|name| number(row, name));
         assert_eq!(numbers, [600, 0, 0, 400, 0], "{row}");
     }
+
     for row in rows {
         let commands = row["redis_commands_per_purchase"].as_f64().expect("Redis counts");
         let locked = row["mode"] != "naive" && row["mode"] != "atomic";
@@ -48,6 +50,7 @@ fn all_modes_in_one_process() {
         let group = row["buyers_per_group"].as_f64().unwrap_or(1.0);
         assert!(local.is_none_or(|local| (1.0 - local) / group < commands), "{row}");
     }
+
     assert_eq!(locks_left(&redis), [""; 0]);
 }
 
@@ -62,20 +65,24 @@ fn several_processes_sell_every_unit_once() {
         if mode == "atomic" {
             continue;
         }
+
         let processes = row["processes"].as_array().expect("it is an array");
         assert_eq!(processes.len(), 4, "{row}");
         let sum = |name| processes.iter().map(|process| number(process, name)).sum::<i64>();
         let sums = ["buyers", "bought", "acquired"].map(sum);
         assert_eq!(sums, [400, 240, 400], "each buyer takes the lock once: {row}");
+
         let local = row["local_hand_over_share"].as_f64().expect("there were locks");
         // The report rounds the share to three digits.
         assert!((sum("handed_over") as f64 / 400.0 - local).abs() < 0.001, "{row}");
+
         for process in processes {
             assert_eq!(number(process, "buyers"), 100, "{row}");
             // An even share is 60. Local hand-overs must not starve the other processes.
             assert!(number(process, "bought") > 20, "{row}");
         }
     }
+
     assert_eq!(locks_left(&redis), [""; 0]);
 }
 
@@ -146,14 +153,18 @@ fn locks_in_memory_can_guard_a_database() {
 #[test]
 fn a_frozen_buyer_is_refused_by_the_fence_in_the_database() {
     let redis = RedisServer::start();
+    let stall = |mode| {
+        let sale = ["--mode", mode, "--stall", "--processes", "2", "--json"];
+        on(&redis, &[&SMALL_SALE[..], &sale].concat())
+    };
+
     for mode in FENCED {
-        let row =
-            sound_row(&on(&redis, &["--mode", mode, "--stall", "--processes", "2", "--json"]));
-        assert_eq!(["sold", "errors"].map(|name| number(&row, name)), [600, 1], "{row}");
+        let row = sound_row(&stall(mode));
+        assert_eq!(["sold", "errors"].map(|name| number(&row, name)), [120, 1], "{row}");
         assert_eq!(row["stall"], "refused", "{row}");
     }
 
-    let output = on(&redis, &["--mode", "lock", "--stall", "--processes", "2", "--json"]);
+    let output = stall("lock");
     assert_eq!(output.code, Some(0), "expected damage: {output:?}");
     assert!(number(&json(&output)["modes"][0], "oversold") > 0, "{output:?}");
 }
@@ -166,13 +177,15 @@ fn a_failover_in_the_middle_oversells_nothing() {
     let url = redis.url();
     let servers = ["--redis", &url, "--mongodb", MongoServer::start().uri()];
     let sale = ["--mode", "fenced", "--processes", "2", "--think", "5ms", "--json"];
+
     let old = redis.primary();
     let before = old.calls("evalsha");
-    let running = start(&[&servers[..], &sale].concat());
+    let running = start(&[&servers[..], &SMALL_SALE, &sale].concat());
     wait_until("the sale is going on", || old.calls("evalsha") > before + 20);
     old.kill();
+
     let row = sound_row(&running.finish());
-    assert_eq!(["sold", "left"].map(|name| number(&row, name)), [600, 0], "{row}");
+    assert_eq!(["sold", "left"].map(|name| number(&row, name)), [120, 0], "{row}");
     let mut reasons = row["reasons"].as_object().expect("it is an object").keys();
     let of_holder = ["the lock was lost", "the fence refused"];
     assert!(reasons.all(|reason| of_holder.iter().any(|start| reason.starts_with(start))), "{row}");
@@ -259,22 +272,25 @@ fn a_killed_holder_loses_an_order_under_the_lock_and_the_audit_finds_it() {
 #[test]
 fn a_fenced_sale_loses_no_stock_when_redis_loses_its_data() {
     let redis = RedisServer::start();
+    // The think time keeps the sale going until the data is lost.
+    let arguments = [&SMALL_SALE[..], &["--mode", "fenced", "--think", "5ms", "--json"]].concat();
     let losing = |lose: &(dyn Fn() + Sync)| {
         std::thread::scope(|scope| {
-            let sale = scope.spawn(|| on(&redis, &["--mode", "fenced", "--json"]));
+            let sale = scope.spawn(|| on(&redis, &arguments));
             let before = redis.calls("evalsha");
             wait_until("the sale is going on", || redis.calls("evalsha") > before + 10);
             lose();
             sound_row(&sale.join().expect("it does not panic"))
         })
     };
+
     let row = losing(&|| {
         redis.cli(&["FLUSHALL"]);
     });
-    assert_eq!(number(&row, "sold"), 600, "{row}");
+    assert_eq!(number(&row, "sold"), 120, "{row}");
 
     let row = losing(&|| redis.restart(Data::Lose));
-    assert_eq!(number(&row, "sold") + number(&row, "left"), 600, "{row}");
+    assert_eq!(number(&row, "sold") + number(&row, "left"), 120, "{row}");
 }
 
 #[tokio::test]
@@ -285,9 +301,10 @@ async fn the_collections_match_the_report_and_are_dropped_afterwards() {
 
     let kept = on(&redis, &[&arguments[..], &["--keep"]].concat());
     let name = database(&kept.stdout);
-    let (items, orders) =
-        (all::<Item>(&client, &name, "items").await, all::<Order>(&client, &name, "orders").await);
+    let items = all::<Item>(&client, &name, "items").await;
+    let orders = all::<Order>(&client, &name, "orders").await;
     client.database(&name).drop().await.expect("it can be dropped");
+
     assert_eq!(items.len(), 2, "{kept:?}");
     assert_eq!(orders.len(), 60, "{kept:?}");
     for item in items {
@@ -328,23 +345,28 @@ async fn all<T: serde::de::DeserializeOwned + Send + Sync + Unpin>(
 fn stock_is_sold_exactly_while_slots_move_and_a_primary_is_killed() {
     let cluster =
         Cluster::with(3, 1, || RedisServer::builder().config("cluster-node-timeout", "2000"));
-    let (url, mongodb) = (cluster.url(), MongoServer::start().uri());
+    let url = cluster.url();
+    let servers = ["--redis", &url, "--mongodb", MongoServer::start().uri()];
     let arguments = ["--mode", "fenced", "--processes", "4", "--think", "40ms", "--json"];
-    let sale = start(&[&["--redis", &url, "--mongodb", mongodb], &arguments[..]].concat());
+    let sale = start(&[&servers[..], &SMALL_SALE, &arguments].concat());
+
     let mut list = None;
     wait_until("the sale has begun", || {
         let lists = cluster.primaries().into_iter().map(|node| node.cli(&["KEYS", "*:waiting"]));
         list = lists.filter_map(|lists| lists.lines().next().map(str::to_owned)).next();
         list.is_some()
     });
+
     let slot = cluster.slot(&list.expect("it was found"));
     for _ in 0..2 {
         cluster.finish(cluster.open_migration(slot));
     }
+
     let primary = cluster.primary(slot);
     wait_until("the sale goes on there", || !locks_left(primary).is_empty());
     primary.kill();
+
     let row = sound_row(&sale.finish());
     let numbers = ["sold", "left", "oversold"].map(|name| number(&row, name));
-    assert_eq!(numbers, [600, 0, 0], "{row}");
+    assert_eq!(numbers, [120, 0, 0], "{row}");
 }
