@@ -89,9 +89,13 @@ fn command_outlasts_an_outage_in_which_a_renewal_is_lost() {
     let command = hold(&redis.url_through(proxy.port()), &["--expire", "9s", "--grace", "24h"]);
     // The first renewal opens the connection that the outage breaks.
     wait_for_renewals(&redis, 1);
+
+    // The lost reply is that of this renewal or of the next one.
+    let connections = proxy.accepted();
     proxy.set(Direction::Replies, Fault::Swallow);
-    wait_for_renewals(&redis, 1);
+    test_support::wait_until("the connection is replaced", || proxy.accepted() > connections);
     proxy.pass();
+
     // The last of these renewals is due after the lease from before the outage would have expired.
     wait_for_renewals(&redis, 3);
     command.process.signal("HUP");
