@@ -43,9 +43,9 @@
 //! # A lost lease cancels the body
 //!
 //! A lease is lost if it cannot be renewed in time, or if Redis loses its data. Another process may
-//! then get the lock. So the body is dropped when it next has to wait, and the call returns
-//! [`LockError::Lost`]. **The body may have done part of its work**, so make that work safe to
-//! repeat.
+//! then get the lock. So an unfinished body is dropped when it next has to wait, and its call
+//! returns [`LockError::Lost`]. **The body may have done part of its work**, so make that work safe
+//! to repeat.
 //!
 //! A write that is already on its way can still arrive after those of the next holder. To let your
 //! database refuse it, add `bind = lock`, and send `lock.token()` with each write.
