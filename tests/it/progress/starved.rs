@@ -103,12 +103,15 @@ async fn server_that_trickles_bytes_still_times_out() {
 fn run_limited(servers: usize, job: Job) -> Report {
     let servers = Vec::from_iter((0..servers).map(|_| RedisServer::start()));
     let url = if let [server] = &servers[..] { server.url() } else { url_of(&servers) };
-    let connections = || servers.iter().map(|server| server.calls("hello")).sum::<u64>();
+    // Each handshake publishes once, and these locks have no waiters to notify. `HELLO` would also
+    // count the inbox's probes.
+    let connections = || servers.iter().map(|server| server.calls("publish")).sum::<u64>();
 
     let mut child = start(&url, job);
     let process = Pid::from_child(&child.process);
     next_report(&mut child);
     let before = connections();
+    assert!(before > 0, "connections are counted");
 
     child.send(&()).expect("the child reads");
     let report = thread::scope(|scope| {
