@@ -13,6 +13,13 @@ impl Run<'_> {
         self.disruptions().filter(|fault| !self.hits_only_minority(fault))
     }
 
+    /// Whether no fault hits a process, not even that of a minority.
+    pub(super) fn is_undisturbed(&self, process: usize, span: Span) -> bool {
+        !self
+            .disruptions()
+            .any(|fault| fault.processes.contains(&process) && self.aftermath(fault).overlaps(span))
+    }
+
     /// The run with only the faults that concern a key.
     pub(super) fn on(&self, key: Key) -> Self {
         let mut faults = self.faults.clone();

@@ -74,9 +74,10 @@ impl Run<'_> {
             return;
         }
 
-        // The time counts from the request, and a fenced lock on a quorum takes further rounds.
+        // The time counts from the request, and a fenced lock on a quorum takes further rounds. A
+        // server that fails between them delays the section, but not the request.
         let call = &self.history.calls[kept.call];
-        let is_prompt = call.parked().is_none() && self.is_healthy(kept.process, call.wait());
+        let is_prompt = call.parked().is_none() && self.is_undisturbed(kept.process, call.wait());
         let rounds = if self.setup.is_quorum() { 6 } else { 2 };
         let delay = if is_prompt { rounds * self.setup.round_trip(kept.process) } else { FOREVER };
         let acquired =
