@@ -16,6 +16,7 @@ mod ballot;
 mod holder;
 mod members;
 mod presence;
+mod raise;
 mod release;
 mod renewal;
 mod round;

@@ -4,9 +4,14 @@ use std::{sync::OnceLock, time::Duration};
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 
-use super::{Quorum, admission::Register, ballot::Ballot, members::PerServer};
+use super::{
+    Quorum,
+    admission::Register,
+    ballot::Ballot,
+    members::{PerServer, STALLED},
+};
 use crate::{
-    protocol::messages::{AcquireResponse, ServerSet},
+    protocol::messages::{AcquireRequest, AcquireResponse, ServerSet},
     redis::{
         node::{
             failure::{Failure, unexpected},
@@ -17,13 +22,13 @@ use crate::{
             reply::{read_acquired, read_rival},
         },
     },
-    types::{error::BackendError, fence::TokenRange, owner::OwnerToken},
+    types::{error::BackendError, fence::TokenRange, lease::attempt, owner::OwnerToken},
     util::clock::Instant,
 };
 
 /// Once a majority has replied without a decision, the other servers have this long beyond two of
 /// their round trips.
-const STRAGGLERS: Duration = Duration::from_millis(50);
+pub(super) const STRAGGLERS: Duration = Duration::from_millis(50);
 
 pub(super) struct Round<'a> {
     pub(super) call: &'a Call,
@@ -125,6 +130,15 @@ impl Tally {
 }
 
 impl Quorum {
+    /// When a round falls back on the servers that it has left out, and when it ends. It ends
+    /// shortly before its caller gives up, so that the caller gets an error that names a server.
+    pub(super) fn deadlines(&self, request: &AcquireRequest, now: Instant) -> (Instant, Instant) {
+        let timeout = attempt(self.settings.attempt, request.expire);
+        let fall_back = now + STALLED.min(timeout / 4);
+        let give_up = now + (timeout - timeout / 10);
+        (fall_back, give_up)
+    }
+
     /// Sends the call at most once to each server, and collects replies until they decide the
     /// round.
     pub(super) async fn run(&self, round: Round<'_>, tally: &mut Tally, ballot: &mut Ballot) {

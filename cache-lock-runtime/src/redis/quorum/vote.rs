@@ -2,27 +2,21 @@
 
 use std::time::Duration;
 
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
-
 use super::{
     Quorum,
     ballot::{Ballot, Seat},
-    members::STALLED,
+    raise::Raised,
     round::{Round, Tally},
 };
 use crate::{
     protocol::messages::{
         AcquireError, AcquireRequest, AcquireResponse, Fate, ReleaseRequest, RequestKind, ServerSet,
     },
-    redis::{
-        node::link::Priority,
-        wire::{call::Call, reply::is_raised},
-    },
+    redis::wire::call::Call,
     store::Acquisition,
     types::{
         error::{BackendError, BackendErrorKind},
         fence::TokenRange,
-        lease::attempt,
     },
     util::clock::Instant,
 };
@@ -175,15 +169,6 @@ impl Quorum {
         tally
     }
 
-    /// When a round falls back on the servers that it has left out, and when it ends. It ends
-    /// shortly before its caller gives up, so that the caller gets an error that names a server.
-    fn deadlines(&self, request: &AcquireRequest, now: Instant) -> (Instant, Instant) {
-        let timeout = attempt(self.settings.attempt, request.expire);
-        let fall_back = now + STALLED.min(timeout / 4);
-        let give_up = now + (timeout - timeout / 10);
-        (fall_back, give_up)
-    }
-
     async fn win(
         &self,
         request: &AcquireRequest,
@@ -192,7 +177,11 @@ impl Quorum {
     ) -> Response {
         if request.block > 0 {
             let raised = self.raise(request, &tally.granted, fencing_tokens).await;
-            raised.map_err(|error| AcquireError { error, fate: Fate::Unanswered })?;
+            match raised {
+                Ok(Raised::OnMajority) => {}
+                Ok(Raised::OnTooFew) => return Ok(split()),
+                Err(error) => return Err(AcquireError { error, fate: Fate::Unanswered }),
+            }
         }
 
         // A rival needs up to a round trip to find the lock free, and another to vote.
@@ -222,44 +211,6 @@ impl Quorum {
                 Err(AcquireError { error: self.members.summarize(tally.errors), fate })
             }
         }
-    }
-
-    /// Raises the fences of a majority above the holder's tokens. The next holder's majority
-    /// includes one of these servers, so its tokens are higher whatever the clocks say.
-    async fn raise(
-        &self,
-        request: &AcquireRequest,
-        granted: &[usize],
-        tokens: TokenRange,
-    ) -> Result<(), BackendError> {
-        let members = &self.members;
-        let call = &Call::raise(request, tokens.highest(), self.settings.fence_lifetime);
-        let (fall_back, give_up) = self.deadlines(request, Instant::now());
-
-        let raise = |server: usize| async move {
-            if !granted.contains(&server) {
-                self.driver.sleep_until(fall_back).await;
-            }
-
-            let reply = members.links[server].call(call.clone(), Priority::Release, give_up).await;
-            let raised = reply.and_then(|reply| {
-                if is_raised(&reply.value) { Ok(()) } else { Err(BackendError::unconfirmed()) }
-            });
-            raised.map_err(|error| members.locate(server, error))
-        };
-
-        let mut replies: FuturesUnordered<_> = (0..members.len()).map(raise).collect();
-        let mut raised = 0;
-        let mut errors = Vec::new();
-        while raised < members.majority() && !members.is_blocking(errors.len()) {
-            match replies.next().await {
-                Some(Ok(())) => raised += 1,
-                Some(Err(error)) => errors.push(error),
-                None => break,
-            }
-        }
-
-        if raised < members.majority() { Err(members.summarize(errors)) } else { Ok(()) }
     }
 }
 

@@ -23,6 +23,7 @@ simulated! {
         server_that_drops_out_is_logged_once,
         vote_falls_back_on_a_server_that_had_no_connection,
         raise_falls_back_on_a_server_that_has_voted_late,
+        caller_votes_again_if_a_server_hangs_before_the_raise,
         stopped_majority_ends_the_lease_and_grants_nothing,
         exactly_one_of_ten_callers_that_do_not_wait_runs_while_a_server_is_down,
         lasting_split_is_an_error_and_not_contention,
@@ -117,6 +118,28 @@ async fn raise_falls_back_on_a_server_that_has_voted_late() {
 
     late.pass();
     assert!(caller.await.expect("no panic").0.expect("two run").is_some());
+}
+
+async fn caller_votes_again_if_a_server_hangs_before_the_raise() {
+    let [a, b, c] = &servers();
+    let proxy = Proxy::start(a.port());
+    let locks = connect([proxy.port(), b.port(), c.port()]).await;
+    release(locks.acquire(KEY, &PATIENT).await.expect("free")).await;
+    eventually("all servers are idle", || locks.in_hand().tasks == 0).await;
+
+    occupy(c, "rival");
+    proxy.set(Direction::Replies, Fault::Hold);
+    let start = Instant::now();
+    let caller = tokio::spawn(async move { (locks.try_acquire(KEY, &PATIENT).await, locks) });
+    sleep(ms(10)).await;
+    assert!(has_lock(a) && has_lock(b));
+
+    c.cli(&["DEL", KEY]);
+    a.stop();
+    proxy.pass();
+
+    assert!(caller.await.expect("no panic").0.expect("two run").is_some());
+    assert!((ms(150)..ms(200)).contains(&start.elapsed()), "{:?}", start.elapsed());
 }
 
 async fn stopped_majority_ends_the_lease_and_grants_nothing() {
