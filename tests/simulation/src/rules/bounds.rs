@@ -15,6 +15,10 @@ pub(super) const BAR: Millis = 1400;
 pub(super) const HEAD_START: Millis = 100;
 /// The longest pause between two polls.
 pub(super) const POLL: Millis = 64;
+/// How long a quorum's round waits for a server that hangs.
+pub(super) const HUNG_SERVER: Millis = 150;
+/// How long a link of a cluster waits for the seeds when it reconnects.
+pub(super) const URL_CHECK: Millis = 250;
 /// When the members of a fleet group give up on a silent leader.
 pub(super) const SILENT_LEADER: Millis = 5200;
 /// When they give up on a server that they cannot reach.

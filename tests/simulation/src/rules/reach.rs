@@ -4,8 +4,10 @@
 use std::collections::BTreeSet;
 
 use super::Run;
-use crate::plan::{Fault, FaultKind, Key, Kind, OldAddress};
-use crate::time::Span;
+use super::bounds::{HUNG_SERVER, URL_CHECK};
+use crate::history::Call;
+use crate::plan::{Fault, FaultKind, Key, Kind, OldAddress, Topology};
+use crate::time::{Millis, Span};
 
 impl Run<'_> {
     /// The faults that excuse anything.
@@ -18,6 +20,20 @@ impl Run<'_> {
         !self
             .disruptions()
             .any(|fault| fault.processes.contains(&process) && self.aftermath(fault).overlaps(span))
+    }
+
+    /// How long a call may wait for a failed server that it can do without.
+    pub(super) fn detour(&self, call: &Call) -> Millis {
+        if !self.disruptions().any(|fault| fault.span.overlaps(call.wait())) {
+            return 0;
+        }
+        if self.setup.is_quorum() {
+            return HUNG_SERVER;
+        }
+
+        let own_node = self.on(call.request.keys[0]);
+        let may_reconnect = own_node.disruptions().any(|fault| fault.span.from <= call.wait().to);
+        if self.setup.topology == Topology::Cluster && may_reconnect { URL_CHECK } else { 0 }
     }
 
     /// The run with only the faults that concern a key.
