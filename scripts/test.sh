@@ -160,7 +160,7 @@ applications_alone() {
 faults() { # MINUTES
     local lab=(embedded fault-lab --minutes "$1" --seed 1 --append-rules "$LAB_RULES")
     step "Fault lab on each store" "${lab[@]}"
-    # The link lends its socket to a caller's runtime only while it has little to do.
+    # Callers write their own requests only while the link has little to do.
     step "Fault lab with few callers" "${lab[@]}" --stores redis --callers 4 --sections guard,unfenced,body
     # In a debug build, this many callers saturate two cores. More would hardly enlarge the batches,
     # and each hand-off would queue behind them.

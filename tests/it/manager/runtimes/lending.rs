@@ -5,9 +5,11 @@ use std::{
     panic,
     sync::atomic::{AtomicBool, Ordering::SeqCst},
     thread,
+    time::Duration,
 };
 
 use cache_lock::{LockManager, LockOptions};
+use futures_util::future::try_join_all;
 use test_support::{Proxy, RedisServer};
 use tokio::runtime::Builder;
 
@@ -69,4 +71,31 @@ fn panic_hook_may_use_the_manager() {
     });
     test_support::wait_until("the caller ends", || caller.is_finished());
     assert!(caller.join().expect("it does not panic"), "the probe has run the hook");
+}
+
+/// One read completes many acquisitions, so the reader yields. The caller then queues the releases
+/// and blocks the runtime, with no request in flight.
+#[test]
+fn releases_that_wait_for_a_blocked_reader_are_sent() {
+    let server = RedisServer::start();
+    let locks = LockManager::builder().connect_lazy(&server.url()).expect("the URL is valid");
+    let observer = LockManager::builder().connect_lazy(&server.url()).expect("the URL is valid");
+    let keys: Vec<_> = (0..64).map(|room| format!("room:{room}")).collect();
+    let options =
+        LockOptions::new().expire(Duration::from_secs(3600)).timeout(Duration::from_secs(30));
+
+    let caller = async move {
+        borrow_socket(&locks).await;
+        let acquisitions = keys.iter().map(|key| locks.acquire(key.as_str(), &options));
+        let guards = try_join_all(acquisitions).await.expect("they are free");
+        drop(guards);
+
+        for key in &keys {
+            let acquired = pollster::block_on(observer.acquire(key.as_str(), &options));
+            drop(acquired.expect("it was released"));
+        }
+    };
+
+    let runtime = super::current_thread();
+    runtime.block_on(runtime.spawn(caller)).expect("it does not panic");
 }
