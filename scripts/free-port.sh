@@ -3,7 +3,7 @@
 # that no outgoing connection takes it in the meantime.
 set -euo pipefail
 while
-    port=$((10000 + RANDOM % 20000))
+    port=$((10000 + RANDOM % 10000))
     (: <"/dev/tcp/127.0.0.1/$port") 2>/dev/null
 do :; done
 echo "$port"
