@@ -35,6 +35,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/set-up
+      - uses: Swatinem/rust-cache@v2
       - run: ./.ci/run
 
   long:
