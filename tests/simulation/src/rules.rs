@@ -14,7 +14,8 @@ use crate::history::{Call, History, Section};
 use crate::plan::{Fault, Key, Kind, Plan, Setup};
 
 pub(crate) fn check(plan: &Plan, history: &History) -> Findings {
-    let mut run = Run { setup: &plan.setup, faults: plan.faults.clone(), history };
+    let mut run =
+        Run { setup: &plan.setup, planned: &plan.faults, faults: plan.faults.clone(), history };
     run.faults.extend(run.late_discoveries());
     run.faults.sort_by_key(|fault| fault.span);
 
@@ -27,6 +28,8 @@ pub(crate) fn check(plan: &Plan, history: &History) -> Findings {
 
 struct Run<'a> {
     setup: &'a Setup,
+    /// All faults, even when `faults` has only those of one key.
+    planned: &'a [Fault],
     faults: Vec<Fault>,
     history: &'a History,
 }

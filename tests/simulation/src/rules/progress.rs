@@ -18,7 +18,7 @@ impl Run<'_> {
         for call in &self.history.calls {
             let run = self.on(call.request.keys[0]);
             run.check_refusal(call, findings);
-            run.check_waiting(call, self.detour(call), &mut stalls, findings);
+            run.check_waiting(call, &mut stalls, findings);
             run.check_turns(call, findings);
             run.check_fair_order(call, findings);
         }
@@ -48,14 +48,15 @@ impl Run<'_> {
     fn check_waiting(
         &self,
         call: &Call,
-        detour: Millis,
         stalls: &mut BTreeMap<Key, Vec<Span>>,
         findings: &mut Findings,
     ) {
         let keys = &call.request.keys;
 
         for idle in self.idle_periods(call) {
-            let bound = self.hand_off() * keys.len() as Millis + self.offers(call, idle) + detour;
+            let bound = self.hand_off() * keys.len() as Millis
+                + self.offers(call, idle)
+                + self.detour(call, idle);
             let is_short = idle.length() <= bound;
 
             let silent = keys.iter().find(|&&key| self.silent_waiters(key, idle).next().is_some());

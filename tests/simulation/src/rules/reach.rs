@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::Run;
 use super::bounds::{HUNG_SERVER, URL_CHECK};
 use crate::history::Call;
-use crate::plan::{Fault, FaultKind, Key, Kind, OldAddress, Topology};
+use crate::plan::{Fault, FaultKind, Key, Kind, OldAddress};
 use crate::time::{Millis, Span};
 
 impl Run<'_> {
@@ -22,18 +22,28 @@ impl Run<'_> {
             .any(|fault| fault.processes.contains(&process) && self.aftermath(fault).overlaps(span))
     }
 
-    /// How long a call may wait for a failed server that it can do without.
-    pub(super) fn detour(&self, call: &Call) -> Millis {
-        if !self.disruptions().any(|fault| fault.span.overlaps(call.wait())) {
-            return 0;
-        }
+    /// How much of an idle period a call may spend on a failed server that it can do without.
+    pub(super) fn detour(&self, call: &Call, idle: Span) -> Millis {
+        let faults = || self.planned.iter();
+        let mut current = faults().filter(|fault| fault.span.overlaps(idle));
+
+        // A rival that waits for the server keeps its votes meanwhile, so any process may be hit.
         if self.setup.is_quorum() {
-            return HUNG_SERVER;
+            return if current.any(|fault| self.hits_only_minority(fault)) {
+                HUNG_SERVER
+            } else {
+                0
+            };
         }
 
-        let own_node = self.on(call.request.keys[0]);
-        let may_reconnect = own_node.disruptions().any(|fault| fault.span.from <= call.wait().to);
-        if self.setup.topology == Topology::Cluster && may_reconnect { URL_CHECK } else { 0 }
+        let Some(node) = self.history.nodes.get(&call.request.keys[0]) else { return 0 };
+        let hits_caller = |fault: &Fault| fault.processes.contains(&call.request.process);
+        let lacks_seed = current.any(|fault| hits_caller(fault) && !fault.servers.contains(node));
+        let may_reconnect = faults().any(|fault| {
+            hits_caller(fault) && fault.servers.contains(node) && fault.span.from <= idle.from
+        });
+
+        if lacks_seed && may_reconnect { URL_CHECK } else { 0 }
     }
 
     /// The run with only the faults that concern a key.
