@@ -60,7 +60,7 @@ pub(super) struct Cohort {
     /// When the last successful request was sent.
     pub(super) requested_at: Instant,
     /// A section that ends after this time yields the lock.
-    yields_from: Instant,
+    pub(super) yields_from: Instant,
     /// How long it lasts while another manager waits.
     turn: Duration,
     hand_overs: u32,
@@ -145,10 +145,6 @@ impl Cohort {
     /// Whether a section that ends `now`, while no local caller waits, yields the lock.
     pub(super) fn yields(&self, now: Instant) -> bool {
         self.ends_with_yield || now >= self.yields_from
-    }
-
-    pub(super) fn yield_from(&mut self, now: Instant) {
-        self.yields_from = now;
     }
 
     pub(super) fn handed_over(&mut self) {

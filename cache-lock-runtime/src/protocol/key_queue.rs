@@ -32,6 +32,8 @@ pub(crate) struct KeyQueue {
     pub(super) undecided: Option<BackendError>,
     /// Present if the last response has found the lock taken, or was undecided.
     pub(super) last_seen: Option<ServerSet>,
+    /// When the latest cohort on a quorum was due to yield.
+    pub(super) yield_due: Instant,
     /// The latest expiry of any record under a token that this queue has used. It excludes the
     /// tokens of unanswered requests, which the store takes back.
     pub(super) expires_by: Instant,
@@ -55,6 +57,7 @@ impl KeyQueue {
             has_reported_outage: false,
             undecided: None,
             last_seen: None,
+            yield_due: Instant::FAR,
             expires_by: Instant::from_nanos(0),
             adopted: None,
             permits: Permits::new(),

@@ -10,7 +10,10 @@ use std::{
 
 use cache_lock::{LockKey, LockManager, LockOptions};
 use test_support::{Data, Proxy, RedisServer, eventually, quorum_url};
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 
 use crate::common::{
     simulated::{ms, simulated},
@@ -20,6 +23,7 @@ use crate::common::{
 simulated! {
     alone:
         distant_visitor_gets_its_turn_beside_busy_process,
+        passes_do_not_postpone_the_yield,
         leader_is_repaired_beside_many_candidates,
         sites_take_turns_while_third_is_down,
         restart_from_snapshot_is_not_waited_out_twice,
@@ -80,6 +84,27 @@ async fn distant_visitor_gets_its_turn_beside_busy_process() {
             let guard = visitor.locks.acquire("room", &PATIENT.timeout(ms(3000))).await;
             release(guard.expect("a vote meets a yield")).await;
         }
+    }
+}
+
+async fn passes_do_not_postpone_the_yield() {
+    const ROUND_TRIP: Duration = ms(42);
+
+    let servers = servers();
+    let busy = process(&servers, [20; 3], "0").await;
+    let visitor = process(&servers, [10; 3], "0").await;
+    let mut callers = JoinSet::new();
+    keep_busy(&busy.locks, &mut callers);
+
+    for _ in 0..100 {
+        // The busy process forgets its rival meanwhile.
+        sleep(ms(1000)).await;
+
+        let start = Instant::now();
+        let guard = visitor.locks.acquire("room", &PATIENT).await.expect("it yields");
+        // The yield is due within 15 round trips. A pass, a section and the hand-off may follow.
+        assert!(start.elapsed() <= ROUND_TRIP * 19, "{:?}", start.elapsed());
+        release(guard).await;
     }
 }
 

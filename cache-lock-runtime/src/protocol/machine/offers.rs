@@ -97,7 +97,7 @@ impl Machine<'_> {
 
                 leases.push(lease);
                 if stays {
-                    tenure.cohort.yield_from(now);
+                    tenure.cohort.yields_from = now;
                     awaited.push(offer.waiter);
                 }
             }

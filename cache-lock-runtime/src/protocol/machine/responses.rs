@@ -65,7 +65,11 @@ impl Machine<'_> {
                 // A retainable lock is hardly ever free between its sections, so its cohort must
                 // still yield.
                 let was_free = pending.would_find_it_free() && !pending.token.is_retainable();
-                let cohort = self.new_cohort(sent_at, others || pending.others, was_free);
+                let mut cohort = self.new_cohort(sent_at, others || pending.others, was_free);
+                if self.env.waiting == Waiting::Polled {
+                    self.keep_yield_due(&mut cohort, &pending.kind);
+                }
+
                 let tenure = Tenure::new(pending.token, pending.expire, fencing_tokens, cohort);
                 self.on_acquired(tenure, sent_at);
 
@@ -286,6 +290,15 @@ impl Machine<'_> {
             Lane::Read => Instant::FAR,
         };
         Cohort::new(requested_at, others, from)
+    }
+
+    /// A pass lets no polling manager in, so it must not postpone the yield.
+    fn keep_yield_due(&mut self, cohort: &mut Cohort, kind: &RequestKind) {
+        if kind.old().is_some() {
+            cohort.yields_from = self.queue.yield_due;
+        } else {
+            self.queue.yield_due = cohort.yields_from;
+        }
     }
 
     /// Handles the response to a release. Returns false if the key has moved on to another token

@@ -71,10 +71,10 @@ impl Quorum {
     }
 
     /// How long to wait for a further server, once a majority has replied.
-    fn last_chance(&self, sent_at: Instant) -> Instant {
+    fn last_chance(&self, fall_back: Instant) -> Instant {
         let servers = 0..self.members.len();
         let farthest = servers.map(|server| self.members.register.round_trip(server)).max();
 
-        Instant::now().max(sent_at + farthest.unwrap_or_default() * 2) + STRAGGLERS
+        Instant::now().max(fall_back + farthest.unwrap_or_default() * 2) + STRAGGLERS
     }
 }
