@@ -86,11 +86,25 @@ impl Run<'_> {
             Outcome::Unavailable if call.request.kind == Kind::Set && call.parked().is_some() => {
                 true
             }
+            Outcome::Unavailable if self.is_hurried_reader(call) => true,
             // Rivals can split the votes until the time runs out.
             Outcome::Unavailable => self.setup.is_quorum() && self.has_rivals(call),
             Outcome::Unexpected => false,
         };
         findings.check(Rule::Errors, is_explained, || format!("{call:?}"));
+    }
+
+    /// Whether a reader had too little time to wait for the requests of its process's other readers.
+    fn is_hurried_reader(&self, call: &Call) -> bool {
+        let process = call.request.process;
+        let is_local_reader =
+            |call: &Call| call.request.kind == Kind::Read && call.request.process == process;
+        let mut earlier = self.calls(call.request.keys[0]).filter(|other| other.id < call.id);
+        let allowed = call.request.timeout.max(ATTEMPT.min(call.request.expire / 2));
+
+        is_local_reader(call)
+            && allowed < 6 * self.setup.round_trip(process)
+            && earlier.any(|other| is_local_reader(other) && other.span.overlaps(call.span))
     }
 
     fn is_beside_parked_flight(&self, call: &Call) -> bool {
