@@ -24,6 +24,7 @@ simulated! {
     alone:
         distant_visitor_gets_its_turn_beside_busy_process,
         passes_do_not_postpone_the_yield,
+        visitor_that_is_near_other_servers_gets_its_turn,
         leader_is_repaired_beside_many_candidates,
         sites_take_turns_while_third_is_down,
         restart_from_snapshot_is_not_waited_out_twice,
@@ -105,6 +106,20 @@ async fn passes_do_not_postpone_the_yield() {
         // The yield is due within 15 round trips. A pass, a section and the hand-off may follow.
         assert!(start.elapsed() <= ROUND_TRIP * 19, "{:?}", start.elapsed());
         release(guard).await;
+    }
+}
+
+async fn visitor_that_is_near_other_servers_gets_its_turn() {
+    let servers = servers();
+    let busy = process(&servers, [0, 1, 20], "0").await;
+    let visitor = process(&servers, [2, 25, 0], "0").await;
+    let mut callers = JoinSet::new();
+    keep_busy(&busy.locks, &mut callers);
+
+    for _ in 0..20 {
+        sleep(ms(333)).await;
+        let guard = visitor.locks.acquire("room", &PATIENT.timeout(ms(1500))).await;
+        release(guard.expect("a yield is long enough for the distant server")).await;
     }
 }
 

@@ -60,7 +60,10 @@ impl Machine<'_> {
 
         match response {
             Ok(AcquireResponse::Acquired { fencing_tokens, sent_at, others, distance }) => {
-                self.queue.backoff.distance = distance;
+                // A pass does not shorten the yield that is due.
+                if pending.kind.old().is_none() || distance > self.queue.backoff.distance {
+                    self.queue.backoff.distance = distance;
+                }
 
                 // A retainable lock is hardly ever free between its sections, so its cohort must
                 // still yield.

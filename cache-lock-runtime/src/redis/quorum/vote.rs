@@ -184,14 +184,29 @@ impl Quorum {
             }
         }
 
+        let detour = self.detour(tally);
+        let round_trip = detour.unwrap_or_else(|| self.members.round_trip());
+
         // A rival needs up to a round trip to find the lock free, and another to vote.
-        let distance = self.members.round_trip() * 5 / 2;
+        let distance = round_trip * 5 / 2;
         Ok(AcquireResponse::Acquired {
             fencing_tokens,
             sent_at,
-            others: request.last_seen.is_some() || tally.was_tied,
+            others: request.last_seen.is_some() || tally.was_tied || detour.is_some(),
             distance,
         })
+    }
+
+    /// The round trip to a distant server that was needed because a rival had a near one. The usual
+    /// yield is too short for that rival, since the release reaches the distant server late.
+    fn detour(&self, tally: &Tally) -> Option<Duration> {
+        if tally.rivals.is_empty() {
+            return None;
+        }
+
+        let round_trips =
+            tally.granted.iter().map(|server| self.members.register.round_trip(*server));
+        round_trips.max().filter(|farthest| *farthest > self.members.round_trip() * 2)
     }
 
     fn lose(&self, request: &AcquireRequest, tally: Tally) -> Response {
