@@ -25,10 +25,10 @@ impl Run<'_> {
     /// How much of an idle period a call may spend on a failed server that it can do without.
     pub(super) fn detour(&self, call: &Call, idle: Span) -> Millis {
         let faults = || self.planned.iter();
-        let mut current = faults().filter(|fault| fault.span.overlaps(idle));
 
         // A rival that waits for the server keeps its votes meanwhile, so any process may be hit.
         if self.setup.is_quorum() {
+            let mut current = faults().filter(|fault| fault.span.overlaps(idle));
             return if current.any(|fault| self.hits_only_minority(fault)) {
                 HUNG_SERVER
             } else {
@@ -38,12 +38,20 @@ impl Run<'_> {
 
         let Some(node) = self.history.nodes.get(&call.request.keys[0]) else { return 0 };
         let hits_caller = |fault: &Fault| fault.processes.contains(&call.request.process);
-        let lacks_seed = current.any(|fault| hits_caller(fault) && !fault.servers.contains(node));
+        let lacks_seed =
+            faults().any(|fault| hits_caller(fault) && self.silences_seed(fault, idle));
         let may_reconnect = faults().any(|fault| {
             hits_caller(fault) && fault.servers.contains(node) && fault.span.from <= idle.from
         });
 
         if lacks_seed && may_reconnect { URL_CHECK } else { 0 }
+    }
+
+    /// After a failover, the URL still names the old address.
+    fn silences_seed(&self, fault: &Fault, span: Span) -> bool {
+        let stays_silent =
+            fault.failover == Some(OldAddress::IsSilent) && fault.span.from <= span.to;
+        stays_silent || self.aftermath(fault).overlaps(span)
     }
 
     /// The run with only the faults that concern a key.
