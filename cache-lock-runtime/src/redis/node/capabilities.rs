@@ -2,7 +2,10 @@
 
 mod sharding;
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use redis::{Cmd, RedisError, Value, cmd};
 
@@ -33,8 +36,8 @@ pub(crate) struct Capabilities {
     /// The server has reported that it lacks RESP3, or the URL selects RESP2.
     pub(super) lacks_resp3: AtomicBool,
     /// A connection has spoken RESP3, so one that closes at `HELLO` does not show that the command
-    /// is missing.
-    pub(super) has_spoken_resp3: AtomicBool,
+    /// is missing. The nodes of a cluster share this.
+    pub(super) has_spoken_resp3: Arc<AtomicBool>,
     /// Some hosts rename EVALSHA, so scripts are sent in full.
     pub(super) lacks_evalsha: AtomicBool,
     /// The last connection broke after [`PROBE`] was sent: a proxy may refuse a script without keys

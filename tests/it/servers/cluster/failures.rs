@@ -1,6 +1,6 @@
 //! Nodes that are stopped, killed and replaced.
 
-use test_support::Data;
+use test_support::{Data, Proxy};
 
 use super::*;
 use crate::common::store::release_best_effort;
@@ -34,6 +34,24 @@ async fn stopped_and_dead_nodes_do_not_affect_a_healthy_shard() {
         .await;
     }
     assert!(connections(healthy) - before <= 4, "{} connections", connections(healthy) - before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_that_closes_each_connection_leaves_the_other_shards_their_pushes() {
+    let cluster = Cluster::with(3, 0, never_failing_over);
+    let keys = cluster.key_on_each_primary("room");
+    let [healthy, _, dead] = cluster.nodes() else { panic!("there are three") };
+    let holder = manager(&cluster).await;
+    let waiter = manager(&cluster).await;
+    assert_granted(&cluster, &holder, &waiter, &keys[0]).await;
+
+    // As a proxy does while its server is down.
+    dead.kill();
+    let proxy = Proxy::start_on(dead.port(), healthy.port());
+    proxy.refuse();
+    waiter.try_acquire(&*keys[2], &PATIENT).await.expect_err("the node is down");
+
+    assert_granted(&cluster, &holder, &waiter, &keys[0]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
