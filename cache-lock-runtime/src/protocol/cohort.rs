@@ -68,6 +68,8 @@ pub(super) struct Cohort {
     ends_with_yield: bool,
     /// Another manager is known to wait.
     pub(super) others: bool,
+    /// It began with a fair caller.
+    pub(super) is_fair: bool,
 }
 
 /// Who gets the lock after a section while a local caller waits.
@@ -91,6 +93,7 @@ impl Cohort {
             hand_overs: 0,
             ends_with_yield: false,
             others,
+            is_fair: false,
         }
     }
 
@@ -145,6 +148,20 @@ impl Cohort {
     /// Whether a section that ends `now`, while no local caller waits, yields the lock.
     pub(super) fn yields(&self, now: Instant) -> bool {
         self.ends_with_yield || now >= self.yields_from
+    }
+
+    /// Cancels the yield of a fair cohort if pushes arrive, since any caller could overtake the
+    /// waiting list during a yield.
+    pub(super) fn keep_fair_order(&mut self, has_pushes: bool) {
+        if self.is_fair && has_pushes {
+            self.yields_from = Instant::FAR;
+        }
+    }
+
+    /// Makes the current section end with a yield, even if the cohort is fair.
+    pub(super) fn force_yield(&mut self, now: Instant) {
+        self.yields_from = now;
+        self.is_fair = false;
     }
 
     pub(super) fn handed_over(&mut self) {

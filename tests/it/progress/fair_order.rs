@@ -20,6 +20,7 @@ simulated! {
         next_caller_does_not_inherit_place_of_dropped_one,
         next_caller_does_not_inherit_place_of_timed_out_one,
         short_sections_are_served_by_arrival,
+        first_contention_of_a_manager_keeps_the_order,
         fair_with_hold_at_least_warns_once;
 }
 
@@ -67,6 +68,26 @@ async fn next_caller_does_not_inherit_place_of_dropped_one(store: TestStore) {
 
 async fn next_caller_does_not_inherit_place_of_timed_out_one(store: TestStore) {
     assert_place_is_not_inherited(store, ms(2499)).await;
+}
+
+/// A manager subscribes only once it meets contention, so its second section begins without pushes.
+/// If it yielded after that section, a newcomer would find the lock free.
+async fn first_contention_of_a_manager_keeps_the_order(store: TestStore) {
+    for _ in 0..10 {
+        let busy = store.manager().await;
+        let elsewhere = store.manager().await;
+        let newcomer = store.manager().await;
+
+        drop(busy.acquire("room", &FAIR).await.expect("free"));
+        let holder = busy.acquire("room", &FAIR).await.expect("free");
+        let older = visit(&elsewhere, FAIR);
+        sleep(ms(600)).await;
+
+        release(holder).await;
+        let younger = visit(&newcomer, FAIR);
+        assert!(began(older).await < began(younger).await);
+        sleep(ms(100)).await;
+    }
 }
 
 async fn short_sections_are_served_by_arrival(store: TestStore) {

@@ -103,9 +103,12 @@ impl Machine<'_> {
 
     /// Gives a tenure that is still valid to the next local waiter or to the waiting list, or
     /// leaves the lock free.
-    pub(super) fn pass_on(&mut self, tenure: Tenure) {
+    pub(super) fn pass_on(&mut self, mut tenure: Tenure) {
         let now = self.env.now;
         self.refuse_overdue();
+
+        // The manager may have subscribed since the cohort began.
+        tenure.cohort.keep_fair_order(self.env.demandable);
 
         let Some(front) = self.queue.waiters.front() else {
             let yields = tenure.cohort.yields(now);

@@ -97,7 +97,7 @@ impl Machine<'_> {
 
                 leases.push(lease);
                 if stays {
-                    tenure.cohort.yields_from = now;
+                    tenure.cohort.force_yield(now);
                     awaited.push(offer.waiter);
                 }
             }

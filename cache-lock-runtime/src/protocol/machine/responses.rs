@@ -285,14 +285,16 @@ impl Machine<'_> {
         }
 
         let from = match self.env.lane {
-            // After a yield, any caller could overtake the waiting list.
-            _ if self.env.demandable && self.queue.waiters.fair_arrival().is_some() => Instant::FAR,
             Lane::Exclusive | Lane::Permit => {
                 Cohort::yields_from(requested_at, may_receive_pushes, was_free, yield_times)
             }
             Lane::Read => Instant::FAR,
         };
-        Cohort::new(requested_at, others, from)
+
+        let mut cohort = Cohort::new(requested_at, others, from);
+        cohort.is_fair = self.queue.waiters.fair_arrival().is_some();
+        cohort.keep_fair_order(self.env.demandable);
+        cohort
     }
 
     /// A pass lets no polling manager in, so it must not postpone the yield.
