@@ -376,10 +376,13 @@ fn memory_of_fences_is_estimated_also_from_a_partial_scan() {
         used.and_then(|used| used.trim().parse().ok()).expect("a number")
     };
     let before = used();
-    let fill = "for i = 1, 50000 do \
+    let fill = "for i = ARGV[1] + 1, ARGV[1] + 2000 do \
                 redis.call('SET', 'room:{room:' .. i .. '}:fence', '1800000000000000', 'PX', 600000) end";
-    server.cli(&["EVAL", fill, "0"]);
+    for filled in (0..50_000).step_by(2000) {
+        server.cli(&["EVAL", fill, "0", &filled.to_string()]);
+    }
     let real = (used() - before) / f64::from(1 << 20);
+
     for keys in ["100000", "5000"] {
         let (_, report) = json(&server.url(), &["doctor", "--keys", keys]);
         let figure = |name: &str| report[0]["figures"][name].as_f64().expect("it is reported");

@@ -55,8 +55,12 @@ async fn locks_of_different_slots_are_listed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_are_found_among_many_keys() {
     let server = RedisServer::start();
-    let fill = "for i = 1, 100000 do redis.call('SET', 'session:' .. i, 'value', 'EX', 1000) end";
-    server.cli(&["EVAL", fill, "0"]);
+    // On a busy machine, one script for all keys would outlast the client's timeout.
+    let fill = "for i = 1, 2000 do redis.call('SET', ARGV[1] .. i, 'value', 'EX', 1000) end";
+    for batch in 0..50 {
+        server.cli(&["EVAL", fill, "0", &format!("session:{batch}:")]);
+    }
+
     let locks = manager(&server.url()).await;
     let _guards = [hold(&locks, "room:1").await, hold(&locks, "room:2").await];
     server.cli(&["CONFIG", "RESETSTAT"]);
