@@ -34,6 +34,9 @@ pub(crate) enum Group {
 pub(crate) const PAIRED: u32 = 12;
 /// The number of keys in [`Group::Relay`].
 pub(crate) const RELAYS: u32 = 24;
+/// How many of them a quorum uses. Its waiters poll each server, so all of them would saturate two
+/// cores in a debug build, and the rules about progress would judge the machine.
+pub(crate) const QUORUM_RELAYS: u32 = 4;
 
 impl Group {
     pub(crate) const fn name(self) -> &'static str {
