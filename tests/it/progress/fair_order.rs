@@ -78,6 +78,7 @@ async fn first_contention_of_a_manager_keeps_the_order(store: TestStore) {
         let elsewhere = store.manager().await;
         let newcomer = store.manager().await;
 
+        // The second request follows the release at once, so it counts as a pass and may yield.
         drop(busy.acquire("room", &FAIR).await.expect("free"));
         let holder = busy.acquire("room", &FAIR).await.expect("free");
         let older = visit(&elsewhere, FAIR);
