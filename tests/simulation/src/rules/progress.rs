@@ -108,9 +108,23 @@ impl Run<'_> {
             let has_overtaken = later
                 .admitted
                 .is_some_and(|admitted| admitted < wait.to.min(wait.from + call.request.timeout));
-            findings
-                .check(Rule::FairOrder, !has_overtaken, || format!("{later:?} overtook {call:?}"));
+            let is_in_order = !has_overtaken || self.has_inherited_turn(later, listed);
+            findings.check(Rule::FairOrder, is_in_order, || format!("{later:?} overtook {call:?}"));
         }
+    }
+
+    /// Whether the lock was requested for another call of the process, which began before `listed`
+    /// and gave up while that request was in flight.
+    fn has_inherited_turn(&self, call: &Call, listed: u64) -> bool {
+        let Some(admitted) = call.admitted else { return false };
+        let in_flight = admitted.saturating_sub(self.hand_off())..=admitted;
+
+        self.calls(call.request.keys[0]).any(|older| {
+            older.request.process == call.request.process
+                && older.span.from < listed
+                && older.admitted.is_none()
+                && in_flight.contains(&older.span.to)
+        })
     }
 
     fn check_turns(&self, call: &Call, findings: &mut Findings) {
