@@ -30,6 +30,7 @@ fn representative(world: &World, gap: u16) -> World {
     let mut world = world.clone();
     close_gaps(&mut world, gap);
     rename_tokens(&mut world);
+
     for manager in &mut world.managers {
         manager.pushes.sort_unstable();
         for Flight { request, reply, .. } in &mut manager.flights {
@@ -39,41 +40,39 @@ fn representative(world: &World, gap: u16) -> World {
             }
         }
     }
-    let order: Vec<u8> = (0..).take(world.managers.len()).collect();
-    permutations(&order).iter().map(|places| rearranged(&world, places)).min().unwrap_or(world)
+
+    least_permutation(world, 0)
 }
 
-/// Returns all permutations of `items`. There are few, because a model has few managers.
-fn permutations(items: &[u8]) -> Vec<Vec<u8>> {
-    if items.len() <= 1 {
-        return vec![items.to_vec()];
+/// Returns the least of the worlds that permute the managers from the index `first` on.
+fn least_permutation(world: World, first: u8) -> World {
+    let count = u8::try_from(world.managers.len()).expect("a model has few managers");
+    let next = first + 1;
+
+    let others = (next..count).map(|other| least_permutation(swapped(&world, first, other), next));
+    match others.min() {
+        Some(least) => least.min(least_permutation(world, next)),
+        None => world,
     }
-    let mut orders = Vec::new();
-    for (place, &first) in items.iter().enumerate() {
-        let rest = [&items[..place], &items[place + 1..]].concat();
-        for mut order in permutations(&rest) {
-            order.insert(0, first);
-            orders.push(order);
-        }
-    }
-    orders
 }
 
-/// Returns `world` with each manager `m` moved to the index `places[m]`.
-fn rearranged(world: &World, places: &[u8]) -> World {
-    let mut moved = world.clone();
-    for (manager, &place) in world.managers.iter().zip(places) {
-        moved.managers[usize::from(place)] = manager.clone();
-    }
-    each_token(&mut moved, &mut |token| {
-        if *token != Token::FOREIGN {
-            token.manager = places[usize::from(token.manager)];
+/// Returns a copy of `world` in which two managers have exchanged their indices.
+fn swapped(world: &World, one: u8, other: u8) -> World {
+    let mut world = world.clone();
+    world.managers.swap(one.into(), other.into());
+
+    each_token(&mut world, &mut |token| {
+        if token.manager == one {
+            token.manager = other;
+        } else if token.manager == other {
+            token.manager = one;
         }
     });
-    for manager in &mut moved.managers {
+    for manager in &mut world.managers {
         manager.pushes.sort_unstable();
     }
-    moved
+
+    world
 }
 
 fn close_gaps(world: &mut World, gap: u16) {
