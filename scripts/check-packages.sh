@@ -15,11 +15,13 @@ unpacked=$target/package/unpacked
 
 cargo package --quiet --allow-dirty --no-verify "${crates[@]/#/--package=}"
 
+# The directories have the version in their names. Cargo identifies a crate by its path within the
+# workspace, so a copy at the same path would replace the original's build.
 rm -rf "$unpacked"
+mkdir -p "$unpacked"
 for crate in "${crates[@]}"; do
-    mkdir -p "$unpacked/$crate"
     # Without -m, every file gets the same old modification time, and cargo considers it unchanged.
-    tar -xzmf "$target/package/$crate-$version.crate" -C "$unpacked/$crate" --strip-components 1
+    tar -xzmf "$target/package/$crate-$version.crate" -C "$unpacked"
 done
 find "$unpacked" -name '*.md' | while read -r page; do
     { grep -oE '\]\([^)#:]+[)#]' "$page" || true; } | sed 's/^..//; s/.$//' | while read -r link; do
@@ -33,7 +35,7 @@ done
 cp Cargo.lock "$unpacked"
 {
     printf '[workspace]\nmembers = ["cache-lock*"]\nresolver = "3"\n[patch.crates-io]\n'
-    for crate in "${libraries[@]}"; do echo "$crate.path = \"$crate\""; done
+    for crate in "${libraries[@]}"; do echo "$crate.path = \"$crate-$version\""; done
 } >"$unpacked/Cargo.toml"
 
 cargo check --quiet --workspace --manifest-path "$unpacked/Cargo.toml" --target-dir "$target"
