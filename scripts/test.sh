@@ -133,8 +133,9 @@ breaks_apply() {
 }
 
 clippy() {
+    # A run with the default features would check the same code, since the workspace's packages
+    # together enable every feature of the library.
     cargo clippy --workspace --all-targets --all-features -- -D warnings
-    cargo clippy --workspace --all-targets -- -D warnings
     # Only these two packages build without the feature `redis`.
     cargo clippy -p cache-lock -p cache-lock-runtime --no-default-features -- -D warnings
 }

@@ -33,6 +33,7 @@ pub(crate) fn build(commit: &str, output: &Path) -> Result<PathBuf, String> {
         if cfg!(debug_assertions) { ("dev", "debug") } else { ("release", "release") };
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["build", "--quiet", "--locked", "--package", "fault-lab", "--profile", profile]);
+    // In a shared target directory, cargo would confuse two commits that have the same version.
     run(cargo.args(["--target-dir", "target"]).current_dir(&checkout))?;
     Ok(checkout.join("target").join(directory).join("fault-lab"))
 }
