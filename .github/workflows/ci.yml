@@ -143,6 +143,9 @@ jobs:
         with:
           tool: cargo-hack
       - run: cargo hack clippy -p cache-lock -p cache-lock-runtime --feature-powerset --depth 3 --no-dev-deps -- -D warnings
+      # The job `checks` enables every feature, so it cannot run this test.
+      - run: sudo apt-get update && sudo apt-get install --yes redis-server
+      - run: cargo test -p cache-lock --test without_tls
 
   semver:
     name: Changes of the API
