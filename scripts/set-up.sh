@@ -1,13 +1,21 @@
 #!/usr/bin/env bash
 # Installs what `scripts/test.sh` uses when it is run with the same arguments. That requires root
-# and apt. Without them, this script lists what is missing. It fails only without Rust or Redis, or
-# if the variable CI is set.
+# and apt. Without them, this script lists what is missing. It fails only without Rust, a C compiler
+# or Redis, or if the variable CI is set.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 # shellcheck source=scripts/programs.sh
 . scripts/programs.sh
-mode=${1:-}
 
+usage() { echo "usage: scripts/set-up.sh [--all | --soak]   installs what scripts/test.sh uses in that mode"; }
+mode=$*
+case $mode in
+"" | --all | --soak) ;;
+-h | --help) usage && exit ;;
+*) usage >&2 && exit 2 ;;
+esac
+
+redis=${REDIS_SERVER:-redis-server}
 missing=
 apt=()
 dnf=
@@ -35,6 +43,19 @@ from_conda() { # DIRECTORY PACKAGE PROGRAM
     fi
 }
 
+# Reports a missing program that apt cannot install.
+lacks_unpackaged() { # PROGRAM BREW
+    echo "missing: $1; put micromamba on the PATH and run this script again, or on macOS: brew install $2"
+    fail_in_ci
+}
+
+fail_in_ci() {
+    [ -n "${CI:-}" ] || return 0
+
+    echo "the variable CI is set, so nothing may be missing" >&2
+    exit 1
+}
+
 install() {
     echo "installing ${apt[*]}"
     export DEBIAN_FRONTEND=noninteractive
@@ -46,8 +67,13 @@ if ! has cargo; then
     exit 1
 fi
 
+if [ -n "${REDIS_SERVER:-}" ] && ! has "$redis"; then
+    echo "REDIS_SERVER is \`$redis\`, which is not a program; correct or unset it" >&2
+    exit 1
+fi
+
 wants cc build-essential gcc ""
-wants redis-server redis-server redis redis
+wants "$redis" redis-server redis redis
 wants openssl openssl openssl openssl
 
 # The tests check that redis-py's lock and ours exclude each other. Only Debian's own interpreter
@@ -55,10 +81,11 @@ wants openssl openssl openssl openssl
 python3 -c 'import redis' 2>/dev/null || /usr/bin/python3 -c 'import redis' 2>/dev/null ||
     lacks redis-py python3-redis python3-redis ""
 
-# Debian has no MongoDB package. The stand-in for MongoDB needs Java and Maven.
+# Debian and Fedora have no MongoDB package.
 scripts/mongodb.sh --has-mongod || from_conda mongodb mongodb=8 mongod
-if ! has_mongodb; then
-    echo "mongod is missing; with micromamba this script installs it, and with Java and Maven most tests use a stand-in"
+if ! scripts/mongodb.sh --has-mongod; then
+    lacks_unpackaged mongod mongodb/brew/mongodb-community
+    echo "  without mongod, most of its tests use a stand-in, which needs Java and Maven"
     has_javac || lacks javac default-jdk-headless java-devel openjdk
     wants mvn maven maven maven
 fi
@@ -71,6 +98,7 @@ if [ "$mode" = --all ]; then
 
     wants shellcheck shellcheck ShellCheck shellcheck
     has actionlint || from_conda actionlint actionlint actionlint
+    has actionlint || lacks_unpackaged actionlint actionlint
 fi
 
 if [ -n "$mode" ]; then
@@ -91,7 +119,7 @@ if [ "$mode" = --soak ]; then
 fi
 
 if [ -z "$missing" ]; then
-    echo "nothing is missing"
+    echo "no system package is missing"
     exit
 fi
 if [ "$(id -u)" = 0 ] && has apt-get && install; then
@@ -104,12 +132,11 @@ echo "  Debian, Ubuntu: sudo apt-get install ${apt[*]}"
 [ -z "$brew" ] || echo "  macOS:          brew install$brew"
 [[ $missing != *redis-py* ]] || echo "  redis-py is also on PyPI: python3 -m pip install redis"
 
-if ! has redis-server || ! has cc; then
-    echo "the tests cannot run without redis-server and a C compiler" >&2
-    exit 1
-fi
-if [ -n "${CI:-}" ]; then
-    echo "the variable CI is set, so nothing may be missing" >&2
-    exit 1
-fi
+for required in "$redis" cc; do
+    if ! has "$required"; then
+        echo "the tests cannot run without $required" >&2
+        exit 1
+    fi
+done
+fail_in_ci
 echo "the tests that need these are left out"

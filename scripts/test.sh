@@ -43,7 +43,7 @@ select_packages() {
         packages=("${packages[@]/#/--package=}")
     fi
 
-    has_mongodb || leave_out "The packages ${with_mongodb[*]}" "they need MongoDB"
+    has_mongodb || leave_out "The full tests of ${with_mongodb[*]}" "they need MongoDB"
 }
 
 select_tests() {

@@ -89,14 +89,15 @@ redis_responds() { # PORT PID
 }
 
 start_redis() { # NAME [OPTION...]
-    if ! command -v redis-server >/dev/null; then
-        echo "with-services: redis-server is missing: install it (Debian: redis-server), or set REDIS_URL" >&2
+    local redis=${REDIS_SERVER:-redis-server}
+    if ! command -v "$redis" >/dev/null; then
+        echo "with-services: $redis is missing: install it (Debian: redis-server), or set REDIS_URL" >&2
         exit 1
     fi
     local port
     for _ in 1 2 3 4 5; do
         port=$("$scripts/free-port.sh")
-        start "$1" redis-server --bind 127.0.0.1 --port "$port" \
+        start "$1" "$redis" --bind 127.0.0.1 --port "$port" \
             --save '' --appendonly no --dir "$dir/$1" "${@:2}"
         if ready "$started" 30 redis_responds "$port" "$started"; then
             export REDIS_URL=redis://127.0.0.1:$port/
