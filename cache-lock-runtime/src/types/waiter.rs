@@ -4,7 +4,7 @@ use std::{
     fmt, mem,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     task::{Context, Poll, Waker},
     time::Duration,
@@ -52,6 +52,8 @@ pub(crate) struct Waiter {
     pub(crate) delay: Option<Duration>,
     /// The time of the first wake-up since the last poll, in nanoseconds; 0 if there was none.
     woken: AtomicU64,
+    /// It has missed an offer, and no other caller has been seen to want the lock since.
+    has_missed_alone: AtomicBool,
     /// Its position in the queue. Read and written under the key's mutex.
     serial: AtomicU64,
     state: Mutex<WaiterState>,
@@ -90,6 +92,7 @@ impl Waiter {
             arrived: Instant::from_nanos(0),
             delay: None,
             woken: AtomicU64::new(0),
+            has_missed_alone: AtomicBool::new(false),
             serial: AtomicU64::new(0),
             state: Mutex::new(WaiterState::Waiting(None)),
         }
@@ -148,11 +151,28 @@ impl Waiter {
         let WaiterState::Resolved(Ok(lease)) = &*state else { return None };
         let lease = Arc::clone(lease);
 
+        self.has_missed_alone.store(refusal.is_none(), Ordering::Relaxed);
         *state = match refusal {
             Some(refusal) => WaiterState::Resolved(Err(refusal)),
             None => WaiterState::Waiting(None),
         };
         Some(lease)
+    }
+
+    /// Notes that another manager has the lock. Returns whether the waiter had been alone.
+    pub(crate) fn meet_rival(&self) -> bool {
+        self.has_missed_alone.swap(false, Ordering::Relaxed)
+    }
+
+    /// Corrects a refusal that only the waiter's own offers, and the yields between them, have
+    /// caused. Contention would make its caller skip a job that no other caller runs.
+    pub(crate) fn explain(&self, refusal: Refusal) -> Refusal {
+        match refusal {
+            Refusal::Busy { .. } if self.has_missed_alone.load(Ordering::Relaxed) => {
+                Refusal::Missed(Instant::now())
+            }
+            refusal => refusal,
+        }
     }
 
     /// Takes the lease that it was handed, if its future has not taken it yet.

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, pin::pin, time::Duration};
 
-use cache_lock::{BackendErrorKind, LockError, SingleFlight};
+use cache_lock::{BackendErrorKind, LockError, LockOptions, SingleFlight};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
@@ -15,8 +15,12 @@ use crate::common::{
 
 simulated! {
     without_quorum: late_caller_gets_one_of_many_free_permits;
-    each_store: late_callers_under_join_all_succeed, parked_leader_gives_up_its_flight;
-[redis]: second_leader_gets_value_without_lock, set_that_misses_its_turn_is_stalled;
+    each_store:
+        late_callers_under_join_all_succeed,
+        parked_leader_gives_up_its_flight,
+        late_caller_of_an_unused_key_meets_no_contention;
+    with_requests: late_caller_reports_a_rival_that_came_after_its_missed_offer;
+    [redis]: second_leader_gets_value_without_lock, set_that_misses_its_turn_is_stalled;
 }
 
 const DELAYS: [Duration; 3] = [ms(1300), ms(2000), ms(3000)];
@@ -105,4 +109,48 @@ async fn second_leader_gets_value_without_lock(store: TestStore) {
     let computed = first.expect("it computes");
     assert_eq!(second.expect("it shares the value"), computed);
     assert!(computed.elapsed() < ms(20), "{:?}", computed.elapsed());
+}
+
+/// With `skip_if_locked`, contention would skip the job. The caller's offers end before it is polled,
+/// and its timeout falls on each step between two of them.
+async fn late_caller_of_an_unused_key_meets_no_contention(store: TestStore) {
+    let locks = store.manager().await;
+
+    // The second offer lasts for a third of the lease.
+    let mut calls = Vec::from_iter((1660..1700).map(|timeout| (ms(1000), ms(timeout))));
+    calls.extend((660..690).map(|delay| (ms(delay), ms(2 * delay))));
+
+    let call = async |(number, (delay, timeout)): (usize, (Duration, Duration))| {
+        sleep(ms(7) * number as u32).await;
+        let options = LockOptions::new().timeout(timeout).expire(ms(2000));
+        let key = format!("job:{number}");
+
+        let result = match number % 4 {
+            _ if store.is_quorum() => slowly(delay, locks.acquire(key, &options)).await.map(drop),
+            0 => slowly(delay, locks.acquire(key, &options)).await.map(drop),
+            1 => slowly(delay, locks.acquire_unfenced(key, &options)).await.map(drop),
+            2 => slowly(delay, locks.acquire_permit(key, 1, &options)).await.map(drop),
+            _ => slowly(delay, locks.acquire_read(key, &options)).await.map(drop),
+        };
+        result.is_err_and(|error| error.is_contended()).then_some((number % 4, delay, timeout))
+    };
+
+    let calls = calls.iter().flat_map(|call| [*call; 4]).enumerate();
+    let skipped = Vec::from_iter(join_all(calls.map(call)).await.into_iter().flatten());
+    assert!(skipped.is_empty(), "{skipped:?}");
+}
+
+async fn late_caller_reports_a_rival_that_came_after_its_missed_offer(store: TestStore) {
+    let here = store.manager().await;
+    let there = store.manager().await;
+    let options = LockOptions::new().timeout(ms(6000)).expire(ms(2000));
+
+    let rival = async {
+        sleep(ms(1660)).await;
+        there.acquire("job", &options).await.expect("the late caller misses its offer")
+    };
+    let (late, _held) =
+        tokio::join!(biased; slowly(ms(1000), here.acquire("job", &options)), rival);
+
+    assert!(late.as_ref().is_err_and(LockError::is_contended), "{late:?}");
 }

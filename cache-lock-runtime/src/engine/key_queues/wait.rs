@@ -81,7 +81,9 @@ impl Future for Wait<'_> {
             },
         };
 
+        let outcome = outcome.map_err(|refusal| waiting.explain(refusal));
         *waiter = None;
+
         let acquired = |lease| Acquired { lease, entry: Arc::clone(entry) };
         Poll::Ready(outcome.map(acquired))
     }

@@ -117,6 +117,17 @@ impl Machine<'_> {
         }
     }
 
+    /// Notes that the lock is taken elsewhere, so that a timeout of a slow caller is contention
+    /// again. Such callers are at the front of the queue.
+    pub(super) fn meet_rival(&self) {
+        for waiter in self.queue.waiters.iter() {
+            let was_alone = waiter.meet_rival();
+            if !was_alone {
+                break;
+            }
+        }
+    }
+
     /// Whether another manager is known to wait. A lost demand does not count, since that manager
     /// repeats it within a second.
     pub(super) fn others_wait(&self) -> bool {

@@ -118,6 +118,8 @@ impl Machine<'_> {
                     }
                 }
 
+                self.meet_rival();
+
                 let expects_push = listed && holder.is_some();
                 let no_expiry = remaining.is_none();
                 let cause = match (cause, self.env.lane) {
