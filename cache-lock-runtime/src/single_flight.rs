@@ -67,7 +67,8 @@ impl LockManager {
     /// polled, the other callers wait until their timeouts. If the computation fails, panics or is
     /// dropped, the next waiter runs its own computation. If its process crashes, the next waiter
     /// does so when the lease expires. An error goes only to the caller that computed, unless you
-    /// set [`share_errors`](SingleFlight::share_errors).
+    /// set [`share_errors`](SingleFlight::share_errors). If all callers may give up before the
+    /// computation ends, as the clients of a web server do, spawn the call as a task.
     ///
     /// The computation that a caller joins may have begun before that caller's own last write, so
     /// the value may not reflect that write.
@@ -78,7 +79,8 @@ impl LockManager {
     ///
     /// Within a process, values of different types under one key are kept apart. In the store they
     /// collide, so use each key for one type, and change [`version`](SingleFlight::version) when
-    /// that type changes. A record that cannot be deserialized as the requested type is left alone
+    /// that type changes. That repeats the computation, so record only an ID for work that must run
+    /// once. A record that cannot be deserialized as the requested type is left alone
     /// until it expires. Until then, but for no longer than `ttl`, the process computes and keeps
     /// its own value.
     ///
@@ -90,6 +92,10 @@ impl LockManager {
     /// - [`LockError::Nested`] inside a body or computation that this call would wait for.
     /// - [`LockError::Lost`] if the lock is lost during the computation (except with
     ///   [`OnLost::Finish`](crate::OnLost::Finish)).
+    ///
+    /// A recorded flight computes only after it has read under the lock that there is no record. If
+    /// that read fails until the timeout, the call fails with [`LockError::Backend`]. During an
+    /// outage, the write of the value is retried while the lease lasts, for at most `timeout`.
     ///
     /// A value that cannot be recorded is still returned, and a warning is logged. A value that
     /// does not survive a JSON round trip, such as NaN or `Some(None)`, is kept in its process for

@@ -5,6 +5,7 @@ mod encoding;
 mod failures;
 mod keep;
 mod nested;
+mod outages;
 mod processes;
 mod record;
 mod sharing;

@@ -2,13 +2,12 @@
 
 use std::{
     future::poll_fn,
+    ops::ControlFlow,
     pin::{Pin, pin},
     sync::Arc,
     task::Poll,
 };
 
-#[cfg(feature = "serde")]
-use super::record::Lookup;
 use super::{
     error::SingleFlightError,
     options::{Failures, Plan, SingleFlight},
@@ -110,27 +109,15 @@ where
 
         #[cfg(feature = "serde")]
         if let Some(record) = &self.plan.record {
-            match leader.watched(self.find(record, &leader)).await {
-                Ok(Lookup::Fresh(value)) => return Ok(leader.land(value, None)),
-                Ok(Lookup::Stale(value)) => {
-                    let stale = leader.land(value, None);
-                    return Ok(self.refresh(record, stale, compute).await);
-                }
-                Ok(Lookup::Missing | Lookup::Unreadable(_)) => {}
-                // The acquisition below retries until the timeout, and the leader then reads the
-                // record again.
-                Err(error) if error.is_retryable() => {}
-                Err(error) => return Err(error.into()),
-            }
+            return self.lead_recorded(record, leader, compute).await;
         }
 
-        let acquired = leader.watched(race(self.acquire(&leader), leader.value_of_another())).await;
-        if let Some(result) = leader.outcome().and_then(|outcome| self.accept(outcome)) {
-            return result;
-        }
+        let guard = match self.acquire(&leader).await {
+            ControlFlow::Continue(guard) => guard,
+            ControlFlow::Break(outcome) => return outcome,
+        };
 
-        let guard = acquired.expect("all callers of a flight accept its value")?;
-        let outcome = self.lead_under(&guard, leader, compute).await;
+        let outcome = self.compute_under(&guard, leader, compute).await;
         release(guard).await;
         outcome
     }
@@ -166,7 +153,28 @@ where
         .await
     }
 
-    async fn acquire(&self, leader: &Leader<'_>) -> Result<UnfencedGuard, LockError> {
+    /// Acquires the lock. The call ends instead if that fails, or if another leader has published
+    /// an outcome meanwhile.
+    async fn acquire<E>(
+        &self,
+        leader: &Leader<'_>,
+    ) -> ControlFlow<Result<T, SingleFlightError<E>>, UnfencedGuard>
+    where
+        P: Failures<E>,
+    {
+        let acquiring = race(self.wait_for_lock(leader), leader.value_of_another());
+        let acquired = leader.watched(acquiring).await;
+        if let Some(outcome) = leader.outcome().and_then(|outcome| self.accept(outcome)) {
+            return ControlFlow::Break(outcome);
+        }
+
+        match acquired.expect("all callers of a flight accept its value") {
+            Ok(guard) => ControlFlow::Continue(guard),
+            Err(error) => ControlFlow::Break(Err(error.into())),
+        }
+    }
+
+    async fn wait_for_lock(&self, leader: &Leader<'_>) -> Result<UnfencedGuard, LockError> {
         let options = self.options.lock_options().timeout(self.deadline - Instant::now());
         let key = self.id.key.clone();
         let access = acquire::Access::exclusive(self.settings.fenced);
@@ -183,7 +191,7 @@ where
         }
     }
 
-    async fn lead_under<E>(
+    async fn compute_under<E>(
         &self,
         guard: &UnfencedGuard,
         leader: Leader<'_>,
@@ -192,11 +200,6 @@ where
     where
         P: Failures<E>,
     {
-        #[cfg(feature = "serde")]
-        if let Some(record) = &self.plan.record {
-            return self.record_under(record, guard, leader, compute).await;
-        }
-
         let computed = hold(guard, pin!(compute(guard.fencing_token()))).await?;
         self.settle(leader, computed)
     }

@@ -203,7 +203,8 @@ impl<P> SingleFlight<Recorded, P> {
     ///
     /// Each version has its own record. Increase the version whenever old programs cannot read the
     /// new value, or new programs cannot read the old one. During a rolling deploy, the old
-    /// processes then share one value and the new processes share another. Default: 0.
+    /// processes then share one value and the new processes share another. The new ones compute
+    /// again, so do not change the version of work that must run once. Default: 0.
     ///
     /// Without a new version, the first record stays until it expires, and each process that cannot
     /// read it computes its own value. All versions share the lock of the key, so one process

@@ -8,13 +8,19 @@ use crate::{
     api::guard::UnfencedGuard,
     engine::manager_core::Core,
     store::values::{StoredValue, ValueName},
-    types::{error::LockError, key::LockKey},
+    types::{
+        error::{BackendError, BackendErrorKind, LockError},
+        key::LockKey,
+    },
     util::{
         clock::Instant,
         fingerprint::{fingerprint, why_changed},
         log,
     },
 };
+
+/// The pause after a failed write. It stays short, since the lease is running out.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// How values `T` are recorded.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +39,15 @@ pub(super) enum Lookup<T> {
     Stale(T),
     Missing,
     Unreadable(Unreadable),
+}
+
+impl<T> Lookup<T> {
+    pub(super) fn unreadable(self) -> Option<Unreadable> {
+        match self {
+            Self::Unreadable(other) => Some(other),
+            Self::Fresh(_) | Self::Stale(_) | Self::Missing => None,
+        }
+    }
 }
 
 /// A record of another type, or of another version of the program.
@@ -86,11 +101,7 @@ impl<T> ValueRecord<T> {
         let StoredValue { text, remaining } = match reading.await {
             Ok(Some(recorded)) => recorded,
             Ok(None) => return Ok(Lookup::Missing),
-            Err(source) => {
-                let waited = started.elapsed();
-                log::warn!(%key, ?waited, error = %source, "recorded value not read");
-                return Err(LockError::backend(key, waited, source));
-            }
+            Err(source) => return Err(LockError::backend(key, started.elapsed(), source)),
         };
 
         let is_stale = !self.stale.is_zero() && remaining <= self.stale;
@@ -156,28 +167,58 @@ impl<T> ValueRecord<T> {
         Ok((self.fingerprint)(&decoded)? == (self.fingerprint)(value)?)
     }
 
-    /// Records a value if the lock is still held. A failure is only logged: this caller has its
-    /// value, and a caller that finds no record computes a new one.
+    /// Records a value if the lock is still held. During an outage it retries for `retry_for`,
+    /// since the next holder would repeat the work. A failure is only logged: this caller has its
+    /// value.
     pub(super) async fn write(
         &self,
         manager: &Core,
         guard: &UnfencedGuard,
         name: &ValueName,
         text: &str,
+        retry_for: Duration,
     ) {
-        let key = guard.key();
-        let size = text.len();
-        let (owner, expire) = guard.owner();
-        let give_up = manager.attempt_end(Instant::now(), expire);
-        let lifetime = self.ttl + self.stale;
+        let last_retry = Instant::now() + retry_for;
+        let written = loop {
+            let written = self.write_once(manager, guard, name, text).await;
 
-        let writing = async {
-            manager.backend.values.clone()?.record(name, owner, text, lifetime, give_up).await
+            let retry_at = Instant::now() + RETRY_PAUSE;
+            let has_time = retry_at < last_retry && guard.lease().is_valid(retry_at);
+            if !has_time || !written.as_ref().is_err_and(is_outage) {
+                break written;
+            }
+            manager.driver.sleep_until(retry_at).await;
         };
-        match writing.await {
-            Ok(true) => log::debug!(%key, fence = guard.fence(), size, "value recorded"),
+
+        let key = guard.key();
+        match written {
+            Ok(true) => {
+                log::debug!(%key, fence = guard.fence(), size = text.len(), "value recorded");
+            }
             Ok(false) => log::warn!(%key, "value not recorded: the lock was lost"),
             Err(error) => log::warn!(%key, %error, "value not recorded"),
         }
     }
+
+    async fn write_once(
+        &self,
+        manager: &Core,
+        guard: &UnfencedGuard,
+        name: &ValueName,
+        text: &str,
+    ) -> Result<bool, BackendError> {
+        let values = manager.backend.values.clone()?;
+        let (owner, expire) = guard.owner();
+        let give_up = manager.attempt_end(Instant::now(), expire);
+
+        values.record(name, owner, text, self.ttl + self.stale, give_up).await
+    }
+}
+
+/// Whether a failure is likely to end soon. A server that is full or overloaded may stay so, and
+/// retries would then delay each call of a cache.
+pub(super) fn is_outage(error: &BackendError) -> bool {
+    use BackendErrorKind::{OutOfMemory, Overloaded};
+
+    error.is_transient() && !matches!(error.kind(), OutOfMemory | Overloaded)
 }

@@ -1,6 +1,10 @@
 //! The leader of a flight whose value is recorded in the store.
+//!
+//! The computation may be a payment, so an unknown outcome never counts as "no record". The leader
+//! computes only after it has read under the lock that there is none, and it retries the write
+//! while it keeps the lock.
 
-use std::{pin::pin, time::Duration};
+use std::{ops::ControlFlow, pin::pin, time::Duration};
 
 use super::FlightCall;
 use crate::{
@@ -13,22 +17,134 @@ use crate::{
     single_flight::{
         error::SingleFlightError,
         options::Failures,
-        record::{Destination, Lookup, ValueRecord},
+        record::{Destination, Lookup, Unreadable, ValueRecord, is_outage},
     },
     store::values::ValueName,
-    types::{
-        error::{BackendErrorKind, LockError},
-        fence::FencingToken,
-    },
+    types::{error::LockError, fence::FencingToken},
     util::{clock::Instant, log},
 };
+
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 impl<T, K, P> FlightCall<'_, T, K, P>
 where
     T: Clone + Send + Sync + 'static,
     K: Copy,
 {
-    pub(super) async fn find(
+    pub(super) async fn lead_recorded<E>(
+        &self,
+        record: &ValueRecord<T>,
+        leader: Leader<'_>,
+        compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
+    ) -> Result<T, SingleFlightError<E>>
+    where
+        P: Failures<E>,
+    {
+        match self.find_with_retries(record, &leader).await {
+            Ok(Lookup::Fresh(value)) => return Ok(leader.land(value, None)),
+            Ok(Lookup::Stale(value)) => {
+                let stale = leader.land(value, None);
+                return Ok(self.refresh(record, stale, compute).await);
+            }
+            Ok(Lookup::Missing | Lookup::Unreadable(_)) => {}
+            // Even a caller without time gets one attempt at the lock, and then reads again.
+            Err(error) if error.is_retryable() => {}
+            Err(error) => return Err(error.into()),
+        }
+
+        let (guard, lookup) = match self.acquire_and_find(record, &leader).await {
+            ControlFlow::Continue(found) => found,
+            ControlFlow::Break(outcome) => return outcome,
+        };
+
+        let outcome = match lookup {
+            // The previous holder has recorded the value.
+            Lookup::Fresh(value) => Ok(leader.land(value, None)),
+            other => self.record_under(record, &guard, other.unreadable(), leader, compute).await,
+        };
+        release(guard).await;
+        outcome
+    }
+
+    /// Reads the record without the lock. Waiting for the lock instead could take a whole lease, if
+    /// its holder has recorded the value and then failed.
+    async fn find_with_retries(
+        &self,
+        record: &ValueRecord<T>,
+        leader: &Leader<'_>,
+    ) -> Result<Lookup<T>, LockError> {
+        let mut failures = 0;
+
+        loop {
+            match leader.watched(self.find(record, leader)).await {
+                Ok(lookup) => return Ok(lookup),
+                Err(error) => self.pause(leader, error, failures).await?,
+            }
+            failures += 1;
+        }
+    }
+
+    /// Acquires the lock, and reads the record under it. If the read fails or outlasts the lease,
+    /// both steps are repeated until the timeout. In between, a healthier process can take the lock.
+    async fn acquire_and_find<E>(
+        &self,
+        record: &ValueRecord<T>,
+        leader: &Leader<'_>,
+    ) -> ControlFlow<Result<T, SingleFlightError<E>>, (UnfencedGuard, Lookup<T>)>
+    where
+        P: Failures<E>,
+    {
+        let mut failures = 0;
+
+        loop {
+            let guard = self.acquire(leader).await?;
+
+            let error = match self.find(record, leader).await {
+                Ok(lookup @ Lookup::Fresh(_)) => return ControlFlow::Continue((guard, lookup)),
+                Ok(lookup) => match guard.lease().check(Instant::now()) {
+                    Ok(()) => return ControlFlow::Continue((guard, lookup)),
+                    Err(lost) => lost,
+                },
+                Err(error) => error,
+            };
+            drop(guard);
+
+            if let Err(error) = self.pause(leader, error, failures).await {
+                return ControlFlow::Break(Err(error.into()));
+            }
+            failures += 1;
+        }
+    }
+
+    /// Waits before a read is repeated. Returns the read's error if it is not to be repeated.
+    async fn pause(
+        &self,
+        leader: &Leader<'_>,
+        error: LockError,
+        earlier_failures: u32,
+    ) -> Result<(), LockError> {
+        if earlier_failures == 0 {
+            self.warn_of_read(&error);
+        }
+
+        let pause = FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(earlier_failures));
+        let retry_at = Instant::now() + pause.min(LONGEST_PAUSE);
+        if retry_at >= self.deadline || !may_pass(&error) || self.is_refused() {
+            return Err(error);
+        }
+
+        leader.watched(self.manager.driver.sleep_until(retry_at)).await;
+        Ok(())
+    }
+
+    fn warn_of_read(&self, error: &LockError) {
+        if let LockError::Backend { waited, source, .. } = error {
+            log::warn!(key = %self.id.key, ?waited, error = %source, "recorded value not read");
+        }
+    }
+
+    async fn find(
         &self,
         record: &ValueRecord<T>,
         leader: &Leader<'_>,
@@ -50,29 +166,18 @@ where
         ValueName { key: self.id.key.clone(), version: self.plan.version }
     }
 
-    /// Computes and records the value under the lock, unless it has been recorded meanwhile.
-    pub(super) async fn record_under<E>(
+    /// Computes and records the value under the lock.
+    async fn record_under<E>(
         &self,
         record: &ValueRecord<T>,
         guard: &UnfencedGuard,
+        unreadable: Option<Unreadable>,
         leader: Leader<'_>,
         compute: impl AsyncFnOnce(Option<FencingToken>) -> Result<T, E>,
     ) -> Result<T, SingleFlightError<E>>
     where
         P: Failures<E>,
     {
-        // The previous holder may have recorded the value.
-        let unreadable = match self.find(record, &leader).await {
-            Ok(Lookup::Fresh(value)) => return Ok(leader.land(value, None)),
-            Ok(Lookup::Unreadable(other)) => Some(other),
-            Ok(Lookup::Stale(_) | Lookup::Missing) => None,
-            // The record may exist, and another value would only lengthen the queue.
-            Err(error) if is_overloaded(&error) => return Err(error.into()),
-            // A redundant computation is harmless.
-            Err(error) if error.is_retryable() => None,
-            Err(error) => return Err(error.into()),
-        };
-
         let computed = hold(guard, pin!(compute(guard.fencing_token()))).await?;
         let value = match computed {
             Ok(value) => value,
@@ -82,7 +187,10 @@ where
         match record.place(guard.key(), &value, unreadable) {
             Destination::Store(text) => {
                 let value = leader.land(value, None);
-                record.write(self.manager, guard, &self.record_name(), &text).await;
+
+                // The lease is renewed meanwhile, so it is no limit if only this write fails.
+                let retry_for = self.settings.timeout.min(self.settings.expire);
+                record.write(self.manager, guard, &self.record_name(), &text, retry_for).await;
                 Ok(value)
             }
             Destination::Process(time) => Ok(leader.land(value, Some(time))),
@@ -100,7 +208,7 @@ where
 
     /// Recomputes a stale value, unless another caller is already doing so. All other callers get
     /// the stale value.
-    pub(super) async fn refresh<E>(
+    async fn refresh<E>(
         &self,
         record: &ValueRecord<T>,
         stale: T,
@@ -128,10 +236,13 @@ where
     ) -> Option<T> {
         let name = self.record_name();
         let expire = self.settings.expire;
-        let unreadable = match record.find(self.manager, &name, expire, self.deadline).await.ok()? {
-            Lookup::Fresh(value) => return Some(value),
-            Lookup::Unreadable(other) => Some(other),
-            Lookup::Stale(_) | Lookup::Missing => None,
+        let unreadable = match record.find(self.manager, &name, expire, self.deadline).await {
+            Ok(Lookup::Fresh(value)) => return Some(value),
+            Ok(other) => other.unreadable(),
+            Err(error) => {
+                self.warn_of_read(&error);
+                return None;
+            }
         };
 
         // The loss of the lock has already been logged.
@@ -142,7 +253,10 @@ where
         };
 
         match record.place(&name.key, &value, unreadable) {
-            Destination::Store(text) => record.write(self.manager, guard, &name, &text).await,
+            // The stale value stays if the write fails, so a retry is not worth a delay.
+            Destination::Store(text) => {
+                record.write(self.manager, guard, &name, &text, Duration::ZERO).await;
+            }
             Destination::Process(time) => self.keep(&value, time).await,
             Destination::Nowhere => {}
         }
@@ -151,6 +265,10 @@ where
     }
 }
 
-fn is_overloaded(error: &LockError) -> bool {
-    matches!(error, LockError::Backend { source, .. } if source.kind() == BackendErrorKind::Overloaded)
+/// Whether another try can succeed soon. On an overloaded server, it would only lengthen the queue.
+fn may_pass(error: &LockError) -> bool {
+    match error {
+        LockError::Backend { source, .. } => is_outage(source),
+        other => other.is_lost(),
+    }
 }

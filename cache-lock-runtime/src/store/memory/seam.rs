@@ -156,7 +156,7 @@ impl Values for MemoryStore {
         name: &'a ValueName,
         _: Instant,
     ) -> Response<'a, Option<StoredValue>> {
-        Box::pin(ready(Ok(self.recorded(name))))
+        self.respond(|| self.recorded(name))
     }
 
     fn record<'a>(
@@ -167,6 +167,6 @@ impl Values for MemoryStore {
         lifetime: std::time::Duration,
         _: Instant,
     ) -> Response<'a, bool> {
-        Box::pin(ready(Ok(self.record(name, token, text, lifetime))))
+        self.respond(|| self.record(name, token, text, lifetime))
     }
 }

@@ -1,0 +1,161 @@
+//! A recorded flight during an outage: how long it retries, and that it computes only after a read.
+//!
+//! `recipes` has the tests that fail each of its requests in turn.
+
+use std::{
+    sync::atomic::{AtomicUsize, Ordering::SeqCst},
+    time::Duration,
+};
+
+use cache_lock::{LockError, LockManager, MemoryStore, OnLost, SingleFlightError};
+use test_support::{Proxy, RedisServer, Verdict, eventually, simulation::ROUND_TRIP};
+use tokio::time::{Instant, sleep};
+
+use super::{RECORDED, Work, call};
+use crate::common::{
+    log::Log,
+    simulated::{ms, simulated},
+    store::PATIENT,
+    timing::{assert_within, validity},
+};
+
+simulated! {
+    alone:
+        failed_memory_store_neither_reads_nor_records,
+        read_that_keeps_failing_is_an_error,
+        read_that_outlasts_the_lease_starts_over,
+        write_is_retried_within_the_timeout_and_the_lease,
+        full_server_delays_no_caller,
+        drain_ends_the_retries_of_a_read;
+}
+
+const PAUSE: Duration = ms(100);
+const LOADING: Verdict = Verdict::Refuse("LOADING Redis is loading the dataset in memory");
+
+fn in_memory(store: &MemoryStore) -> LockManager {
+    LockManager::builder().in_memory(store.clone()).expect("the settings are valid")
+}
+
+/// A read names only the value, and a write also names the lock.
+fn is_about_value(command: &[String], keys: &str) -> bool {
+    command.get(2).is_some_and(|count| count == keys)
+        && command.iter().any(|word| word == "room:{room}:result")
+}
+
+async fn through(proxy: &Proxy, server: &RedisServer) -> LockManager {
+    LockManager::connect(&server.url_through(proxy.port())).await.expect("the server runs")
+}
+
+async fn failed_memory_store_neither_reads_nor_records() {
+    let store = MemoryStore::new();
+    let locks = in_memory(&store);
+    let options = RECORDED.lock(PATIENT.timeout(ms(500)));
+
+    let work = Work::that_waits();
+    let computing = tokio::spawn(call(locks.clone(), options, work.clone()));
+    eventually("it computes", || work.begun() == 1).await;
+    store.fail();
+    work.let_go();
+    assert_eq!(computing.await.expect("no panic").ok(), Some(1));
+    assert_eq!(store.results(), 0);
+
+    store.recover();
+    assert_eq!(call(locks.clone(), options, work.clone()).await.ok(), Some(2));
+
+    store.fail();
+    let outcome = call(locks, options, work).await;
+    assert!(matches!(outcome, Err(SingleFlightError::Lock(LockError::Backend { .. }))));
+}
+
+async fn read_that_keeps_failing_is_an_error() {
+    let log = Log::record();
+    let server = RedisServer::start();
+    let reads = AtomicUsize::new(0);
+    // Only the read before the lock succeeds.
+    let proxy = Proxy::with_rule(server.port(), move |command, _| {
+        let is_read = is_about_value(command, "1") && command[0] == "EVALSHA";
+        if is_read && reads.fetch_add(1, SeqCst) > 0 { LOADING } else { Verdict::Pass }
+    });
+    let locks = through(&proxy, &server).await;
+    let work = Work::that_is_done();
+
+    let start = Instant::now();
+    let outcome = call(locks, RECORDED.lock(PATIENT.timeout(ms(5000))), work.clone()).await;
+
+    assert!(matches!(outcome, Err(SingleFlightError::Lock(LockError::Backend { .. }))));
+    assert_eq!(work.begun(), 0);
+    assert_within(start.elapsed(), ms(4000)..=ms(5000));
+    assert_eq!(log.matching(|record| record.message() == "recorded value not read").len(), 1);
+    eventually("the lock is free", || server.cli(&["EXISTS", "room"]) == "0").await;
+}
+
+/// Even a computation that may outlast its lock must not begin without it.
+async fn read_that_outlasts_the_lease_starts_over() {
+    let server = RedisServer::start();
+    let proxy = Proxy::with_latency(server.port(), ms(10));
+    let locks = through(&proxy, &server).await;
+    let options = RECORDED.lock(PATIENT.expire(ms(1000)).renew(false).on_lost(OnLost::Finish));
+
+    let has_lock = async || Ok::<_, LockError>(server.cli(&["EXISTS", "room"]) == "1");
+    let mut flight = Box::pin(locks.single_flight("room", &options, has_lock));
+    let is_reading = eventually("it has the lock", || locks.stats().acquired == 1);
+    tokio::select! {
+        biased;
+        () = is_reading => {}
+        _ = &mut flight => panic!("it ends before its read"),
+    }
+
+    sleep(ms(2000)).await;
+    assert!(flight.await.expect("it has time left"));
+}
+
+async fn write_is_retried_within_the_timeout_and_the_lease() {
+    let unrenewed = PATIENT.expire(ms(3000)).renew(false);
+    let cases = [
+        (PATIENT.timeout(Duration::ZERO), ms(0)),
+        (PATIENT.timeout(ms(2000)), ms(2000)),
+        (PATIENT.expire(ms(5000)), ms(5000)),
+        (unrenewed, validity(ms(3000))),
+    ];
+
+    for (options, limit) in cases {
+        let server = RedisServer::start();
+        let proxy = Proxy::with_rule(server.port(), |command, _| {
+            if is_about_value(command, "2") { LOADING } else { Verdict::Pass }
+        });
+        let locks = through(&proxy, &server).await;
+
+        let start = Instant::now();
+        let outcome = call(locks, RECORDED.lock(options), Work::that_is_done()).await;
+
+        assert_eq!(outcome.ok(), Some(1));
+        assert_within(start.elapsed(), limit.saturating_sub(PAUSE)..=limit + 10 * ROUND_TRIP);
+    }
+}
+
+async fn full_server_delays_no_caller() {
+    let server = RedisServer::builder().config("maxmemory-policy", "noeviction").start();
+    let locks = LockManager::connect(&server.url()).await.expect("the server runs");
+    let fill = async || Ok::<_, LockError>(server.cli(&["CONFIG", "SET", "maxmemory", "1"]));
+
+    let start = Instant::now();
+    locks.single_flight("room", &RECORDED, fill).await.expect("the value is returned");
+
+    assert!(start.elapsed() < PAUSE, "{:?}", start.elapsed());
+    assert_eq!(server.cli(&["EXISTS", "room:{room}:result"]), "0");
+}
+
+async fn drain_ends_the_retries_of_a_read() {
+    let store = MemoryStore::new();
+    let locks = in_memory(&store);
+    store.fail();
+
+    let reading = tokio::spawn(call(locks.clone(), RECORDED, Work::that_is_done()));
+    sleep(ms(5000)).await;
+    let start = Instant::now();
+    locks.drain(ms(25_000)).await;
+
+    let outcome = reading.await.expect("no panic");
+    assert!(matches!(outcome, Err(SingleFlightError::Lock(LockError::ShutDown))), "{outcome:?}");
+    assert!(start.elapsed() <= ms(1000), "{:?}", start.elapsed());
+}
