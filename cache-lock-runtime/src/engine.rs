@@ -8,6 +8,7 @@ pub(crate) mod flights;
 pub(crate) mod key_queues;
 pub(crate) mod lock_order;
 pub(crate) mod manager_core;
+pub(crate) mod minimum_holds;
 pub(crate) mod reentry;
 pub(crate) mod renewer;
 pub(crate) mod scope;

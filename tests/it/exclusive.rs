@@ -7,6 +7,7 @@ mod deadlines;
 mod exclusion;
 mod fencing;
 mod kept;
+mod kept_in_outage;
 mod lease;
 mod migration;
 mod names;

@@ -170,7 +170,7 @@ impl fmt::Debug for LockGuard {
 /// the outcome.
 ///
 /// With [`hold_at_least`](crate::LockOptions::hold_at_least), call `release` or
-/// [`shutdown`](crate::LockManager::shutdown) before the program exits. Otherwise the request that
+/// [`drain`](crate::LockManager::drain) before the program exits. Otherwise the request that
 /// makes the server keep the lock may never be sent.
 #[must_use = "the lock is released when the guard is dropped"]
 pub struct UnfencedGuard {
@@ -361,7 +361,8 @@ impl UnfencedGuard {
     ///
     /// If the server is unresponsive, the call returns within two attempts (1 s each by default).
     /// If the server responds but is overloaded, the release waits in the queue until its lease
-    /// expires.
+    /// expires. With [`hold_at_least`](crate::LockOptions::hold_at_least), the call also waits for
+    /// the retries while the lease lasts, for at most 30 s.
     ///
     /// # Errors
     /// [`LockError::Backend`] if the request failed. The manager then retries the release in the
@@ -442,10 +443,9 @@ impl UnfencedGuard {
             return (ReleaseStep::Done(outcome.unwrap_or(ReleaseOutcome::Released)), in_time);
         };
 
-        let queues = &self.manager.queues;
         let reply = Arc::new(ReleaseSlot::default());
         let request = ReleaseRequest { in_time, ..request };
-        let release = queues.new_release(&self.acquired.entry, request, Some(Arc::clone(&reply)));
+        let release = self.manager.new_release(&self.acquired, request, Some(Arc::clone(&reply)));
         (ReleaseStep::Pending(release, reply), in_time)
     }
 
@@ -464,9 +464,13 @@ impl UnfencedGuard {
         }
 
         let (ending, in_time) = self.manager.end(&self.acquired, now);
-        self.manager.sections.end(&self.acquired.lease);
-
         let lease = &self.acquired.lease;
+
+        // With `hold_at_least`, the section lasts until its request exists.
+        if !matches!(&ending, Ending::Release(request) if request.awaited_until.is_some()) {
+            self.manager.sections.end(lease);
+        }
+
         // A lease that drained during a shutdown is released in time, but its holder has seen it as
         // lost.
         let in_time = in_time && lease.state().lost_reason().is_none();
@@ -561,7 +565,7 @@ impl UnfencedGuard {
         let GuardState::Releasing(request) = mem::replace(&mut self.state, GuardState::Done) else {
             return Some(self);
         };
-        self.manager.queues.release_in_background(&self.acquired.entry, request);
+        self.manager.release_in_background(&self.acquired, request);
         None
     }
 }
@@ -584,7 +588,7 @@ impl Drop for UnfencedGuard {
             let _ = self.let_go(Instant::now());
         }
         if let GuardState::Releasing(request) = mem::replace(&mut self.state, GuardState::Done) {
-            self.manager.queues.release_in_background(&self.acquired.entry, request);
+            self.manager.release_in_background(&self.acquired, request);
         }
     }
 }

@@ -11,14 +11,16 @@ use std::{
 use super::{
     call_lists::CallLists,
     flights::Flights,
-    key_queues::{Acquired, Ending, KeyQueues},
+    key_queues::{Acquired, Ending, KeyQueues, ReleaseSlot},
     lock_order::LockOrder,
+    minimum_holds::MinimumHolds,
     renewer::Renewer,
     sections::Sections,
 };
 use crate::{
     driver::Driver,
-    store::{Backend, Event},
+    protocol::messages::ReleaseRequest,
+    store::{Backend, Event, Release},
     telemetry::counts::Counts,
     types::{
         error::BackendError,
@@ -53,6 +55,7 @@ pub(crate) struct Core {
     pub(crate) attempt_timeout: Duration,
     pub(crate) counts: Arc<Counts>,
     pub(crate) sections: Arc<Sections>,
+    pub(crate) minimum_holds: MinimumHolds,
     pub(crate) closed: AtomicBool,
 }
 
@@ -95,8 +98,28 @@ impl Core {
     /// Ends a lease, and releases its lock in the background.
     pub(crate) fn give_back(&self, acquired: &Acquired) {
         if let (Ending::Release(request), _) = self.end(acquired, Instant::now()) {
-            self.queues.release_in_background(&acquired.entry, request);
+            self.release_in_background(acquired, request);
         }
+    }
+
+    pub(crate) fn release_in_background(&self, acquired: &Acquired, request: ReleaseRequest) {
+        self.backend.store.release(&[self.new_release(acquired, request, None)]);
+    }
+
+    /// Prepares the release that follows a section.
+    pub(crate) fn new_release(
+        &self,
+        acquired: &Acquired,
+        request: ReleaseRequest,
+        mut caller: Option<Arc<ReleaseSlot>>,
+    ) -> Arc<dyn Release> {
+        if request.awaited_until.is_some() {
+            caller = self.minimum_holds.watch(&self.driver, &acquired.lease.key, &request, caller);
+            // Only now, so that a drain always finds one of the two.
+            self.sections.end(&acquired.lease);
+        }
+
+        self.queues.new_release(&acquired.entry, request, caller)
     }
 
     /// After a shutdown, waits one attempt for the holders to release. Then releases the locks

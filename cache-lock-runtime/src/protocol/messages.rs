@@ -238,6 +238,9 @@ pub(crate) struct ReleaseRequest {
     pub(crate) yields: bool,
     /// Keeps the lock taken until this time, without a holder.
     pub(crate) keeps: Option<Instant>,
+    /// Set if the lock is kept for `hold_at_least`. Until this time, the caller and a drain wait
+    /// for the retries.
+    pub(crate) awaited_until: Option<Instant>,
     /// Also frees the lock if an earlier request has kept it until then.
     pub(crate) unkeeps: Option<Instant>,
     /// The record is not just the token: another manager is known to wait, or the lock is shared.
@@ -255,6 +258,7 @@ impl ReleaseRequest {
             expires_by,
             yields: false,
             keeps: None,
+            awaited_until: None,
             unkeeps: None,
             in_time: false,
         }

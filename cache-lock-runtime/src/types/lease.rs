@@ -347,6 +347,10 @@ impl Lease {
         let _ = self.ticket.set(until);
     }
 
+    pub(crate) fn has_ticket(&self) -> bool {
+        self.ticket.get().is_some()
+    }
+
     /// Until when the lock must stay taken if its section ends `now`.
     pub(crate) fn kept_until(&self, now: Instant) -> Option<Instant> {
         if let Some(until) = self.ticket.get() {

@@ -165,9 +165,10 @@ impl LockOptions {
     /// single flights.
     ///
     /// The release request is what makes the server keep the lock, so the attribute and
-    /// [`LockManager::run`](crate::LockManager::run) wait for it even with `background_release`. A
-    /// dropped guard or a cancelled call releases in the background, so call
-    /// [`shutdown`](crate::LockManager::shutdown) before the program exits.
+    /// [`LockManager::run`](crate::LockManager::run) wait for it even with `background_release`.
+    /// During an outage they wait for its retries while the lease lasts, for at most 30 s, and then
+    /// log a warning. A dropped guard or a cancelled call releases in the background, so call
+    /// [`drain`](crate::LockManager::drain) before the program exits.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {

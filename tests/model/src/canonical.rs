@@ -9,7 +9,7 @@ use std::hash::{Hash, Hasher};
 
 use crate::{
     message::{Block, Push, Reply, Request, Token},
-    state::{Flight, Ghost, Lease, Manager, Phase, Server, World},
+    state::{Flight, Ghost, Lease, Manager, Phase, Record, Server, World},
 };
 
 /// A state of the model.
@@ -123,7 +123,10 @@ fn each_token(world: &mut World, visit: &mut impl FnMut(&mut Token)) {
         time: _,
         epoch: _,
     } = server;
-    lock.iter_mut().for_each(|record| visit(&mut record.token));
+    if let Some(Record { token, kept_for, .. }) = lock {
+        visit(token);
+        kept_for.iter_mut().for_each(&mut *visit);
+    }
     waiting.iter_mut().for_each(&mut *visit);
     for manager in managers {
         let Manager { phase, flights, late, unsent, strays, pushes, .. } = manager;

@@ -25,7 +25,7 @@ impl Display for Server {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         match self.lock {
             None => write!(f, "L -")?,
-            Some(Record { token, ttl, claim, marked }) => {
+            Some(Record { token, ttl, claim, marked, kept_for: _ }) => {
                 let mark = if marked { "+" } else { "" };
                 write!(f, "L {token}{mark} for {ttl} ({claim:?})")?;
             }

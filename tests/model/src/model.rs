@@ -28,6 +28,7 @@ impl LockModel {
     /// The initial state.
     pub(crate) fn initial(config: &Config) -> World {
         let foreign = Record {
+            kept_for: None,
             token: Token::FOREIGN,
             ttl: config.times.cap,
             claim: Claim::Requested,

@@ -100,14 +100,24 @@ impl Execution<'_> {
     }
 
     /// No manager owns the record of a kept lock, so no manager can release or demand it.
+    /// A retry succeeds, so that the manager does not take a lost reply for a lost lock.
     fn keep(&mut self, token: Token) -> Reply {
+        if self.server.lock.is_some_and(|record| record.kept_for == Some(token)) {
+            return Reply::Done;
+        }
         if !self.is_held_by(token) {
             self.leave(token);
             return Reply::Lost;
         }
+
         let keeps_token = self.config.breaks(Broken::KeptUnderOldToken);
-        let ttl = self.config.times.keep;
-        self.set(if keeps_token { token } else { Token::FOREIGN }, ttl);
+        self.server.lock = Some(Record {
+            token: if keeps_token { token } else { Token::FOREIGN },
+            ttl: self.config.times.keep,
+            claim: Claim::Requested,
+            marked: false,
+            kept_for: Some(token),
+        });
         Reply::Done
     }
 
@@ -174,7 +184,8 @@ impl Execution<'_> {
     }
 
     fn set(&mut self, token: Token, ttl: u8) {
-        self.server.lock = Some(Record { token, ttl, claim: Claim::Requested, marked: false });
+        self.server.lock =
+            Some(Record { token, ttl, claim: Claim::Requested, marked: false, kept_for: None });
     }
 
     fn take(&mut self, token: Token, ttl: u8, block: u16) -> Reply {
@@ -295,7 +306,7 @@ impl Execution<'_> {
             if let Some(claim) = self.publish(Push::Grant(token)) {
                 let ttl = self.config.times.claim.min(self.config.times.expire);
                 let marked = !self.server.waiting.is_empty();
-                self.server.lock = Some(Record { token, ttl, claim, marked });
+                self.server.lock = Some(Record { token, ttl, claim, marked, kept_for: None });
                 if marked && !self.config.breaks(Broken::GrantStaysInList) {
                     self.server.waiting.insert(0, token);
                     self.server.first_is_unclaimed = true;

@@ -24,6 +24,8 @@ pub(crate) struct Record {
     pub(crate) claim: Claim,
     /// Whether the waiting list has had a member since the record was set.
     pub(crate) marked: bool,
+    /// The token whose `keep` has written the record.
+    pub(crate) kept_for: Option<Token>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

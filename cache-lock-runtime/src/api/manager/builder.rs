@@ -480,6 +480,7 @@ impl LockManagerBuilder {
             attempt_timeout,
             counts,
             sections: Default::default(),
+            minimum_holds: Default::default(),
             closed: AtomicBool::new(false),
         }
     }

@@ -24,7 +24,8 @@ impl LockManager {
     /// calls of that guard's owner, and refuses them.
     ///
     /// Choose a `grace` above `timeout` plus the longest run time of a body, which `max_hold`
-    /// limits. The drain ends as soon as the sections have ended.
+    /// limits. The drain ends as soon as the sections have ended. During an outage, it also uses
+    /// the rest of `grace` for the retries of [`hold_at_least`](crate::LockOptions::hold_at_least).
     ///
     /// Returns the number of sections that were still running after `grace`, which
     /// [`shutdown`](Self::shutdown) then ends. A warning lists up to 100 of their keys. A set or a
@@ -51,7 +52,9 @@ impl LockManager {
             #[cfg(feature = "serde")]
             self.core.fleets.wake_all();
 
-            running = self.wait_for_sections(Instant::now() + grace).await;
+            let deadline = Instant::now() + grace;
+            running = self.wait_for_sections(deadline).await;
+            self.core.driver.within(deadline, self.core.minimum_holds.all_ended()).await;
         }
 
         if running > 0 {
@@ -102,6 +105,7 @@ impl LockManager {
         driver.spawn(async move { core.release_stopped().await });
 
         driver.within(Instant::now() + *attempt_timeout * 3, driver.idle()).await;
+        self.core.minimum_holds.report_pending();
     }
 
     /// Returns the number of sections that are still running at the deadline.

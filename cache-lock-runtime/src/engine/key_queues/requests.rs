@@ -38,7 +38,8 @@ impl Acquisition for KeyAcquisition {
     }
 }
 
-/// Receives the outcome of a release, or the error of its first attempt.
+/// Receives the outcome of a release, or the error of its first attempt. If the retries are
+/// [awaited](ReleaseRequest::awaited_until), it receives the result of each attempt.
 pub(crate) type ReleaseSlot = Slot<Result<ReleaseOutcome, BackendError>>;
 
 pub(super) struct KeyRelease {
@@ -61,7 +62,11 @@ impl Release for KeyRelease {
     }
 
     fn failed(&self, error: &BackendError) {
-        let caller = self.caller.lock().take();
+        let caller = match self.request.awaited_until {
+            Some(_) => self.caller.lock().clone(),
+            None => self.caller.lock().take(),
+        };
+
         if let Some(caller) = caller {
             caller.put(Err(error.clone()));
         }
@@ -128,7 +133,7 @@ impl KeyQueues {
         });
     }
 
-    pub(crate) fn release_in_background(
+    pub(super) fn release_in_background(
         self: &Arc<Self>,
         entry: &Arc<KeyEntry>,
         request: ReleaseRequest,

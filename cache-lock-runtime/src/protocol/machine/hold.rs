@@ -37,7 +37,7 @@ impl Machine<'_> {
         };
         if in_time && !tenure.is_gone {
             if let Some(until) = lease.kept_until(self.env.now) {
-                return self.keep(tenure, until);
+                return self.keep(tenure, lease, until);
             }
             if self.should_retain(&tenure, lease) {
                 return self.retain(tenure, lease.settings.retain);

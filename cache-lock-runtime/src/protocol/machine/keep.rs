@@ -1,6 +1,8 @@
 //! A lock that stays taken after its section, for `hold_at_least` or a ticket. This manager's
 //! callers must wait too.
 
+use std::time::Duration;
+
 use super::Machine;
 use crate::{
     protocol::{
@@ -8,16 +10,24 @@ use crate::{
         phase::{Phase, Registered},
         tenure::Tenure,
     },
-    types::waiter::Refusal,
+    types::{lease::Lease, waiter::Refusal},
     util::clock::Instant,
 };
 
+/// The longest wait for the retries of `hold_at_least`, since a lease may last for a day.
+const LONGEST_WAIT: Duration = Duration::from_secs(30);
+
 impl Machine<'_> {
     /// Has the server keep the lock until `until`, without a holder.
-    pub(super) fn keep(&mut self, tenure: Tenure, until: Instant) {
+    pub(super) fn keep(&mut self, tenure: Tenure, lease: &Lease, until: Instant) {
+        // A retry can succeed only while the lease lasts. A ticket that fails is taken back instead.
+        let last_retry = until.min(lease.deadline()).min(self.env.now + LONGEST_WAIT);
+        let awaited_until = (!lease.has_ticket()).then_some(last_retry);
+
         let expires_by = self.queue.expires_by.max(until);
         let request = ReleaseRequest::new(tenure.token.clone(), tenure.expire, expires_by);
-        self.effects.release = Some(ReleaseRequest { keeps: Some(until), ..request });
+        self.effects.release =
+            Some(ReleaseRequest { keeps: Some(until), awaited_until, ..request });
 
         self.queue.phase = Phase::Keeping(tenure.token, until);
         self.refuse_timed_out(Some(Refusal::BUSY));

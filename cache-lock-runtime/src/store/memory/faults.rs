@@ -10,7 +10,8 @@ use tokio::sync::Notify;
 
 use super::MemoryStore;
 use crate::{
-    protocol::messages::{ReleaseOutcome, ReleaseRequest},
+    protocol::messages::ReleaseRequest,
+    store::Release,
     types::{
         error::{BackendError, BackendErrorKind},
         key::LockKey,
@@ -23,8 +24,15 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Faults {
     /// Releases that failed during an outage. They are executed when the store recovers.
-    pub(super) unsent: Vec<(LockKey, ReleaseRequest)>,
+    unsent: Vec<Unsent>,
     managers: Vec<Manager>,
+}
+
+struct Unsent {
+    key: LockKey,
+    request: ReleaseRequest,
+    /// Present if a caller waits for the retry.
+    awaited: Option<Arc<dyn Release>>,
 }
 
 /// How to notify a manager that records may have been lost.
@@ -68,8 +76,11 @@ impl MemoryStore {
         let unsent = std::mem::take(&mut records.faults.unsent);
         drop(records);
 
-        for (key, request) in unsent {
-            self.release(&key, &request);
+        for Unsent { key, request, awaited } in unsent {
+            let outcome = self.release(&key, &request);
+            if let Some(release) = awaited {
+                release.complete(Some(outcome));
+            }
         }
         self.tell_managers();
     }
@@ -170,18 +181,24 @@ impl MemoryStore {
     }
 
     /// During an outage the release fails, and is executed when the outage ends.
-    pub(super) fn release_or_defer(
-        &self,
-        key: &LockKey,
-        request: &ReleaseRequest,
-    ) -> Result<ReleaseOutcome, BackendError> {
+    pub(super) fn release_or_defer(&self, release: &Arc<dyn Release>) {
+        let key = release.key();
+        let request = release.request();
+
         let mut records = self.records.lock();
-        if let Err(error) = self.check() {
-            records.faults.unsent.push((key.clone(), request.clone()));
-            return Err(error);
-        }
+        let Err(error) = self.check() else {
+            drop(records);
+            return release.complete(Some(self.release(key, request)));
+        };
+
+        let is_awaited = request.awaited_until.is_some();
+        let awaited = is_awaited.then(|| Arc::clone(release));
+        records.faults.unsent.push(Unsent { key: key.clone(), request: request.clone(), awaited });
         drop(records);
 
-        Ok(self.release(key, request))
+        release.failed(&error);
+        if !is_awaited {
+            release.complete(None);
+        }
     }
 }

@@ -78,11 +78,7 @@ impl Store for MemoryStore {
 
     fn release(&self, releases: &[Arc<dyn Release>]) {
         for release in releases {
-            let outcome = self.release_or_defer(release.key(), release.request());
-            if let Err(error) = &outcome {
-                release.failed(error);
-            }
-            release.complete(outcome.ok());
+            self.release_or_defer(release);
         }
     }
 

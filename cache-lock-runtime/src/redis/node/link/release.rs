@@ -157,6 +157,7 @@ impl Link {
 
         // A quorum warns only if a majority fails.
         let warns = self.server.admission.is_none();
+        let awaited_until = ended.iter().filter_map(|(_, release)| release.awaited_until).max();
         let mut has_warned = false;
         let mut pauses = PAUSES;
         loop {
@@ -184,6 +185,10 @@ impl Link {
                 );
             }
 
+            // A long pause could miss the time between the outage and the end of the lease.
+            if awaited_until.is_some_and(|until| Instant::now() < until) {
+                pauses = PAUSES;
+            }
             self.route(key.as_str()).pause(&mut pauses, expires_by).await;
         }
     }

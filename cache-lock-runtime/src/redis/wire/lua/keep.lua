@@ -7,9 +7,12 @@
 -- ARGV[2]  how long the lock is kept, in milliseconds
 -- ARGV[3]  the record that replaces the owner token
 --
--- Returns RELEASED or NOT_HELD.
+-- Returns RELEASED, also for a retry that finds the lock kept already, or NOT_HELD.
 
 local holder = redis.call('GET', KEYS[1])
+if holder == ARGV[3] then
+  return RELEASED
+end
 if holder ~= ARGV[1] and holder ~= ARGV[1] .. '+' then
   redis.pcall('ZREM', KEYS[2], ARGV[1])
   return NOT_HELD

@@ -1,0 +1,105 @@
+//! The requests that make the server keep a lock for `hold_at_least`.
+//!
+//! Any other release may fail without harm, since the lock expires. If this one fails, the lock is
+//! free too early, and a job runs twice. So its caller and a drain wait for its retries, and a
+//! warning reports if they do not succeed.
+
+use std::sync::Arc;
+
+use super::{key_queues::ReleaseSlot, sections::Sections};
+use crate::{
+    driver::Driver,
+    protocol::messages::{ReleaseOutcome, ReleaseRequest},
+    types::{
+        error::{BackendError, BackendErrorKind},
+        key::LockKey,
+    },
+    util::{clock::Instant, log, warning},
+};
+
+type Outcome = Result<ReleaseOutcome, BackendError>;
+
+#[derive(Default)]
+pub(crate) struct MinimumHolds {
+    pending: Arc<Sections>,
+}
+
+impl MinimumHolds {
+    /// Returns the slot for the outcome of each attempt. `caller` gets only the last one.
+    pub(super) fn watch(
+        &self,
+        driver: &Arc<Driver>,
+        key: &LockKey,
+        request: &ReleaseRequest,
+        caller: Option<Arc<ReleaseSlot>>,
+    ) -> Option<Arc<ReleaseSlot>> {
+        let Some((give_up, until)) = request.awaited_until.zip(request.keeps) else {
+            return caller;
+        };
+
+        let pending = self.pending.enter(key);
+        let attempts = Arc::new(ReleaseSlot::default());
+        let watched = Arc::clone(&attempts);
+        let timers = Arc::clone(driver);
+        let key = key.clone();
+
+        driver.spawn(async move {
+            let outcome = last_outcome(&watched, &timers, give_up).await;
+            if Instant::now() < until {
+                report(&key, &outcome);
+            }
+
+            drop(pending);
+            if let Some(caller) = caller {
+                caller.put(outcome);
+            }
+        });
+        Some(attempts)
+    }
+
+    pub(crate) async fn all_ended(&self) {
+        self.pending.all_ended().await;
+    }
+
+    /// Reports the requests that are still pending, since the process is about to exit.
+    pub(crate) fn report_pending(&self) {
+        for key in self.pending.unleased_keys() {
+            warn(&key, "the manager shuts down before the server has responded");
+        }
+    }
+}
+
+async fn last_outcome(attempts: &ReleaseSlot, driver: &Driver, give_up: Instant) -> Outcome {
+    let mut outcome = attempts.take().await;
+
+    while outcome.as_ref().is_err_and(|error| error.is_transient() && !has_kept(error)) {
+        match driver.within(give_up, attempts.take()).await {
+            Some(next) => outcome = next,
+            None => break,
+        }
+    }
+    outcome
+}
+
+/// A full server refuses the new record, but extends the old one. See `keep.lua`.
+fn has_kept(error: &BackendError) -> bool {
+    error.kind() == BackendErrorKind::OutOfMemory
+}
+
+fn report(key: &LockKey, outcome: &Outcome) {
+    match outcome {
+        Ok(ReleaseOutcome::Released) => {}
+        Ok(ReleaseOutcome::AlreadyExpired | ReleaseOutcome::Unknown) => {
+            warn(key, "the server no longer has the lock");
+        }
+        Err(error) if has_kept(error) => {}
+        Err(error) => warn(key, &error.to_string()),
+    }
+}
+
+fn warn(key: &LockKey, error: &str) {
+    log::warn!(
+        warning = warning::NOT_RELEASED, %key, error,
+        "`hold_at_least` is not confirmed, so the job may run again before that time has passed"
+    );
+}
