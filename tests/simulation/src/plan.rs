@@ -11,8 +11,13 @@ use fastrand::Rng;
 
 pub(crate) use self::faults::{Fault, FaultKind};
 pub(crate) use self::topology::{NODE_START, OldAddress, SENTINELS, Topology};
-pub(crate) use self::workload::{HOLD_AT_LEAST, Job, Key, Kind, Manner, RETAIN, Request, TTL};
+pub(crate) use self::workload::{HOLD_AT_LEAST, Job, Key, Kind, Manner, RETAIN, Request};
 use crate::time::Millis;
+
+/// A record that expires often, like that of a cache.
+const SHORT_TTL: Millis = 300;
+/// A record that outlasts each fault, like that of a payment.
+const LONG_TTL: Millis = 30_000;
 
 pub(crate) struct Plan {
     pub(crate) setup: Setup,
@@ -23,12 +28,14 @@ pub(crate) struct Plan {
 impl Plan {
     pub(crate) fn new(seed: u64) -> Self {
         let mut random = Rng::with_seed(seed);
-        let setup = Setup::new(&mut random);
+        let ttl = if seed.is_multiple_of(2) { SHORT_TTL } else { LONG_TTL };
+        let setup = Setup::new(&mut random, ttl);
         let jobs = workload::jobs(&setup, &mut random);
         let faults = faults::schedule(&setup, &jobs, &mut random);
 
         let mut plan = Self { setup, jobs, faults };
         match seed % 40 {
+            37 if !plan.setup.is_quorum() => plan.make_payments(&mut random),
             38 if !plan.setup.is_quorum() => plan.make_crowd(&mut random),
             38 | 39 => plan.make_visit(&mut random),
             _ if plan.setup.is_quorum() => {}
@@ -54,10 +61,12 @@ pub(crate) struct Setup {
     /// The longest `expire` of any call, and a quorum's `restart_wait`.
     pub(crate) lease: Millis,
     pub(crate) permits: usize,
+    /// How long the value of a single flight is recorded.
+    pub(crate) ttl: Millis,
 }
 
 impl Setup {
-    fn new(random: &mut Rng) -> Self {
+    fn new(random: &mut Rng, ttl: Millis) -> Self {
         // Quorums are rare and small, since their polls take most of the search's time.
         let servers = if one_in(random, 6) { pick(random, &[3, 3, 3, 5]) } else { 1 };
         let processes =
@@ -77,7 +86,8 @@ impl Setup {
 
         let lease = pick(random, if servers > 1 { &[2000, 3000] } else { &[1200, 3000, 10_000] });
         let topology = if servers > 1 { Topology::Quorum } else { Topology::Single };
-        Self { topology, servers, latencies, kinds, lease, permits: pick(random, &[2, 3, 8]) }
+        let permits = pick(random, &[2, 3, 8]);
+        Self { topology, servers, latencies, kinds, lease, permits, ttl }
     }
 
     pub(crate) fn processes(&self) -> usize {
@@ -97,10 +107,10 @@ impl Setup {
 
 impl fmt::Display for Setup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { topology, servers, latencies, kinds, lease, permits } = self;
+        let Self { topology, servers, latencies, kinds, lease, permits, ttl } = self;
         write!(
             f,
-            "{kinds:?}, {topology:?} of {servers}, lease {lease}, permits {permits}, latencies {latencies:?}"
+            "{kinds:?}, {topology:?} of {servers}, lease {lease}, permits {permits}, ttl {ttl}, latencies {latencies:?}"
         )
     }
 }

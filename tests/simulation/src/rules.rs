@@ -4,6 +4,7 @@ mod bounds;
 mod excuses;
 mod findings;
 mod occupancy;
+mod once;
 mod outcomes;
 mod progress;
 mod reach;
@@ -22,6 +23,7 @@ pub(crate) fn check(plan: &Plan, history: &History) -> Findings {
     let mut findings = Findings::default();
     run.check_safety(&mut findings);
     run.check_outcomes(&mut findings);
+    run.check_computations(&mut findings);
     run.check_progress(&mut findings);
     findings
 }

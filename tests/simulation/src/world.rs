@@ -13,12 +13,13 @@ use tokio::task::AbortHandle;
 
 use self::directory::Directory;
 use crate::plan::{Setup, Topology};
-use crate::time::{ms, sleep};
+use crate::time::{Millis, ms, sleep};
 use crate::trace;
 
 pub(crate) struct World {
     pub(crate) processes: Vec<Process>,
     pub(crate) permits: usize,
+    pub(crate) ttl: Millis,
     topology: Topology,
     servers: Vec<RedisServer>,
     /// The server behind the scripted sentinels.
@@ -38,8 +39,14 @@ impl World {
         // A new server takes no part in a quorum until `restart_wait` has passed.
         sleep(setup.lease + 2000).await;
 
-        let mut world =
-            Self { processes: Vec::new(), permits: setup.permits, topology, servers, sentinel };
+        let mut world = Self {
+            processes: Vec::new(),
+            permits: setup.permits,
+            ttl: setup.ttl,
+            topology,
+            servers,
+            sentinel,
+        };
         for number in 0..setup.processes() {
             world.processes.push(Process::start(number, setup, &world).await);
         }

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use super::Caller;
 use super::section::Lease;
 use crate::history::{self, CallId, Outcome};
-use crate::plan::{Kind, TTL};
+use crate::plan::Kind;
 use crate::time::{ms, now, sleep};
 use crate::trace;
 
@@ -52,6 +52,7 @@ impl Caller {
     pub(super) async fn flight(&self) -> Result<Outcome, LockError> {
         let key = self.key().name();
         let options = SingleFlight::new().lock(self.options());
+        let recorded = options.record(ms(self.world.ttl));
         let compute = async |token| {
             self.hold(Lease::Hidden(token)).await;
             Ok::<_, LockError>(self.id)
@@ -59,7 +60,7 @@ impl Caller {
 
         let value = match self.request.kind {
             Kind::Flight => self.locks().single_flight_fenced(key, &options, compute).await,
-            _ => self.locks().single_flight_fenced(key, &options.record(ms(TTL)), compute).await,
+            _ => self.locks().single_flight_fenced(key, &recorded, compute).await,
         };
         value.map(Outcome::ValueOf).map_err(SingleFlightError::into_inner)
     }

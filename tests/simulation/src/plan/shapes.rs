@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 
-use super::{Fault, FaultKind, Job, Manner, Plan, Request, pick};
+use super::{Fault, FaultKind, Job, Key, Kind, Manner, Plan, Request, pick};
 use crate::time::Span;
 
 impl Plan {
@@ -32,6 +32,38 @@ impl Plan {
         let visits = [100, 700].map(|at| Job { at, times: 1, request: self.patient_request(1) });
         self.jobs = [busy, visits].concat();
         self.faults.clear();
+    }
+
+    /// Each of ten payments is a recorded flight that three processes request. A short fault hits
+    /// the first two at a random step after the acquisition.
+    pub(super) fn make_payments(&mut self, random: &mut Rng) {
+        use FaultKind::{LateReplies, LostReplies, Refusal, Silence, Stall};
+
+        self.setup.latencies = vec![vec![random.u64(10..=20)]; 3];
+        let round_trip = self.setup.round_trip(0);
+        self.setup.kinds = vec![Kind::RecordedFlight];
+        self.setup.lease = 10_000;
+        let template = Request {
+            kind: Kind::RecordedFlight,
+            expire: self.setup.lease,
+            ..self.patient_request(0)
+        };
+
+        self.jobs.clear();
+        self.faults.clear();
+        for number in 0..10 {
+            let at = 1000 + 6000 * u64::from(number);
+            for (process, delay) in [0, 10, 3000].into_iter().enumerate() {
+                let keys = vec![Key::recorded(number)];
+                let request = Request { process, keys, ..template.clone() };
+                self.jobs.push(Job { at: at + delay, times: 1, request });
+            }
+
+            let kind = pick(random, &[Refusal, Stall, Silence, LateReplies, LostReplies]);
+            let from = at + random.u64(2 * round_trip..7 * round_trip);
+            let span = Span::at(from).extended(pick(random, &[300, 1500]));
+            self.faults.push(Fault::on_first_server(kind, span, vec![0, 1]));
+        }
     }
 
     fn patient_request(&self, process: usize) -> Request {

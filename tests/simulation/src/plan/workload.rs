@@ -9,8 +9,6 @@ use crate::time::Millis;
 
 pub(crate) const RETAIN: Millis = 250;
 pub(crate) const HOLD_AT_LEAST: Millis = 200;
-/// How long the value of a single flight is recorded.
-pub(crate) const TTL: Millis = 300;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Kind {
@@ -67,6 +65,10 @@ pub(crate) struct Key {
 impl Key {
     /// No random call uses it.
     pub(super) const UNSHARED: Self = Self { prefix: "held", number: 0 };
+
+    pub(super) fn recorded(number: u8) -> Self {
+        Self { prefix: "recorded", number }
+    }
 
     pub(crate) fn name(self) -> String {
         format!("{self:?}")

@@ -234,7 +234,7 @@ impl Run<'_> {
     }
 
     /// A process that has not recovered from an earlier fault may still have records from then.
-    fn with_earlier_faults(&self, fault: &Fault) -> Span {
+    pub(super) fn with_earlier_faults(&self, fault: &Fault) -> Span {
         let mut span = fault.span;
         for earlier in self.faults.iter().rev() {
             let shares_process =

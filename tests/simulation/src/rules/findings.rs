@@ -11,6 +11,7 @@ pub(crate) enum Rule {
     HoldAtLeast,
     Items,
     Flights,
+    Once,
     Finish,
     Drain,
     Deadline,
@@ -26,7 +27,7 @@ pub(crate) enum Rule {
 }
 
 impl Rule {
-    pub(crate) const ALL: [Self; 19] = [
+    pub(crate) const ALL: [Self; 20] = [
         Self::Exclusion,
         Self::Record,
         Self::Tokens,
@@ -34,6 +35,7 @@ impl Rule {
         Self::HoldAtLeast,
         Self::Items,
         Self::Flights,
+        Self::Once,
         Self::Finish,
         Self::Drain,
         Self::Deadline,
@@ -59,6 +61,7 @@ impl fmt::Display for Rule {
             Self::HoldAtLeast => "hold_at_least keeps others out",
             Self::Items => "an item runs at most once, for its own caller",
             Self::Flights => "a single flight returns a fresh value of its key",
+            Self::Once => "a recorded flight computes once",
             Self::Finish => "on_drop finishes a started body",
             Self::Drain => "a drain refuses new calls and ends in time",
             Self::Deadline => "a wait ends by its deadline",

@@ -4,7 +4,7 @@ use super::Run;
 use super::bounds::{ATTEMPT, HEAD_START, ROUNDING, SILENT_LEADER, UNREACHABLE};
 use super::findings::{Findings, Rule};
 use crate::history::{Call, Outcome};
-use crate::plan::{Kind, TTL};
+use crate::plan::Kind;
 use crate::time::{Millis, Span};
 
 impl Run<'_> {
@@ -123,7 +123,7 @@ impl Run<'_> {
             return;
         }
 
-        let ttl = if call.request.kind == Kind::RecordedFlight { TTL } else { 0 };
+        let ttl = if call.request.kind == Kind::RecordedFlight { self.setup.ttl } else { 0 };
         let is_fresh = self.sections(call.request.keys[0]).any(|section| {
             let fresh = section.span.extended(ttl + self.hand_off());
 
