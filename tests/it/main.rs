@@ -12,9 +12,8 @@ mod exclusive;
 mod faults;
 mod manager;
 mod on_drop;
-#[cfg(feature = "serde")]
-mod once_a_night;
 mod progress;
+mod recipes;
 mod servers;
 mod sets;
 mod shared;

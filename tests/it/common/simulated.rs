@@ -15,11 +15,12 @@ pub(crate) const fn ms(milliseconds: u64) -> Duration {
 /// Runs a test in a simulation of its own. It fails if it takes so long that a [`LONG_LEASE`] could
 /// expire.
 pub(crate) fn simulate(test: impl Future<Output = ()>) {
-    simulate_boxed(Box::pin(test));
+    simulate_for(LONG_LEASE / 2, Box::pin(test));
 }
 
-/// It is not generic, so that tokio's `block_on` is compiled once, and not for each test.
-fn simulate_boxed(test: Pin<Box<dyn Future<Output = ()> + '_>>) {
+/// Runs a test that fails after `limit`. It is not generic, so that tokio's `block_on` is compiled
+/// once, and not for each test.
+pub(crate) fn simulate_for(limit: Duration, test: Pin<Box<dyn Future<Output = ()> + '_>>) {
     if !simulation::IS_SUPPORTED {
         return leave_out("simulated time needs Linux");
     }
@@ -31,7 +32,7 @@ fn simulate_boxed(test: Pin<Box<dyn Future<Output = ()> + '_>>) {
         let _network = Network::start(seed);
         let _clock = cache_lock::testing::simulate(seed, simulation::connect);
 
-        timeout(LONG_LEASE / 2, test).await.expect("the test does not hang");
+        timeout(limit, test).await.expect("the test does not hang");
     });
 }
 

@@ -1,6 +1,5 @@
 //! `LockManager::drain`.
 
-mod leader;
 mod local_flights;
 mod lost;
 

@@ -1,6 +1,6 @@
 //! The recipe for a job that a fleet runs once a night, compared with `skip_if_locked`.
 
-#[path = "../../examples/once_a_night.rs"]
+#[path = "../../../examples/once_a_night.rs"]
 #[expect(dead_code, reason = "its `main` is not run here")]
 mod recipe;
 
@@ -10,12 +10,14 @@ use std::{
     sync::atomic::{AtomicU64, Ordering::SeqCst},
 };
 
+use anyhow::ensure;
 use cache_lock::{LockError, LockManager, cache_lock};
 use test_support::{LONG_LEASE, RedisServer};
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::sleep};
 
 use self::recipe::once;
-use crate::common::store::guarded;
+use super::sweep::{Fleet, fail_each_request};
+use crate::common::{simulated::ms, store::guarded};
 
 /// Two processes of a fleet.
 async fn fleet(server: &RedisServer) -> [LockManager; 2] {
@@ -91,5 +93,32 @@ async fn skip_if_locked_repeats_run_that_has_ended() {
     for (locks, count) in fleet(&server).await.iter().zip(1..) {
         let run = locks.scope(import_alone(&runs)).await;
         assert_eq!(run.expect("the server responds"), Some(count));
+    }
+}
+
+/// The second timer fires while the job runs, or long after it. Each process exits after its call.
+#[test]
+fn job_runs_once_whichever_request_fails() {
+    for skew in [ms(50), ms(20_000)] {
+        fail_each_request(async |fleet: &Fleet| {
+            let runs = AtomicU64::new(0);
+            let job = async |_| {
+                let rows = import(&runs).await;
+                sleep(ms(500)).await;
+                rows
+            };
+            let process = async |number: usize, timer| {
+                sleep(timer).await;
+                let rows = once(&fleet.processes[number], "2026-12-01", &job).await;
+                fleet.exit(number);
+                rows
+            };
+
+            let rows = tokio::try_join!(biased; process(0, ms(0)), process(1, skew))?;
+
+            let runs = runs.load(SeqCst);
+            ensure!(runs == 1 && rows == (1, 1), "{runs} runs");
+            Ok(())
+        });
     }
 }
